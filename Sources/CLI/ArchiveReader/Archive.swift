@@ -7,13 +7,15 @@ import Messages
 import SegmentStore
 import Terminal
 
-/// An archive as the slaves' folders and buckets have it (docs/design/archive.md, section 6).
+/// An archive that is read directly from the slaves' folders and buckets (docs/design/archive.md,
+/// section 6).
 ///
-/// It needs no daemon and no certificate, and changes nothing at the sources. All calls block.
+/// Reading needs no daemon and no certificate, and changes nothing at the sources. All calls block.
 package final class Archive {
   package let keyStore: RestoredKeyStore
   package let findings: Findings
-  /// When the last change that counts arrived at the slaves.
+  /// The time, in milliseconds since 1970, at which the last restored change arrived at the slaves.
+  /// `buildState()` sets it.
   package private(set) var endMilliseconds: UInt64 = 0
   let keys: KeyRing
   let index: RecordIndex
@@ -24,10 +26,12 @@ package final class Archive {
   private let reader: JournalReader
   private let lock: any DiskLock
 
-  /// Opens the root.
+  /// Opens the archive on the given slaves: locks the work folder, indexes the slaves' journals,
+  /// and opens the root with the recovery key. If `before` is given (milliseconds since 1970),
+  /// later roots and blocks are ignored.
   ///
-  /// - Parameter workFolder: keeps what a second run need not do again. It gets only what masters
-  ///   may know.
+  /// The work folder keeps intermediate results that a second run can reuse. It gets only data that
+  /// masters may know. Problems in the archive are reported to `findings`.
   package init(
     _ sources: [SlaveSource], key: RecoveryKey, before: UInt64?, workFolder: String,
     findings: Findings
@@ -58,7 +62,8 @@ package final class Archive {
   package var statePath: String { stateFolder + "/state.sqlite" }
   private var stateFolder: String { workFolder + "/state" }
 
-  /// Builds the masters' state at ``statePath``. Reads no shadows.
+  /// Rebuilds the masters' state (records, rows and placements) from the slaves' journal, stores it
+  /// at ``statePath``, and returns it. Reads no shadows.
   package func buildState() throws -> StateMachine {
     let end = try reader.end(keys: keys)
     endMilliseconds = end.arrival
@@ -94,7 +99,8 @@ package final class Archive {
     return builder.machine
   }
 
-  /// Discards the work for another end of the journal.
+  /// Prepares the folder of the state. Keeps the work of an interrupted run only if that run had
+  /// the same program version and the same end of the journal.
   private func prepareFolder(for end: JournalReader.End) throws {
     let origin = end.origin
     let plan = Array(
@@ -108,7 +114,8 @@ package final class Archive {
     try Runtime.disk.write(plan, to: stateFolder + "/plan")
   }
 
-  /// A source that ends before the last retirement may be a slave that is no longer in use.
+  /// Sets `hasAllSlaves`, and reports if the journals of some slaves are missing. A source that
+  /// ends before the last retirement does not count, because its slave may no longer be in use.
   private func judgeSources(slaves: Int, copies: Int, since retirement: UInt64) {
     let partial = partialFolders().map(\.identity)
     let present = index.journals.count { $1 >= max(1, retirement) && !partial.contains($0) }
@@ -121,14 +128,14 @@ package final class Archive {
     }
   }
 
-  /// The folders that have moved segments to a bucket which is no source.
+  /// Returns the stores that have moved segments to a bucket which is not among the sources.
   private func partialFolders() -> [StoreCopy] {
     let whole = Set(index.stores.filter { $0.evictedSegments == 0 }.map(\.identity))
     return index.stores.filter { !whole.contains($0.identity) }
   }
 
-  /// Lists the shadows. It follows the journal, because a running slave gets a shadow before its
-  /// block.
+  /// Adds the shadows of all sources to the index. Call this after reading the journal, because a
+  /// running slave gets a shadow before the block that names it.
   func listShadows() throws {
     for origin in sources.compactMap(\.shadows) { try index.add(origin) }
     for store in partialFolders() {
@@ -139,7 +146,7 @@ package final class Archive {
     }
   }
 
-  /// Deletes the work folder.
+  /// Ends the use of the archive: deletes its work folder and releases the lock.
   package func close() throws {
     findings.progress.end()
     try Runtime.disk.removeTree(workFolder)

@@ -5,14 +5,16 @@ import SQLite
 import SegmentStore
 import Terminal
 
-/// Reads all bytes of an archive, or a part of them, and opens its files.
+/// Verifies an archive, or a part of it: reads all stored bytes and decrypts the files.
 package struct ArchiveCheck {
-  /// One of several parts, which together cover all segments and patients.
+  /// One of several parts into which the check of an archive is divided, so that each run reads
+  /// less. Together, the parts cover all patients and all segments, the files in which slaves keep
+  /// their data.
   package struct Part: Sendable {
     package let number: UInt64
     package let count: UInt64
 
-    /// Reads a text such as "3/12".
+    /// Parses a text such as "3/12", which means the third of twelve parts.
     package init?(_ text: String) {
       let numbers = text.split(separator: "/", omittingEmptySubsequences: false).map {
         UInt64($0) ?? 0
@@ -29,7 +31,8 @@ package struct ArchiveCheck {
   private let passed: Database
   private var findings: Findings { walk.archive.findings }
 
-  /// An older result says too little about the bytes of today.
+  /// How long the results of an interrupted check are reused: 30 days. The stored bytes may have
+  /// been damaged since.
   private static let validMilliseconds: Int64 = 30 * 86_400_000
 
   package init(_ archive: Archive, _ state: StateMachine, part: Part?) throws {
@@ -58,6 +61,8 @@ package struct ArchiveCheck {
     part.map { value % $0.count == $0.number - 1 } ?? true
   }
 
+  /// Runs the check: verifies the slaves' segment files, and then decrypts each patient's files.
+  /// Damage is reported to the archive's ``Findings``.
   package func run() async throws {
     for source in walk.archive.index.emptySources where !walk.archive.hasAllSlaves {
       findings.report("a slave is missing, and \(source) is empty", ["source": .string(source)])
@@ -105,7 +110,7 @@ package struct ArchiveCheck {
   private func verify(_ file: StoreCopy.File, in store: StoreCopy) {
     let source = store.origin.name
     let result = Result { try store.damage(in: file) }
-    // A compaction verifies all that it copies.
+    // A replaced segment needs no check, because a compaction verifies all that it copies.
     if (try? result.get())?.isEmpty == true || store.hasReplaced(file) { return }
     switch result {
     case .failure(let error):

@@ -4,7 +4,8 @@ import ImagePipeline
 import MasterState
 import Messages
 
-/// Writes a site's files, labels, objections and lists as an export (docs/formats/export.md).
+/// Exports a site from the slaves' data into a folder: its decrypted files, its labels, its lists
+/// of cases, and which patients have objected to sharing and training (docs/formats/export.md).
 ///
 /// It holds the files of one patient in memory. A second run keeps the files that are complete.
 package final class ArchiveExport {
@@ -18,7 +19,7 @@ package final class ArchiveExport {
   private var listedIDs: Set<[UInt8]> = []
   private var listedFiles: [FileEntry] = []
 
-  /// Writes a folder for each site.
+  /// Exports each site of the archive to its own subfolder of `folder`.
   package static func write(_ archive: Archive, _ state: StateMachine, to folder: String)
     async throws
   {

@@ -9,14 +9,15 @@ import Terminal
 struct FileWalk {
   /// A file whose description is verified.
   struct File {
-    /// With its stored labels.
+    /// The file's entry, with its stored labels.
     var entry: FileEntry
-    /// The Patient ID of its study.
+    /// The Patient ID of the file's study.
     let patient: String
     fileprivate let opened: OpenedFile
     fileprivate let source: SealedSource
 
-    /// Passes on the original. It is verified only when this returns.
+    /// Passes the decrypted file to `take` in pieces. The bytes are verified only once this call
+    /// has returned.
     func read(_ take: ([UInt8]) async throws -> Void) async throws {
       try await opened.content(from: source, wholeFileBytes: 16 << 20).forEachPiece(take)
     }
@@ -33,7 +34,7 @@ struct FileWalk {
 
   let archive: Archive
   let state: StateMachine
-  /// A check reads all shadows, and also removed files.
+  /// Whether this is a check, which reads all shadows instead of r, and also removed files.
   private let isCheck: Bool
   private let slaves: [String]
   private let total: UInt64
@@ -60,8 +61,8 @@ struct FileWalk {
     }
   }
 
-  /// The files of a series follow each other. If `body` throws a `DiskError`, the walk ends; after
-  /// any other error, the file counts as lost.
+  /// Calls `body` for each file of a patient, series by series. If `body` throws a `DiskError`, the
+  /// iteration ends; after any other error, the file counts as lost.
   ///
   /// - Returns: the lost files.
   @discardableResult
@@ -181,7 +182,8 @@ struct FileWalk {
       ])
   }
 
-  /// Opens the present rows of a kind that no file needs.
+  /// Decrypts the current version of each row of one kind, and passes it to `body`. Serves the
+  /// kinds of rows that are not read with the files.
   func forEachRow(_ kind: RowKind, at site: String, _ body: (PlainRow) throws -> Void) throws {
     let rows = state.rowTable(of: site)
     var last = RowName(kind, [])

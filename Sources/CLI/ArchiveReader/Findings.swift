@@ -14,7 +14,11 @@ package final class Findings {
     progress = ProgressLine(output)
   }
 
-  /// - Parameter facts: further members of its line of JSON.
+  /// Counts a problem, and prints it as text or as a line of JSON.
+  ///
+  /// - Parameters:
+  ///   - problem: the message.
+  ///   - facts: further members of the line of JSON.
   package func report(_ problem: String, _ facts: KeyValuePairs<String, JSONValue> = [:]) {
     problems += 1
     progress.end()
@@ -24,7 +28,7 @@ package final class Findings {
     output.print(output.styled(printable(problem), .red))
   }
 
-  /// Says something that does not change the exit code.
+  /// Prints a message that does not count as a problem, and so does not change the exit code.
   package func remark(_ text: String) {
     progress.end()
     output.emit(["type": "remark", "remark": .string(text)])

@@ -9,20 +9,22 @@ import Terminal
 
 /// Finds the root and the blocks that describe the archive (docs/formats/journal.md#reading).
 struct JournalReader {
-  /// The last block that counts.
+  /// The end of the journal: the last block that the restore uses.
   struct End {
     var origin: StateBuilder.Origin
     var arrival: UInt64
-    /// Objections that later blocks have.
+    /// The patients' objections in the blocks after this end.
     var objections: [Fact]
   }
 
   let index: RecordIndex
-  /// Only blocks and roots that arrived before this time count.
+  /// The time limit of the restore, in milliseconds since 1970. Only blocks and roots that arrived
+  /// before it are used.
   let before: UInt64?
   let findings: Findings
 
-  /// Slaves accept the mark of a generation that is at most 1000 ahead.
+  /// How far ahead of the last block a skipped generation may be to count as used. Slaves accept
+  /// the mark of a generation that is at most 1000 ahead.
   private static let largestStep: UInt32 = 500
   private static let namedGaps = 10
 
@@ -76,7 +78,8 @@ struct JournalReader {
 
   // MARK: The end
 
-  /// Goes back from the highest name to the first complete change that is authentic and in use.
+  /// Finds the end of the journal. Searches backwards from the highest block name for a complete
+  /// change that is authentic and not deleted.
   func end(keys: KeyRing) throws -> End {
     var skipped = SkippedBlocks()
     var next = try index.name(before: nil)
@@ -205,13 +208,13 @@ struct JournalReader {
   }
 }
 
-/// What the blocks after the end have shown.
+/// What the search for the journal's end has learned from the blocks that it skipped.
 private struct SkippedBlocks {
   var unopened = 0
   var generations: Set<UInt32> = []
   var highestSequence: UInt64 = 0
   var firstDeleted: (previous: [UInt8], copies: BlockCopies)?
-  /// By site and id.
+  /// The latest objection of each patient, by row id and site.
   var objections: [[UInt8]: Fact] = [:]
 
   /// Keeps the latest objection of each patient that the site has sealed.

@@ -11,7 +11,7 @@ import SlaveCloud
 final class ObjectShadows: Sendable {
   private struct Candidate {
     let copy: RecordIndex.Copy
-    /// The shadows that it may be: several if it has moved since the restored time.
+    /// The shadow indices that this copy may have: several if it has moved since the restored time.
     let indices: [Int]
   }
 
@@ -23,7 +23,7 @@ final class ObjectShadows: Sendable {
   private let codec: ShadowCodec
   private let candidates: [Candidate]
   private let verifiesAll: Bool
-  /// The last window of the descriptions, and that of the contents.
+  /// The two ranges that were joined last: one in the files' descriptions, one in their contents.
   private let windows = Locked([Window(), Window()])
   /// The stripes of the last windows that could not be joined. They are read one by one.
   private let failedWindows = Locked([0..<0, 0..<0])
@@ -35,7 +35,8 @@ final class ObjectShadows: Sendable {
 
   private static let windowBytes = 4 << 20
 
-  /// - Parameter verifiesAll: reads all shadows instead of r.
+  /// Locates the shadows of an object in the sources. With `verifiesAll`, each read verifies all
+  /// shadows instead of r.
   init(_ object: StoredObject, slaves: [String], in archive: Archive, verifiesAll: Bool) throws {
     let record = object.record
     let id = try RecordRules.objectID(record.objectID)
@@ -96,7 +97,7 @@ final class ObjectShadows: Sendable {
           failedWindows.withLock { $0[slot] = stripes }
         }
       }
-      // A lost stripe must not cost the other files of its window.
+      // Join this stripe alone, so that a lost stripe does not fail the other files of its window.
       if !window.range.contains(range.lowerBound) { window = try await join(first..<first + 1) }
       windows.withLock { [window] in $0[slot] = window }
     }

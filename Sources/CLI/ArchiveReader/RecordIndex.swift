@@ -8,19 +8,19 @@ import Terminal
 /// Finds shadows and blocks in the stores of all slaves. The index is a file, because an archive
 /// has millions of records.
 final class RecordIndex {
-  /// The payload of a record.
+  /// The location of a record's payload in a store.
   struct Place: Sendable {
     let store: StoreCopy
     let file: StoreCopy.File
     let bytes: Range<UInt64>
 
-    /// Returns nil if these bytes of the payload cannot be read. Blocks.
+    /// Reads a range of the payload, or returns nil if it cannot be read. The call blocks.
     func read(_ range: Range<Int>) -> [UInt8]? {
       guard range.upperBound <= bytes.count else { return nil }
       return try? store.read(bytes.dropFirst(range.lowerBound).prefix(range.count), of: file)
     }
 
-    /// The date with which a block or a marker begins. Blocks.
+    /// The date with which a block or a deletion marker begins. Reading it blocks.
     var date: UInt64? { read(0..<StoredKey.dateBytes).flatMap { UInt64(bigEndian: $0, at: 0) } }
   }
 
@@ -29,7 +29,7 @@ final class RecordIndex {
     let name: [UInt8]
     let store: StoreCopy
     var parts: [Int: Place] = [:]
-    /// The marker, if the slave was told to delete it.
+    /// The deletion marker, if the slave was told to delete this copy.
     var deletion: Place?
   }
 
@@ -169,7 +169,8 @@ final class RecordIndex {
     return copies.filter { !$0.parts.isEmpty }
   }
 
-  /// The name before this one, or the last one. Roots come before all blocks.
+  /// Returns the block name that precedes `name`, or the last of all if `name` is nil. Roots come
+  /// before all blocks.
   func name(before name: BlockName?) throws -> BlockName? {
     try database.first(
       """
@@ -180,11 +181,13 @@ final class RecordIndex {
   }
 }
 
-/// All copies of a block or a root. Only its seal makes it true; for its dates, most slaves decide.
+/// All copies of a block or a root. Its seal proves its content; the dates of its arrival and
+/// deletion are taken from the majority of the slaves.
 struct BlockCopies {
   let name: BlockName
   let copies: [RecordIndex.Copy]
-  /// The slaves that must confirm a date. A thief could pick the one with a wrong clock.
+  /// The number of slaves that must confirm a date. If one were enough, an attacker could pick a
+  /// slave with a wrong clock.
   private let witnesses: Int
 
   init(_ name: BlockName, in index: RecordIndex) throws {
@@ -206,12 +209,13 @@ struct BlockCopies {
     return nil
   }
 
-  /// The copies of each slave. A thief can add others under the same name, but not replace one.
+  /// The copies, grouped by slave. An attacker can add copies under the same name, but cannot
+  /// replace one.
   private var bySlave: [[RecordIndex.Copy]] {
     Array(Dictionary(grouping: copies, by: \.store.identity).values)
   }
 
-  /// The median of the slaves' times of arrival; nil if too few have it.
+  /// The median of the times at which the block arrived at the slaves, or nil if too few have it.
   var arrival: UInt64? {
     let dates = bySlave.compactMap { $0.compactMap { $0.parts[0]?.date }.min() }.sorted()
     return dates.count < witnesses ? nil : dates[max(witnesses - 1, (dates.count - 1) / 2)]
@@ -219,7 +223,7 @@ struct BlockCopies {
 
   func hasArrived(before time: UInt64?) -> Bool { time.map { arrival ?? .max < $0 } ?? true }
 
-  /// Whether most slaves were told to delete it, before the time if one is given.
+  /// Returns whether most slaves were told to delete the block, before `time` if that is given.
   func isDeleted(before time: UInt64?) -> Bool {
     func isMarked(_ copy: RecordIndex.Copy) -> Bool {
       guard let marker = copy.deletion else { return false }

@@ -4,13 +4,13 @@ import DaemonSupport
 import SegmentStore
 import Terminal
 
-/// The two stores of a slave, in a folder or a bucket.
+/// The folder or bucket from which a restore or a check reads one slave's journal and shadows.
 package struct SlaveSource {
   let journal: StoreCopy.Origin
-  /// Nil if only the journal was copied.
+  /// The store of the shadows, or nil if only the journal was copied.
   let shadows: StoreCopy.Origin?
 
-  /// Finds the stores of a folder, or those that a configuration names.
+  /// Finds the stores at `path`, which is a slave's folder or its configuration file.
   package static func find(at path: String) throws -> [SlaveSource] {
     if Runtime.disk.isDirectory(path) { return [SlaveSource(folder: path)] }
     guard Runtime.disk.exists(path) else { throw DiskError.missing(path: path) }
@@ -46,7 +46,7 @@ extension SlaveSource {
         Runtime.disk.isDirectory("\($0)/\(StoreCopy.journalFolder)")
       }
       ?? (Runtime.disk.isDirectory(folder + "/segments") ? folder + "/segments" : nil)
-    // A sole store may be either one. Its keys tell.
+    // A single store may hold the journal or the shadows. The keys of its records show which.
     self.init(
       journal: .folder(data.map { "\($0)/\(StoreCopy.journalFolder)" } ?? folder),
       shadows: data.map { .folder($0) })

@@ -16,7 +16,7 @@ struct AgeOptions: ParsableArguments, Sendable {
     }
   }
 
-  /// 0 requires the current state.
+  /// The accepted age of the state in milliseconds; 0 requires the current state.
   var milliseconds: UInt64 { maxAge.map { UInt64(($0 * 1000).rounded()) } ?? 0 }
 }
 

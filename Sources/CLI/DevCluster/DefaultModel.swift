@@ -2,14 +2,17 @@ import Base
 import Glibc
 import Terminal
 
+/// Locates the file of the hash network for a development cluster.
 package enum DefaultModel {
   static let fileExtension = ".safetensors"
   /// The model to use if there are several.
   private static let defaultName = "default.safetensors"
 
-  /// The option, else SFMEDIR_MODEL, else a model in a folder `Models` next to or above the
-  /// program, as in a source tree, else the model of the Debian package. If a folder has several,
-  /// it is `default.safetensors`.
+  /// Returns the absolute path of the model file, and throws if there is none.
+  ///
+  /// The path is the option, else SFMEDIR_MODEL, else a model in a folder `Models` next to or above
+  /// the program, as in a source tree, else the model of the Debian package. If a folder has
+  /// several models, `default.safetensors` is chosen.
   package static func find(option: String?, executableDirectory: String) throws -> String {
     let named = option ?? getenv("SFMEDIR_MODEL").map { String(cString: $0) }
     if let named, !named.isEmpty {

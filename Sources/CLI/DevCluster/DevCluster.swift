@@ -19,9 +19,11 @@ package struct DevSettings: Sendable {
   package var sharing: DevSharing?
   package var repair = DevRepair()
   package var model: String?
-  /// An absolute path, or empty for none, which is the default.
+  /// The absolute path of the encoder file, or an empty string for no encoder. Nil keeps the
+  /// present setting; a new cluster has no encoder.
   package var encoder: String?
-  /// A daemon of each of these roles is added if the cluster has none. Each owner gets its own
+  /// The optional roles that the development cluster shall run: gateway, web server, coordinator or
+  /// participant. A daemon of each is added if the cluster has none. Each owner gets its own
   /// participant.
   package var addedRoles: [Role] = []
 
@@ -110,7 +112,8 @@ package struct DevCluster: Sendable {
     }
   }
 
-  /// Runs the body with a cluster in a temporary folder, and always removes the cluster.
+  /// Runs `body` with a new cluster in a temporary folder, and always removes the cluster
+  /// afterwards.
   package static func temporarily<Figures>(
     _ settings: DevSettings, output: Output, verbose: Bool,
     _ body: (DevCluster) async throws -> Figures
@@ -260,7 +263,7 @@ package struct DevCluster: Sendable {
       plan.nodes, processes: processes, deadlineNanoseconds: deadline)
   }
 
-  /// A voter's log is initialized once, before its first start.
+  /// Initializes a voter's log before its first start. Does nothing later, or for other nodes.
   private func initializeLog(of node: DevNode, joins: Bool) throws {
     guard node.role == .witness || (node.role == .master && plan.nodes(.master).count > 1),
       !Runtime.disk.exists("\(folder.state(node.name))/raft")
@@ -268,7 +271,7 @@ package struct DevCluster: Sendable {
     try Self.run("--initialize", node.arguments + (joins ? ["--join"] : []), of: node, processes)
   }
 
-  /// A token is needed only until the node has a certificate.
+  /// Writes a node's join file, unless the node has a certificate already.
   private func makeToken(roles: Set<Role>, name: String) throws {
     guard !Runtime.disk.exists("\(folder.state(name))/identity/certificate.pem") else { return }
     do {
@@ -279,7 +282,8 @@ package struct DevCluster: Sendable {
     }
   }
 
-  /// Before the operator has an identity, it cannot call the daemon: check only that it listens.
+  /// Waits until a daemon listens on its port. The operator has no identity yet, and so cannot call
+  /// it.
   private func waitForListener(_ node: DevNode, _ deadline: UInt64) async throws {
     while DevPorts.isFree(node.port) {
       if processes.running(node) == nil {
@@ -292,17 +296,19 @@ package struct DevCluster: Sendable {
     }
   }
 
-  /// Connects with this cluster's own configuration.
+  /// Connects to this development cluster as its operator, with the cluster's own cli.toml.
   package func connect() async throws -> ClusterConnection {
     let configuration = try ClientConfiguration.load(option: folder.client(1))
     return try await ClusterConnection(configuration, logger: logger)
   }
 
+  /// Connects to the cluster, and returns a checker of its daemons' health.
   package func readiness() async throws -> DevReadiness {
     DevReadiness(
       connection: try await connect(), expectedSlaves: Set(plan.nodes(.slave).map(\.name)))
   }
 
+  /// Stops these daemons in the reverse of their start order, and returns how each has ended.
   @discardableResult
   package func stop(
     _ nodes: [DevNode]
@@ -315,6 +321,6 @@ package struct DevCluster: Sendable {
     return outcomes
   }
 
-  /// Slightly longer than the daemons' own grace period.
+  /// The time between SIGTERM and SIGKILL: slightly longer than the daemons' own grace period.
   static let stopGraceMilliseconds = DevConfigurationText.graceSeconds * 1000 + 3000
 }

@@ -5,20 +5,21 @@ import RPC
 import Similarity
 import Terminal
 
-/// What the planner writes for a cluster on this machine.
+/// Produces the texts of the configuration files for a cluster on this machine.
 struct DevConfigurationText {
   let plan: DevPlan
   let folder: DevFolder
 
-  /// The files name all daemons, because their ports may change while they are stopped.
+  /// Returns a planner that names all daemons in the files, because their ports may change while
+  /// they are stopped.
   ///
-  /// - Parameter index: the place of the owner, user and participant that come first.
+  /// - Parameter index: the position of the owner, user and participant that come first.
   private func planner(preferring index: Int) -> Planner {
     var planner = Planner(cluster: DevPlan.cluster, keyControl: plan.nodes(.keyControl)[0].address)
     planner.isPublic = false
     planner.sealKeyFile = folder.sealKeyFile
     planner.model = plan.modelPath
-    // Once the file is fetched, the new line restarts the daemon.
+    // Once the encoder is fetched, the changed configuration makes `dev up` restart the daemon.
     planner.encoder = Runtime.disk.exists(plan.encoderPath) ? plan.encoderPath : nil
     if plan.pagePort != 0 { planner.page = Address(host: "127.0.0.1", port: plan.pagePort) }
     for (role, nodes) in Dictionary(grouping: plan.nodes, by: \.role) {
@@ -30,7 +31,7 @@ struct DevConfigurationText {
     return planner
   }
 
-  /// `DIR/config/NODE.toml`
+  /// Returns the text of a daemon's file `DIR/config/NODE.toml`.
   func daemon(_ node: DevNode) -> String {
     var planned = PlannedNode(
       node.name, node.role, at: node.address, stateDirectory: folder.state(node.name))
@@ -66,7 +67,7 @@ struct DevConfigurationText {
     }
   }
 
-  /// The PACS has Orthanc's default port. Any program on this machine may send.
+  /// The gateway's DICOM peers: a PACS at Orthanc's default port, and any sender on this machine.
   private var dicomPeers: [String] {
     [
       "", "[[pacs]]", #"title = "PACS""#, #"from = ["127.0.0.1"]"#, #"address = "127.0.0.1:4242""#,
@@ -76,7 +77,8 @@ struct DevConfigurationText {
 
   static let graceSeconds = 5
   private static let fewSlaves = 4
-  /// All slaves share this machine's disk, which is also used for other things.
+  /// The free space that a daemon leaves on its disk. It is small because all slaves share this
+  /// machine's disk, which is also used for other things.
   private static let reserveMebibytes = 64
 
   private var sharing: [String] {
@@ -100,7 +102,8 @@ struct DevConfigurationText {
     return lines
   }
 
-  /// `DIR/cli.toml` for 1, `DIR/cli-2.toml` which prefers the second owner and user, and so on.
+  /// Returns the text of the command line's configuration: `DIR/cli.toml` for 1, `DIR/cli-2.toml`,
+  /// which prefers the second owner and user, for 2, and so on.
   func client(_ number: Int) -> String {
     planner(preferring: number - 1).client(
       stateDirectory: folder.state(DevPlan.operatorNode),

@@ -3,8 +3,9 @@ import Glibc
 import Messages
 import Terminal
 
+/// The folder of a development cluster, and the paths of the files in it.
 package struct DevFolder: Sendable, Equatable {
-  /// Absolute.
+  /// The absolute path of the development cluster's folder.
   package let path: String
 
   package init(_ path: String) { self.path = path.absolutePath }
@@ -13,12 +14,14 @@ package struct DevFolder: Sendable, Equatable {
   var recoverySheet: String { "\(path)/secrets/recovery-sheet.txt" }
   var sealKeyFile: String { "\(path)/secrets/kce-1.seal" }
   package func configuration(_ node: String) -> String { "\(path)/config/\(node).toml" }
-  /// Settings that a person adds to the configuration of all nodes of a role.
+  /// Returns the path of the file with settings that a person adds to all nodes of a role.
   func additions(_ role: Role) -> String { "\(path)/config/\(role).add.toml" }
   package func state(_ node: String) -> String { "\(path)/state/\(node)" }
   func joinFile(_ node: String) -> String { "\(path)/join/\(node).join" }
   package func log(_ node: String) -> String { "\(path)/logs/\(node).log" }
   func processFile(_ node: String) -> String { "\(path)/run/\(node).json" }
+  /// Returns the path of a configuration file for `sfmedir`: `cli.toml` for number 1, otherwise
+  /// `cli-NUMBER.toml`. That file prefers the owner's and the user's daemon with this number.
   package func client(_ number: Int) -> String {
     number == 1 ? "\(path)/cli.toml" : "\(path)/cli-\(number).toml"
   }
@@ -35,7 +38,7 @@ package struct DevFolder: Sendable, Equatable {
     }
   }
 
-  /// Nil if there is no cluster in the folder.
+  /// Reads the cluster's plan from `cluster.json`, or returns nil if the folder has no cluster.
   package func loadPlan() throws -> DevPlan? {
     guard Runtime.disk.exists(planFile) else { return nil }
     let bytes = try Runtime.disk.read(planFile, maximumBytes: 1 << 20)
@@ -70,7 +73,7 @@ package struct DevFolder: Sendable, Equatable {
     }
   }
 
-  /// Removes the files that `dev` created, and the folder if it is then empty.
+  /// Removes the files that `sfmedir dev` created, and the cluster's folder if it is then empty.
   package func wipe() throws(DiskError) {
     let names = try Runtime.disk.names(in: path)
     for (name, _) in Self.subfolders { try Runtime.disk.removeTree("\(path)/\(name)") }

@@ -3,6 +3,7 @@ import Enrollment
 import Messages
 import RPC
 
+/// A daemon of a development cluster: its name, its role and its port on 127.0.0.1.
 package struct DevNode: Sendable, Equatable {
   package let name: String
   package let role: Role
@@ -15,7 +16,8 @@ package struct DevNode: Sendable, Equatable {
 
 /// The number of shadows of each object, and the number needed to restore it.
 package struct DevSharing: Sendable, Equatable {
-  /// Both 0: random for each object.
+  /// The number of shadows that restore an object (r). If this and `shadows` are 0, both are random
+  /// for each object.
   package var threshold = 0
   package var shadows = 0
 
@@ -26,11 +28,12 @@ package struct DevSharing: Sendable, Equatable {
   }
 }
 
-/// Settings for fault tolerance and repair; nil uses the master's default.
+/// The masters' settings for fault tolerance and the repair of shadows in a development cluster. A
+/// property that is nil keeps the master's default.
 package struct DevRepair: Sendable, Equatable {
   package var repairAfterSeconds: Int?
   package var spareSlaves: Int?
-  /// The smallest allowed s - r.
+  /// The number of lost slaves that every object must survive: the smallest allowed s - r.
   package var tolerance: Int?
   package var isOff: Bool?
 
@@ -48,7 +51,7 @@ package struct DevRepair: Sendable, Equatable {
 /// The daemons and settings of a cluster on one machine, as stored in `DIR/cluster.json`.
 package struct DevPlan: Sendable, Equatable {
   package static let cluster = "dev"
-  /// The one person, who has all roles.
+  /// The name of the cluster's only person, who has all roles but researcher.
   static let operatorNode = "operator-1"
   package static let dicomAddress = "127.0.0.1:11112"
   package static let format: Int64 = 1
@@ -57,14 +60,15 @@ package struct DevPlan: Sendable, Equatable {
   package var sharing = DevSharing()
   package var repair = DevRepair()
   var modelPath: String
-  /// Empty: none.
+  /// The path of the encoder file, or an empty string if the cluster has no encoder.
   package var encoderPath = ""
   /// The port of the web server for browsers; 0 without one.
   var pagePort: UInt16 = 0
   /// Whether the key control entity has created its keys.
   var isInitialised = false
 
-  /// The names of the daemons in start order; each depends on the earlier ones.
+  /// Returns the names and roles of a new cluster's daemons in start order; each depends on the
+  /// earlier ones.
   package static func names(
     slaves: Int, owners: Int, users: Int, masters: Int = defaultMasters
   ) -> [(name: String, role: Role)] {
@@ -80,20 +84,21 @@ package struct DevPlan: Sendable, Equatable {
     }
   }
 
-  /// Two masters and a witness tolerate the loss of any one of them.
+  /// The default number of masters. Two masters and a witness tolerate the loss of any one of them.
   static let defaultMasters = 2
 
-  /// Two slaves restore an object, and one more may fail.
+  /// The smallest allowed number of slaves: two restore an object, and one more may fail.
   package static let fewestSlaves = 3
 
-  /// Nil without a web server.
+  /// The URL of the cluster's web page, or nil if it has no web server.
   package var pageURL: String? { pagePort == 0 ? nil : "http://127.0.0.1:\(pagePort)" }
 
   package func nodes(_ role: Role) -> [DevNode] { nodes.filter { $0.role == role } }
 
   package func node(_ name: String) -> DevNode? { nodes.first { $0.name == name } }
 
-  /// Owners and users stop first, so that no uploads run when the slaves stop.
+  /// The nodes in groups, in the order in which they stop. Owners and users stop before the slaves,
+  /// so that no uploads run then.
   var stopOrder: [[DevNode]] {
     Role.startOrder.reversed().map { roles in nodes.filter { roles.contains($0.role) } }
   }
@@ -124,7 +129,7 @@ package struct DevPlan: Sendable, Equatable {
     self.modelPath = modelPath
   }
 
-  /// Nil if the object is not a valid plan.
+  /// Reads a plan from JSON, or returns nil if the object is not a valid plan.
   init?(_ object: JSONObject) {
     guard object.integer("format") == Self.format, let model = object.string("model"),
       let threshold = object.integer("threshold"), let shadows = object.integer("shadows"),

@@ -22,8 +22,10 @@ package enum DevPorts {
     return ports
   }
 
-  /// Reserves a port until this process ends, so that another cluster that starts now does not
-  /// choose it as well. Uses a socket name that is unique on this machine.
+  /// Reserves a port until this process ends, so that another development cluster that starts now
+  /// does not choose it as well. Returns false if it is reserved already or the reservation fails.
+  ///
+  /// The reservation is an abstract Unix socket named after the port. The port itself stays free.
   @discardableResult
   package static func claim(_ port: UInt16) -> Bool {
     let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)

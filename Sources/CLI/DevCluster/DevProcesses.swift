@@ -9,7 +9,8 @@ package struct DevProcesses: Sendable {
 
   func executable(_ node: DevNode) -> String { "\(executableDirectory)/\(node.executableName)" }
 
-  /// Throws if a daemon's program is missing.
+  /// Checks that the programs which these daemons need are executable, and throws if one is
+  /// missing.
   package func checkExecutables(_ nodes: [DevNode]) throws {
     let hasReaders = nodes.contains { [.imageOwner, .imageUser].contains($0.role) }
     var programs = nodes.map(executable)
@@ -25,7 +26,7 @@ package struct DevProcesses: Sendable {
         + "swift build --product \(first.lastPathPart)")
   }
 
-  /// Nil if the node does not run.
+  /// Returns the process of a node, or nil if the node does not run.
   package func running(_ node: DevNode) -> ProcessIdentity? {
     guard
       let bytes = try? Runtime.disk.read(folder.processFile(node.name), maximumBytes: 4096),
@@ -46,6 +47,7 @@ package struct DevProcesses: Sendable {
     return process
   }
 
+  /// How a daemon has ended when it was asked to stop.
   package enum StopOutcome: String, Sendable {
     case notRunning = "was not running"
     case stopped

@@ -4,9 +4,10 @@ import Messages
 import RPC
 import Terminal
 
+/// The state of one daemon of a development cluster.
 package enum DevHealth: Sendable, Equatable {
   case ok
-  /// It replies, and reports this problem.
+  /// The daemon replies, and reports this problem.
   case problem(String)
   case silent(String)
   case stopped
@@ -19,7 +20,7 @@ package enum DevHealth: Sendable, Equatable {
     }
   }
 
-  /// A stable name for programs.
+  /// The name of this state in JSON output, which stays the same between versions.
   package var name: String {
     switch self {
     case .ok: "ok"
@@ -30,8 +31,8 @@ package enum DevHealth: Sendable, Equatable {
   }
 }
 
-/// Checks the nodes with the status call that operators may make to each role, or else with the
-/// health service.
+/// Checks the health of a development cluster's daemons. It uses the status call that operators may
+/// make to each role, or else the health service.
 package struct DevReadiness: Sendable {
   let connection: ClusterConnection
   /// Slaves that the master should reach.
@@ -80,10 +81,11 @@ package struct DevReadiness: Sendable {
 
   /// Waits until each node has been healthy once, or has reported a problem for 15 seconds.
   ///
-  /// Returns these states. A second check could meet an election, and report a false problem.
+  /// Returns each node with the health that ended its wait, or `stopped` if it has exited since. It
+  /// does not ask again, because a second check could meet an election and report a false problem.
   ///
-  /// - Throws: At the deadline, or as soon as a process has exited. The error names the node and
-  ///   contains the last lines of its log.
+  /// - Throws: At the deadline, or if a node's process exits while it is still awaited. The error
+  ///   names the node and contains the last lines of its log.
   package func waitUntilReady(
     _ nodes: [DevNode], processes: DevProcesses, deadlineNanoseconds: UInt64
   ) async throws -> [(DevNode, DevHealth)] {
@@ -103,7 +105,8 @@ package struct DevReadiness: Sendable {
     }
   }
 
-  /// Long enough for an election and the first contact with the slaves on a busy machine.
+  /// How long a daemon may report a problem before the wait ends: long enough for an election and
+  /// the first contact with the slaves on a busy machine.
   private static let problemPatienceNanoseconds: UInt64 = 15_000_000_000
 
   static func waitUntilReady(
@@ -134,6 +137,7 @@ package struct DevReadiness: Sendable {
     }
   }
 
+  /// Returns a failure with this message and the last lines of the node's log.
   package static func failure(
     _ message: String, _ node: DevNode, _ processes: DevProcesses
   ) -> CommandFailure {

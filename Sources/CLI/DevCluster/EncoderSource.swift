@@ -8,9 +8,9 @@ import Terminal
 /// Gets a pretrained encoder from the Hugging Face hub or from a folder.
 package enum EncoderSource {
   package static let standardName = "facebook/dinov2-small"
-  /// For the option and the variable SFMEDIR_ENCODER.
+  /// The value of `--encoder` or SFMEDIR_ENCODER that selects no encoder.
   package static let none = "none"
-  /// SHA-256 of the hub's `model.safetensors`, and of the file that is made of it.
+  /// The SHA-256 of the hub's `model.safetensors`. `standardVersion` is that of the converted file.
   private static let standardWeights =
     "ae1e99fcefd534ed978cdeb8326f08030c96e28b7a81ffcbc98a857c84d14be1"
   static let standardVersion =
@@ -18,7 +18,8 @@ package enum EncoderSource {
   private static let (weights, settings) = (
     "model.safetensors", ["config.json", "preprocessor_config.json"]
   )
-  /// The hub's file has layers that are dropped, and may have a classifier.
+  /// The size limit of the hub's weights. That file has layers that are dropped, and may have a
+  /// classifier.
   private static let maximumWeightBytes = 2 * EncoderModel.maximumBytes
   private static let maximumSettingBytes = 4 << 20
 
@@ -34,7 +35,8 @@ package enum EncoderSource {
     getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
   }
 
-  /// Where the standard encoder is: in the Debian package, or else in the user's cache.
+  /// The path of the default encoder for embeddings (facebook/dinov2-small): the file of the Debian
+  /// package if it exists, or else a path in the cache folder of the system's user.
   package static var standardPath: String {
     let packaged =
       "\(ChildProcess.programFolder.parentFolder)/share/sfmedir/models/encoder.safetensors"
@@ -46,7 +48,8 @@ package enum EncoderSource {
     return "\(cache)/sfmedir/encoder.safetensors".absolutePath
   }
 
-  /// The option, else SFMEDIR_ENCODER, as an absolute path. Empty for "none", and nil without both.
+  /// Returns the absolute path of the encoder that the option, or else SFMEDIR_ENCODER, names.
+  /// Returns an empty string for "none", and nil if neither is set. Throws if the file is missing.
   package static func chosenPath(option: String?) throws -> String? {
     guard let named = option ?? variable("SFMEDIR_ENCODER") else { return nil }
     if named == none { return "" }
@@ -56,7 +59,8 @@ package enum EncoderSource {
     return named.absolutePath
   }
 
-  /// Fetches the standard encoder unless it is there. A failure is only remarked.
+  /// Downloads the default encoder for embeddings (facebook/dinov2-small) to ``standardPath``,
+  /// unless that file exists. A failed download prints a warning instead of throwing.
   package static func provideStandard(_ output: Output) async throws {
     if Runtime.disk.exists(standardPath) { return }
     do { try await fetch(standardName, digest: nil, to: standardPath, output) } catch let failure
@@ -70,10 +74,10 @@ package enum EncoderSource {
     }
   }
 
-  /// Converts the model, and writes it.
-  /// - Parameters:
-  ///   - source: a folder, or a name on the hub.
-  ///   - digest: the SHA-256 that its weights must have.
+  /// Reads or downloads a pretrained model, converts it to an encoder, and writes that to `path`.
+  ///
+  /// `source` is a folder or a name on the hub. `digest` is the SHA-256, in hexadecimal, that the
+  /// model's weights must have.
   @discardableResult
   package static func fetch(_ source: String, digest: String?, to path: String, _ output: Output)
     async throws

@@ -2,7 +2,7 @@ import Base
 import Glibc
 import Terminal
 
-/// Identifies a process even if its number is reused.
+/// The identity of a process, which stays unique even if its process id is reused.
 package struct ProcessIdentity: Sendable, Equatable {
   package let pid: pid_t
   /// The start time in clock ticks since boot (field 22 of /proc/PID/stat).
@@ -33,7 +33,7 @@ package struct ProcessIdentity: Sendable, Equatable {
   }
 }
 
-/// Reads /proc.
+/// Finds, measures and signals the processes of this machine, through /proc.
 package enum ProcessTable {
   /// The state and start time from /proc/PID/stat. The command name may contain spaces and
   /// brackets, so fields are counted from the last closing bracket.
@@ -73,7 +73,7 @@ package enum ProcessTable {
     return String(text.prefix { !$0.isWhitespace })
   }
 
-  /// Nil if the process does not exist, or all its threads have ended.
+  /// Returns the identity of a process, or nil if it does not exist or all its threads have ended.
   package static func identity(of pid: pid_t) -> ProcessIdentity? {
     guard let line = try? text("/proc/\(pid)/stat"), let (state, ticks) = parse(stat: line),
       state != "X"
@@ -93,7 +93,7 @@ package enum ProcessTable {
     return false
   }
 
-  /// Sends a signal only if the process is still the same.
+  /// Sends a signal to a process, unless it has ended or its process id now belongs to another.
   package static func signal(_ process: ProcessIdentity, _ number: Int32) throws(DiskError) {
     guard isRunning(process) else { return }
     guard kill(process.pid, number) == 0 || errno == ESRCH else {

@@ -6,10 +6,10 @@ import Messages
 import RPC
 import Terminal
 
-/// Prepares a cluster of containers (cluster/containers/compose.yaml).
+/// Prepares the volumes for a new cluster of containers (cluster/containers/compose.yaml).
 ///
-/// The folder has a volume for each node, named ROLE-NUMBER like its host. Each container sees its
-/// own volume at the same path, with the file `config.toml` in it.
+/// All volumes are mounted in one folder, and each is named ROLE-NUMBER like the host of its node.
+/// Each container sees its own volume at the same path, with the file `config.toml` in it.
 package struct ContainerVolumes {
   private let folder: String
   private var nodes: [PlannedNode] = []
@@ -40,7 +40,9 @@ package struct ContainerVolumes {
     }
   }
 
-  /// Writes configurations, keys, join files and logs, and returns the path of the recovery sheet.
+  /// Fills the volumes of a new cluster with configurations, keys, join files and the voters'
+  /// initial Raft logs, and makes the system user `user` their owner. Returns the path of the
+  /// recovery sheet. Throws if the volumes have a cluster already.
   package func prepare(for user: String) async throws -> String {
     let home = "\(folder)/\(Self.person)"
     guard !nodes.contains(where: { Runtime.disk.exists($0.stateDirectory + "/identity") }) else {

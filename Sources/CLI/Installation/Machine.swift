@@ -50,7 +50,13 @@ package final class Machine {
     self.lock = lock
   }
 
-  /// Starts the daemons of a join file, deletes the file, and returns remarks for the person.
+  /// Adds this machine to a cluster: enrols, configures and starts the daemons that the join file
+  /// at `path` admits, and deletes that file. Returns messages to show to the person.
+  ///
+  /// - Parameters:
+  ///   - path: the join file, which has a one-time token for each daemon.
+  ///   - store: the folder or bucket for a slave among the daemons.
+  ///   - takesOver: whether that slave may use the store of an earlier slave with the same name.
   package func join(_ path: String, store: Store?, takesOver: Bool) async throws -> [String] {
     let files = try JoinFile.loadAll(path)
     let members = files.map(\.identity)
@@ -117,7 +123,7 @@ package final class Machine {
       cluster: file.identity.cluster, node: file.identity.node,
       installation: file.token.withBytes { Array(sha256(sha256($0)).prefix(8)).hex })
     if let found = try store.label(), found != own {
-      // Two clusters may have the same names, so only a person can tell.
+      // Two clusters may use the same names, so only a person can decide whose store this is.
       let isSameName = (found.cluster, found.node) == (own.cluster, own.node)
       guard isSameName, takesOver else {
         throw CommandFailure(

@@ -7,15 +7,17 @@ import RPC
 package struct PlannedNode: Sendable {
   package let name: String
   package let role: Role
-  /// Where other nodes call it.
+  /// The address at which other nodes call the daemon.
   package let address: Address
   package let stateDirectory: String
-  /// Nil if the installer joins for the daemon.
+  /// The path of the join file, with whose one-time token the daemon enrols at its first start. It
+  /// is nil if the daemon needs none, for example because the installer enrols it.
   package var joinFile: String?
-  /// Nil keeps a slave's segments in its state folder.
+  /// The folder or bucket of a slave, or nil to keep its segments in its state folder.
   var store: Store?
   var metrics: Address?
-  /// Further lines of TOML. They stand between the planner's keys and its tables.
+  /// Further lines of TOML for the daemon's configuration. ``Planner`` inserts them after the
+  /// top-level settings that it generates, and before the first table.
   package var additions: [String] = []
 
   package init(_ name: String, _ role: Role, at address: Address, stateDirectory: String) {
@@ -32,25 +34,29 @@ package struct PlannedNode: Sendable {
   var authorityFile: String { stateDirectory + "/bucket-authority.pem" }
 }
 
-/// Writes the configurations of `init`, `join`, `restore --install`, `dev up` and Compose
+/// Produces the configuration files for `init`, `join`, `restore --install`, `dev up` and Compose
 /// (docs/design/installation.md). It reads no file. cluster/config explains the settings.
 package struct Planner: Sendable {
   let cluster: String
   let keyControl: Address
-  /// The daemons listen on all networks, announce their addresses, and serve the page with TLS.
+  /// Whether the daemons listen on all networks, announce their addresses, and serve the web page
+  /// with TLS. Otherwise they listen only on 127.0.0.1.
   package var isPublic = true
-  /// The daemons that the files name. Members find all others in the directory.
+  /// The daemons whose addresses are written into the configurations, by role. Members find all
+  /// others in the KCE's directory.
   package var named: [Role: [ServiceClient.Endpoint]] = [:]
   package var sealKeyFile = "/etc/credstore/sfmedir-kce.seal-key"
   package var model = "/usr/share/sfmedir/models/default.safetensors"
   package var encoder: String? = "/usr/share/sfmedir/models/encoder.safetensors"
-  /// Lines for the first KCE; a standby inherits them. At first, one person is the only officer.
+  /// Lines of TOML for the first KCE; a standby inherits them. At first, one person is the only
+  /// officer.
   var policy = ["officers_needed = 1"]
-  /// The address of the page in browsers; nil without a web server.
+  /// The address at which browsers reach the web server, or nil if there is no web server.
   package var page: Address?
 
   static let pagePort: UInt16 = 7480
-  /// Until then, only the disk of the slave has a new shadow.
+  /// The delay before a slave copies new data to its bucket. Until then, only its disk has a new
+  /// shadow.
   static let uploadAfterSeconds = 30
 
   package init(cluster: String, keyControl: Address) {
@@ -63,6 +69,7 @@ package struct Planner: Sendable {
   }
   private var pageURL: String? { page.map { "\(isPublic ? "https" : "http")://\($0)" } }
 
+  /// Returns the text of a daemon's configuration file, with `comment` as its first line.
   package func configuration(of node: PlannedNode, comment: String) -> String {
     let isFirst = node.role == .keyControl && node.address == keyControl
     let common = Self.lines([
@@ -78,7 +85,7 @@ package struct Planner: Sendable {
     ])
   }
 
-  /// The file `cli.toml` of a person.
+  /// Returns the text of a person's configuration file `cli.toml`.
   package func client(stateDirectory: String, joinFile: String?, comment: String) -> String {
     let common = Self.lines([
       "cluster": cluster, "state_directory": stateDirectory, "join_file": joinFile,
@@ -145,7 +152,8 @@ package struct Planner: Sendable {
 
   private typealias Settings = KeyValuePairs<String, (any CustomStringConvertible)?>
 
-  /// A basic string of TOML has all escapes of JSON.
+  /// Returns a line of TOML for each setting with a value. A basic string of TOML has all escapes
+  /// of JSON.
   private static func lines(_ settings: Settings) -> [String] {
     settings.compactMap { key, value in
       value.map { "\(key) = \(JSONValue.string($0.description).text)" }

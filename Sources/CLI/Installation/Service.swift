@@ -8,7 +8,7 @@ import Terminal
 /// A daemon under systemd, with the unit, the user and the paths of cluster/packaging.
 struct Service {
   var node: PlannedNode
-  /// Names the user, the configuration and the state folder.
+  /// The part that the names of the user, the configuration and the state folder share.
   private let stem: String
   private let unit: String
 
@@ -16,7 +16,7 @@ struct Service {
   var isConfigured: Bool { Runtime.disk.exists(configurationPath) }
   private var user: String { "sfmedir-\(stem)" }
 
-  /// - Parameter instance: the number of one of several slaves on this machine, from 1.
+  /// Describes a daemon. `instance` is the number of one of several slaves on this machine, from 1.
   init(_ name: String, _ role: Role, host: String, instance: Int? = nil, store: Store? = nil) {
     let program = role == .gateway ? "pacs" : role.rawValue
     let suffix = name.trimmingPrefix("scs-").replacing("/", with: "-")
@@ -30,7 +30,7 @@ struct Service {
     node.store = store
   }
 
-  /// Throws if the daemon could not start. Changes nothing.
+  /// Checks that the program is installed and can use its store. Changes nothing.
   func check() throws {
     let program = node.role.profile.program
     guard Runtime.disk.exists("/usr/bin/\(program)") else {
@@ -87,14 +87,15 @@ struct Service {
     try Runtime.disk.write(bytes, to: target)
   }
 
-  /// Files that the body makes belong to the daemon.
+  /// Runs `body` as the daemon's user, so that the files which it makes belong to the daemon.
   func asUser<Value>(_ body: () async throws -> Value) async rethrows -> Value {
     let owner = FolderOwner.act(in: node.stateDirectory)
     defer { owner.stop() }
     return try await body()
   }
 
-  /// From now on the unit starts at each boot. A present file stays as it is.
+  /// Writes the daemon's configuration, unless it exists. From then on the unit can start at each
+  /// boot.
   func configure(with planner: Planner) throws {
     if isConfigured { return }
     let comment =
@@ -103,7 +104,7 @@ struct Service {
     try Runtime.disk.write(Array(text.utf8), to: configurationPath, mode: 0o644)
   }
 
-  /// Returns when the daemon serves.
+  /// Enables and restarts the unit, and returns when the daemon serves.
   func start() async throws {
     do {
       try await SystemTool.run("systemctl", "enable", unit)

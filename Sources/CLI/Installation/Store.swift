@@ -5,7 +5,8 @@ import Glibc
 import RPC
 import Terminal
 
-/// Says whose a store is, so that no installation overwrites another. It has no secret.
+/// The file in a store that names its cluster and slave, so that no installation overwrites
+/// another. It has no secret.
 package struct StoreLabel: Equatable, Sendable {
   package let cluster: String
   package let node: String
@@ -22,10 +23,11 @@ package enum Store: Sendable, CustomStringConvertible {
 
   private static let ownPart = "sfmedir"
   private static let labelName = "label.json"
-  /// A slave writes this object into its bucket first.
+  /// The name of the object that a slave writes into its bucket first.
   private static let claimName = "owner"
 
-  /// - Parameter text: the path of a folder, or the URL of a bucket.
+  /// Creates a store from the path of an existing folder or the URL of a bucket. The other
+  /// arguments apply only to buckets.
   package init(_ text: String, credentials: String?, region: String?, authority: String?) throws {
     guard text.contains("://") else {
       guard Runtime.disk.isDirectory(text), let resolved = realpath(text, nil) else {
@@ -63,7 +65,8 @@ package enum Store: Sendable, CustomStringConvertible {
     if case .folder(let path) = self { "\(path)/\(Self.ownPart)" } else { nil }
   }
 
-  /// The file system of a folder, or the server of a bucket.
+  /// What stores can share and lose together: the file system of a folder, or the server of a
+  /// bucket.
   var carrier: String {
     guard case .folder(let path) = self else { return String(description.split(separator: "/")[1]) }
     var status = stat()
@@ -71,7 +74,8 @@ package enum Store: Sendable, CustomStringConvertible {
     return "\(status.st_dev)"
   }
 
-  /// Returns nil if the store is unused. Throws if it has an archive without a label.
+  /// Reads the label that says whose store this is, or returns nil if the store is unused. Throws
+  /// if the store has an archive without a label.
   package func label() throws -> StoreLabel? {
     if let object = try read(Self.labelName).flatMap({ JSONObject(parsing: $0) }),
       let cluster = object.string("cluster"), Identity.isName(cluster),
@@ -86,7 +90,8 @@ package enum Store: Sendable, CustomStringConvertible {
       advice: "the runbook restore shows how 'sfmedir restore' reads it")
   }
 
-  /// Looks also where a slave with a configuration of its own would write.
+  /// Returns whether the store has data. Also looks where a slave with a hand-written configuration
+  /// would write.
   private func hasSegments() throws -> Bool {
     switch self {
     case .folder(let path):
@@ -111,8 +116,8 @@ package enum Store: Sendable, CustomStringConvertible {
     try write(Array((object.line + "\n").utf8), as: Self.labelName)
   }
 
-  /// Writes, reads, lists and deletes in each store. Throws if that fails, or if two names mean the
-  /// same store.
+  /// Checks that each store works, by writing, reading and deleting a small test file. Throws if
+  /// that fails, or if two of the stores turn out to be the same folder or bucket.
   package static func test(_ stores: [Store]) throws {
     let name = "test-" + Runtime.entropy.bytes(8).hex
     var written: [Store] = []

@@ -1,4 +1,4 @@
-/// Says in plain words what one server with these stores survives.
+/// A statement, in plain sentences, of the failures that one server with these stores survives.
 package struct Survival {
   package let lines: [String]
 

@@ -6,7 +6,7 @@ import Terminal
 
 /// Runs programs of the operating system.
 enum SystemTool {
-  /// Returns what the program has printed. Throws if it fails, or takes more than the timeout.
+  /// Runs a program and returns its output. Throws if it fails, or takes longer than the timeout.
   @discardableResult
   static func run(_ words: String..., timeout: Duration = .seconds(120)) async throws -> String {
     let folder = try Runtime.disk.makeTemporaryDirectory(prefix: "sfmedir")
@@ -33,7 +33,7 @@ enum SystemTool {
   static func makeCertificate(for node: PlannedNode, host: String) async throws {
     if Runtime.disk.exists(node.certificateFile) { return }
     let isNumeric = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
-    // Apple's systems accept no longer life.
+    // Apple's systems accept no certificate that is valid for more than 825 days.
     try await run(
       "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
       "-days", "825", "-subj", "/CN=\(host.prefix(64))",

@@ -1,10 +1,11 @@
 import ArgumentParser
 import Base
 
-/// The words that a person has typed, prepared for the parser.
+/// The arguments of the command line as a person has typed them, prepared for the parser.
 package struct CommandWords {
-  /// Options that all commands have are behind the command, so that 'sfmedir --config FILE status'
-  /// works. A missing 'admin' is added.
+  /// The command-line arguments as the parser needs them. Options that all commands share are moved
+  /// behind the command, so that 'sfmedir --config FILE status' works. If a subcommand of 'admin'
+  /// was typed without 'admin', that word is inserted.
   package let arguments: [String]
   private let root: any ParsableCommand.Type
 
@@ -33,7 +34,8 @@ package struct CommandWords {
     arguments = rest[..<end] + leading + rest[end...]
   }
 
-  /// The first word that is no command, and the whole command that it resembles most.
+  /// A correction for a mistyped command: the first word that is no command, and the whole command
+  /// that it resembles most. Nil if no command is close.
   package var suggestion: (typed: String, meant: String)? {
     var (command, path): (any ParsableCommand.Type, String) = (root, root._commandName)
     for word in arguments.prefix(while: { !$0.hasPrefix("-") && $0 != "help" }) {

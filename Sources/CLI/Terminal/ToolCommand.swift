@@ -17,8 +17,8 @@ package struct OutputOptions: ParsableArguments, Sendable {
 /// A command that reports errors in the common format and ends with an exit code.
 package protocol ToolCommand: AsyncParsableCommand, Sendable {
   var outputOptions: OutputOptions { get }
-  /// Throws errors that make the whole command fail. If single items fail, reports them and returns
-  /// `someFailed`.
+  /// Runs the command and returns its exit code. Throws errors that make the whole command fail. If
+  /// single items fail, reports them and returns `someFailed`.
   func execute(_ output: Output) async throws -> ExitStatus
   /// Whether the command waits for events that may never come. If true, it does not report that it
   /// is still working.
@@ -39,7 +39,7 @@ extension ToolCommand {
           await output.idleMessages.run(say: { output.remark($0) })
         }
         defer { remarks.cancel() }
-        // Commands read files and wait for terminals wherever they need to.
+        // Run on a thread that may block, because commands read files and wait for terminals.
         return try await BlockingQueue.forProgram().host { try await command.execute(output) }
       }
     } catch {

@@ -2,7 +2,7 @@ import Base
 import Messages
 import RPC
 
-/// The alarms of a daemon. Each stays open until a person acknowledges it.
+/// The alarms of a daemon. Each alarm stays open until a person acknowledges it.
 ///
 /// Its file has two slots of a fixed size, which are overwritten in turn. So a change needs no free
 /// space, and a torn write leaves the other slot (docs/formats/audit.md#open-alarms).
@@ -10,7 +10,7 @@ public final class AlarmBoard: Sendable {
   private struct State {
     /// Invariant: each action has at most one open and one acknowledged entry.
     var alarms: [RaisedAlarm] = []
-    /// The newest slot. Absent until the file has been read.
+    /// The newest slot of the file, or nil until the file has been read.
     var saved: Slot?
     var isHeldByCluster = false
   }
@@ -20,7 +20,7 @@ public final class AlarmBoard: Sendable {
     var alarms: [RaisedAlarm] = []
   }
 
-  /// Actions are constants, and no daemon has enough of them to fill a slot.
+  /// The size of one slot. Actions are constants, and no daemon has enough of them to fill a slot.
   static let slotBytes = 32 << 10
   private static let headerBytes = 16
   private static let shownMilliseconds: UInt64 = 30 * 86_400_000
@@ -39,7 +39,8 @@ public final class AlarmBoard: Sendable {
 
   public var open: [RaisedAlarm] { state.withLock { $0.alarms.filter(\.isOpen) } }
 
-  /// The open alarms and the recently acknowledged ones, because a thief may have closed those.
+  /// The open alarms, and the alarms that were acknowledged in the last 30 days. The latter are
+  /// shown because an attacker may have acknowledged them.
   public var shown: [RaisedAlarm] {
     let now = clock.wallMilliseconds()
     return state.withLock { $0.alarms }.filter {
@@ -47,13 +48,16 @@ public final class AlarmBoard: Sendable {
     }
   }
 
-  /// A file that has not been read may have an alarm too.
+  /// Whether expiry must pause because an alarm about loss is open, here or elsewhere in the
+  /// cluster. Also true until the file has been read, because the file may have such an alarm.
   var holdsExpiry: Bool {
     state.withLock {
       $0.saved == nil || $0.isHeldByCluster || $0.alarms.contains { $0.isOpen && $0.isLoss }
     }
   }
 
+  /// Notes from the KCE's bulletin whether any daemon has an open alarm about a loss of data. While
+  /// one has, deleted data must not be destroyed for good.
   public func follow(_ bulletin: Bulletin) {
     state.withLock { $0.isHeldByCluster = bulletin.holdsExpiry }
   }
@@ -67,7 +71,7 @@ public final class AlarmBoard: Sendable {
     state.withLock { $0.alarms.open(alarm) }
   }
 
-  /// Closes the alarms that are still as the person has seen them, and returns these.
+  /// Closes the open alarms that have not changed since the person saw them, and returns them.
   func close(_ seen: [RaisedAlarm], by person: String) -> [RaisedAlarm] {
     let now = clock.wallMilliseconds()
     return state.withLock { state in
@@ -151,7 +155,7 @@ extension RaisedAlarm {
 }
 
 extension [RaisedAlarm] {
-  /// Adds an alarm, which takes the place of an open one with its action.
+  /// Adds an alarm, and merges it with the open alarm of the same action if there is one.
   fileprivate mutating func open(_ alarm: RaisedAlarm) {
     var alarm = alarm
     if let index = firstIndex(where: { $0.isOpen && $0.action == alarm.action }) {

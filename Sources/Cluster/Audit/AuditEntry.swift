@@ -3,16 +3,17 @@ import RPC
 
 extension AuditEntry {
   static let maximumFiles = 10_000
-  /// The outcome of the entry before a change, if the audit is required.
+  /// The value of `outcome` in an audit entry that is written before a call changes anything, when
+  /// the call's result is not known yet. Such entries exist only if `audit_required` is set.
   public static let begun = "BEGUN"
 
-  /// The action in plain words.
+  /// The entry's action in plain words, such as "searched".
   public var verb: String { AuditPolicy.actions[action]?.verb ?? shortAction }
 
   /// The action without the package of its method.
   var shortAction: String { String(action.trimmingPrefix("sfmedir.v1.")) }
 
-  /// An upper bound that is cheap to compute.
+  /// An upper bound of the entry's encoded size that is cheap to compute.
   var maximumBytes: Int { 2000 + detail.utf8.count + 18 * files.count }
 
   init(_ event: JournalEvent, _ detail: String = "") {
@@ -37,14 +38,15 @@ enum JournalEvent: String {
 
   var isAlarm: Bool { [.disabled, .damaged, .lost, .counted].contains(self) }
 
-  /// Strangers and overload cause refusals, so their count needs no acknowledgement.
+  /// Whether the event opens an alarm that a person must acknowledge. Callers without a certificate
+  /// and overload cause refusals, so the count of refusals opens none.
   var staysOpen: Bool { isAlarm && self != .counted }
 }
 
 extension AuditFilter {
   public static let maximumFiles = 20_000
 
-  /// Compares everything but the files.
+  /// Whether the entry passes the filter's time, alarm and person. File ids are not compared.
   func matches(_ entry: AuditEntry) -> Bool {
     guard entry.timeMilliseconds >= sinceMilliseconds, entry.alarm || !onlyAlarms else {
       return false

@@ -1,6 +1,6 @@
 import Base
 
-/// The files of a journal. All methods block.
+/// The folder with the segment files of an audit journal. All methods block on the disk.
 public struct AuditFolder: Sendable {
   let path: String
   let disk: any Disk
@@ -10,7 +10,7 @@ public struct AuditFolder: Sendable {
     self.disk = disk
   }
 
-  /// The numbers of the segments, oldest first.
+  /// Returns the numbers of the audit journal's segments, oldest first.
   public func numbers() throws(DiskError) -> [UInt64] {
     try disk.listDirectory(path).compactMap { name in
       UInt64(name.prefix(10)).flatMap { AuditSegment.name($0) == name ? $0 : nil }

@@ -11,7 +11,8 @@ final class AuditJournal: Sendable {
   struct Status {
     var entries: UInt64 = 0
     var lostEntries: UInt64 = 0
-    /// Readers stop here, so that they never see an entry that a power failure could undo.
+    /// The end of the flushed entries. Readers stop here, so that they never see an entry that a
+    /// power failure could undo.
     var flushed = JournalPosition()
     /// Why entries cannot be recorded now.
     var problem: String?
@@ -30,17 +31,17 @@ final class AuditJournal: Sendable {
 
   private struct State {
     var status = Status()
-    /// Nil while a thread uses it, and after ``close()``.
+    /// The writer, or nil while a thread uses it and after ``close()``.
     var writer: AuditWriter?
     var isClosed = false
     var pending: ArraySlice<Pending> = []
     var pendingBytes = 0
     var reportedLosses: UInt64 = 0
-    /// If true, only ``maintain()`` tries again.
+    /// Whether the last write has failed. If so, only ``maintain()`` tries again.
     var lastWriteFailed = false
     var waiters: [UInt64: Waiter] = [:]
     var waiterCount: UInt64 = 0
-    /// If not nil, a flush is scheduled.
+    /// The file and the end of the entries that await a flush. If not nil, a flush is scheduled.
     var unflushed: (file: any DiskFile, end: JournalPosition)?
     var flushWaiters: [UInt64] = []
     var flushBeganNanoseconds: UInt64?
@@ -54,7 +55,8 @@ final class AuditJournal: Sendable {
 
   private static let flushDelayMilliseconds = 100
   private static let timeoutNanoseconds: UInt64 = 20_000_000_000
-  /// If a write or a flush takes longer, callers' threads do not write for a while.
+  /// The duration above which a write or a flush counts as slow. Callers' threads then do not write
+  /// for a while.
   private static let slowNanoseconds: UInt64 = 20_000_000
   private static let maximumDirectBytes = 8 << 10
   private static let maximumPendingBytes = 64 << 20
@@ -67,7 +69,7 @@ final class AuditJournal: Sendable {
   private let writing = BlockingQueue()
   private let flushing = BlockingQueue()
 
-  /// The first entry opens the folder.
+  /// Creates a journal without touching the disk. The first entry opens the folder.
   init(_ folder: AuditFolder, node: String, clock: any Clock, segmentBytes: Int = 8 << 20) {
     self.folder = folder
     self.node = node
@@ -78,8 +80,9 @@ final class AuditJournal: Sendable {
 
   var status: Status { state.withLock { $0.status } }
 
-  /// Returns false if the disk fails or is too slow. The entry then waits in memory, up to a limit.
-  /// Cancellation does not end the wait.
+  /// Appends an entry, and waits until it is written or flushed. Returns false if the disk fails or
+  /// is too slow. The entry then waits in memory, up to a limit. Cancellation does not end the
+  /// wait.
   @discardableResult
   func append(_ entry: AuditEntry, _ durability: Durability) async -> Bool {
     let item = Pending(entry: stamped(entry), durability: durability)
@@ -121,7 +124,8 @@ final class AuditJournal: Sendable {
     return entry
   }
 
-  /// Nil if the entry must go through the queue.
+  /// Writes an entry on the caller's thread, and returns whether that succeeded. Returns nil if the
+  /// entry must go through the queue.
   private func writeDirectly(_ item: Pending) -> Bool? {
     guard item.entry.maximumBytes <= Self.maximumDirectBytes else { return nil }
     let now = clock.monotonicNanoseconds()
@@ -138,7 +142,7 @@ final class AuditJournal: Sendable {
     return withoutWaiting { write(item, writer) }
   }
 
-  /// Returns whether the continuation will be resumed.
+  /// Queues an entry for the writer. Returns whether the continuation will be resumed.
   private func enqueue(_ item: Pending, _ continuation: CheckedContinuation<Bool, Never>) -> Bool {
     let deadline = clock.monotonicNanoseconds() + Self.timeoutNanoseconds
     return state.withLock { state in

@@ -3,9 +3,13 @@ import Messages
 import RPC
 
 extension AuditLog: CallAuditor {
-  /// So many ids take as much space as an entry without ids.
+  /// The number of file ids that count as one more call in a caller's budget. They take as much
+  /// space as an entry without ids.
   private static let filesPerCall = 16
 
+  /// Decides whether an incoming call may begin. Throws if the caller exceeds its allowed rate of
+  /// audited calls, or if `audit_required` is set and the audit journal cannot be written. Calls of
+  /// ``AuditSettings/exemptMethods`` always pass.
   public func admit(_ context: CallContext) async throws(RPCError) {
     if settings.exemptMethods.contains(context.method) { return }
     guard takeCall(context) else {
@@ -23,6 +27,9 @@ extension AuditLog: CallAuditor {
     guard await journal.append(entry, .flushed) else { throw Self.unavailable.asRefusal }
   }
 
+  /// Writes the audit entry of a finished call. Routine calls (``AuditSettings/exemptMethods``) and
+  /// redirections to the leader usually get none. Throws if `audit_required` is set and the entry
+  /// cannot be written.
   public func record(
     _ context: CallContext, files: [[UInt8]], detail: String, error: RPCError?
   ) async throws(RPCError) {
@@ -44,6 +51,8 @@ extension AuditLog: CallAuditor {
     if settings.isRequired, !isRecorded { throw Self.unavailable }
   }
 
+  /// Writes the audit entry of a refused call, and raises an alarm if a daemon has called a method
+  /// that its role forbids.
   public func recordRefusal(_ context: CallContext, _ error: RPCError) async {
     // No daemon calls a method that its role forbids, so somebody else has its key. Refusals with a
     // reason, such as a revoked key, happen to honest daemons too. The web server passes on the

@@ -18,7 +18,11 @@ public final class AuditLog: AuditTrail {
   static let unavailable = RPCError(
     .auditUnavailable, "the audit journal cannot be written; check the daemon's disk and its log")
 
-  /// - Parameter workers: a group that only ``stop()`` stops, because other workers record events.
+  /// Creates the audit log of a daemon in `folder`, and starts the worker that retries failed
+  /// writes.
+  ///
+  /// - Parameter workers: the group for the log's own background jobs. Only ``stop()`` may stop it,
+  ///   because the daemon's other workers record events until they end.
   public init(_ folder: AuditFolder, node: Identity, settings: AuditSettings, workers: Workers) {
     let (clock, logger) = (workers.clock, workers.logger)
     (self.node, self.settings, self.workers, self.clock) = (node, settings, workers, clock)
@@ -36,10 +40,12 @@ public final class AuditLog: AuditTrail {
     }
   }
 
-  /// The auditor for the daemon's server; nil if calls are not recorded.
+  /// This log as the hook with which the RPC server records its calls, or nil if the configuration
+  /// turns the recording of calls off.
   public var auditor: (any CallAuditor)? { settings.isEnabled ? self : nil }
 
-  /// Records the start, and begins export and expiry. A failing disk does not stop the daemon.
+  /// Records the daemon's start, and starts the workers that export and expire audit entries. A
+  /// failing disk does not stop the daemon.
   public func start() async {
     await journal.append(AuditEntry(settings.isEnabled ? .started : .disabled), .flushed)
     // The worker reports a failure, and retries.
@@ -63,7 +69,7 @@ public final class AuditLog: AuditTrail {
     }
   }
 
-  /// Flushes and closes the journal. Call it after the last call has ended.
+  /// Flushes and closes the audit journal. Call it after the daemon's last call has ended.
   public func stop() async {
     await summarizeRefusals()
     if settings.isEnabled { await journal.append(AuditEntry(.stopped), .flushed) }
@@ -75,11 +81,15 @@ public final class AuditLog: AuditTrail {
   }
 
   public var alarms: AlarmBoard { journal.alarms }
+  /// Whether deleted data must be kept beyond its usual time, because an alarm about a loss of data
+  /// is open at this daemon or another one. It is also true until the stored alarms have been read.
   public var holdsExpiry: Bool { alarms.holdsExpiry }
 
-  /// Why entries cannot be recorded now.
+  /// The reason why audit entries cannot be recorded now, or nil if they can.
   public var problem: String? { journal.status.problem }
 
+  /// Records an event durably. If the event is an alarm, it stays open until a person acknowledges
+  /// it.
   public func record(_ event: AuditEvent) async throws {
     if event.isAlarm {
       alarms.raise(
@@ -89,7 +99,8 @@ public final class AuditLog: AuditTrail {
     try await recordWithoutOpening(event)
   }
 
-  /// Records an event. An alarm needs no acknowledgement at this daemon.
+  /// Writes an event durably to the audit journal. Unlike ``record(_:)``, it opens no alarm that a
+  /// person must acknowledge, even if the event is marked as an alarm.
   public func recordWithoutOpening(_ event: AuditEvent) async throws {
     let entry = AuditEntry(
       person: event.person.harmless(300), site: Identity(uri: event.person)?.site ?? "",
@@ -99,7 +110,8 @@ public final class AuditLog: AuditTrail {
     guard await append(entry, files: event.files, .flushed) else { throw Self.unavailable }
   }
 
-  /// Closes the alarms that a person has seen, and returns these.
+  /// Closes the alarms that `person` acknowledges, and returns the closed ones. `seen` has the
+  /// alarms as they were shown to the person; an alarm that has changed since stays open.
   ///
   /// This works on a full disk too, because an open alarm may keep the disk from being freed.
   public func acknowledge(_ seen: [RaisedAlarm], by person: Identity) async -> [RaisedAlarm] {
@@ -114,6 +126,7 @@ public final class AuditLog: AuditTrail {
     return closed
   }
 
+  /// Adds the audit's alarms, counters and failures to a page of metrics.
   public func collect(into page: inout MetricsPage) {
     for (action, kind) in Dictionary(grouping: alarms.shown, by: \.action) {
       page.time(
@@ -137,7 +150,8 @@ public final class AuditLog: AuditTrail {
       "sfmedir_audit_export_failing", "Whether the export to syslog fails.", export.isFailing)
   }
 
-  /// Writes several entries if the ids do not fit into one.
+  /// Appends an entry with file ids, or several entries if the ids do not fit into one. Returns
+  /// whether all were recorded.
   func append(
     _ entry: AuditEntry, files: [[UInt8]], _ durability: AuditJournal.Durability
   ) async -> Bool {

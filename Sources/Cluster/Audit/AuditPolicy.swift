@@ -2,8 +2,8 @@ import Messages
 
 /// How the audit treats each method. A method that is missing here is recorded under its name.
 enum AuditPolicy {
-  /// Status polling and the routine traffic between daemons. Such a call is recorded only if its
-  /// permission is refused, or if its handler adds something to the entry.
+  /// The methods for status polling and for the routine traffic between daemons. Such a call is
+  /// recorded only if its permission is refused, or if its handler adds something to the entry.
   static let exempt: Set<String> = [
     HealthMethods.check.name,
     HealthMethods.watch.name,
@@ -46,7 +46,7 @@ enum AuditPolicy {
     PacsGatewayMethods.gatewayStatus.name,
   ]
 
-  /// The word for auditors, and the event of the export.
+  /// The verb that auditors see and the DICOM event of the export, for each action.
   static let actions: [String: (verb: String, event: DicomEvent)] = [
     ImageUserMethods.queryImages.name: ("searched", .query),
     MasterCloudMethods.searchCodes.name: ("searched", .query),

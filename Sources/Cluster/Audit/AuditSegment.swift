@@ -1,9 +1,9 @@
 import Base
 import Messages
 
-/// The bytes of one file of a journal (docs/formats/audit.md).
+/// The bytes of one file of an audit journal (docs/formats/audit.md).
 public struct AuditSegment: Sendable {
-  /// No daemon writes a larger file.
+  /// The size limit of a segment file. No daemon writes a larger one.
   public static let maximumBytes = 16 << 20
   static let maximumRecordBytes = 256 << 10
   private static let headerBytes = 16
@@ -112,7 +112,8 @@ public struct AuditSegment: Sendable {
   }
 }
 
-/// The number and the hash of an entry. The hash covers all earlier entries.
+/// The sequence number and the hash of the last entry of an audit journal's hash chain. The hash
+/// covers all earlier entries.
 public struct ChainTip: Sendable, Equatable {
   public let sequence: UInt64
   public let hash: [UInt8]

@@ -3,7 +3,7 @@ import Messages
 import RPC
 
 extension AuditLog {
-  /// Adds the methods for auditors.
+  /// Registers the RPC methods with which auditors search and copy the audit journal.
   public func register(on router: inout Router) {
     let service = AuditService(node: node, journal: journal)
     router.streaming(AuditJournalMethods.searchAudit) { try await service.search($0) }
@@ -13,7 +13,7 @@ extension AuditLog {
 
 /// Reads the journal for auditors.
 private struct AuditService: Sendable {
-  /// Each call holds a segment in memory.
+  /// The most concurrent calls of one caller. Each call holds a segment in memory.
   private static let maximumCallsOfCaller = 2
   private static let replyBytes = 512 << 10
 
@@ -22,7 +22,8 @@ private struct AuditService: Sendable {
   let reading = BlockingQueue()
   let running = Locked<[Identity: Int]>([:])
 
-  /// The site to which an auditor is limited, because this journal covers other sites too.
+  /// Returns the site to whose entries an auditor is limited because this journal covers other
+  /// sites too, or nil if the auditor may read all entries.
   private func limit(of auditor: Identity) -> String? {
     node.role.servesOneSite || auditor.site == Identity.mainSite ? nil : auditor.site
   }

@@ -1,18 +1,23 @@
 /// The key `audit_required` and the table `[audit]` of a daemon's configuration.
 public struct AuditSettings: Sendable, Equatable {
-  /// Whether calls are recorded. Events are always recorded.
+  /// Whether calls are recorded in the audit journal. Events are always recorded.
   public var isEnabled = true
-  /// Whether calls that cannot be recorded are refused.
+  /// Whether calls are refused if the audit journal cannot record them.
   public var isRequired = false
-  /// Routine methods. Their calls are recorded only if they are refused or add to the entry.
+  /// The names of routine methods. Their calls are recorded only if they are refused, or if the
+  /// handler adds files or a detail to the audit entry.
   public var exemptMethods = AuditPolicy.exempt
-  /// The actions to record for methods that the auditors' program does not know.
+  /// The texts that audit entries record as their action in place of an RPC method's name, keyed by
+  /// that name. They give readable names to methods that `sfmedir` does not know, such as those of
+  /// training.
   public var actionNames: [String: String] = [:]
-  /// Six years (45 CFR 164.316(b)(2)).
+  /// The number of days for which audit entries are kept. The default is six years (45 CFR
+  /// 164.316(b)(2)).
   public var retentionDays = 2192
-  /// The lasting rate of one person's calls. A daemon may make ten times as many.
+  /// The sustained rate of calls that one person may make. A daemon may make ten times as many.
   public var callsPerSecond = 100
-  /// The stream socket of this machine's syslog daemon; nil: no export.
+  /// The path of the stream socket of this machine's syslog daemon, to which audit entries are
+  /// exported. Nil turns the export off.
   public var syslogSocket: String?
 
   public init() {}

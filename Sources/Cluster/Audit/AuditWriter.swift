@@ -8,7 +8,7 @@ final class AuditWriter: @unchecked Sendable {
   private let segmentBytes: Int
   private var lock: (any DiskLock)?
   private var tip = ChainTip.empty
-  /// Nil if the next entry begins a segment.
+  /// The open segment file, or nil if the next entry begins a new segment.
   private(set) var file: (any DiskFile)?
   private(set) var end = JournalPosition()
 
@@ -20,7 +20,7 @@ final class AuditWriter: @unchecked Sendable {
   /// Whether an append takes one write and no flush.
   var hasRoom: Bool { file != nil && end.offset < segmentBytes }
 
-  /// Finds the end of the chain, unless that is done. Never changes a segment.
+  /// Locks the folder and finds the end of the chain, unless that is done. Never changes a segment.
   ///
   /// - Returns: entries about damage, which must be appended next.
   func open() throws(DiskError) -> [AuditEntry] {
@@ -58,7 +58,8 @@ final class AuditWriter: @unchecked Sendable {
     return notes
   }
 
-  /// After a failure, the same entry must be appended next. It overwrites its incomplete copy.
+  /// Appends an entry without flushing it. After a failure, the same entry must be appended next;
+  /// it then overwrites its incomplete copy.
   func append(_ entry: AuditEntry) throws(DiskError) {
     if !hasRoom { try beginSegment() }
     var next = tip

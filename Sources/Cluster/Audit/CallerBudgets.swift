@@ -22,7 +22,7 @@ struct CallerBudgets {
   static let burstSeconds = 3000
   static let refusalsOfMember = 10_000
   static let refusalsOfNetwork = 1000
-  /// Further networks share one budget.
+  /// The most callers with a budget of refusals before further networks share one budget.
   private static let maximumCallers = 64
 
   private let callsPerSecond: Int
@@ -34,7 +34,7 @@ struct CallerBudgets {
 
   init(callsPerSecond: Int) { self.callsPerSecond = callsPerSecond }
 
-  /// Returns false if the caller's budget is used up.
+  /// Charges one call to the caller's budget. Returns false if the budget is used up.
   mutating func takeCall(of caller: Identity, at now: UInt64) -> Bool {
     let rate = callsPerSecond * (caller.role.isPerson ? 1 : 10)
     let full = TokenBucket(capacity: rate * Self.burstSeconds, perSecond: Double(rate), at: now)
@@ -45,10 +45,11 @@ struct CallerBudgets {
     return calls[caller, default: full].take(at: now)
   }
 
-  /// Counts an entry that is written already as further calls.
+  /// Charges `count` further calls for a large entry that is written already.
   mutating func charge(_ count: Int, to caller: Identity) { debts[caller, default: 0] += count }
 
-  /// Returns false if the refusal gets no entry of its own. It is counted then.
+  /// Charges one refusal to the caller's budget. Returns false if the budget is used up; the
+  /// refusal then gets no entry of its own, and is only counted.
   mutating func takeRefusal(of caller: Caller, at now: UInt64) -> Bool {
     var caller = caller
     var full = TokenBucket(capacity: Self.refusalsOfMember, perSecond: 10, at: now)

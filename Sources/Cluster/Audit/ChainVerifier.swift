@@ -1,15 +1,17 @@
 import Messages
 
-/// Finds the places at which a journal was changed.
+/// Checks the hash chain of an audit journal, and finds the places at which it was changed.
 public struct ChainVerifier: Sendable {
+  /// A place at which an audit journal fails its verification.
   public struct Finding: Sendable, Equatable {
     public let file: String
-    /// The number of the entry that belongs at this place.
+    /// The sequence number of the audit entry that belongs at the faulty place.
     public let entry: UInt64
     public let offset: Int
     public let problem: Problem
   }
 
+  /// The ways in which an audit journal can fail its verification.
   public enum Problem: String, Sendable {
     case changed = "the entry was changed"
     case misplaced = "entries are missing or out of order"
@@ -24,23 +26,25 @@ public struct ChainVerifier: Sendable {
 
   public private(set) var tip = ChainTip.empty
   public private(set) var entries = 0
-  /// The time of the oldest entry.
+  /// The time of the oldest audit entry, in milliseconds since 1970.
   public private(set) var sinceMilliseconds: UInt64 = 0
-  /// Nil once the chain has reached it.
+  /// The tip of the last verification, or nil once the chain has reached that tip.
   private var remembered: ChainTip?
   private var found: [Finding] = []
   /// Torn tails for which no entry has vouched yet, by their description.
   private var tails: [String: Finding] = [:]
   /// The entries before the first one, until an entry says that they have expired.
   private var missingStart: (last: UInt64, finding: Finding)?
-  /// Damage explains the gap that follows it.
+  /// Whether the last piece was damaged, which explains a gap before the next entry.
   private var followsDamage = false
   private var place = (file: AuditSegment.name(1), offset: 0)
 
+  /// Creates a verifier that has seen no segment yet.
+  ///
   /// - Parameter remembered: the tip at the last verification.
   public init(remembered: ChainTip? = nil) { self.remembered = remembered }
 
-  /// The findings if the journal ends here.
+  /// The faults of the audit journal, assuming that it ends with the last added segment.
   public var findings: [Finding] {
     var all = found + tails.values.sorted { $0.file < $1.file }
     if let missingStart { all.insert(missingStart.finding, at: 0) }
@@ -49,7 +53,7 @@ public struct ChainVerifier: Sendable {
     return all
   }
 
-  /// Checks the next segment.
+  /// Checks the next segment of the audit journal. Add the segments oldest first.
   public mutating func add(_ segment: AuditSegment) {
     place = (AuditSegment.name(segment.number), 0)
     for piece in segment.pieces() where found.count + tails.count < Self.maximumFindings {

@@ -5,7 +5,8 @@ import RPC
 
 /// An entry as DICOM audit messages (PS3.15 A.5) in syslog frames (A.6, RFC 5424 and RFC 5425).
 struct DicomMessage {
-  /// Keeps usual messages below the 8 KiB that receivers accept by default.
+  /// The most file ids in one message. The limit keeps usual messages below the 8 KiB that
+  /// receivers accept by default.
   private static let filesPerMessage = 10
   private static let privateScheme = "99SFMEDIR"
 
@@ -21,7 +22,7 @@ struct DicomMessage {
     let usual = AuditPolicy.actions[entry.action]?.event ?? .security
     event = entry.alarm || entry.refused ? .security : usual
     node = Identity(uri: entry.node)
-    // The style truncates, so the half keeps rounding errors from changing the millisecond.
+    // The style truncates, so add half a millisecond against rounding errors.
     let seconds = (Double(min(entry.timeMilliseconds, 1 << 47)) + 0.5) / 1000
     time = Date.ISO8601FormatStyle(includingFractionalSeconds: true)
       .format(Date(timeIntervalSince1970: seconds))
@@ -134,7 +135,7 @@ struct DicomMessage {
 
   private func base64(_ text: String) -> String { Data(text.utf8).base64EncodedString() }
 
-  /// The result is ASCII, so the message needs no byte order mark.
+  /// Escapes a text for XML. The result is ASCII, so the message needs no byte order mark.
   private func escaped(_ text: String) -> String {
     var result = ""
     for scalar in text.harmless(1000).unicodeScalars {

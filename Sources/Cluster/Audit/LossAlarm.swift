@@ -1,8 +1,9 @@
 import Base
 import RPC
 
-/// Raises an alarm when a large part of an archive waits for its destruction, and again whenever
-/// that part has grown by as much. It watches a level, not a rate, so a slow thief is noticed too.
+/// Raises an alarm when a large part of an archive is due for deletion, and again after each
+/// further large increase. It watches the total amount, not a rate, so an attacker who deletes
+/// slowly is noticed too.
 public final class LossAlarm: Sendable {
   private let action: String
   private let audit: (any AuditTrail)?
@@ -12,9 +13,11 @@ public final class LossAlarm: Sendable {
     (self.action, self.audit) = (action, audit)
   }
 
-  /// The limit is a tenth of the total, but at least 20 and at most 10,000.
+  /// Raises the alarm if `count`, the number of items that are due for deletion, has grown by a
+  /// tenth of `total`. The growth is measured from the lowest count since the last alarm, or from 0
+  /// before the first. The required growth is at least 20 and at most 10,000.
   ///
-  /// - Parameter what: completes "COUNT of TOTAL ...".
+  /// - Parameter what: the rest of the alarm's text, which begins with "COUNT of TOTAL".
   public func check(_ count: UInt64, of total: UInt64, _ what: String) async throws {
     let isDue = reported.withLock { reported in
       reported = min(reported, count)

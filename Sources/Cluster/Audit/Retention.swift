@@ -2,10 +2,12 @@ import Base
 import Messages
 
 extension AuditJournal {
-  /// Deletes the oldest segments if all their entries are older than a time, and records that.
+  /// Deletes the oldest segments if all their entries are older than `limit`, and records that.
   ///
   /// - Parameters:
-  ///   - now: later entries have a wrong date. They expire with the entries that follow them.
+  ///   - limit: the time before which entries expire, in milliseconds since 1970.
+  ///   - now: the present time. Later entries have a wrong date, and expire with the entries that
+  ///     follow them.
   ///   - kept: the first segment that must stay.
   func expire(
     beforeMilliseconds limit: UInt64, at now: UInt64 = .max, keeping kept: UInt64

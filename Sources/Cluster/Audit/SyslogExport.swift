@@ -13,7 +13,8 @@ final class SyslogExport: Sendable {
   }
 
   private static let windowBytes = 2 << 20
-  /// A batch should fit into the socket's buffer, so that a slow receiver gets no half message.
+  /// The size of a batch. It should fit into the socket's buffer, so that a slow receiver gets no
+  /// half message.
   private static let batchBytes = 64 << 10
 
   private let journal: AuditJournal
@@ -21,7 +22,7 @@ final class SyslogExport: Sendable {
   private let timeoutSeconds: Int
   private let logger: Logger
   private let failing = Locked(false)
-  /// Nil until the file of the cursor has been read.
+  /// The cursor, or nil until its file has been read.
   private let position = Locked<JournalPosition?>(nil)
   /// A batch that a slow receiver can still read. Sending it again would duplicate it.
   private let unconfirmed = Locked<Delivery?>(nil)
@@ -33,7 +34,7 @@ final class SyslogExport: Sendable {
     self.logger = logger
   }
 
-  /// The receiver has all entries before this position.
+  /// The position before which the receiver has all entries.
   var cursor: JournalPosition { position.withLock { $0 } ?? JournalPosition() }
   var isFailing: Bool { failing.withLock { $0 } }
   private var cursorPath: String { "\(journal.folder.path)/exported" }
@@ -96,9 +97,10 @@ final class SyslogExport: Sendable {
     try Runtime.disk.write(bytes, to: cursorPath)
   }
 
-  /// Syslog has no acknowledgements, but rsyslog closes a stream only after it has sent all its
-  /// messages. A crash closes it too, so an empty second stream shows that rsyslog still runs.
-  /// The idle connection shows that it has not restarted.
+  /// Advances the cursor if rsyslog has taken the batch, and throws otherwise. Syslog has no
+  /// acknowledgements, but rsyslog closes a stream only after it has sent all its messages. A crash
+  /// closes it too, so an empty second stream shows that rsyslog still runs. The idle connection
+  /// shows that it has not restarted.
   private func confirm(_ delivery: Delivery) throws {
     do throws(DiskError) {
       try delivery.socket.finish()
@@ -111,7 +113,7 @@ final class SyslogExport: Sendable {
     try advance(to: delivery.end)
   }
 
-  /// The start of the journal if the file is missing or invalid.
+  /// Reads the cursor's file. Returns the start of the journal if the file is missing or invalid.
   private func storedCursor(before end: JournalPosition) -> JournalPosition {
     guard let bytes = try? Runtime.disk.read(cursorPath, maximumBytes: 20),
       UInt32(bigEndian: bytes, at: 16) == Checksum.crc32c(Array(bytes.prefix(16))),

@@ -5,12 +5,12 @@ import Glibc
 import Logging
 import RPC
 
-/// The settings of every daemon.
+/// The settings that all daemons have in common.
 public struct CommonConfiguration: Sendable, Equatable {
   public var cluster: String
   public var node: String
   public var listen: Address
-  /// The address that the node reports to the KCE; nil: the one at which it listens.
+  /// The address that the node reports to the KCE. If nil, it reports the one at which it listens.
   public var publicAddress: Address?
   public var stateDirectory: String
   /// The address of the KCE; nil for the first KCE itself.
@@ -18,7 +18,7 @@ public struct CommonConfiguration: Sendable, Equatable {
   public var joinFile: String?
   public var logLevel: Logger.Level
   public var shutdownGraceSeconds: Int
-  /// The address for GET /metrics; nil: none.
+  /// The address at which the daemon serves GET /metrics, or nil if it serves no metrics.
   public var metrics: Address?
   public var audit = AuditSettings()
   public var permissions = PermissionTable.cluster
@@ -40,9 +40,13 @@ public struct CommonConfiguration: Sendable, Equatable {
     self.metrics = metrics
   }
 
+  /// Reads the settings that all daemons have from a configuration file.
+  ///
   /// - Parameters:
-  ///   - needsKeyControl: false for the KCE itself.
-  ///   - credentials: if they have a join file, it is used instead of the configured one.
+  ///   - needsKeyControl: whether the KCE's address `key_control` is required; false for the KCE
+  ///     itself.
+  ///   - credentials: the files that systemd passes to the service. A join file among them is used
+  ///     instead of the configured one.
   public init(
     _ file: ConfigurationFile, needsKeyControl: Bool = true,
     credentials: ServiceCredentials = ServiceCredentials()
@@ -64,7 +68,7 @@ public struct CommonConfiguration: Sendable, Equatable {
     audit = try AuditSettings(file)
   }
 
-  /// The address at which other nodes call this one, if its server has this port.
+  /// Returns the address at which other nodes call this one, given the port of its server.
   public func announcedAddress(port: UInt16) -> Address {
     let isAny = ["0.0.0.0", "::"].contains(listen.host)
     return publicAddress ?? Address(host: isAny ? Self.hostName : listen.host, port: port)
@@ -77,7 +81,7 @@ public struct CommonConfiguration: Sendable, Equatable {
     return name.withUnsafeBufferPointer { String(cString: $0.baseAddress!) }
   }
 
-  /// The server's configuration: address, permissions and traces.
+  /// Returns the configuration of the daemon's RPC server: address, permissions and tracing.
   public func serverConfiguration(logger: Logger) -> ServerConfiguration {
     var server = ServerConfiguration(address: listen, cluster: cluster, permissions: permissions)
     // Voters must always be able to connect: without their quorum the cluster serves no calls.

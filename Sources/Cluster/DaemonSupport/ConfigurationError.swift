@@ -1,4 +1,4 @@
-/// Why a configuration file is refused.
+/// An error that says why a configuration file is refused.
 public enum ConfigurationError: Error, Equatable, Sendable, CustomStringConvertible {
   case unreadable(path: String, reason: String)
   case syntax(path: String, line: Int, column: Int, reason: String)

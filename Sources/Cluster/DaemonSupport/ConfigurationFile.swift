@@ -16,7 +16,7 @@ public struct ConfigurationFile: ConfigurationSection {
     try self.init(path: path, text: Self.read(path))
   }
 
-  /// Reads the text as if it were the content of the file `path`.
+  /// Parses `text` as if it were the content of the configuration file at `path`.
   public init(path: String, text: String) throws(ConfigurationError) {
     self.path = path
     try Self.checkTableHeaders(path, text)
@@ -34,7 +34,7 @@ public struct ConfigurationFile: ConfigurationSection {
     }
   }
 
-  /// Throws if the file has keys that were not read.
+  /// Throws if the configuration file has keys that no getter has read.
   public func finish() throws(ConfigurationError) {
     let unread = scope.allKeys().filter { !scope.record.read.contains($0.used) }
     guard let first = unread.min(by: { $0.shown < $1.shown }) else { return }
@@ -103,10 +103,11 @@ final class ConfigurationRecord {
   }
 }
 
-/// A table with its place in the file.
+/// The values of a table of a configuration file, with the table's place in that file.
 public struct ConfigurationScope {
   let path: String
-  /// "audit." for the table `[audit]`, "slaves[2]." for the third of the tables `[[slaves]]`.
+  /// The text before this table's keys in errors: "audit." for the table `[audit]`, "slaves[2]."
+  /// for the third of the tables `[[slaves]]`.
   let prefix: String
   let values: [String: ConfigurationValue]
   let record: ConfigurationRecord
@@ -116,8 +117,8 @@ public struct ConfigurationScope {
     return values[key]
   }
 
-  /// All keys of this table and of tables in it: how a getter records it, how errors show it, and
-  /// its last part.
+  /// Returns all keys of this table and of the tables in it. Each key has three forms: as a getter
+  /// records it, as errors show it, and its last part.
   func allKeys() -> [(used: String, shown: String, name: String)] {
     values.flatMap { key, value -> [(used: String, shown: String, name: String)] in
       let own = [(used: prefix + key, shown: prefix + key, name: key)]
@@ -137,6 +138,8 @@ public struct ConfigurationScope {
     }
   }
 
+  /// Returns the scope of a table inside this one.
+  ///
   /// - Parameter name: the table's key, with its index if it is an element of a list.
   func inner(_ name: String, _ table: [String: ConfigurationValue]) -> ConfigurationScope {
     ConfigurationScope(

@@ -2,7 +2,7 @@ import Base
 import Keys
 import RPC
 
-/// A file or a table with typed getters.
+/// A configuration file, or a table in it, with typed getters for its settings.
 ///
 /// A key without a default is required. Each getter marks its key as read.
 public protocol ConfigurationSection {
@@ -10,7 +10,7 @@ public protocol ConfigurationSection {
 }
 
 extension ConfigurationSection {
-  /// For tables whose keys the operator chooses.
+  /// The keys of the table, sorted. Use them for tables whose keys the operator chooses.
   public var keys: [String] { scope.values.keys.sorted() }
 
   public func has(_ key: String) -> Bool { scope.values[key] != nil }
@@ -29,6 +29,8 @@ extension ConfigurationSection {
     return text
   }
 
+  /// Reads an integer setting.
+  ///
   /// - Parameter range: the allowed values.
   public func integer(
     _ key: String, default fallback: Int? = nil, in range: ClosedRange<Int> = 0...Int.max
@@ -59,7 +61,7 @@ extension ConfigurationSection {
     return try required(key, given)
   }
 
-  /// Reads an address, "host:port".
+  /// Reads a setting that is a network address, "host:port".
   public func address(_ key: String) throws(ConfigurationError) -> Address {
     try required(key, optionalAddress(key))
   }
@@ -85,7 +87,8 @@ extension ConfigurationSection {
     return origin
   }
 
-  /// Reads a node's name. It includes the site unless that is the main one.
+  /// Reads a required setting that is a node's name: "SITE/NAME", or only "NAME" for a node of the
+  /// cluster's main site.
   public func nodeName(_ key: String) throws(ConfigurationError) -> String {
     try required(key, optionalNodeName(key))
   }
@@ -123,8 +126,8 @@ extension ConfigurationSection {
     }
   }
 
-  /// Reads daemons that stand in for each other, in order of preference. `KEY` has an address or a
-  /// list of them, and the optional `KEY_node` as many names.
+  /// Reads the addresses of interchangeable daemons, in order of preference. The setting `KEY` has
+  /// an address or a list of them, and the optional `KEY_node` has as many node names.
   public func daemons(_ key: String) throws(ConfigurationError) -> [ServiceClient.Endpoint] {
     let nodeKey = key + "_node"
     let addresses = try oneOrMore(key)
@@ -150,7 +153,7 @@ extension ConfigurationSection {
     return texts
   }
 
-  /// Reads a list of different names.
+  /// Reads a setting that is a list of distinct names, whose length must be in `counts`.
   public func names(
     _ key: String, default fallback: [String]? = nil, in counts: ClosedRange<Int>
   ) throws(ConfigurationError) -> [String] {
@@ -170,7 +173,8 @@ extension ConfigurationSection {
     return names
   }
 
-  /// Reads a path. It must be absolute, because daemons and people start in different folders.
+  /// Reads a setting that is a path. The path must be absolute, because daemons and people start in
+  /// different folders.
   public func absolutePath(_ key: String) throws(ConfigurationError) -> String {
     try required(key, optionalAbsolutePath(key))
   }
@@ -183,9 +187,11 @@ extension ConfigurationSection {
     return text
   }
 
-  /// Reads `seal_key_command` or `seal_key_file`.
+  /// Reads the source of the daemon's seal key, which encrypts its other keys on disk: a program
+  /// (`seal_key_command`) or a file (`seal_key_file`).
   ///
-  /// - Parameter stateDirectory: has the file if neither is set; nil: one of them is required.
+  /// - Parameter stateDirectory: the folder with the file `seal.key`, which is used if neither
+  ///   setting exists. If nil, one of the settings is required.
   public func sealKey(defaultIn stateDirectory: String? = nil) throws(ConfigurationError)
     -> SealKeySource
   {
@@ -226,7 +232,7 @@ extension ConfigurationSection {
     return settings
   }
 
-  /// Reads one of several words.
+  /// Reads a setting whose value must be the raw value of a case of `Choice`.
   public func choice<Choice: RawRepresentable & CaseIterable>(
     _ key: String, default fallback: Choice? = nil
   ) throws(ConfigurationError) -> Choice where Choice.RawValue == String {
@@ -248,7 +254,8 @@ extension ConfigurationSection {
     return ConfigurationTable(scope: scope.inner(key, table))
   }
 
-  /// Reads `[[masters]]`, with `node` and `address` each. The result may be empty.
+  /// Reads the tables `[[masters]]`, each of which has `node` and `address`. The result may be
+  /// empty.
   public func masters() throws(ConfigurationError) -> [ServiceClient.Endpoint] {
     var masters: [ServiceClient.Endpoint] = []
     for table in try tables("masters") {
@@ -277,7 +284,7 @@ extension ConfigurationSection {
     return tables
   }
 
-  /// Makes an error for a value that this key must not have.
+  /// Makes the error for a setting with an invalid value. `reason` follows the key in the message.
   public func invalid(_ key: String, _ reason: String) -> ConfigurationError {
     .invalid(
       path: scope.path, key: scope.prefix + key, line: scope.record.line(of: key), reason: reason)

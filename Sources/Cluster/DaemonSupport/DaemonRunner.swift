@@ -4,11 +4,12 @@ import Logging
 import Monitoring
 import RPC
 
-/// The resources that a daemon gets at its start.
+/// What a daemon gets at its start: a logger, event loops, a group for its background jobs, and a
+/// way to shut itself down.
 public struct DaemonContext: Sendable {
   public let logger: Logger
   public let group: EventLoopGroup
-  /// Has the daemon's clock.
+  /// The daemon's background jobs. They also provide the daemon's clock.
   public let workers: Workers
   let stop = StopRequest()
   let process = ProcessMetrics()
@@ -19,10 +20,11 @@ public struct DaemonContext: Sendable {
     workers = Workers(clock: clock, logger: logger)
   }
 
-  /// Shuts the daemon down. Its exit status is that of the first error.
+  /// Shuts the daemon down because of an error. The first error determines the exit status.
   public func fail(_ error: any Error) { stop.make(because: error) }
 
-  /// Waits for the request to stop, and returns the error that has caused it.
+  /// Waits until the daemon is asked to stop. Returns the error that has caused the request, or nil
+  /// if a signal has.
   package func failure() async -> (any Error)? {
     await stop.wait()
     return stop.error
@@ -37,7 +39,7 @@ protocol RunningDaemon: Sendable {
 }
 
 extension ExitStatus {
-  /// The status for an error that ends a program.
+  /// Returns the exit status for an error that ends a program.
   public static func of(_ error: any Error) -> ExitStatus {
     switch error {
     case is ConfigurationError: .configuration

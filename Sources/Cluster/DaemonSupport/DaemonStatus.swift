@@ -17,7 +17,8 @@ extension DaemonStatusReply {
       })
   }
 
-  /// A job that has failed for five minutes. Until then it may wait for a failover or a restart.
+  /// The first worker that has been failing for five minutes, or nil if there is none. A shorter
+  /// failure may only be a wait for a failover or a restart.
   public var stuckWorker: WorkerStatus? { workers.first { $0.failingSeconds >= 300 } }
 
   func collect(into page: inout MetricsPage) {

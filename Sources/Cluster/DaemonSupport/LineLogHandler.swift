@@ -14,12 +14,14 @@ public struct LineLogHandler: LogHandler {
   private let clock: any Clock
   private let write: @Sendable (String) -> Void
 
-  /// Longer metadata values are truncated. The unit is scalars, because a `Character` has no size
-  /// limit.
+  /// The length at which metadata values are truncated. The unit is scalars, because a `Character`
+  /// has no size limit.
   static let maximumValueScalars = 500
-  /// The values of these keys are never written, in case code logs them by mistake.
+  /// The metadata keys whose values are never written, in case code logs them by mistake.
   static let hiddenKeys: Set<String> = ["token", "secret", "password", "passphrase", "private_key"]
 
+  /// Creates a handler that writes the log records of at least the given level.
+  ///
   /// - Parameters:
   ///   - forJournal: whether to use the format for journald. By default this depends on whether
   ///     journald reads standard error (JOURNAL_STREAM).
@@ -55,7 +57,8 @@ public struct LineLogHandler: LogHandler {
     write(line + "\n")
   }
 
-  /// Writes the line with a single call, so that lines of several threads do not mix.
+  /// Writes a line to standard error with a single call, so that lines of several threads do not
+  /// mix.
   @Sendable public static func writeToStandardError(_ line: String) {
     var line = line
     line.withUTF8 { bytes in
@@ -127,7 +130,7 @@ public struct LineLogHandler: LogHandler {
     return name + String(repeating: " ", count: max(0, 8 - name.utf8.count))
   }
 
-  /// "2026-01-31T23:59:59.123Z"
+  /// Returns the clock's time in the form "2026-01-31T23:59:59.123Z".
   static func time(_ clock: any Clock) -> String {
     let milliseconds = clock.wallMilliseconds()
     var seconds = time_t(milliseconds / 1000)

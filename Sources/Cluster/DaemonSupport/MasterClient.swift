@@ -43,7 +43,7 @@ extension ServiceClient {
       group: group, logger: logger, configuration: configuration)
   }
 
-  /// The settings of a client that follows the leader.
+  /// Returns the settings of an RPC client that sends its calls to the leading master.
   ///
   /// An election takes a few hundred milliseconds, so a call that waits for a leader retries often.
   /// Calls that a master has begun are not retried, unlike those of

@@ -18,10 +18,11 @@ public struct MasterList: Sendable {
     path = stateDirectory + "/masters"
   }
 
-  /// Reads the stored masters. A missing or damaged file counts as empty.
+  /// Returns the masters that the leader has named and the configuration lacks, from the state
+  /// folder. A missing or damaged file counts as empty.
   public func learned() -> [ServiceClient.Endpoint] { additions(in: stored) }
 
-  /// Stores the leader's list if it is new.
+  /// Stores the masters of the leader's list that the configuration lacks, if they have changed.
   public func store(_ list: ListMastersReply) throws {
     // A master that has lost its state and leads alone must not erase the others.
     guard list.masters.contains(where: { !$0.address.isEmpty }) else { return }
@@ -31,7 +32,8 @@ public struct MasterList: Sendable {
     try Runtime.disk.write(ListMastersReply(masters: entries).encoded(), to: path)
   }
 
-  /// The valid masters of the list that the configuration lacks. Its addresses count.
+  /// Returns the valid masters of `list` that the configuration lacks. For a master that both have,
+  /// the configured address stays in use.
   public func additions(in list: ListMastersReply) -> [ServiceClient.Endpoint] {
     list.masters.prefix(Self.maximumMasters).compactMap { master in
       guard Identity.isNodeName(master.node),

@@ -15,15 +15,16 @@ public final class Node: Sendable {
   let auditLog: AuditLog
   private let context: DaemonContext
   private let tls: TLSContext
-  /// Set once the role has fetched its keys.
+  /// The node's keys, or nil until the role has fetched them.
   let keySource = Locked<KeySource?>(nil)
-  /// The last bulletin, for its directory.
+  /// The last bulletin, which has the addresses of the other daemons.
   let bulletin = Locked(Bulletin())
   let yieldsJobsUntil = Locked<Instant?>(nil)
   private let sharedChannel = Locked<Channel?>(nil)
   private let closeActions = Locked<[@Sendable () -> Void]>([])
 
-  /// Bulletins announce new keys. This refresh only catches what they miss.
+  /// The time between refreshes of the keys. Bulletins announce new keys, so the refresh only
+  /// catches what they miss.
   private static let keyRefreshInterval = Duration.seconds(600)
   private static let mastersRefreshInterval = Duration.seconds(5)
 
@@ -44,17 +45,20 @@ public final class Node: Sendable {
   public var identity: Identity { certificates.identity.identity }
   public var logger: Logger { context.logger }
   public var group: EventLoopGroup { context.group }
-  /// They are stopped after the last call, and before the service.
+  /// The node's background jobs. At a shutdown they are stopped after the last RPC call has ended,
+  /// and before the role's ``NodeService`` stops.
   public var workers: Workers { context.workers }
   public var audit: any AuditTrail { auditLog }
-  /// Nil if calls are not recorded.
+  /// The hook with which an RPC server records its calls in this node's audit journal, or nil if
+  /// the configuration turns the recording of calls off.
   public var auditor: (any CallAuditor)? { auditLog.auditor }
 
-  /// False while another daemon of the site and role runs the background jobs. Without a KCE all
-  /// run them, which wastes work but harms no data.
+  /// Whether this daemon should run its site's background jobs. It is false while another daemon of
+  /// the same site and role runs them. Without a KCE all run them, which wastes work but harms no
+  /// data.
   public var runsJobs: Bool { yieldsJobsUntil.withLock { $0 }.map { $0 <= .now } ?? true }
 
-  /// Adds the figures of the process, this build, the disk and the certificate.
+  /// Adds the metrics of the process, this build, the disk and the certificate.
   func collect(into page: inout MetricsPage) async {
     context.process.collect(into: &page)
     DaemonStatusReply(workers).collect(into: &page)
@@ -122,12 +126,13 @@ public final class Node: Sendable {
 
   // MARK: connections
 
-  /// Makes channels that authenticate with this node's certificate.
+  /// Returns a dialer whose channels authenticate with this node's certificate.
   public func dialer(limits: ConnectionLimits = ConnectionLimits()) -> Dialer {
     Dialer(tls: tls, group: group, logger: logger, limits: limits)
   }
 
-  /// Makes channels that notice soon when their server has gone or is back.
+  /// A factory of RPC channels that notice soon when their server has gone or is back. They send a
+  /// keepalive after 10 seconds, and wait at most 2 seconds between attempts to reconnect.
   public var followingDialer: Dialer {
     var limits = ConnectionLimits()
     // A revocation must arrive soon after the key control entity is back.
@@ -136,7 +141,7 @@ public final class Node: Sendable {
     return dialer(limits: limits)
   }
 
-  /// The channel for following the key control entity. It is closed with the node.
+  /// Returns the node's channel to the key control entity. It is closed with the node.
   ///
   /// All parts share it, so that keys come from the same daemon as the bulletin that announces
   /// them, and not from its standby.
@@ -152,13 +157,16 @@ public final class Node: Sendable {
     }
   }
 
-  /// Fetches the keys of this node's role and refreshes them while the node runs.
+  /// Fetches the keys of this node's role from the key control entity, and refreshes them while the
+  /// node runs.
   ///
-  /// Retries until the key control entity can be reached, unless the keys are stored.
+  /// Retries until the key control entity can be reached, unless an earlier run has stored the
+  /// keys.
   ///
   /// - Parameters:
-  ///   - inventory: the cluster's keys as this node knew them before its start.
-  ///   - sealKey: the seal key of the file `keys.sealed` in the state folder.
+  ///   - inventory: the signed list of the cluster's keys that this node knew before its start.
+  ///   - sealKey: the source of the key that encrypts the stored keys, in the file `keys.sealed` of
+  ///     the state folder.
   public func keys(
     inventory: SignedInventory? = nil, sealedWith sealKey: SealKeySource
   ) async throws -> KeySource {
@@ -187,7 +195,7 @@ public final class Node: Sendable {
   /// Makes a client of the leading master, and one for reads that may be stale, which every master
   /// serves. Both learn of new masters while the node runs.
   ///
-  /// - Parameter named: the masters of the configuration. Without any, the directory names them.
+  /// - Parameter named: the masters of the configuration. If empty, the bulletin names the masters.
   public func clients(
     of named: [ServiceClient.Endpoint]
   ) async throws -> (leader: ServiceClient, anyMaster: ServiceClient) {
@@ -246,7 +254,8 @@ public final class Node: Sendable {
 }
 
 extension CommonConfiguration {
-  /// The enrollment of the node that these settings describe.
+  /// Returns the `Enrollment` that obtains and renews the certificate of the node that these
+  /// settings describe.
   public func enrollment(as role: Role, _ group: EventLoopGroup, _ logger: Logger)
     throws(EnrollmentError) -> Enrollment
   {

@@ -7,34 +7,40 @@ import Messages
 import Monitoring
 import RPC
 
-/// The service of a role. The daemon calls the first methods in this order.
+/// The part of a daemon that is specific to its role. The daemon calls
+/// ``start()``, ``reload()``, ``handOver()`` and ``stop()`` in this order.
 public protocol NodeService: Sendable {
   /// The service's interceptors for all calls to the server.
   var interceptors: [any ServerInterceptor] { get }
-  /// The metadata of the log message "serving".
+  /// The metadata that the daemon adds to its log message "serving" at the start.
   var facts: Logger.Metadata { get }
-  /// The origin at which browsers reach this daemon, or empty.
+  /// The origin at which browsers reach this daemon, or an empty text if it serves no browsers.
   var url: String { get }
-  /// Called before the server accepts calls. It starts the workers.
+  /// Starts the role's workers. The daemon calls it before its server accepts calls.
   func start() async
-  /// Called after a SIGHUP, before the node reloads its certificates.
+  /// Lets the role react to a SIGHUP. The daemon calls it before it reloads its certificates.
   func reload() async
-  /// Called before the server drains.
+  /// Ends the role's own activities at a shutdown, or passes them to other nodes. The daemon calls
+  /// it before its server waits for the running calls to end.
   func handOver() async
-  /// Called after the last call and the node's workers have ended.
+  /// Stops the role's service. The daemon calls it after the last call and the node's workers have
+  /// ended.
   func stop() async
-  /// Adds the role's figures to an answer to GET /metrics.
+  /// Adds the role's metrics to an answer to GET /metrics.
   func collect(into page: inout MetricsPage) async
-  /// Why the cluster cannot count on this node yet, for GET /ready; nil if it can.
+  /// Returns the reason why the cluster cannot rely on this node yet, or nil if the node is ready.
+  /// GET /ready reports it.
   func obstacle() async -> String?
 
-  /// Called with the stored bulletin before the start, and with each new one.
+  /// Applies a bulletin of the KCE to the role. The daemon calls it with the stored bulletin before
+  /// the start, and with each new one.
   func follow(_ bulletin: Bulletin)
   /// Whether this node may report the bulletin as applied. Officers' commands wait for that.
   func confirms(_ bulletin: Bulletin) async -> Bool
-  /// The members of the masters' log, sorted; empty unless this node is one.
+  /// Returns the names of the voters of the masters' log, sorted. The result is empty unless this
+  /// node is a voter.
   func voters() async -> [String]
-  /// What the leading master reports to the key control entity; nil for all other nodes.
+  /// Returns what the leading master reports to the key control entity, or nil on all other nodes.
   ///
   /// - Parameter erasure: the order in the last reply, which the leader carries out.
   func leaderReport(erasure: Erasure?) async -> LeaderReport?
@@ -61,16 +67,18 @@ extension NodeService {
   public func obstacle() async -> String? { nil }
 }
 
-/// Describes the daemon of a role: its settings, check and start.
+/// The definition of a role's daemon: its settings, a function that validates them for `--check`,
+/// and a function that starts the daemon.
 public struct NodeDaemon: Sendable {
-  /// Makes the role's service and registers its methods.
+  /// A function that makes the service of a role and registers its RPC methods.
   public typealias SetUp = @Sendable (Node, inout Router) async throws -> any NodeService
 
   private let settings: CommonConfiguration
   private let check: @Sendable () throws -> String
   package let start: @Sendable (DaemonContext) async throws -> RunningNode
 
-  /// Describes a node that joins the cluster with a token and renews its certificate.
+  /// Defines a daemon that joins the cluster with a token and renews its certificate. At its start,
+  /// `setUp` makes the role's service and registers its methods.
   ///
   /// - Parameter summary: the text that `--check` prints after "ok". Only `--check` evaluates it.
   public init(
@@ -82,11 +90,12 @@ public struct NodeDaemon: Sendable {
     }
   }
 
-  /// Describes such a node for a role that needs a large file.
+  /// Describes a node that joins the cluster with a token, and whose role needs a large file.
   ///
   /// - Parameter load: a function that reads the file for `--check`, and before the node joins, so
   ///   that a wrong path is reported at once. `--check` prints its summary after "ok".
-  /// - Parameter more: what only `--check` tests, with its summary.
+  /// - Parameter more: a function with further tests that only `--check` runs. It returns their
+  ///   summary.
   public init<Loaded: Sendable>(
     _ role: Role, _ settings: CommonConfiguration,
     loading load: @escaping @Sendable () throws -> (Loaded, summary: String),
@@ -103,7 +112,8 @@ public struct NodeDaemon: Sendable {
     }
   }
 
-  /// Describes a node that gets its certificate in another way.
+  /// Describes a node that does not join with a token: `start` obtains its certificate and starts
+  /// it. `check` returns the text that `--check` prints after "ok".
   public init(
     _ settings: CommonConfiguration, check: @escaping @Sendable () throws -> String,
     start: @escaping @Sendable (DaemonContext) async throws -> RunningNode
@@ -183,8 +193,10 @@ public final class RunningNode: RunningDaemon {
     self.health = health
   }
 
-  /// - Parameter allowsAnonymousClients: whether callers without a certificate may call open
-  ///   methods.
+  /// Sets up the role's service, and starts the node's audit log, RPC server, metrics and workers.
+  ///
+  /// - Parameter allowsAnonymousClients: whether callers without a certificate may connect, to call
+  ///   the methods that need none, such as `Join`.
   public static func start(
     _ node: Node, allowsAnonymousClients: Bool = false, _ setUp: NodeDaemon.SetUp
   ) async throws -> RunningNode {
@@ -240,7 +252,7 @@ public final class RunningNode: RunningDaemon {
     }
   }
 
-  /// Nil if the configuration has no address for it.
+  /// Makes the server for metrics, or returns nil if the configuration has no address for it.
   private static func listenForMetrics(
     _ node: Node, _ service: any NodeService, _ server: Server
   ) async throws -> HTTPServer? {
@@ -263,7 +275,7 @@ public final class RunningNode: RunningDaemon {
     }
   }
 
-  /// The port in use. It is chosen by the system if the configuration has port 0.
+  /// The port of the node's RPC server. The system chooses it if the configuration has port 0.
   public var port: UInt16 { server.port }
   /// The port for GET /metrics; nil if there is none.
   var metricsPort: UInt16? { metrics?.port }
@@ -273,7 +285,7 @@ public final class RunningNode: RunningDaemon {
     try node.certificates.reload()
   }
 
-  /// Waits for running calls to end, and cancels them after the grace period.
+  /// Stops the node. Waits for running calls to end, and cancels them after the grace period.
   public func shutdown(graceMilliseconds: UInt64) async {
     metrics?.close()
     health.shutDown()

@@ -4,7 +4,8 @@ import CSystem
 ///
 /// Child processes inherit only the limit that forbids core files.
 public enum ProcessProtection {
-  /// Call this first in `main`: before, the Swift runtime would print memory after a crash.
+  /// Protects the memory of this process. Call it first in `main`: until then, the Swift runtime
+  /// would print memory after a crash.
   public static func begin() {
     let failure = sfm_protect_process()
     if failure != 0 {

@@ -7,7 +7,8 @@ import RPC
 actor PurgeSchedule {
   typealias Purge = @Sendable (_ logIndex: UInt64) async throws -> [String]
 
-  /// Leaves two days for the work, so that no deleted byte stays for more than 30 days.
+  /// The time between purges. It leaves two days for the work, so that no deleted byte stays for
+  /// more than 30 days.
   static let intervalMilliseconds: UInt64 = 28 * 86_400_000
 
   private let path: String
@@ -18,7 +19,7 @@ actor PurgeSchedule {
   private var result: PurgeResult
   private var problem = ""
 
-  /// Blocks on the disk.
+  /// Reads the result of the last purge from the state folder. Blocks on the disk.
   init(
     stateDirectory: String, clock: any Clock, logger: Logger, purge: @escaping Purge
   ) {

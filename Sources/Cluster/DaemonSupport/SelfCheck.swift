@@ -4,12 +4,12 @@ import Enrollment
 import Messages
 import RPC
 
-/// Lets a daemon judge itself: its disk, its audit, and whatever its role needs.
+/// Checks whether a daemon can do its work: its disk, its audit journal, and what its role needs.
 public final class SelfCheck: Sendable {
   private typealias Need = (name: String, check: @Sendable () async throws -> Void)
 
   private static let minimumFreeBytes: UInt64 = 4 << 20
-  /// A person is waiting for the status.
+  /// The time limit of one check. It is short, because a person is waiting for the status.
   private static let timeout = Duration.seconds(4)
 
   private let audit: AuditLog
@@ -29,12 +29,13 @@ public final class SelfCheck: Sendable {
     }
   }
 
-  /// Adds something without which the daemon cannot do its work. The check throws if it fails.
+  /// Adds a check of something without which the daemon cannot do its work. `check` throws if it
+  /// fails.
   public func need(_ name: String, _ check: @escaping @Sendable () async throws -> Void) {
     needs.withLock { $0.append((name, check)) }
   }
 
-  /// Adds the daemons of a role, one of which must answer.
+  /// Adds a check that a daemon of the given role answers on `channel`.
   public func need(_ role: Role, at channel: Channel) {
     need("its \(role.profile.title)") {
       _ = try await channel.unary(
@@ -48,7 +49,7 @@ public final class SelfCheck: Sendable {
     }
   }
 
-  /// Runs all checks now. The result is empty if the daemon can work.
+  /// Runs all checks now, and returns their problems. The text is empty if the daemon can work.
   func problem() async -> String {
     let running = needs.withLock { $0 }.map { need in Task { await failure(of: need) } }
     var problems: [String] = []
@@ -66,7 +67,7 @@ public final class SelfCheck: Sendable {
     return text
   }
 
-  /// A check may block, so this does not wait for its end.
+  /// Runs one check, and returns its problem or nil. A check may block, so the wait has a timeout.
   private func failure(of need: Need) async -> String? {
     let failure = Locked<String?>("no answer")
     let done = Wakeup()
@@ -84,7 +85,8 @@ public final class SelfCheck: Sendable {
     return failure.withLock { $0 }.map { "\(need.name): \($0)" }
   }
 
-  /// The result of the last checks, with the open alarms.
+  /// The daemon's report on its own health: the problem that the last checks have found, and the
+  /// open alarms.
   public var verdict: NodeVerdict {
     let problems = [
       lastProblem.withLock { $0 }, mastersProblem.withLock { $0 },

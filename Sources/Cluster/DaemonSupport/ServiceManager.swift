@@ -7,7 +7,7 @@ public struct ServiceManager: Sendable {
   /// The interval in which systemd expects heartbeats; nil if it expects none.
   public let watchdogMicroseconds: UInt64?
 
-  /// Reads NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID.
+  /// Reads systemd's settings from the variables NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID.
   public init(environment: (String) -> String? = ServiceManager.environment) {
     let path = environment("NOTIFY_SOCKET")
     socketPath = path.flatMap { $0.hasPrefix("/") || $0.hasPrefix("@") ? $0 : nil }
@@ -21,12 +21,13 @@ public struct ServiceManager: Sendable {
     getenv(name).map { String(cString: $0) }
   }
 
-  /// Sets the line that `systemctl status` shows. A line feed would begin another variable.
+  /// Sets the line that `systemctl status` shows. Line feeds become spaces, because they would
+  /// begin another variable.
   public func status(_ text: String) {
     notify("STATUS=\(String(text.map { $0.isNewline ? " " : $0 }))")
   }
 
-  /// Sends one datagram of `KEY=value` lines. Returns false if nothing received it.
+  /// Sends one datagram of `KEY=value` lines to systemd. Returns false if nothing received it.
   @discardableResult
   public func notify(_ state: String) -> Bool {
     guard let socketPath else { return false }

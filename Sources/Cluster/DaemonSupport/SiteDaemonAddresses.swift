@@ -3,7 +3,8 @@ import Enrollment
 import Messages
 import RPC
 
-/// The owners' and the users' daemons of a site, for the daemons that have no keys.
+/// The addresses of a site's image owner and image user daemons. Daemons without keys, such as the
+/// gateway and the web server, call them to store and read files.
 public struct SiteDaemonAddresses: Sendable {
   private let owner: SiteDaemonAddress
   private let user: SiteDaemonAddress
@@ -18,13 +19,13 @@ public struct SiteDaemonAddresses: Sendable {
   }
 }
 
-/// The daemons of one role at this node's site, which stand in for each other.
+/// The addresses of the interchangeable daemons of one role at this node's site.
 public struct SiteDaemonAddress: Sendable {
   private let role: Role
-  /// If the configuration names none, the directory does.
+  /// The daemons in the configuration. If it names none, those of the bulletin are used.
   private let named: [ServiceClient.Endpoint]
 
-  /// Reads the optional settings `KEY` and `KEY_node`.
+  /// Reads the daemons' addresses and names from the optional settings `KEY` and `KEY_node`.
   public init(
     _ key: String, _ role: Role, _ file: ConfigurationFile, _ common: CommonConfiguration
   ) throws(ConfigurationError) {
@@ -36,6 +37,7 @@ public struct SiteDaemonAddress: Sendable {
     }
   }
 
+  /// Makes a channel to the configured daemons, or to those of the bulletin if none is configured.
   public func channel(of node: Node, _ dialer: Dialer) -> Channel {
     let own = node.identity
     let bulletin = node.bulletin

@@ -13,14 +13,15 @@ actor TrustWatch {
   private let file: BulletinFile
   private let purges: PurgeSchedule
   private let purgeRequests = Wakeup()
-  /// Parsing the certificate would take most of the time of a report.
+  /// The node's certificate in both forms. Parsing it again would take most of the time of a
+  /// report.
   private var parsed: (pem: String, der: [UInt8]) = ("", [])
-  /// The last bulletin, with the revocations that it has lost.
+  /// The last bulletin, with the revocations of earlier bulletins that it lacks.
   private var bulletin: Bulletin
-  /// The last bulletin that is applied completely. 0 at the start, so that the first one is
-  /// fetched.
+  /// The sequence number of the last bulletin that is applied completely. It is 0 at the start, so
+  /// that the first bulletin is fetched.
   private var sequence: UInt64 = 0
-  /// The last bulletin from which ``lostRevocations`` were computed.
+  /// The sequence number of the last bulletin from which ``lostRevocations`` were computed.
   private var comparedSequence: UInt64 = 0
   private var keysSequence: UInt64 = 0
   private var lastAlarm: UInt64
@@ -30,7 +31,8 @@ actor TrustWatch {
 
   private static let returnedAtOnce = 100
 
-  /// Nil for the key control entity itself. Blocks on the disk.
+  /// Loads and applies the stored bulletin. Returns nil for the key control entity itself. Blocks
+  /// on the disk.
   init?(_ node: Node, _ service: any NodeService) {
     let settings = node.settings
     guard settings.keyControl != nil, node.identity.role != .keyControl else { return nil }
@@ -68,7 +70,7 @@ actor TrustWatch {
 
   private func exchange(at address: Address) async throws -> Worker.Next {
     do {
-      // Confirm news at once, because an officer may wait for it.
+      // Confirm a new bulletin at once, because an officer may wait for that.
       if try await report(from: address) { _ = try await report(from: address) }
       isRevoked = false
       return .idle
@@ -82,7 +84,8 @@ actor TrustWatch {
     Certificate(pem: node.certificates.identity.credentials.certificatePEM)
   }
 
-  /// A revoked node gets no bulletin any more, but must not serve its own thief.
+  /// Adds this node's own key to the revoked keys. A revoked node gets no bulletin any more, but
+  /// must not serve the attacker who has its key.
   private func refuseOwnKey() {
     guard !isRevoked, let key = certificate?.publicKey else { return }
     isRevoked = true
@@ -92,7 +95,7 @@ actor TrustWatch {
     try? node.certificates.follow(own)
   }
 
-  /// Returns whether the reply had a new bulletin.
+  /// Sends one report and applies the reply. Returns whether the reply had a new bulletin.
   private func report(from address: Address) async throws -> Bool {
     let (purged, purgeProblem) = await purges.status
     let pem = node.certificates.identity.credentials.certificatePEM
@@ -111,7 +114,7 @@ actor TrustWatch {
     let reply = try await channel.unary(
       TrustMethods.report, report, CallOptions(timeout: .seconds(10)))
     lostRevocations.removeFirst(report.lostRevocations.count)
-    // The KCE may not have taken them. Its next bulletin shows that.
+    // The KCE may not have accepted the lost revocations. Its next bulletin shows whether it has.
     if !report.lostRevocations.isEmpty { comparedSequence = 0 }
     erasure = reply.erasure
     node.yieldsJobsUntil.withLock { $0 = reply.yieldsJobs ? .now + .seconds(10) : nil }
@@ -120,7 +123,8 @@ actor TrustWatch {
     return true
   }
 
-  /// Revocations come first, so that no failure of a later step delays them.
+  /// Applies a new bulletin. Revocations come first, so that no failure of a later step delays
+  /// them.
   private func apply(_ new: Bulletin) async throws {
     let now = node.workers.clock.wallMilliseconds()
     lostRevocations = bulletin.revocations(missingIn: new, at: now)
@@ -134,7 +138,8 @@ actor TrustWatch {
     try node.certificates.follow(bulletin)
     node.auditLog.alarms.follow(bulletin)
     service.follow(bulletin)
-    // A full disk must not keep new keys from the node, and missing keys no bulletin from the disk.
+    // Store the bulletin and refresh the keys independently: a failure of one must not stop the
+    // other.
     async let stored: Void = store()
     var failure: (any Error)?
     if new.keysSequence != keysSequence {
@@ -145,13 +150,15 @@ actor TrustWatch {
     }
     try await stored
     if let failure { throw failure }
-    // After the keys, so that a purge also confirms that retired keys are gone.
+    // Purge after the keys are refreshed, so that a purge also confirms that retired keys are gone.
     await purges.request(new.purge ?? PurgeRound())
     purgeRequests.signal()
     if await service.confirms(new) { sequence = new.sequence }
   }
 
-  /// A new node gets old alarms too, and a site does not answer for the officers of another.
+  /// Whether an alarm of the bulletin must be acknowledged at this node. That excludes alarms older
+  /// than a day, which a new node gets too, and at a site's daemon the alarms about officers of
+  /// other sites.
   private func mustAcknowledge(_ alarm: Alarm) -> Bool {
     let isOwn = Identity(uri: alarm.person)?.site == node.identity.site
     return (isOwn || !node.identity.role.servesOneSite)

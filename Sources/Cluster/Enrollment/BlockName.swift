@@ -6,16 +6,21 @@ import RPC
 public struct BlockName: Hashable, Sendable {
   public static let byteCount = 32
   public static let digestBytes = 16
-  /// A key is a name and the checksum of the sealed bytes.
+  /// The size of the key under which a slave stores a block: its name, then the digest of its
+  /// sealed bytes.
   public static let keyBytes = byteCount + digestBytes
-  /// The limits of one call to a slave.
+  /// The most blocks in one call to a slave.
   public static let maximumCount = 1000
+  /// The most bytes of blocks in one call to a slave.
   public static let maximumBytes = 32 << 20
-  /// Leaves room to count on, also in a signed integer.
+  /// The exclusive upper bound of a journal block's sequence number. It is so far below 2^63 that
+  /// adding to a valid number does not overflow, even in a signed integer.
   public static let sequenceLimit: UInt64 = 1 << 62
 
   public let isRoot: Bool
-  /// For a root: changes when a key is retired, or the recovery key replaced.
+  /// The generation of a journal block, which begins at 0 and which each restore of the masters
+  /// raises. In the name of a root, this field is instead a digest that changes when a key is
+  /// retired or the recovery key is replaced.
   public let generation: UInt32
   public let sequence: UInt64
   /// The digest of a block's plain text, or of the list of a root's keys.
@@ -28,7 +33,8 @@ public struct BlockName: Hashable, Sendable {
     self.digest = digest
   }
 
-  /// Reads a name or a key.
+  /// Parses the bytes of a block's name, or of its key, which begins with the name. Returns nil if
+  /// they are malformed.
   public init?(_ bytes: [UInt8]) {
     guard bytes.count == Self.byteCount || bytes.count == Self.keyBytes,
       let kind = UInt32(bigEndian: bytes, at: 0), kind <= 1,
@@ -52,11 +58,12 @@ public struct BlockName: Hashable, Sendable {
   }
 }
 
-/// A block or a root as slaves get it.
+/// An encrypted block or root of the journal with its name, as slaves receive it.
 public struct SealedBlock: Sendable {
   public let name: BlockName
   public let bytes: [UInt8]
-  /// Slaves compute the key themselves, so a caller cannot store other bytes under it.
+  /// The key under which slaves store the block: its name, then the digest of its bytes. Slaves
+  /// compute the key themselves, so a caller cannot store other bytes under it.
   public let key: [UInt8]
 
   public init(name: BlockName, bytes: [UInt8]) {
@@ -67,6 +74,7 @@ public struct SealedBlock: Sendable {
 }
 
 extension SealedBlock {
+  /// Receives a block from a slave: its header, then its bytes.
   package init<Request>(from call: ClientCall<Request, BlockHeader>) async throws(RPCError) {
     guard let header = try await call.receiveMessage(), let name = BlockName(header.name) else {
       throw RPCError(.dataLoss, "the reply names no block")

@@ -3,14 +3,19 @@ import Messages
 import RPC
 
 extension Bulletin {
-  /// The revocations of this bulletin that a later one lacks although they have not lapsed. Its key
-  /// store is an older copy then.
+  /// Returns the revocations of this bulletin that `later` lacks although they have not expired. If
+  /// there are any, the KCE that sent `later` has an older copy of the key store.
   public func revocations(missingIn later: Bulletin, at now: UInt64) -> [Revocation] {
     let listed = Set(later.revocations.map(\.keyDigest))
     return revocations.filter { $0.untilMilliseconds > now && !listed.contains($0.keyDigest) }
   }
 
-  /// The later bulletin with the revocations that it lacks. A member never forgets one early.
+  /// Merges a newly received bulletin of the KCE with this stored one, and returns the bulletin to
+  /// keep. That is `later` plus the unexpired revocations that it lacks, so that a member never
+  /// forgets one early.
+  ///
+  /// If `later` is outdated (``isBehind(_:)``), this bulletin is kept, with only the sequence
+  /// number of `later`. `now` is in milliseconds since 1970.
   public func followed(by later: Bulletin, at now: UInt64) -> Bulletin {
     if later.isBehind(self) {
       var kept = self
@@ -28,7 +33,9 @@ extension Bulletin {
 }
 
 extension Credentials {
-  /// The same certificate and key, with the authorities and revocations of the bulletin.
+  /// Returns these TLS credentials updated from the KCE's bulletin: they trust its certificate
+  /// authorities, if it lists any, and also refuse its revoked keys. Their own certificate and key
+  /// stay the same.
   package func following(_ bulletin: Bulletin) -> Credentials {
     var credentials = self
     let authorities = bulletin.authorityCertificates
@@ -43,27 +50,31 @@ extension Credentials {
 extension Decision {
   public var signers: String { signatures.map(\.officer).joined(separator: ", ") }
 
-  /// Whether an officer of the site that it concerns has yet to sign.
+  /// Whether this request for the approval of officers must be signed by an officer of a particular
+  /// site (`site`), and none of them has signed yet.
   public var awaitsSite: Bool {
     !site.isEmpty && !signatures.contains { Identity.site(of: $0.officer) == site }
   }
 
   public var isComplete: Bool { signatures.count >= Int(needed) && !awaitsSite }
 
-  /// The bytes that an officer signs. The label keeps the signature from being valid for other
+  /// The bytes that an officer signs to approve the requested action: a fixed prefix, and the
+  /// request's id, expiry and statement. The prefix keeps the signature from being valid for other
   /// data.
   public var signedBytes: [UInt8] {
     Array("sfmedir-decision-1\n\(id.hex)\n\(expiresAtMilliseconds)\n\(statement)".utf8)
   }
 }
 
-/// The last bulletin in a member's folder, so that revocations outlast a restart without the KCE.
+/// The file with the last bulletin in a member's folder. It lets revocations outlast a restart
+/// without the KCE.
 public struct BulletinFile: Sendable {
   private let path: String
 
   public init(stateDirectory: String) { path = stateDirectory + "/bulletin" }
 
-  /// A missing or damaged file counts as empty, until the next report. Blocks.
+  /// Reads the stored bulletin. A missing or damaged file gives an empty bulletin, until the next
+  /// report to the KCE replaces it. Blocks on the disk.
   public func load() -> Bulletin {
     (try? Bulletin(decoding: Runtime.disk.read(path, maximumBytes: 4 << 20)))
       ?? Bulletin()

@@ -1,7 +1,8 @@
 import COpenSSL
 import RPC
 
-/// OpenSSL could not make a certificate: X.509 cannot express a date, or memory is missing.
+/// The error that OpenSSL could not make a certificate: X.509 cannot express a date, or memory is
+/// missing.
 public struct CertificateError: Error, Equatable, Sendable, CustomStringConvertible {
   public let name: String
   public var description: String { "cannot make a certificate for '\(name)'" }
@@ -10,8 +11,9 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
 /// An X.509 certificate.
 public final class Certificate: Sendable {
   nonisolated(unsafe) private let pointer: OpaquePointer
-  /// Both dates are in milliseconds since 1970.
+  /// The start of the certificate's validity, in milliseconds since 1970.
   public let startsAtMilliseconds: UInt64
+  /// The end of the certificate's validity, in milliseconds since 1970.
   public let expiresAtMilliseconds: UInt64
   public let publicKey: PublicKey
 
@@ -36,12 +38,12 @@ public final class Certificate: Sendable {
 
   deinit { sfm_certificate_free(pointer) }
 
-  /// Reads one certificate; nil if the bytes are anything else.
+  /// Reads one certificate in DER. Returns nil if the bytes are anything else.
   public convenience init?(der: [UInt8]) {
     self.init(owning: sfm_certificate_from_der(der, der.count))
   }
 
-  /// Reads one block of PEM; nil if it is not a certificate.
+  /// Reads one certificate in PEM. Returns nil if the block is not a certificate.
   public convenience init?(pem: String) { self.init(owning: sfm_certificate_from_pem(pem)) }
 
   public var der: [UInt8] { openSSLBytes { sfm_certificate_der(pointer, $0) } }
@@ -77,7 +79,8 @@ public final class Certificate: Sendable {
     return certificate
   }
 
-  /// Signs the name and key of a new authority with this authority's `key`.
+  /// Returns a certificate in which this authority signs the name and key of its successor. `key`
+  /// is this authority's private key.
   public func endorse(_ successor: Certificate, signedWith key: SigningKey) throws(CertificateError)
     -> Certificate
   {
@@ -89,7 +92,7 @@ public final class Certificate: Sendable {
     return certificate
   }
 
-  /// At most 20 bytes (RFC 5280, 4.1.2.2).
+  /// The certificate's serial number, of at most 20 bytes (RFC 5280, 4.1.2.2).
   public var serial: [UInt8] {
     var count = 0
     let start = sfm_certificate_serial(pointer, &count)
@@ -98,12 +101,15 @@ public final class Certificate: Sendable {
 
   public var identity: Identity? { uri.flatMap(Identity.init(uri:)) }
 
+  /// Whether the certificate is valid at the given time.
+  ///
   /// - Parameter now: milliseconds since 1970.
   public func isValid(at now: UInt64) -> Bool {
     startsAtMilliseconds <= now && now < expiresAtMilliseconds
   }
 
-  /// Whether it is not valid, or less than a third of its lifetime is left.
+  /// Whether the certificate needs a renewal at `now`, in milliseconds since 1970: it is not valid,
+  /// or at most a third of its lifetime is left.
   public func isDue(at now: UInt64) -> Bool {
     !isValid(at: now)
       || expiresAtMilliseconds - now <= (expiresAtMilliseconds - startsAtMilliseconds) / 3
@@ -119,7 +125,7 @@ public final class Certificate: Sendable {
     sfm_certificate_is_signed_by(pointer, authority.pointer) == 1
   }
 
-  /// The URI; nil unless it is the only alternative name.
+  /// The URI in the certificate's subject alternative name, or nil unless it is the only such name.
   public var uri: String? {
     var (text, others) = ([CChar](repeating: 0, count: Self.uriCapacity), Int32(0))
     let length = sfm_certificate_uri(pointer, &text, text.count, &others)

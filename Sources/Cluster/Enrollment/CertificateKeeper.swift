@@ -21,11 +21,13 @@ public final class CertificateKeeper: Sendable {
   private let random: @Sendable () -> Double
   private let state: Locked<State>
 
-  /// The clock may be set, and the machine may sleep. So check at least this often.
+  /// The longest time between two checks, because the clock may be set and the machine may sleep.
   private static let longestWait = Duration.seconds(5)
   private static let shortestPauseMilliseconds: UInt64 = 60_000
   private static let dayMilliseconds: UInt64 = 86_400_000
 
+  /// Creates a keeper that begins with `identity`, and gets renewed certificates from `source`.
+  ///
   /// - Parameter random: returns 0 to 1, to spread the renewals of several nodes.
   public init(
     _ identity: NodeIdentity, from source: any CertificateSource, workers: Workers,
@@ -39,21 +41,24 @@ public final class CertificateKeeper: Sendable {
 
   public var identity: NodeIdentity { state.withLock { $0.identity } }
 
-  /// The trusted authorities; before the first bulletin, that of the own credentials.
+  /// The certificates of the trusted authorities. Before the first bulletin, this is the authority
+  /// in the member's own credentials.
   public var authorities: [Certificate] {
     let listed = state.withLock { $0.bulletin }.authorityCertificates
     guard listed.isEmpty else { return listed }
     return Certificate(pem: identity.credentials.authorityPEM).map { [$0] } ?? []
   }
 
-  /// Makes a TLS context for servers. Renewals and reloads update it.
+  /// Makes a TLS context for a server that presents the member's certificate. The context is
+  /// updated whenever that certificate is renewed or reloaded.
   public func serverContext(allowsAnonymousClients: Bool = false) throws(TLSError) -> TLSContext {
     try makeContext { (credentials) throws(TLSError) in
       try .server(credentials, allowsAnonymousClients: allowsAnonymousClients)
     }
   }
 
-  /// Makes a TLS context for clients. Renewals and reloads update it.
+  /// Makes a TLS context for a client that presents the member's certificate. The context is
+  /// updated whenever that certificate is renewed or reloaded.
   public func clientContext() throws(TLSError) -> TLSContext {
     try makeContext { (credentials) throws(TLSError) in try .client(credentials) }
   }
@@ -126,7 +131,7 @@ public final class CertificateKeeper: Sendable {
     }
   }
 
-  /// Returns how long to wait until the next check.
+  /// Renews the certificate if it is due. Returns how long to wait until the next check.
   private func renewIfDue(at now: UInt64) async -> Duration {
     if state.withLock({ $0.plan.isDue(at: now) }) {
       do {

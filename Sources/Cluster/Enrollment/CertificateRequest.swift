@@ -1,6 +1,7 @@
 import COpenSSL
 import RPC
 
+/// An error that says why a certificate request is refused.
 public enum CertificateRequestError: Error, Equatable, Sendable, CustomStringConvertible,
   RPCErrorConvertible
 {
@@ -39,7 +40,8 @@ public struct CertificateRequest: Sendable {
   public let identity: Identity
   public let publicKey: PublicKey
 
-  /// Reads a request in DER. Ignores everything but its key and its one URI.
+  /// Reads a certificate request in DER, and checks its signature. Ignores everything but its key
+  /// and its one URI.
   public init(der: [UInt8]) throws(CertificateRequestError) {
     guard der.count <= Self.maximumBytes else { throw .tooLarge(bytes: der.count) }
     var key: OpaquePointer?
@@ -58,13 +60,13 @@ public struct CertificateRequest: Sendable {
     self.identity = identity
   }
 
-  /// Reads a request in DER and refuses it unless it names the identity `allowed`.
+  /// Reads a certificate request in DER, and refuses it unless it names the identity `allowed`.
   public init(der: [UInt8], allowing allowed: Identity) throws(CertificateRequestError) {
     try self.init(der: der)
     guard identity == allowed else { throw .wrongIdentity(wanted: allowed, found: identity) }
   }
 
-  /// Makes a request in DER. Its only alternative name is the identity's URI.
+  /// Makes a certificate request in DER. Its only alternative name is the identity's URI.
   public static func der(for identity: Identity, key: SigningKey) -> [UInt8] {
     openSSLBytes {
       sfm_request_new(key.publicKey.key.pointer, identity.name, identity.uri, $0)

@@ -6,8 +6,8 @@ extension PermissionTable {
 
   /// The roles that may call each method of the cluster.
   ///
-  /// Owners and users reach neither slaves nor each other. A slave calls the key control entity
-  /// only. The web server needs the permission of the person whom it names, too.
+  /// Owners and users can call neither slaves nor each other. A slave calls only the key control
+  /// entity. When the web server calls on behalf of a person, that person needs the permission too.
   public static let cluster = PermissionTable(
     [
       HealthMethods.check.name: Set(Role.allCases),

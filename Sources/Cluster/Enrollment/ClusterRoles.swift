@@ -6,16 +6,17 @@ public struct RoleProfile: Sendable {
   /// The role's name in help texts.
   public let title: String
   public let program: String
-  /// Select this role if the program serves several.
+  /// The command-line arguments that select this role if its program serves several roles.
   public var arguments: [String] = []
-  /// Daemons with a lower stage start earlier and stop later. Nil if the role has no daemon.
+  /// The role's place in the start order, or nil if the role has no daemon. Daemons with a lower
+  /// stage start earlier and stop later.
   public var stage: Int?
   /// The kinds of keys that the key control entity delivers to the role.
   public var keys: [KeyKind] = []
 }
 
 extension Role {
-  /// The table of roles.
+  /// The properties of this role: its title, program, place in the start order and keys.
   ///
   /// A new role is a case of ``Role``, an entry here and its methods in the table of permissions.
   public var profile: RoleProfile {

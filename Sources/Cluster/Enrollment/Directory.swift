@@ -6,10 +6,11 @@ import RPC
 ///
 /// An address is only a hint: TLS checks the name, the role and the site of each server.
 extension Bulletin {
-  /// Bounds the connections that a member makes.
+  /// The most addresses that are used for one role. It bounds the connections that a member makes.
   private static let maximumOfRole = 16
 
-  /// The daemons of a role whose addresses are known, in the order of joining.
+  /// Returns the daemons of a role whose addresses the bulletin has, in the order of joining; at
+  /// most 16.
   public func daemons(_ role: Role) -> [ServiceClient.Endpoint] {
     let all = directory.filter { $0.role == role.rawValue }.compactMap { entry in
       Address(entry.address).map { ServiceClient.Endpoint($0, node: entry.node) }
@@ -17,22 +18,27 @@ extension Bulletin {
     return Array(all.prefix(Self.maximumOfRole))
   }
 
-  /// The primary key control entity and its standbys, and then the configured address.
+  /// Returns the addresses of the primary key control entity and its standbys, followed by the
+  /// configured address.
   public func keyControls(or configured: Address) -> [ServiceClient.Endpoint] {
     // After a restore, a listed address may have a daemon with another name.
     daemons(.keyControl) + [.init(configured)]
   }
 
+  /// The number that orders successive primary KCEs: a promotion of a standby or a restore sets it,
+  /// and the KCE with the highest number is the valid one. It is 0 if neither has happened.
   public var term: UInt64 { promotion?.term ?? 0 }
 
-  /// Whether this comes from a replaced key control entity, or from a standby that lags.
+  /// Whether this bulletin is older than `known`, because it comes from a replaced key control
+  /// entity or from a standby that lags.
   public func isBehind(_ known: Bulletin) -> Bool {
     term == known.term ? isOfStandby && rootSerial < known.rootSerial : term < known.term
   }
 }
 
 extension Dialer {
-  /// Makes a channel to the primary key control entity, or to a standby while that is away.
+  /// Makes a channel to the primary key control entity, or to a standby while the primary cannot be
+  /// reached.
   public func keyControlChannel(
     cluster: String, configured: Address, bulletin: @escaping @Sendable () -> Bulletin
   ) -> Channel {
@@ -43,8 +49,8 @@ extension Dialer {
 }
 
 extension Identity {
-  /// The members that one join file admits. Several roles of daemons make a machine, whose nodes
-  /// are named ROLE-NAME. Nil if names or roles are invalid.
+  /// Returns the members that one join file admits, or nil if names or roles are invalid. Several
+  /// roles of daemons describe a machine, which gets one node named ROLE-NAME for each role.
   public static func members(cluster: String, roles: Set<Role>, name: String) -> [Identity]? {
     guard roles.count > 1, roles.isDisjoint(with: Role.people) else {
       return Identity(cluster: cluster, roles: roles, node: name).map { [$0] }

@@ -12,6 +12,8 @@ public struct Enrollment: CertificateSource {
   static let callTimeout = Duration.seconds(30)
   private static let pauseAfterFailureMilliseconds: UInt64 = 600_000
 
+  /// Creates the enrollment of the member whose files are in `stateDirectory`.
+  ///
   /// - Parameter node: the identity of a node; nil for a person.
   public init(
     stateDirectory: String, keyControl: Address, cluster: String, node: Identity?,
@@ -39,13 +41,14 @@ public struct Enrollment: CertificateSource {
     return stored
   }
 
-  /// Loads the identity. If there is none, joins with the one-time token in `joinFile` and removes
-  /// that file.
+  /// Loads the member's identity. If there is none, joins with the one-time token in `joinFile` and
+  /// removes that file.
   ///
-  /// Renews a certificate in the last third of its life. If that fails while it is still valid,
-  /// a warning is logged, and starts within the next ten minutes do not try again.
+  /// Renews a certificate in the last third of its life. If that fails while it is still valid, a
+  /// warning is logged, and starts within the next ten minutes do not try again.
   ///
-  /// - Parameter renewalTimeout: for a valid certificate. Short, because the start waits.
+  /// - Parameter renewalTimeout: the time limit for renewing a certificate that is still valid. It
+  ///   is short, because the start waits.
   public func loadOrJoin(joinFile: String?, renewalTimeout: Duration = .seconds(1))
     async throws(EnrollmentError) -> NodeIdentity
   {
@@ -82,15 +85,16 @@ public struct Enrollment: CertificateSource {
     do { return try Runtime.disk.contains(joinFile) } catch { throw .file(error) }
   }
 
-  /// Joins with a new key, which replaces the one in the folder, and removes the join file.
+  /// Joins the cluster with the join file at `path`, and removes that file. A new key replaces the
+  /// one in the member's folder.
   ///
-  /// - Parameter passphrase: encrypts the key file of a person.
+  /// - Parameter passphrase: the passphrase that encrypts the key file of a person.
   public func join(_ path: String, passphrase: SecretBytes? = nil) async throws(EnrollmentError)
     -> NodeIdentity
   {
     let identity = try await join(JoinFile.load(path), from: path, passphrase: passphrase)
     do {
-      // The unit removes the source of a credential.
+      // If the file is a systemd credential, the systemd unit removes its source.
       if !ServiceCredentials().contain(path) { try Runtime.disk.removeDurably(path) }
     } catch {
       logger.warning("cannot remove the used join file", metadata: ["reason": "\(error)"])
@@ -98,7 +102,8 @@ public struct Enrollment: CertificateSource {
     return identity
   }
 
-  /// Joins with a new key, which replaces the one in the folder. The path is for messages.
+  /// Joins the cluster with a parsed join file. A new key replaces the one in the member's folder.
+  /// `path` only names the file in errors.
   public func join(_ file: JoinFile, from path: String, passphrase: SecretBytes? = nil)
     async throws(EnrollmentError) -> NodeIdentity
   {
@@ -137,7 +142,7 @@ public struct Enrollment: CertificateSource {
       certificateRequest: CertificateRequest.der(for: identity, key: stored.key))
     let reply: JoinReply
     do {
-      // Show the certificate if possible, because strangers share few connections.
+      // Show the certificate if possible, because callers without one share few connections.
       let tls: TLSContext =
         try stored.certificate.isValid(at: Runtime.clock.wallMilliseconds())
         ? .client(credentials) : .stranger(authorityPEM: credentials.authorityPEM)

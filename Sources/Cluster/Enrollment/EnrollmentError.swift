@@ -1,7 +1,7 @@
 import Base
 import RPC
 
-/// Why a node has no identity or no keys.
+/// An error that says why a member has no identity or no keys.
 public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible,
   RPCErrorConvertible
 {
@@ -21,7 +21,7 @@ public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible
   /// The KCE refused, or it cannot be reached.
   case refused(operation: String, RPCError)
   case malformedReply(String)
-  /// The text never contains key material.
+  /// A delivery of keys is invalid. The text never contains key material.
   case keyDelivery(String)
 
   public var description: String {

@@ -3,7 +3,8 @@ import Messages
 import RPC
 
 extension ErasureOrder {
-  /// The bytes that the authority signs.
+  /// The bytes that the certificate authority signs to confirm this order to erase data for good: a
+  /// fixed prefix, and the encoded order without its signature.
   public var signedBytes: [UInt8] {
     var unsigned = self
     unsigned.signature = []

@@ -15,7 +15,8 @@ struct StoredIdentity {
 struct IdentityStore: Sendable {
   let directory: String
   let cluster: String
-  /// Nil for a person, whose name and roles are those in the certificate.
+  /// The identity of a node, or nil for a person, whose name and roles are those in the
+  /// certificate.
   let node: Identity?
   let bulletins: BulletinFile
 
@@ -39,13 +40,14 @@ struct IdentityStore: Sendable {
     node.map { $0 == identity } ?? (identity.cluster == cluster && identity.role.isPerson)
   }
 
-  /// For messages.
+  /// A description of the expected identity, for error messages.
   var wanted: String { node?.uri ?? "a person of cluster '\(cluster)'" }
 
-  /// Nil if the key file has no passphrase.
+  /// The login session of the key file, or nil if that file has no passphrase.
   var session: KeySession? { (try? read(keyPath)).flatMap(KeySession.init(keyPEM:)) }
 
-  /// Returns nil if the member has never joined. Does not check the validity period.
+  /// Loads the identity, or returns nil if the member has never joined. Does not check the validity
+  /// period.
   func load() throws(EnrollmentError) -> StoredIdentity? {
     do {
       guard try Runtime.disk.contains(certificatePath) else { return nil }
@@ -96,7 +98,8 @@ struct IdentityStore: Sendable {
     return now - time < milliseconds
   }
 
-  /// Ignores errors: without the file, the next start just calls the KCE again.
+  /// Stores the time of an event in a file. Ignores errors: without the file, the next start just
+  /// calls the KCE again.
   func record(_ event: String, at now: UInt64) {
     try? Runtime.disk.write(Array("\(now)".utf8), to: "\(directory)/\(event)")
   }

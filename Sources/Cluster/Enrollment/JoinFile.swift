@@ -13,9 +13,10 @@ public struct JoinFile: Sendable, Equatable {
 
   public let identity: Identity
   public let token: SecretBytes
-  /// The authority's certificate, PEM.
+  /// The certificate of the cluster's authority, in PEM.
   public let authorityPEM: String
-  /// The addresses that the member needs first, in TOML. It may be empty.
+  /// Lines of TOML for the new member's configuration, with the addresses that it needs to reach
+  /// the cluster, such as the KCE's. The text may be empty.
   public let settings: String
 
   public init(identity: Identity, token: SecretBytes, authorityPEM: String, settings: String = "") {
@@ -26,7 +27,7 @@ public struct JoinFile: Sendable, Equatable {
     self.settings = settings
   }
 
-  /// Reads the file of a single member.
+  /// Reads the join file of a single member. Throws if the file admits several nodes.
   public static func load(_ path: String) throws(EnrollmentError) -> JoinFile {
     let all = try loadAll(path)
     guard all.count == 1 else {
@@ -35,7 +36,8 @@ public struct JoinFile: Sendable, Equatable {
     return all[0]
   }
 
-  /// Reads the file of a machine, which has those of its nodes one after the other.
+  /// Reads a join file that may admit several nodes of one machine. Such a file has the join files
+  /// of these nodes one after the other.
   public static func loadAll(_ path: String) throws(EnrollmentError) -> [JoinFile] {
     var bytes: [UInt8]
     do {
@@ -53,6 +55,8 @@ public struct JoinFile: Sendable, Equatable {
     }
   }
 
+  /// Parses the join file of a single member.
+  ///
   /// - Parameter path: the path to name in errors.
   public static func parse(
     _ bytes: [UInt8], path: String = "the text"
@@ -99,7 +103,7 @@ public struct JoinFile: Sendable, Equatable {
       settings: String(lines[5][end...]))
   }
 
-  /// The content of the file; ``parse(_:path:)`` reads it.
+  /// Returns the content of the join file, which ``parse(_:path:)`` reads.
   public func encoded() -> [UInt8] {
     let token = token.withBytes { $0.hex }
     let text = """

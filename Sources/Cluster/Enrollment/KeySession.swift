@@ -7,7 +7,7 @@ struct KeySession {
   private let keyPEM: String
   private let folder: String
 
-  /// Nil if the key has no passphrase.
+  /// Creates the session of an encrypted key file. Returns nil if the key has no passphrase.
   init?(keyPEM: String) {
     guard keyPEM.hasPrefix("-----BEGIN ENCRYPTED") else { return nil }
     self.keyPEM = keyPEM

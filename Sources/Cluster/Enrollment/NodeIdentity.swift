@@ -1,10 +1,12 @@
 import RPC
 
+/// A member's name and roles, with its TLS credentials and their validity period.
 public struct NodeIdentity: Sendable {
   public let identity: Identity
   public let credentials: Credentials
-  /// Both dates are in milliseconds since 1970.
+  /// The start of the certificate's validity, in milliseconds since 1970.
   public let startsAtMilliseconds: UInt64
+  /// The end of the certificate's validity, in milliseconds since 1970.
   public let expiresAtMilliseconds: UInt64
 
   /// Whether the certificate is valid at a time in milliseconds since 1970.

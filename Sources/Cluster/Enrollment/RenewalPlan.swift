@@ -8,12 +8,15 @@ import Base
 struct RenewalPlan: Sendable {
   private let expires: UInt64
   private var next: UInt64
-  /// An earlier time means that a clock was ahead, so neither `next` nor the certificate is usable.
+  /// The start of the certificate's validity, or the time of the last failure. If the present time
+  /// is earlier, a clock was ahead, so neither `next` nor the certificate is usable.
   private var start: UInt64
   private var failures = 0
 
   private static let backoff = Backoff(first: .seconds(15), longest: .seconds(3600))
 
+  /// Plans the first renewal of a certificate.
+  ///
   /// - Parameters:
   ///   - random: a number from 0 to 1, to spread the renewals of nodes that joined together.
   ///   - earliest: the earliest renewal, for a pause between those of a short-lived certificate.

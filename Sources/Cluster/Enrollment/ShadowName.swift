@@ -1,11 +1,14 @@
 import Base
 
-/// The names of an object's shadows on one slave (docs/formats/segment.md).
+/// Makes the names under which one slave stores shadows of one object (docs/formats/segment.md).
 ///
-/// Masters find a shadow by its prefix. Without the object's id, slaves cannot link their names.
+/// The names share a prefix, a hash of the object's id, the site and the slave, by which masters
+/// can find the shadows. Slaves do not know the id, so they cannot tell which of their shadows
+/// belong to the same object.
 public struct ShadowName: Sendable {
   public static let prefixBytes = 8
-  /// The most names that a slave returns for one prefix.
+  /// The most names that a slave returns when a master searches for the shadows whose names begin
+  /// with one prefix.
   public static let maximumFound = 10
 
   public let prefix: [UInt8]
@@ -15,5 +18,7 @@ public struct ShadowName: Sendable {
     prefix = Array(digest.prefix(Self.prefixBytes))
   }
 
+  /// Returns a new name for a shadow: the 8 bytes of ``prefix``, which stand for the object and the
+  /// slave, and 8 random bytes.
   public func make() -> [UInt8] { prefix + Runtime.entropy.bytes(8) }
 }

@@ -42,7 +42,7 @@ public struct SigningKey: Sendable {
     return SecretBytes(bytes)
   }
 
-  /// The private key in PKCS #8.
+  /// The unencrypted private key in PKCS #8, as PEM.
   public var pem: String {
     var bytes = openSSLBytes { sfm_key_pem(pointer, $0) }
     defer { zero(&bytes) }
@@ -80,10 +80,10 @@ public struct PublicKey: Equatable, Sendable {
 
   init(owning pointer: OpaquePointer) { key = Key(owning: pointer) }
 
-  /// The uncompressed point, 65 bytes.
+  /// The public key as an uncompressed point of the curve, 65 bytes.
   public var point: [UInt8] { openSSLBytes { sfm_key_point(key.pointer, $0) } }
 
-  /// The SHA-256 of the key. The register and revocations name a key by it.
+  /// The SHA-256 of the public key. The register of members and revocations name a key by it.
   public var digest: [UInt8] {
     var bytes = [UInt8](repeating: 0, count: 32)
     let done = sfm_key_digest(key.pointer, &bytes)

@@ -12,22 +12,25 @@ public final class StoreClient<Item: Sendable>: Sendable {
   private let call: ClientCall<StoreHeader, StoreReply>
   private let state = Locked(State())
 
+  /// Creates a client that stores files over the given call.
+  ///
   /// - Parameter call: a call on which nothing has been sent.
   public init(_ call: ClientCall<StoreHeader, StoreReply>) { self.call = call }
 
   /// The files that were given to `send` and have no answer of their own, in the order of sending.
-  /// The owner may have stored them all the same; sending them again does no harm.
+  /// The owner may have stored them anyway; sending them again does no harm.
   public var unanswered: [Item] {
     state.withLock { $0.unanswered }.sorted { $0.key < $1.key }.map(\.value)
   }
 
-  /// Sends files and reads answers at the same time. Returns when every file has its answer.
+  /// Sends files to the owner's daemon and reads its answers at the same time. Returns when every
+  /// file has its answer.
   ///
   /// - Parameters:
   ///   - sending: calls `send` for one file after the other. If it throws, the answers for the
   ///     earlier files are still read.
-  ///   - answered: gets one answer at a time. An archive gets one for each of its files, with an
-  ///     `innerPath`, and then its own.
+  ///   - answered: gets one answer at a time. A ZIP or similar archive gets an answer for each file
+  ///     in it, with an `innerPath`, and then one for the archive itself.
   public func run(
     sending: () async throws -> Void,
     answered: @escaping @Sendable (Item, StoreReply) async throws -> Void

@@ -2,8 +2,9 @@ import Base
 import Messages
 import RPC
 
-/// Raises an alarm about loss when stored data fail to open. As an interceptor it sees the calls
-/// that end with such an error.
+/// Writes an alarm to the audit journal when stored data cannot be restored or decrypted. The alarm
+/// says that data may be lost. As a server's interceptor, this class also notices the calls that
+/// end with such an error.
 public final class DamageAlarm: ServerInterceptor {
   private struct Damage {
     let first: String
@@ -11,7 +12,8 @@ public final class DamageAlarm: ServerInterceptor {
     var files: Set<[UInt8]> = []
   }
 
-  /// An upload can have a wrong digest or seal too, so these reasons are left out.
+  /// The reasons that show damage of stored data. Reasons that an upload with a wrong digest or
+  /// seal can cause too are left out.
   private static let reasons: [Reason?] = [
     .sealBroken, .malformedRecord, .foreignRecord, .contradictoryShadows, .thresholdUnreadable,
     .notEnoughShadows,
@@ -22,7 +24,9 @@ public final class DamageAlarm: ServerInterceptor {
 
   public init(audit: (any AuditTrail)?) { self.audit = audit }
 
-  /// Notes an error from reading stored data, unless it is an outage.
+  /// Remembers an error from reading stored data, so that the next ``raise()`` reports it in an
+  /// alarm. Only errors with the code `dataLoss` count, so an outage raises no alarm. `subject`
+  /// says what was read, and `files` has the ids of the affected files.
   public func note(_ error: any Error, of subject: String, files: [[UInt8]] = []) {
     let failure = RPCError(answering: error)
     guard failure.code == .dataLoss else { return }
@@ -49,7 +53,7 @@ public final class DamageAlarm: ServerInterceptor {
     }
   }
 
-  /// Records one alarm for all failures since the last call.
+  /// Records one alarm for all read failures that were noted since the last call, if there are any.
   public func raise() async throws {
     guard let damage = pending.withLock({ $0.take() }) else { return }
     let more = damage.count > 1 ? " (and \(damage.count - 1) more failures)" : ""

@@ -9,10 +9,12 @@ public struct FileListing: Sendable {
   private let keys: KeySource
 
   public static let maximumLimit: UInt32 = 1000
-  /// Keeps a reply well below the maximum frame size, even with many labels.
+  /// The size limit of a page. It keeps a reply well below the maximum frame size, even with many
+  /// labels.
   private static let maximumReplyBytes = 512 << 10
 
-  /// Above the largest descriptions of all files of an object.
+  /// The size limit for the listing of one object: its records with the encrypted metadata of all
+  /// its files. No valid object reaches this limit.
   public static let maximumObjectBytes = 96 << 20
 
   public init(masters: MasterReads, keys: KeySource) {
@@ -20,10 +22,11 @@ public struct FileListing: Sendable {
     self.keys = keys
   }
 
-  /// Lists files of an owner's site.
+  /// Returns one page of the list of a site's files, with their decrypted metadata. Throws if the
+  /// master lists files of another site, or files that were not asked for.
   ///
-  /// - Parameter names: the ids of subjects or objects that the request's target stands for. Empty
-  ///   lists all files.
+  /// - Parameter names: the ids of the patients, studies, series, files or objects whose files are
+  ///   listed. If empty, all files are listed.
   public func page(
     _ request: ListEntriesRequest, of names: [[UInt8]], at site: String, _ context: CallContext
   ) async throws -> ListEntriesReply {
@@ -60,9 +63,12 @@ public struct FileListing: Sendable {
     return reply
   }
 
-  /// Pages with the files of an object that are not removed, in anatomical order.
+  /// Fetches an object's record from the masters. The result has one copy of the record for each
+  /// page of the listing. Together the copies have the object's files that are not removed, in
+  /// anatomical order.
   ///
-  /// - Parameter request: its age and whether it wants remainders count.
+  /// - Parameter request: says how old the answer may be, and whether the files come with their
+  ///   remainders: the data that turn a pseudonymised file back into the original.
   public func records(of id: ObjectID, _ request: ListFilesRequest, _ context: CallContext)
     async throws -> [ObjectRecord]
   {
@@ -86,7 +92,8 @@ public struct FileListing: Sendable {
     return records
   }
 
-  /// Returns nil if the file is removed, or if its description does not prove the id.
+  /// Returns the id of the file with the given number in an object. Returns nil if the file is
+  /// removed, or if its encrypted metadata cannot be opened under the id that the master states.
   public func id(
     ofFile number: UInt32, in object: ObjectID, maximumAgeMilliseconds: UInt64,
     _ context: CallContext
@@ -102,7 +109,8 @@ public struct FileListing: Sendable {
     return try? await CaseView(record, keys: keys).open(file).id
   }
 
-  /// Asks the masters for the ids that begin with these digits.
+  /// Completes an abbreviated id: asks the masters for the ids that begin with the request's
+  /// hexadecimal digits.
   public func complete(_ request: CompletionRequest, _ context: CallContext) async throws
     -> CompletionReply
   {
@@ -111,7 +119,8 @@ public struct FileListing: Sendable {
     }
   }
 
-  /// A record that does not open costs only its own entries.
+  /// Returns a list entry for each file of a record. If the record cannot be decrypted, the entries
+  /// report that problem, so that the rest of a list stays usable.
   public func entries(of record: ObjectRecord, withStoredLabels: Bool = false) async throws
     -> [FileEntry]
   {

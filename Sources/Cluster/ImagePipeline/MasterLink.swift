@@ -3,28 +3,35 @@ import Enrollment
 import Messages
 import RPC
 
-/// Knows whether a leading master answers, so that calls need not wait through an outage
+/// Tracks whether a leading master answers, so that calls need not wait through an outage
 /// (docs/design/cache.md#without-the-masters).
 public final class MasterLink: Sendable {
   private let known = Locked<RPCError?>(nil)
   private let changes = Broadcast()
 
   private static let probeTimeout = Duration.seconds(1)
-  /// Probes fail this long before an outage: longer than an election or the restart of a master.
+  /// How long probes must fail to count as an outage: longer than an election or the restart of a
+  /// master.
   private static let failing = Duration.seconds(3)
-  /// How long an answer of the leader counts as a contact.
+  /// How long the user's daemon trusts its cache after it last heard of changes from the masters.
+  /// The job that probes the masters also wakes up at this interval.
   public static let silence = Duration.seconds(5)
-  /// How long a site goes on with what it has.
+  /// The longest outage of the masters during which a site serves the data that it has.
   public static let longestOutage = Duration.seconds(24 * 3600)
-  /// A call waits this long from its arrival, because the masters may have just returned.
+  /// How long after its arrival a call waits for the end of an outage, because the masters may have
+  /// just returned.
   private static let patience = Duration.seconds(1)
 
   public init() {}
 
-  /// `MastersUnreachable` with the cause, or nil while a master answers.
+  /// The error `MastersUnreachable` with its cause during an outage of the masters, or nil while a
+  /// master answers.
   public var outage: RPCError? { known.withLock { $0 } }
 
-  /// - Parameter probe: calls the leader. It gets a timeout, and whether the last one succeeded.
+  /// Starts the worker that probes the leading master at the given interval.
+  ///
+  /// - Parameter probe: a function that calls the leader. It gets a timeout, and whether the last
+  ///   probe succeeded.
   public func start(
     on workers: Workers, every interval: Duration,
     probe: @escaping @Sendable (Duration, _ wasAnswered: Bool) async throws -> Void
@@ -70,7 +77,8 @@ public final class MasterLink: Sendable {
     if (before == nil) != (outage == nil) { changes.signal() }
   }
 
-  /// Throws the ``outage``.
+  /// Throws ``outage`` if the masters are unreachable. First waits for their return, up to one
+  /// second after the call's arrival.
   public func require(_ context: CallContext) async throws(RPCError) {
     let seen = changes.count
     if outage == nil { return }
@@ -81,7 +89,7 @@ public final class MasterLink: Sendable {
     if let outage { throw outage }
   }
 
-  /// Runs `body`, but cancels it and throws as soon as there is an ``outage``.
+  /// Runs `body`, but cancels it and throws ``outage`` as soon as the masters become unreachable.
   public func run<Value: Sendable>(_ body: @escaping @Sendable () async throws -> Value)
     async throws -> Value
   {
@@ -101,7 +109,8 @@ public final class MasterLink: Sendable {
     }
   }
 
-  /// What a person must know about an answer from before an outage.
+  /// Returns the warning for a person that an answer shows the state before an outage of the
+  /// masters. `milliseconds` is the time of that state, since 1970.
   public static func warning(asOf milliseconds: UInt64) -> String {
     "the masters do not answer, so this has only your site's own cases, as they were at "
       + timeText(milliseconds: milliseconds)
@@ -109,7 +118,9 @@ public final class MasterLink: Sendable {
 }
 
 extension ListSeriesReply {
-  /// The error for a caller that cannot use a list from before an outage.
+  /// The error `MastersUnreachable`, with the time of the masters' last answer. During an outage of
+  /// the masters, a list of series may be outdated or incomplete; a caller that cannot use such a
+  /// list throws this error.
   public var outage: RPCError {
     RPCError(
       .mastersUnreachable,

@@ -2,22 +2,24 @@ import Base
 import Messages
 import RPC
 
-/// Read requests to the masters. The leader has the current state. Any other master has a slightly
-/// older one.
+/// Sends read requests to the masters. The leader has the current state. Any other master has a
+/// slightly older one.
 public struct MasterReads: Sendable {
   private let leader: ServiceClient
   private let any: ServiceClient?
   private let link: MasterLink
 
-  /// - Parameter any: a client for whichever master answers. Nil uses only the leader.
+  /// Creates a sender of read requests from clients of the masters.
+  ///
+  /// - Parameter any: a client for whichever master answers. If nil, only the leader is asked.
   public init(leader: ServiceClient, any: ServiceClient? = nil, link: MasterLink = MasterLink()) {
     self.link = link
     self.leader = leader
     self.any = any
   }
 
-  /// Sends a read request. If an older state is allowed, any master may answer, so reads continue
-  /// while there is no leader.
+  /// Sends a read request to the masters. If an older state is allowed, any master may answer, so
+  /// reads continue while there is no leader.
   ///
   /// - Parameters:
   ///   - maximumAgeMilliseconds: the largest allowed age, from the client's request. 0 requires the
@@ -49,9 +51,10 @@ public struct MasterReads: Sendable {
     }
   }
 
-  /// Fetches parts of a file's encrypted content. After a failure it continues where it was.
+  /// Returns a function that fetches byte ranges of a file's encrypted content from the masters.
+  /// After a failure it continues at the first missing byte.
   ///
-  /// - Parameter context: is asked for each part.
+  /// - Parameter context: a function that returns the call context for each range.
   public func source(
     of fileID: [UInt8], in object: ObjectID? = nil, maximumAgeMilliseconds: UInt64 = 0,
     within context: @escaping @Sendable () -> CallContext
@@ -86,7 +89,8 @@ public struct MasterReads: Sendable {
     }
   }
 
-  /// A follower may still answer while there is no leader.
+  /// Whether any master answers within a second. A follower may still answer while there is no
+  /// leader.
   public func reachesAnyMaster(within context: CallContext) async -> Bool {
     guard let master = any else { return false }
     let request = CompletionRequest(
@@ -108,7 +112,8 @@ public struct MasterReads: Sendable {
 }
 
 extension CallContext {
-  /// For a step of work that no client waits for.
+  /// Returns a call context for a step of background work that no client waits for. Its deadline is
+  /// `seconds` from now.
   public static func background(seconds: Int = 120) -> CallContext {
     CallContext(
       method: "background", caller: nil,

@@ -8,8 +8,10 @@ import Similarity
 /// (docs/design/models.md). They change only with a restart.
 public struct ModelSet: Sendable {
   public let model: HashModel
-  /// Without an encoder, searches compare only descriptors, and stored embeddings stay as they are.
+  /// The pretrained encoder that computes embeddings, if there is one. Without it, searches compare
+  /// only descriptors, and stored embeddings stay as they are.
   public let encoder: PictureEncoder?
+  /// The heads that were learned across sites, from the files in the setting `pooled_heads`.
   /// Invariant: all are for the encoder, and no two have the same label key.
   public private(set) var pooledHeads: [Head] = []
 
@@ -20,9 +22,11 @@ public struct ModelSet: Sendable {
     self.encoder = encoder.map(PictureEncoder.init)
   }
 
-  /// Reads the files. Blocks.
+  /// Reads the files of the hash network, of the encoder, and of the heads that were learned across
+  /// sites. Blocks on the disk.
   ///
-  /// A missing encoder is no error, because it may not have been fetched. A damaged one is.
+  /// A missing encoder file is no error, because it may not have been downloaded yet. A damaged one
+  /// is an error.
   public init(modelPath: String, encoderPath: String?, headPaths: [String] = []) throws {
     model = try HashModel(path: modelPath)
     encoder = try encoderPath.flatMap {
@@ -53,8 +57,9 @@ public struct ModelSet: Sendable {
     return pooled.head
   }
 
-  /// Throws if the masters would refuse the model's codes. A daemon must be able to start without
-  /// the key control entity, so the check passes if that does not answer.
+  /// Throws if the cluster does not list the code space of the hash network, because the masters
+  /// would then refuse the network's hash codes. The check passes if the KCE does not answer,
+  /// because a daemon must be able to start without the KCE.
   public func checkCodeSpace(with keys: KeySource) async throws(RPCError) {
     let need = KeyNeed.codeSpace(model.codeSpace)
     guard let ring = try? await keys.ring(meeting: [need]), !ring.meets(need) else { return }
@@ -65,7 +70,7 @@ public struct ModelSet: Sendable {
         + " entity")
   }
 
-  /// The line that `--check` prints.
+  /// A line that names the models, for the output of `--check`.
   public var summary: String {
     "model \(model.version), codes of \(model.codeBits) bits, code space \(model.codeSpace), "
       + (encoder.map { "encoder \($0.name)" } ?? "no encoder")

@@ -5,7 +5,7 @@ import Messages
 import RPC
 import Similarity
 
-/// The status of an owner's or user's daemon.
+/// Reports the status of an owner's or user's daemon.
 public struct NodeStatus: Sendable {
   private let identity: Identity
   private let certificateExpiresAtMilliseconds: @Sendable () -> UInt64
@@ -16,8 +16,10 @@ public struct NodeStatus: Sendable {
   /// Time limit for the master's reply. A person is waiting for the status.
   private static let masterTimeout = Duration.seconds(2)
 
-  /// - Parameter certificateExpiresAtMilliseconds: called for each status, because renewals change
-  ///   it.
+  /// Creates the reporter of a daemon's status.
+  ///
+  /// - Parameter certificateExpiresAtMilliseconds: a function that returns the end of the node's
+  ///   certificate. It is called for each status, because renewals change the time.
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
     models: ModelSet, keys: KeySource, master: ServiceClient
@@ -42,7 +44,8 @@ public struct NodeStatus: Sendable {
     ]
   }
 
-  /// Never fails. If no master answers, the status reports that as a problem.
+  /// Returns the daemon's status: its models, key versions and certificate, and whether it reaches
+  /// the masters. If no master answers, the status reports that as a problem.
   public func reply(_ context: CallContext, link: MasterLink) async -> NodeStatusReply {
     let ring = keys.ring
     let model = models.model

@@ -5,7 +5,7 @@ import PictureReading
 import RPC
 import Similarity
 
-/// Why a file cannot be stored, or a stored file cannot be opened.
+/// An error that says why a file cannot be stored, or why a stored file cannot be opened.
 public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The file cannot be decoded. Nothing was stored.
   case undecodable(Unreadable)
@@ -13,10 +13,11 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   case fileTooLarge(sizeBytes: UInt64, maximumBytes: Int)
   /// A file name or a label violates its limits.
   case unusableLabels(String)
-  /// This node lacks the version of a key, or every version if that is 0.
+  /// This node lacks a version of a key. Version 0 means that it lacks every version.
   case keyMissing(KeyName, version: UInt32)
-  /// Authentication failed: the bytes were changed, or this node's K_QIE did not wrap the key.
-  /// AES-GCM cannot distinguish these cases. In both, this copy of the file is lost.
+  /// The authentication of encrypted data failed: the bytes were changed, or this node's image key
+  /// (K_QIE) did not wrap their key. AES-GCM cannot distinguish these cases. In both, this copy of
+  /// the file is lost.
   case sealBroken(String)
   /// The masters' record of the object is invalid.
   case malformedRecord(String)
@@ -26,7 +27,8 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   case foreignRecord(String)
   /// The decrypted file does not have the digest that its owner sealed.
   case digestMismatch
-  /// The file is a summary picture of similar cases. It shows other patients.
+  /// The file is a summary picture of similar cases that SFMedIR itself has made. It shows other
+  /// patients, so it is never stored.
   case ownAnswer
 
   public var description: String {

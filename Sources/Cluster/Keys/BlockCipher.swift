@@ -2,10 +2,12 @@ import Base
 import Enrollment
 import Messages
 
-/// Seals the blocks of the journal under K_rEK (docs/formats/journal.md#seal).
+/// Encrypts and decrypts the blocks of the journal (docs/formats/journal.md#seal). It uses K_rEK,
+/// the masters' key that also encrypts the threshold r of each object.
 ///
-/// The seal is deterministic, so that all masters make the same bytes. A name has the digest of its
-/// text, so each derived key seals only one text.
+/// The encryption is deterministic, so that all masters make the same bytes. Each block has its own
+/// key, which is derived from the block's name. That name contains a digest of the plain text, so
+/// no derived key encrypts two different texts.
 public enum BlockCipher {
   private static let format: UInt8 = 1
   private static let headerBytes = 5
@@ -32,7 +34,8 @@ public enum BlockCipher {
     UInt32(bigEndian: block.bytes, at: 1) ?? 0
   }
 
-  /// Returns nil if the block was altered or renamed, or if the ring lacks its key.
+  /// Decrypts and verifies a block of the journal. Returns nil if the block was altered or renamed,
+  /// or if the ring lacks its key.
   public static func open(_ block: SealedBlock, keys: KeyRing) -> JournalBlock? {
     guard block.bytes.count >= headerBytes + AES256GCM.macBytes, block.bytes[0] == format,
       let secret = keys.key(.threshold, version: keyVersion(of: block))
@@ -53,8 +56,8 @@ public enum BlockCipher {
   /// The offset of the plain text in a sealed block.
   public static let textStart = headerBytes + 4
 
-  /// Decrypts the bytes at an offset of the plain text. This authenticates nothing, so the caller
-  /// must compare the result with a digest.
+  /// Decrypts a part of a sealed block, which begins at `offset` of the plain text. This
+  /// authenticates nothing, so the caller must compare the result with a digest.
   public static func decrypt(_ part: [UInt8], at offset: Int, of name: BlockName, key: SecretBytes)
     -> [UInt8]
   {
@@ -79,7 +82,9 @@ public enum BlockCipher {
 }
 
 extension [KnownKey] {
-  /// The digest in the name of a root that has those of these keys which are not retired.
+  /// A digest of the fingerprints of these keys, without the keys that have been destroyed
+  /// (retired). A root, the key store on each slave, has this digest in its name if it holds these
+  /// keys.
   public var rootDigest: [UInt8] {
     BlockName.digest(of: filter { $0.state != .retired }.flatMap(\.fingerprint))
   }

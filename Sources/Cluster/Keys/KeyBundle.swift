@@ -1,11 +1,12 @@
 import Base
 import Messages
 
-/// The encoding of keys with their values, before it is sealed (docs/formats/key-delivery.md).
+/// The binary encoding of keys with their secret values, before it is encrypted
+/// (docs/formats/key-delivery.md).
 ///
 /// This is not protobuf, whose buffers cannot be zeroed.
 public enum KeyBundle {
-  /// The caller must zero the result.
+  /// Encodes keys with their names and versions. The caller must zero the result.
   ///
   /// - Parameter rest: bytes that follow the keys.
   public static func encode(_ keys: [KeyID: SecretBytes], rest: [UInt8] = []) -> [UInt8] {
@@ -29,7 +30,8 @@ public enum KeyBundle {
     return bytes
   }
 
-  /// Nil if the bytes are truncated, or if a key is repeated or has an invalid name.
+  /// Decodes keys, and returns them with the bytes that follow them. Returns nil if the bytes are
+  /// truncated, or if a key is repeated or has an invalid name.
   public static func decode(_ bytes: [UInt8]) -> (keys: [KeyID: SecretBytes], rest: [UInt8])? {
     guard let count = UInt32(bigEndian: bytes, at: 0) else { return nil }
     var keys: [KeyID: SecretBytes] = [:]

@@ -21,7 +21,8 @@ public enum KeyDelivery {
     Array("sfmedir-key-delivery-2\n\(identity.uri)".utf8)
   }
 
-  /// Seals keys. They open only for `identity`, with the private key of `recipientKey`.
+  /// Encrypts keys for one node. They open only for `identity`, with the private key of
+  /// `recipientKey`.
   public static func seal(
     _ keys: [KeyID: SecretBytes], to recipientKey: [UInt8], identity: Identity
   ) throws(EnrollmentError) -> SealedKeys {
@@ -39,7 +40,7 @@ public enum KeyDelivery {
       sealed: Array(sealed[encapsulatedKeyBytes...]))
   }
 
-  /// The key pair of one delivery.
+  /// The key pair that a node makes to receive one delivery of keys.
   public struct Recipient: Sendable {
     private let key: SealingKey
 
@@ -47,7 +48,8 @@ public enum KeyDelivery {
 
     public var publicKey: [UInt8] { key.publicKey }
 
-    /// Opens keys that ``KeyDelivery/seal(_:to:identity:)`` sealed.
+    /// Decrypts the keys that ``KeyDelivery/seal(_:to:identity:)`` has encrypted for this
+    /// recipient.
     public func open(_ sealed: SealedKeys, identity: Identity) throws(EnrollmentError) -> [KeyID:
       SecretBytes]
     {
@@ -65,12 +67,12 @@ public enum KeyDelivery {
     }
   }
 
-  /// Fetches all versions of the keys of `identity`.
+  /// Fetches all versions of the keys of `identity` from the KCE.
   ///
   /// - Parameters:
   ///   - known: the keys of earlier deliveries.
-  ///   - inventory: the inventory of an earlier delivery, if its keys are not in memory any more.
-  ///     If the key store has lost some of them, the KCE delivers nothing.
+  ///   - inventory: the signed list of the cluster's keys from an earlier delivery, for use without
+  ///     `known`. If the KCE's key store has lost a key of that list, the KCE delivers nothing.
   public static func fetch(
     channel: Channel, identity: Identity, known: KeyRing? = nil,
     inventory: SignedInventory? = nil, timeout: Duration

@@ -2,10 +2,12 @@ import Base
 import Messages
 import RPC
 
-/// A key, without regard to its versions.
+/// The name of a key, which all its versions share: its kind and its scope.
 public struct KeyName: Hashable, Sendable, CustomStringConvertible {
   public let kind: KeyKind
-  /// SITE:COLLECTION for an image key, the site for an id secret, otherwise empty.
+  /// What the key belongs to: SITE:COLLECTION for the image key that encrypts a collection's rows,
+  /// the site's name for the secret from which a site derives its ids, and an empty text for a key
+  /// of the whole cluster.
   public let scope: String
 
   public init(_ kind: KeyKind, scope: String = "") { (self.kind, self.scope) = (kind, scope) }
@@ -19,34 +21,35 @@ public struct KeyName: Hashable, Sendable, CustomStringConvertible {
     KeyName(.image, scope: "\(collection)")
   }
 
-  /// The site's id secret.
+  /// Returns the name of a site's id secret: the key from which the site derives the ids of its
+  /// patients, studies, series and files, and the keyed hashes by which masters find them.
   public static func identity(of site: String) -> KeyName { KeyName(.identity, scope: site) }
 
-  /// Nil unless this is an image key.
+  /// The collection of an image key, or nil for other kinds of keys.
   public var collection: CollectionName? { kind == .image ? CollectionName(scope) : nil }
 
-  /// Nil for the keys of the whole cluster.
+  /// The site to which the key belongs, or nil for a key of the whole cluster.
   public var site: String? { kind == .identity ? scope : collection?.site }
 
   public var description: String { scope.isEmpty ? kind.name : "\(kind.name) of \(scope)" }
 }
 
-/// One version of a key.
+/// The name and number of one version of a key.
 public struct KeyID: Hashable, Sendable, CustomStringConvertible {
   public let name: KeyName
   public let version: UInt32
 
   public init(_ name: KeyName, _ version: UInt32) { (self.name, self.version) = (name, version) }
 
-  /// "index/2", "image/1 of main:default"
+  /// The key's kind, version and scope, such as "index/2" or "image/1 of main:default".
   public var description: String {
     "\(name.kind.name)/\(version)" + (name.scope.isEmpty ? "" : " of \(name.scope)")
   }
 }
 
-/// Series of one site that share a key and its grants.
+/// The name of a collection: series of one site that share a key and its grants.
 public struct CollectionName: Hashable, Sendable, CustomStringConvertible {
-  /// Every site has this collection. It cannot be granted to other sites.
+  /// The name of the collection that every site has. It cannot be granted to other sites.
   public static let defaultName = "default"
 
   public let site: String
@@ -57,12 +60,14 @@ public struct CollectionName: Hashable, Sendable, CustomStringConvertible {
     self.name = name
   }
 
-  /// - Parameter stated: as in a row, which states the default collection as an empty text.
+  /// Creates the name of the collection that a row states.
+  ///
+  /// - Parameter stated: the name as in a row, where an empty text means the default collection.
   public init(site: String, stated: String) {
     self.init(site: site, name: stated.isEmpty ? Self.defaultName : stated)
   }
 
-  /// Reads SITE:NAME.
+  /// Parses a collection's name of the form SITE:NAME. Returns nil if it is malformed.
   public init?(_ text: String) {
     let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
     guard parts.count == 2, Identity.isName(parts[0]), Identity.isName(parts[1]) else {
@@ -95,14 +100,17 @@ public struct CollectionAccess: Sendable {
     other == site || granted.contains { $0.hasPrefix(other + ":") }
   }
 
-  /// Changes with the grants; empty without any.
+  /// A SHA-256 of the granted collections, which shows when the grants change. Empty if there are
+  /// no grants.
   public var digest: [UInt8] {
     granted.isEmpty ? [] : sha256(Array(granted.sorted().joined(separator: " ").utf8))
   }
 }
 
 extension SealedRow {
-  /// The keys that its seals name after their format version.
+  /// Returns the names and versions of the keys under which the row is encrypted: the key of the
+  /// site's default collection and, for a shared object, also the key of its collection. They are
+  /// read from the headers of the encrypted parts, without decrypting.
   public func keys(at site: String) -> [KeyID] {
     let own = UInt32(bigEndian: sealed, at: 1).map { KeyID(.image(CollectionName(site: site)), $0) }
     let collection = CollectionName(site: site, stated: facts?.collection ?? "")
@@ -120,12 +128,14 @@ extension KnownKey {
   public var name: KeyName { KeyName(kind, scope: scope) }
   public var id: KeyID { KeyID(name, version) }
 
-  /// Grows with each change of the state: open, closed, retired, closed again, and so on.
+  /// A number that grows with each change of the key's state, so that the later of two states can
+  /// be recognized. A key is first open (in use), then closed (it takes no new data), then retired
+  /// (destroyed). If an older copy of the key store brings it back, it is closed again.
   public var stage: Int { Int(state.rawValue) + 2 * Int(revivals) }
 }
 
 extension [KnownKey] {
-  /// The first names for a message: "index/3, threshold/2".
+  /// The names of the first eight keys for a message, such as "index/3, threshold/2".
   public var names: String {
     prefix(8).map { "\($0.id)" }.joined(separator: ", ")
       + (count > 8 ? " and \(count - 8) more" : "")
@@ -133,7 +143,8 @@ extension [KnownKey] {
 }
 
 extension [KeyUsage] {
-  /// For a message about keys that the cluster lacks.
+  /// A message for operators that names these keys as missing, with the number of records that need
+  /// each.
   public var missingKeysText: String {
     let counts = Dictionary(map { ($0.key?.id, $0.records) }) { $0.addingClamped($1) }
     let texts = counts.map { "\($0?.description ?? "?") (\($1) records)" }.sorted()
@@ -144,15 +155,17 @@ extension [KeyUsage] {
 }
 
 extension SignedInventory {
-  /// Empty if the inventory cannot be decoded. The signature is not checked.
+  /// The keys that the inventory lists, or none if it cannot be decoded. The signature is not
+  /// checked.
   public var keys: [KnownKey] { (try? KeyInventory(decoding: inventory))?.keys ?? [] }
 
-  /// Grows with every change, because keys are only added and their states only advance.
+  /// A number that grows with every change of this signed list of the cluster's keys, so that the
+  /// newer of two lists can be recognized. Keys are only added, and their states only advance.
   public var revision: Int { keys.reduce(0) { $0 + 1 + $1.stage } }
 }
 
 extension KeyKind {
-  /// The name in logs and messages.
+  /// The name of this kind of key in logs and messages.
   public var name: String {
     switch self {
     case .image: "image"

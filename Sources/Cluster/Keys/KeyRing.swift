@@ -14,16 +14,20 @@ public final class KeyRing: Sendable {
   private let versions: [KeyName: [UInt32]]
   /// All keys of the cluster.
   private let known: [KeyID: KnownKey]
-  /// The list of all keys that the key control entity signed for this delivery.
+  /// The list of all the cluster's keys, as the key control entity has signed it when it delivered
+  /// this ring.
   public let inventory: SignedInventory?
   public let codeSpaces: [String]
-  /// Only masters receive them.
+  /// The grants, which open collections to other sites. Only masters receive them.
   public let grants: [Grant]
-  /// Whether the records of the own site open as they do at other sites.
+  /// Whether these keys open the records of the own site only in their pseudonymised form, as other
+  /// sites see them.
   public let opensOnlyPseudonymised: Bool
 
+  /// Creates a ring from a node's keys and what it knows about the cluster's keys.
+  ///
   /// - Parameters:
-  ///   - keys: each has 32 bytes.
+  ///   - keys: the keys that the node holds, of 32 bytes each.
   ///   - known: all keys of the cluster. Those of `keys` may be omitted.
   public init(
     keys: [KeyID: SecretBytes], codeSpaces: [String] = KeyRing.defaultCodeSpaces,
@@ -60,7 +64,8 @@ public final class KeyRing: Sendable {
       grants: reply.grants, inventory: reply.inventory)
   }
 
-  /// Distinguishes keys of the same name and version and reveals nothing else about them.
+  /// Returns 8 bytes that distinguish keys of the same name and version, and reveal nothing else
+  /// about them.
   public static func fingerprint(of key: SecretBytes) -> [UInt8] {
     key.withBytes {
       HKDF.derive(
@@ -68,12 +73,12 @@ public final class KeyRing: Sendable {
     }
   }
 
-  /// Returns nil if the cluster has no such key.
+  /// Returns the fingerprint of a version of a key, or nil if the cluster has no such key.
   public func fingerprint(_ name: KeyName, version: UInt32) -> [UInt8]? {
     known[KeyID(name, version)]?.fingerprint
   }
 
-  /// The key for new data: the highest version.
+  /// Returns the highest version of a key, which encrypts new data, or nil if this node holds none.
   public func current(_ name: KeyName) -> (version: UInt32, key: SecretBytes)? {
     guard let version = versions[name]?.last, let key = key(name, version: version) else {
       return nil
@@ -81,26 +86,29 @@ public final class KeyRing: Sendable {
     return (version, key)
   }
 
-  /// The key for data that was written under this version.
+  /// Returns a version of a key, or nil if this node does not hold it.
   public func key(_ name: KeyName, version: UInt32) -> SecretBytes? { held[KeyID(name, version)] }
 
-  /// Returns the versions in ascending order.
+  /// Returns the versions of a key that this node holds, in ascending order.
   public func versions(_ name: KeyName) -> [UInt32] { versions[name] ?? [] }
 
-  /// The highest version among this node's keys of a kind; 0 if it has none.
+  /// Returns the highest version among this node's keys of a kind, or 0 if it has none.
   public func highestVersion(_ kind: KeyKind) -> UInt32 {
     held.keys.filter { $0.name.kind == kind }.map(\.version).max() ?? 0
   }
 
-  /// The cluster's keys whose data must be rewrapped.
+  /// The cluster's key versions that are closed: masters accept no new data under them, and the
+  /// data that they protect must be encrypted again under newer versions.
   public var closed: [KnownKey] { known.values.filter { $0.state == .closed } }
 
   public var retired: [KeyID] { known.values.filter { $0.state == .retired }.map(\.id) }
 
-  /// Whether the cluster has lost or destroyed the key.
+  /// Whether this version of a key is missing from the ring's list of the cluster's keys, or is
+  /// listed as destroyed (retired).
   public func lacks(_ id: KeyID) -> Bool { (known[id]?.state ?? .retired) == .retired }
 
-  /// Whether the node belongs to a site. Others never get the key of its default collection.
+  /// Whether the node belongs to the given site, which shows in its holding the key of that site's
+  /// default collection. Other sites never get this key.
   public func isAt(_ site: String) -> Bool { meets(.current(.image(CollectionName(site: site)))) }
 
   public func meets(_ need: KeyNeed) -> Bool {
@@ -112,8 +120,8 @@ public final class KeyRing: Sendable {
     }
   }
 
-  /// Takes a later delivery. Drops a key that is retired or no longer granted, but keeps one that
-  /// the key store has lost or replaced.
+  /// Merges a later delivery into these keys. Drops a key that is retired or no longer granted, but
+  /// keeps one that the key store has lost or replaced.
   ///
   /// - Returns: the merged keys, and each key that the later delivery lacks or contradicts.
   func merged(with later: KeyRing) -> (ring: KeyRing, contradictions: [String]) {
@@ -136,7 +144,8 @@ public final class KeyRing: Sendable {
     }
   }
 
-  /// Each delivery signs the inventory again, so the signatures may differ.
+  /// Whether two rings are equal except for their signatures. Each delivery signs the inventory
+  /// again, so those may differ.
   func hasSameContent(as other: KeyRing) -> Bool {
     held == other.held && codeSpaces == other.codeSpaces && grants == other.grants
       && inventory?.inventory == other.inventory?.inventory
@@ -156,11 +165,11 @@ public final class KeyRing: Sendable {
 
 /// A key or code space that a node needs for a piece of data.
 public enum KeyNeed: Hashable, Sendable {
-  /// This node must hold the key.
+  /// The need that this node holds the given version of a key.
   case key(KeyName, version: UInt32)
-  /// This node must hold any version of the key.
+  /// The need that this node holds any version of a key.
   case current(KeyName)
-  /// The cluster must have the key. This node need not hold it.
+  /// The need that the cluster has the given version of a key. This node need not hold it.
   case version(KeyName, UInt32)
   case codeSpace(String)
 }

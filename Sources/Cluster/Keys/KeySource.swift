@@ -37,13 +37,16 @@ public final class KeySource: Sendable {
   }
 
   public static let minimumRefreshInterval = Duration.seconds(10)
-  /// Signalled when a delivery changes which keys are closed.
+  /// A wake-up that is signalled when keys from the KCE change the set of closed keys: the versions
+  /// that take no new data, and whose data must be encrypted again.
   public let closings = Wakeup()
   private let state: Locked<State>
   private let fetch: @Sendable (KeyRing) async throws -> KeyRing
   private let clock: any Clock
   private let opensOnlyPseudonymised: Bool
 
+  /// Creates a source that begins with the keys in `ring`.
+  ///
   /// - Parameter fetch: a function that fetches all keys of this node's role, given its present
   ///   keys.
   public init(
@@ -56,7 +59,8 @@ public final class KeySource: Sendable {
     opensOnlyPseudonymised = false
   }
 
-  /// Shares the keys and refreshes of another source. See ``KeyRing/opensOnlyPseudonymised``.
+  /// Creates a source that shares the keys and refreshes of another one, but opens only the
+  /// pseudonymised form of records. See ``KeyRing/opensOnlyPseudonymised``.
   public init(pseudonymised source: KeySource) {
     state = source.state
     clock = source.clock
@@ -64,19 +68,20 @@ public final class KeySource: Sendable {
     opensOnlyPseudonymised = true
   }
 
-  /// Fetches the keys of `identity` and uses this channel for every refresh.
+  /// Creates the source of a node's keys. Loads the keys of `identity` from `file`, or else fetches
+  /// them from the KCE over `channel`. Every later refresh uses that channel too.
   ///
   /// Retries until the key control entity can be reached. With stored keys it does not wait.
   ///
   /// - Parameters:
-  ///   - inventory: the cluster's keys as this node knew them before its start.
-  ///   - file: stores each delivery.
+  ///   - inventory: the signed list of the cluster's keys that this node had before its start.
+  ///   - file: the file in which the fetched keys are stored.
   public static func open(
     _ channel: Channel, identity: Identity, inventory: SignedInventory? = nil,
     storedIn file: SealedKeyFile, logger: Logger
   ) async throws -> KeySource {
     let writes = AdmissionGate(name: "writes of keys", places: 1, bytes: 1, queueLimit: 64)
-    /// A key must be on the disk before data needs it.
+    /// Stores a delivery. A key must be on the disk before data needs it.
     @Sendable func store(_ delivery: KeyRing) async throws -> KeyRing {
       try await writes.run(for: nil) { await blocking { file.add(delivery) } }
       return delivery
@@ -96,7 +101,7 @@ public final class KeySource: Sendable {
     }
   }
 
-  /// The keys as of the last refresh.
+  /// The node's keys as of the last refresh.
   public var ring: KeyRing {
     let ring = state.withLock { $0.ring }
     return opensOnlyPseudonymised ? KeyRing(pseudonymised: ring) : ring
@@ -110,7 +115,7 @@ public final class KeySource: Sendable {
       + " its key store is an older copy; see the runbook restore"
   }
 
-  /// Fetches the keys now. Keeps those that the key store has lost.
+  /// Fetches the node's keys from the KCE now. Keeps those that the KCE's key store has lost.
   ///
   /// - Parameter inventory: the cluster's keys according to the masters' log, if known.
   public func refresh(inventory: SignedInventory? = nil) async throws {
@@ -140,16 +145,18 @@ public final class KeySource: Sendable {
     if hasChanged { closings.signal() }
   }
 
-  /// Returns the keys. Refreshes them first if this version is missing; ignores a failed refresh.
+  /// Returns the node's keys. Refreshes them first if this version is missing; ignores a failed
+  /// refresh.
   public func ring(holding name: KeyName, version: UInt32) async -> KeyRing {
     (try? await ring(meeting: [.key(name, version: version)])) ?? ring
   }
 
-  /// Returns the keys. Refreshes them first if they do not meet a need.
+  /// Returns the node's keys. Fetches them from the KCE first if they lack one of the keys or code
+  /// spaces in `needs`.
   ///
-  /// If the result does not meet a need, the cluster does not have that key or code space. Throws
-  /// UNAVAILABLE if that is unknown: the key control entity cannot be reached, or the last refresh
-  /// was a moment ago and for other needs.
+  /// If the result still lacks one, the cluster does not have it. Throws UNAVAILABLE if that is
+  /// unknown: the key control entity cannot be reached, or the last refresh was a moment ago and
+  /// for other needs.
   public func ring(meeting needs: Set<KeyNeed>) async throws(RPCError) -> KeyRing {
     while true {
       let known = ring

@@ -5,12 +5,14 @@ import Processes
 /// Where a node gets the key that seals its other keys.
 public enum SealKeySource: Equatable, Sendable, CustomStringConvertible {
   case file(String)
-  /// A program and its arguments. It prints the key, for example from a KMS, an HSM or a TPM.
+  /// A program, with its arguments, that prints the seal key, for example from a KMS, an HSM or a
+  /// TPM.
   case command([String])
 
   public static let keyBytes = 32
 
-  /// Omits the arguments of a command, because they may have a PIN.
+  /// The file or the command that supplies the key for a node's stored keys, as text for messages.
+  /// It omits the arguments of a command, because they may have a PIN.
   public var description: String {
     switch self {
     case .file(let path): path
@@ -18,7 +20,8 @@ public enum SealKeySource: Equatable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Blocks.
+  /// Returns the key that encrypts a node's stored keys: reads it from its file, or runs its
+  /// command for at most `timeout`. Blocks. Throws unless the key has exactly 32 bytes.
   public func read(timeout: Duration = .seconds(30)) throws(SealKeyError) -> SecretBytes {
     var bytes: [UInt8]
     switch self {
@@ -37,6 +40,7 @@ public enum SealKeySource: Equatable, Sendable, CustomStringConvertible {
   }
 }
 
+/// The reason why a node cannot read its seal key, which encrypts the other keys on its disk.
 public enum SealKeyError: Error, Equatable, Sendable, CustomStringConvertible {
   case file(DiskError)
   case wrongLength(String)

@@ -4,14 +4,15 @@ import Logging
 import Messages
 import RPC
 
-/// The last key delivery of a node on its disk, sealed under a key of its own. The node can start
-/// with it while the KCE is unreachable, and can return keys to a KCE that has lost them.
+/// The file in which a node keeps the keys that the KCE has delivered, encrypted under a key of the
+/// node's own. With it the node can start while the KCE is unreachable, and can return keys to a
+/// KCE that has lost them.
 ///
 /// docs/formats/sealed-keys.md describes the format.
 public final class SealedKeyFile: Sendable {
   let path: String
   private let source: SealKeySource
-  /// A command runs only until it has given the key.
+  /// The seal key once it has been read, so that a command runs only until it has given the key.
   private let sealKey = Locked<SecretBytes?>(nil)
   private let identity: Identity
   private let logger: Logger
@@ -23,7 +24,10 @@ public final class SealedKeyFile: Sendable {
   private static let headerBytes = 5 + AES256GCM.nonceBytes
   private static let maximumBytes = 2 << 20
 
-  /// - Parameter sealKey: a file is created if it does not exist.
+  /// Names the file of a node's keys, without reading it.
+  ///
+  /// - Parameter sealKey: the source of the key that encrypts the file. If it names a file that
+  ///   does not exist, that file is created when keys are first stored.
   public init(path: String, sealKey: SealKeySource, identity: Identity, logger: Logger) {
     self.path = path
     source = sealKey
@@ -31,8 +35,8 @@ public final class SealedKeyFile: Sendable {
     self.logger = logger
   }
 
-  /// Returns the stored keys. Nil if there are none, or with a warning if they cannot be opened:
-  /// the KCE has them too. Blocks.
+  /// Returns the stored keys, or nil if there are none. If they cannot be opened, it logs a warning
+  /// and returns nil, because the KCE has them too. Blocks.
   func load() -> KeyRing? {
     guard Runtime.disk.exists(path) else { return nil }
     do {

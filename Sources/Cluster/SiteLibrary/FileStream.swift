@@ -3,22 +3,23 @@ import Dicom
 import Messages
 import RPC
 
-/// Fetches files one after the other, many in each call. One task uses it at a time.
+/// Fetches files from the user's daemon one after the other, many in each call. One task uses it at
+/// a time.
 package final class FileStream: @unchecked Sendable {
-  /// With `converts` it comes in Explicit VR Little Endian.
+  /// A file to fetch: its id, and whether it should be converted to Explicit VR Little Endian.
   package typealias File = (id: [UInt8], converts: Bool)
 
   private let site: SiteClient
   private var rest: ArraySlice<File>
   private var call: ClientCall<GetFileRequest, GetFileHeader>?
   private var buffer: ArraySlice<UInt8> = []
-  /// The bytes of the present file that have not been read.
+  /// The number of bytes of the present file that have not been read.
   package private(set) var leftBytes: UInt64 = 0
 
   package private(set) var storedSyntax: String?
 
   private static let filesPerCall = 500
-  /// An even number, as DICOM's fragments need.
+  /// The size of a copied piece. It is even, as DICOM's fragments need.
   private static let pieceBytes: UInt64 = 512 << 10
 
   package init(_ files: [File], from site: SiteClient) {
@@ -28,7 +29,9 @@ package final class FileStream: @unchecked Sendable {
 
   deinit { call?.cancel() }
 
-  /// Goes to the start of the next file. After an error, the one after that is next.
+  /// Moves on to the next of the requested files, whose bytes can then be read. If this throws,
+  /// that file is skipped, and calling it again moves to the file after it. At least one file must
+  /// be left.
   package func next() async throws {
     let wanted = rest
     guard let file = rest.popFirst() else { preconditionFailure("there is no further file") }
@@ -48,12 +51,14 @@ package final class FileStream: @unchecked Sendable {
     leftBytes = header?.fileBytes ?? 0
   }
 
-  /// Waits for the end of the last call. Otherwise the audit would record a cancelled one.
+  /// Waits until the user's daemon has ended the RPC that sent the files, provided that all of them
+  /// were read. Without this wait, the audit journal would record that RPC as cancelled.
   package func finish() async {
     if rest.isEmpty, leftBytes == 0 { _ = try? await call?.receive() }
   }
 
-  /// The next bytes, which stay unread. Fewer only at the end of the file.
+  /// Returns the next `count` bytes of the present file without consuming them. Returns fewer only
+  /// at the end of the file.
   package func peek(_ count: Int) async throws -> [UInt8] {
     while buffer.count < min(UInt64(count), leftBytes) {
       guard case .bulk(let piece)? = try await call?.receive(),
@@ -70,7 +75,8 @@ package final class FileStream: @unchecked Sendable {
     return Array(buffer.prefix(count))
   }
 
-  /// Throws `DicomError.truncated` if the file ends before.
+  /// Reads the next `count` bytes of the present file. Throws `DicomError.truncated` if it has
+  /// fewer.
   @discardableResult package func read(_ count: Int) async throws -> [UInt8] {
     guard count <= leftBytes else { throw DicomError.truncated }
     let bytes = try await peek(count)
@@ -79,7 +85,8 @@ package final class FileStream: @unchecked Sendable {
     return bytes
   }
 
-  /// Passes on so many bytes in pieces, or else the rest of the file.
+  /// Passes the next `count` bytes of the present file to `write` in pieces, or the rest of the
+  /// file if `count` is nil.
   package func copy(_ count: UInt64? = nil, to write: ([UInt8]) async throws -> Void) async throws {
     var left = count ?? leftBytes
     while left > 0 {
@@ -89,8 +96,8 @@ package final class FileStream: @unchecked Sendable {
     }
   }
 
-  /// The start of the file up to the value of its pixel data, which stays unread. Nil if the file
-  /// is deflated, or has no pixel data within the limit.
+  /// Returns the start of the DICOM file up to the value of its pixel data, without consuming it.
+  /// Returns nil if the file is deflated, or has no pixel data within `maximumBytes`.
   package func header(maximumBytes: Int) async throws -> [UInt8]? {
     var count = 64 << 10
     while true {

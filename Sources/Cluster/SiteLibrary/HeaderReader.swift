@@ -3,7 +3,8 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Reads the attributes before the pixels of many files. It skips files that are gone or withheld.
+/// Reads the DICOM attributes of many stored files from the user's daemon, without their pixels. It
+/// skips files that no longer exist, and those of patients who have objected to their use.
 package struct HeaderReader: Sendable {
   private let library: Library
   private let wholeSeries: Bool
@@ -12,14 +13,15 @@ package struct HeaderReader: Sendable {
   private var next: GetFileHeader?
 
   private static let idsPerCall = 1000
-  /// More unreadable files are an outage, which must not look like an answer.
+  /// The most unreadable files that are skipped. More are an outage, which must not look like an
+  /// answer.
   private static let maximumUnreadable = 20
 
   package var isEmpty: Bool { next == nil }
 
-  /// Waits for the first file.
+  /// Requests the attributes of the files with these ids, and waits for the first file.
   ///
-  /// - Parameter wholeSeries: each id stands for all files of its series.
+  /// - Parameter wholeSeries: whether each id stands for all files of its series.
   package init(of ids: [[UInt8]], wholeSeries: Bool = false, _ library: Library) async throws {
     self.library = library
     self.wholeSeries = wholeSeries
@@ -27,6 +29,7 @@ package struct HeaderReader: Sendable {
     try await advance()
   }
 
+  /// Calls `take` with the id and the parsed attributes of each file.
   package func read(_ take: (_ id: [UInt8], DicomObject) async throws -> Void) async throws {
     var rest = self
     defer { rest.call?.cancel() }

@@ -4,7 +4,7 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// A stored DICOM object that has all three UIDs.
+/// A stored DICOM object that has the UIDs of a study and a series. Its own UID may be empty.
 package struct Instance: Sendable {
   package let id: [UInt8]
   package let metadata: FileMetadata
@@ -19,20 +19,23 @@ package struct Instance: Sendable {
 
   package var dicom: DicomAttributes { metadata.dicom ?? DicomAttributes() }
 
-  /// Whether the user's daemon can return it in Explicit VR Little Endian, with its default limit.
+  /// Whether the user's daemon can convert this DICOM instance to Explicit VR Little Endian: its
+  /// transfer syntax can be decoded, it is not damaged, and it has at most 256 MiB, the daemon's
+  /// default limit.
   package var isConvertible: Bool {
     TransferSyntax.isReadable(dicom.transferSyntax) && metadata.damage.isEmpty
       && metadata.fileBytes <= 256 << 20
   }
 
-  /// Of study, series and instance.
+  /// The UIDs of the instance's study, of its series and of the instance itself.
   package var uids: [String] { [dicom.studyUid, dicom.seriesUid, dicom.instanceUid] }
 }
 
 /// The DICOM objects that a person may open, for DICOMweb and for Query/Retrieve.
 package struct Library: Sendable {
   package let site: SiteClient
-  /// Limits the memory for parsed attributes.
+  /// The limit on the memory that parsed DICOM attributes take. A request reserves its bytes here
+  /// before it parses a file's attributes.
   package let memory: AdmissionGate
 
   private static let maximumSeries: UInt32 = 10_000
@@ -42,10 +45,11 @@ package struct Library: Sendable {
     self.memory = memory
   }
 
-  /// The series of studies, by the UID of their study.
+  /// Returns the series of the studies with the given UIDs, by the UID of their study.
   ///
-  /// No site can add series to the study of another one by stating its UID. The own site wins, and
-  /// then the earliest.
+  /// If several sites have series with one Study Instance UID, only those of one site are returned:
+  /// the person's own site, or else the site that stored its series first. So no site can add
+  /// series to the study of another one.
   package func series(ofStudies uids: [String]) async throws -> [String: [SeriesEntry]] {
     var found: [String: [SeriesEntry]] = [:]
     // A filter has at most 4 KiB.
@@ -75,7 +79,8 @@ package struct Library: Sendable {
     }
   }
 
-  /// In anatomical order. Throws `NotEnoughShadows` if a stored object cannot be read.
+  /// Returns the instances of a series in anatomical order. Throws `NotEnoughShadows` if a stored
+  /// object cannot be read.
   package func instances(of series: SeriesEntry) async throws -> [Instance] {
     let found = try await readableInstances(of: series)
     guard found.unreadable == 0 else {
@@ -98,7 +103,9 @@ package struct Library: Sendable {
 }
 
 extension RPCError {
-  /// Whether the next file of a request may succeed after this error.
+  /// Whether this error may concern only one file, so that a request for many files can go on with
+  /// the next one. It is false for errors that would hit all files, such as a denied permission, an
+  /// overload or a timeout.
   package var concernsOneFile: Bool {
     reason == .notEnoughShadows
       || ![

@@ -3,23 +3,25 @@ import Dicom
 import DicomWeb
 import Messages
 
-/// Answers QIDO-RS and C-FIND, the latest studies first.
+/// Answers the DICOM searches QIDO-RS and C-FIND, the latest studies first.
 ///
-/// The catalogue narrows the series. Each candidate is then matched as a data set. Attributes that
-/// the catalogue lacks come from the object itself, or from the central one of a series. A study or
-/// a patient matches if one of its series does.
+/// The catalogue selects candidate series, and their DICOM attributes are then matched against the
+/// query. Attributes that the catalogue lacks are read from the stored DICOM file; for a series,
+/// from its middle file. A study or a patient matches if one of its series does.
 package struct Search {
   package struct Match: Sendable {
-    /// In UTF-8.
+    /// The DICOM attributes of the match, with their texts in UTF-8.
     package var attributes: DataSet
     package let series: SeriesEntry
-    /// Above the level of instances, the central one of the series.
+    /// The matching DICOM instance. In a search for patients, studies or series, it is the middle
+    /// instance of the matching series.
     package let instance: Instance
   }
 
   private let library: Library
   private let query: SearchQuery
-  /// Gets the matches in parts, some of them empty, so that it can end a long search by an error.
+  /// A function that gets the matches in parts. Some parts are empty, so that it can end a long
+  /// search by an error.
   private let take: ([Match]) async throws -> Void
   /// The attributes that the query names.
   private let wanted: [DicomTag]
@@ -29,14 +31,15 @@ package struct Search {
   private var matches = 0
   private var lastPatient: (id: [UInt8], counts: [Int])?
   private var opened = 0
-  /// The objects whose attributes could not be read.
+  /// The number of DICOM objects whose attributes could not be read.
   package private(set) var unreadable = 0
 
   private static let maximumStudies = 200_000
   private static let rowsAtOnce = 500
   private static let tooWide = TooWide(description: "This search would read too many objects.")
 
-  /// Runs the search. Throws ``TooWide``.
+  /// Runs a search, and passes its matches to `take` in parts. Throws ``TooWide`` if it would read
+  /// too many objects.
   @discardableResult package init(
     _ query: SearchQuery, in library: Library, take: @escaping ([Match]) async throws -> Void
   ) async throws {
@@ -231,7 +234,8 @@ extension DataSet {
     return set
   }
 
-  /// These attributes, as far as they are short. The copy shares no memory with the object.
+  /// Returns a copy of the given attributes in UTF-8, without long values. The copy shares no
+  /// memory with the object.
   fileprivate func copyInUTF8(of tags: [DicomTag], depth: Int = 0) -> DataSet {
     var copy = DataSet()
     for element in elements where tags.contains(element.tag) {
@@ -257,7 +261,7 @@ extension DataSet {
 extension DicomTag {
   static let modalitiesInStudy = DicomTag(0x0008, 0x0061, .cs)
   static let classesInStudy = DicomTag(0x0008, 0x0062, .ui)
-  /// The numbers of studies, series and instances.
+  /// The tags of a patient's numbers of studies, series and instances.
   static let countsOfPatient = [0x1200, 0x1202, 0x1204].map { DicomTag(0x0020, $0, .is) }
   package static let availableSyntax = DicomTag(0x0008, 0x3002, .ui)
 }

@@ -2,7 +2,8 @@ import Dicom
 import DicomWeb
 import Messages
 
-/// The raw value is the number of UIDs that name one of its kind.
+/// The level at which a DICOM query searches. The raw value is the number of UIDs that name one
+/// item of this level.
 package enum QueryLevel: Int, Comparable, Sendable {
   case patient, study, series, instance
 
@@ -13,15 +14,23 @@ package enum QueryLevel: Int, Comparable, Sendable {
 package struct SearchQuery: Sendable {
   package let level: QueryLevel
   package let keys: [MatchingKey]
-  /// Further attributes to return.
+  /// Further DICOM attributes to return with each match. The attributes that the query matches on,
+  /// and those that the catalogue has, are returned anyway.
   package var fields: [DicomTag] = []
   package var includesAll = false
-  /// The matches to return, counted from 0.
+  /// The indices of the matches to return, counted from 0.
   package var page = 0..<Int.max
-  /// The objects that may be opened. The list of a series counts as ten.
+  /// The limit for the work of a search: the number of DICOM files whose attributes it may read.
+  /// Listing the instances of one series counts as ten files. A search that exceeds the limit
+  /// throws ``TooWide``.
   package var maximumOpened = 200_000
 
-  /// - Parameter joinsTimes: a range of dates and the range of their times form one interval.
+  /// Creates a DICOM query from its matching keys: the attributes and the values that they must
+  /// have. Throws if a key is invalid, or if it selects instances in a search at a higher level.
+  ///
+  /// - Parameter joinsTimes: whether a range of dates and a range of times, such as Study Date and
+  ///   Study Time, form one interval from the first date and time to the last. Otherwise they are
+  ///   matched separately.
   package init(_ level: QueryLevel, keys: [MatchingKey], joinsTimes: Bool) throws(InvalidKey) {
     self.level = level
     self.keys = try keys.checked(joinsTimes: joinsTimes)
@@ -33,11 +42,12 @@ package struct SearchQuery: Sendable {
     }
   }
 
+  /// Returns the values that the query matches against a top-level attribute, if there are any.
   package func values(of tag: DicomTag) -> [String] {
     keys.first { $0.path == [tag] && !$0.values.isEmpty }?.values ?? []
   }
 
-  /// Admits at least one series of each study that can match.
+  /// A filter for the catalogue that admits at least one series of each study that can match.
   var filter: SeriesFilter {
     var filter = SeriesFilter()
     // A filter has at most 4 KiB.

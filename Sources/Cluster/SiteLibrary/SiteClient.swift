@@ -4,15 +4,17 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Calls the daemons of the site in the name of one person.
+/// Calls the owner's and the user's daemon of the site in the name of one person.
 package struct SiteClient: Sendable {
   private let channels: (owner: Channel, user: Channel)
   package let person: Identity
   private let purpose: String?
-  /// Not 0: a reply had the own cases as of this time, because the masters do not answer.
+  /// The time as of which this client's lists of series are valid, in milliseconds since 1970, if
+  /// one was answered from outdated data during an outage of the masters. It is 0 if all lists were
+  /// current.
   package let asOfMilliseconds = Locked<UInt64>(0)
 
-  /// Long enough for a restart of a daemon, or an election.
+  /// How long calls are retried: long enough for a restart of a daemon, or an election.
   private static let patience = Duration.seconds(15)
 
   package init(channels: (owner: Channel, user: Channel), person: Identity, purpose: String?) {
@@ -30,8 +32,10 @@ package struct SiteClient: Sendable {
     }
   }
 
-  /// Sends one request, and lets `receive` read the replies. `receive` may run again after an
-  /// error, and may return the call.
+  /// Calls a streaming method of the owner's or the user's daemon with one request, and returns
+  /// what `receive` makes of the replies. While the daemon is unavailable, the call is repeated, so
+  /// `receive` may run more than once. The call stays open if `receive` succeeds, so `receive` may
+  /// return it for further reading.
   package func stream<Request, Reply, Value>(
     _ method: Method<Request, Reply>, _ request: Request, bulk: [UInt8] = [], seconds: Int = 120,
     _ receive: (ClientCall<Request, Reply>) async throws -> Value
@@ -50,7 +54,9 @@ package struct SiteClient: Sendable {
     }
   }
 
-  /// Sends a header, and then a file as it arrives. Only the start can be repeated.
+  /// Uploads a file to the owner's or the user's daemon: sends the message `header`, and then each
+  /// piece that `next` returns, until nil. Returns what `receive` makes of the replies. Only the
+  /// opening of the call is retried.
   package func send<Header, Reply, Value>(
     _ method: Method<Header, Reply>, _ header: Header,
     pieces next: () async throws -> [UInt8]?,
@@ -66,14 +72,17 @@ package struct SiteClient: Sendable {
     return try await receive(call)
   }
 
-  /// Opens the stream for the files of one request.
+  /// Opens a `Store` stream to the owner's daemon, over which the caller can upload many files.
+  /// Throws at once if the person may not upload.
   package func store<Item>() async throws -> StoreClient<Item> {
     // The owner refuses a person without the role before the body arrives.
     _ = try await call(ImageOwnerMethods.checkFiles, CheckFilesRequest())
     return StoreClient(try await channels.owner.open(ImageOwnerMethods.store, options(3600)))
   }
 
-  /// The items of a listing, and its last message. The user's daemon omits withheld patients.
+  /// Lists series or files through the user's daemon, and returns its reply messages merged into
+  /// one. Patients who have objected to the use of their files are omitted. Throws if the list is
+  /// too long, or if it lacks files because the masters do not answer.
   package func list(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
     try await stream(ImageUserMethods.listSeries, request.consented) { call in
       var all = ListSeriesReply()
@@ -95,7 +104,8 @@ package struct SiteClient: Sendable {
     }
   }
 
-  /// Throws if a list of this request was from before an outage, and so may lack a case.
+  /// Throws if a listing through this client has shown the state before an outage of the masters,
+  /// and so may lack a case.
   package func requireCurrent() throws(RPCError) {
     if case let time = asOfMilliseconds.withLock({ $0 }), time > 0 {
       throw ListSeriesReply(asOfMilliseconds: time).outage
@@ -104,12 +114,15 @@ package struct SiteClient: Sendable {
 
   private static let maximumItems = 50_000
 
-  /// The series of ids of any level. A named file is the central one. Omits unknown ids.
+  /// Returns the series that belong to ids of patients, studies, series or files. For the id of a
+  /// file, the entry's field `central` has that file instead of the series' middle file. Unknown
+  /// ids are omitted.
   package func series(of ids: [[UInt8]]) async throws -> [SeriesEntry] {
     ids.isEmpty ? [] : try await list(ListSeriesRequest(ids: ids)).series
   }
 
-  /// The series that stands for an id: among several, the largest one of the latest study.
+  /// Returns the series that represents an id of any level: among several, the largest one of the
+  /// latest study. Throws `NotStored` if there is none.
   package func mainSeries(of id: [UInt8]) async throws -> CaseSummary {
     let all = try await series(of: [id]).map(CaseSummary.init)
     let searchable = all.filter { $0.series.slices > 0 }
@@ -120,7 +133,8 @@ package struct SiteClient: Sendable {
     return found
   }
 
-  /// All lists of the person if the id is empty.
+  /// Returns the person's saved list of cases that has the given id, or all saved lists of the
+  /// person if the id is empty.
   package func lists(_ id: [UInt8] = []) async throws -> [CaseList] {
     try await stream(ImageUserMethods.getLists, GetListsRequest(listID: id)) { call in
       var lists: [CaseList] = []
@@ -139,7 +153,8 @@ package struct SiteClient: Sendable {
     return options
   }
 
-  /// All methods that a door may call can be repeated.
+  /// Runs a call, and repeats it for up to 15 seconds while the daemon is unavailable or
+  /// overloaded. All methods that the web server or the gateway may call can be repeated.
   package static func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
     let deadline = Instant.now + Self.patience
     return try await Backoff(first: .milliseconds(100), longest: .seconds(1)).run(body) {
@@ -171,7 +186,7 @@ extension ListSeriesReply {
 }
 
 extension ClientCall {
-  /// Receives the message that comes before raw bytes.
+  /// Receives the message that precedes the raw bytes of a reply. Throws if the reply is empty.
   package func header() async throws -> Reply {
     guard let header = try await receiveMessage() else {
       throw RPCError(.dataLoss, "the reply is empty")
@@ -179,7 +194,7 @@ extension ClientCall {
     return header
   }
 
-  /// Passes on exactly `count` raw bytes, and ends the call.
+  /// Passes exactly `count` raw bytes of the reply to `write`, and ends the call.
   package func relay(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
     defer { cancel() }
     try await copy(count: count, to: write)
@@ -187,7 +202,7 @@ extension ClientCall {
     _ = try? await receive()
   }
 
-  /// Passes on exactly `count` raw bytes.
+  /// Passes exactly `count` raw bytes of the reply to `write`, and leaves the call open.
   package func copy(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
     var left = count
     while left > 0 {
@@ -200,7 +215,7 @@ extension ClientCall {
   }
 }
 
-/// A request would need too much work or memory.
+/// The error that a request would need too much work or memory.
 package struct TooWide: Error, CustomStringConvertible {
   package let description: String
 }

@@ -1,9 +1,10 @@
-/// An error that a ``ByteReader`` can throw.
+/// An error that says that bytes are malformed, and that can be created from a text. Each user of a
+/// ``ByteReader`` chooses such a type for the reader's errors.
 public protocol MalformedBytesError: Error {
   init(malformed text: String)
 }
 
-/// Reads big-endian numbers and strings. Throws instead of reading beyond the end.
+/// Reads big-endian numbers and strings from an array of bytes. A read beyond the end throws.
 public struct ByteReader<Failure: MalformedBytesError> {
   @usableFromInline let source: [UInt8]
   @usableFromInline var position = 0
@@ -12,7 +13,7 @@ public struct ByteReader<Failure: MalformedBytesError> {
 
   public var remaining: Int { source.count - position }
 
-  /// Reads bytes without a copy.
+  /// Returns the next `count` bytes without copying them. Throws if fewer remain.
   public mutating func slice(_ count: Int) throws(Failure) -> ArraySlice<UInt8> {
     guard count >= 0, count <= remaining else {
       throw Failure(malformed: "\(count) bytes expected, \(remaining) left")
@@ -46,7 +47,8 @@ public struct ByteReader<Failure: MalformedBytesError> {
 }
 
 extension [UInt8] {
-  /// Appends a string for ``ByteReader/short()``.
+  /// Appends a string as ``ByteReader/short()`` reads it: its length in one byte, then at most 255
+  /// bytes of UTF-8.
   public mutating func append(short text: String) {
     let content = Array(text.utf8)
     precondition(content.count <= 255, "a name of \(content.count) bytes")

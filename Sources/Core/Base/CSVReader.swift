@@ -2,10 +2,12 @@
 ///
 /// Commas, semicolons or tabs separate the cells: whichever the first line has most often.
 public struct CSVReader: Sequence, IteratorProtocol {
+  /// One row of a CSV file, with its position.
   public struct Row {
-    /// The number of the row's first line, from 1.
+    /// The number of the line on which the row begins. The first line of the file is 1.
     public let line: Int
-    /// Empty if a quote is not closed, or if there are more than 1,024 fields.
+    /// The cells of the row. The list is empty if the row is malformed: a quote is not closed, or
+    /// there are more than 1,024 fields.
     public let fields: [String]
   }
 
@@ -13,6 +15,8 @@ public struct CSVReader: Sequence, IteratorProtocol {
   private let separator: UInt8
   private var line = 1
 
+  /// Creates a reader for the bytes of a CSV file.
+  ///
   /// Throws unless the file is in UTF-8, or in UTF-16 with a byte order mark. Nothing in a file
   /// says which code page it has, and a wrong guess would change its words.
   public init(_ file: [UInt8]) throws(TableError) {
@@ -60,12 +64,13 @@ public struct CSVReader: Sequence, IteratorProtocol {
 
   private static func endsLine(_ byte: UInt8) -> Bool { byte == 10 || byte == 13 }
 
-  /// Zeros and escapes belong to UTF-16 without a mark, and to ISO 2022.
+  /// Whether the bytes are valid UTF-8 without zero bytes and escape characters, which would
+  /// indicate UTF-16 without a byte order mark, or ISO 2022.
   private static func isText(_ bytes: ArraySlice<UInt8>) -> Bool {
     !bytes.contains { $0 == 0 || $0 == 0x1B } && String(validating: bytes, as: UTF8.self) != nil
   }
 
-  /// Converts valid UTF-16, and returns anything else as it is.
+  /// Converts valid UTF-16 with a byte order mark to UTF-8, and returns anything else as it is.
   private static func utf8(of file: [UInt8]) -> [UInt8] {
     guard file.count % 2 == 0,
       let high = [[0xFE, 0xFF], [0xFF, 0xFE]].firstIndex(of: file.prefix(2))
@@ -90,7 +95,7 @@ public struct CSVReader: Sequence, IteratorProtocol {
     return found.max { counts[Int($0)] < counts[Int($1)] } ?? UInt8(ascii: ",")
   }
 
-  /// Returns each kind of line end as one line feed.
+  /// Consumes the next byte. Returns each kind of line end as one line feed, and counts the line.
   private mutating func take() -> UInt8? {
     guard let byte = rest.popFirst() else { return nil }
     guard byte == 10 || byte == 13 else { return byte }
@@ -100,9 +105,9 @@ public struct CSVReader: Sequence, IteratorProtocol {
   }
 }
 
-/// Why a table is refused.
+/// The reason why a table, such as a CSV file, is refused, and the line of the mistake.
 public struct TableError: Error, Equatable {
-  /// Counts from 1.
+  /// The number of the line that breaks the rule. The first line is 1.
   public let line: Int
   public let rule: String
 

@@ -1,9 +1,11 @@
 /// Writes the rows of a CSV file (RFC 4180) in UTF-8.
 ///
-/// An apostrophe keeps spreadsheets from running a cell as a formula. ``CSVReader`` removes it.
+/// A cell that resembles a formula gets a leading apostrophe, so that spreadsheets do not run it.
+/// ``CSVReader`` removes the apostrophe.
 public enum CSVWriter {
   static let apostrophe = UInt8(ascii: "'")
 
+  /// Returns one row of a CSV file, with quotes where they are needed, and CR LF at its end.
   public static func line(_ cells: [String]) -> [UInt8] {
     let quote = UInt8(ascii: "\"")
     let written = cells.map { cell -> [UInt8] in
@@ -15,7 +17,8 @@ public enum CSVWriter {
     return Array(written.joined(separator: [UInt8(ascii: ",")])) + [13, 10]
   }
 
-  /// Ignores leading apostrophes, so that a cell's own apostrophe survives the reader.
+  /// Whether a spreadsheet might run the cell as a formula. Ignores leading apostrophes, so that
+  /// ``CSVReader`` keeps a cell's own apostrophe.
   static func resemblesFormula(_ cell: [UInt8]) -> Bool {
     cell.first { $0 != apostrophe }.map("=+-@\t\r\n".utf8.contains) == true
   }

@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// The seal of a text does not match: the text was altered, or the key is wrong.
+/// The error of a decryption whose MAC does not match: the data was altered, or the key is wrong.
 public struct AuthenticationFailure: Error, Equatable, Sendable, CustomStringConvertible {
   public init() {}
   public var description: String {
@@ -31,7 +31,8 @@ public enum AES256GCM {
     }
   }
 
-  /// Decrypts in place. On failure, zeroes the buffer, so that no part of the text can be used.
+  /// Decrypts `buffer` in place and verifies the MAC. If the MAC does not match, zeroes the buffer,
+  /// so that no part of the text can be used, and throws.
   public static func open(
     inPlace buffer: UnsafeMutableRawBufferPointer, mac: [UInt8], key: [UInt8], nonce: [UInt8],
     authenticating additional: UnsafeRawBufferPointer
@@ -44,7 +45,7 @@ public enum AES256GCM {
     if done != 1 { throw AuthenticationFailure() }
   }
 
-  /// Returns the cipher text followed by the MAC.
+  /// Encrypts `text`, and returns the cipher text followed by the 16-byte MAC.
   public static func seal(
     _ text: [UInt8], key: [UInt8], nonce: [UInt8], authenticating additional: [UInt8]
   ) -> [UInt8] {
@@ -57,7 +58,8 @@ public enum AES256GCM {
     return sealed + mac
   }
 
-  /// Reverses ``seal(_:key:nonce:authenticating:)``. Input that is shorter than a MAC fails too.
+  /// Decrypts the result of ``seal(_:key:nonce:authenticating:)``. Throws if the MAC does not
+  /// match, or if the input is shorter than a MAC.
   public static func open(
     _ sealed: [UInt8], key: [UInt8], nonce: [UInt8], authenticating additional: [UInt8]
   ) throws(AuthenticationFailure) -> [UInt8] {
@@ -81,7 +83,8 @@ public enum AES256GCM {
   }
 }
 
-/// Opens many small texts under one key. For one thread at a time.
+/// Decrypts many small AES-256-GCM messages under one key, which it prepares only once. Only one
+/// thread at a time may use it.
 public final class AES256GCMOpener {
   private let context: OpaquePointer
 
@@ -95,9 +98,11 @@ public final class AES256GCMOpener {
 
   deinit { sfm_gcm_free(context) }
 
+  /// Decrypts one message into `text`. Throws if the MAC does not match.
+  ///
   /// - Parameters:
   ///   - sealed: the cipher text followed by the MAC.
-  ///   - text: room for the cipher text without its MAC. Zeroed if the seal does not match.
+  ///   - text: room for the cipher text without its MAC. Zeroed if the MAC does not match.
   public func open(
     _ sealed: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer,
     authenticating additional: UnsafeRawBufferPointer, into text: UnsafeMutableRawBufferPointer
@@ -116,9 +121,10 @@ public final class AES256GCMOpener {
   }
 }
 
-/// An incremental GMAC (NIST SP 800-38D): the MAC of AES-256-GCM without a text.
+/// An incremental GMAC (NIST SP 800-38D): the MAC of AES-256-GCM over data that is not encrypted.
 ///
-/// The caller must use each pair of key and nonce for one message only. For one thread at a time.
+/// The caller must use each pair of key and nonce for one message only. Only one thread at a time
+/// may use an instance.
 public final class GMAC {
   private var context: OpaquePointer?
 
@@ -153,14 +159,16 @@ public final class GMAC {
 
 /// AES-256 in counter mode (NIST SP 800-38A). Encryption and decryption are the same operation.
 public enum AES256CTR {
-  /// XORs the key stream from the 16-byte counter block on into the buffer.
+  /// Encrypts or decrypts `buffer` in place: XORs it with the key stream that begins at the 16-byte
+  /// block `counter`.
   public static func apply(
     inPlace buffer: UnsafeMutableRawBufferPointer, key: [UInt8], counter: [UInt8]
   ) {
     apply(UnsafeRawBufferPointer(buffer), into: buffer, key: key, counter: counter)
   }
 
-  /// Does the same from one buffer to another, which must be at least as long and may be the same.
+  /// Encrypts or decrypts `input` into `output`, with the key stream that begins at the 16-byte
+  /// block `counter`. The output must be at least as long as the input, and may be the same buffer.
   public static func apply(
     _ input: UnsafeRawBufferPointer, into output: UnsafeMutableRawBufferPointer, key: [UInt8],
     counter: [UInt8]
@@ -178,7 +186,7 @@ public func constantTimeEqual(_ left: [UInt8], _ right: [UInt8]) -> Bool {
   left.count == right.count && sfm_equal(left, right, left.count) == 1
 }
 
-/// Overwrites a secret. Call it before the array goes out of scope.
+/// Overwrites a secret with zeros. Call it before the array goes out of scope.
 ///
 /// If the array shares its storage, Swift copies it first and the original remains. So keep secrets
 /// in ``SecretBytes``, which lends them for the length of a closure.

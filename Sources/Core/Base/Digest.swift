@@ -57,12 +57,13 @@ public func hmacSHA256(key: [UInt8], parts: [[UInt8]]) -> [UInt8] {
 
 /// HKDF with SHA-256 (RFC 5869).
 public enum HKDF {
-  /// Returns the 32-byte pseudorandom key.
+  /// Performs the step HKDF-Extract, and returns the 32-byte pseudorandom key.
   public static func extract(salt: [UInt8], inputKeyMaterial: [UInt8]) -> [UInt8] {
     hmacSHA256(key: salt, parts: [inputKeyMaterial])
   }
 
-  /// Returns `byteCount` bytes of key material, at most 255 blocks of 32 bytes.
+  /// Performs the step HKDF-Expand, and returns `byteCount` bytes of key material: at most 255
+  /// blocks of 32 bytes.
   public static func expand(
     pseudorandomKey: [UInt8], info: [UInt8], byteCount: Int
   ) -> [UInt8] {
@@ -75,7 +76,8 @@ public enum HKDF {
     }
   }
 
-  /// Extracts and expands in one call, with a text as the label.
+  /// Derives `byteCount` bytes of key material by HKDF-Extract and HKDF-Expand, with the UTF-8 of
+  /// `info` as the label.
   public static func derive(
     salt: [UInt8], inputKeyMaterial: [UInt8], info: String, byteCount: Int
   ) -> [UInt8] {
@@ -93,7 +95,7 @@ package final class RunningDigest {
 
   package func update(_ bytes: [UInt8]) { hasher?.update(bytes) }
 
-  /// Call this once only.
+  /// Returns the 32-byte digest of everything given so far. A second call traps.
   package func finish() -> [UInt8] {
     switch hasher.take() {
     case .some(let hasher): return hasher.finalize()

@@ -1,13 +1,13 @@
-/// Counts of durations, each between two bounds.
+/// A histogram of durations, with the fixed buckets of ``bounds``.
 public struct DurationHistogram: Sendable, Equatable {
-  /// The upper bounds in nanoseconds. Each is four times the one before, from 64 microseconds to 67
-  /// seconds. Few bounds keep the pages short.
+  /// The upper bounds of the histogram's buckets, in nanoseconds. Each is four times the one
+  /// before, from 64 microseconds to 67 seconds. Few bounds keep the pages of metrics short.
   public static let bounds: [UInt64] = (0..<11).map { 64_000 << (2 * UInt64($0)) }
 
-  /// The flushes of all segment files of this process.
+  /// The durations of all flushes of segment files in this process.
   public static let ofFlushes = Locked(DurationHistogram())
 
-  /// The last count has no upper bound.
+  /// The number of durations in each bucket of the histogram. The last bucket has no upper bound.
   public private(set) var counts = [UInt64](repeating: 0, count: Self.bounds.count + 1)
   public private(set) var sumNanoseconds: UInt64 = 0
 
@@ -21,7 +21,7 @@ public struct DurationHistogram: Sendable, Equatable {
     self.sumNanoseconds = sumNanoseconds
   }
 
-  /// The index in ``counts``.
+  /// Returns the index in ``counts`` of the bucket that counts this duration.
   public static func place(of nanoseconds: UInt64) -> Int {
     bounds.firstIndex { nanoseconds <= $0 } ?? bounds.count
   }

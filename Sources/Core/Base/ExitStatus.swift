@@ -16,7 +16,7 @@ public enum ExitStatus: Int32, Sendable, CaseIterable {
   case interrupted = 130
 }
 
-/// An error that knows the exit status of a daemon that it ends.
+/// An error that determines the exit status of a daemon that ends because of it.
 public protocol ExitStatusConvertible: Error {
   var exitStatus: ExitStatus { get }
 }

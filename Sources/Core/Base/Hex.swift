@@ -11,10 +11,11 @@ extension Array where Element == UInt8 {
     }
   }
 
-  /// Returns nil unless the text is an even number of hexadecimal digits.
+  /// Decodes hexadecimal text. Returns nil unless the text is an even number of hexadecimal digits.
   public init?(hex text: String) { self.init(hex: Swift.Array(text.utf8)[...]) }
 
-  /// The same for digits in ASCII.
+  /// Decodes hexadecimal digits in ASCII. Returns nil for an odd number of digits or any other
+  /// character.
   public init?(hex digits: ArraySlice<UInt8>) {
     guard digits.count.isMultiple(of: 2) else { return nil }
     self.init()

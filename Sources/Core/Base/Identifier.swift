@@ -7,7 +7,7 @@ public struct Identifier<Kind: IdentifierKind>: Hashable, Sendable, Comparable,
   private let high: UInt64
   private let low: UInt64
 
-  /// Returns nil unless there are exactly 16 bytes.
+  /// Creates an id from its bytes. Returns nil unless there are exactly 16.
   public init?(_ bytes: [UInt8]) {
     guard bytes.count == Self.byteCount, let high = UInt64(bigEndian: bytes, at: 0),
       let low = UInt64(bigEndian: bytes, at: 8)
@@ -16,13 +16,14 @@ public struct Identifier<Kind: IdentifierKind>: Hashable, Sendable, Comparable,
     self.low = low
   }
 
-  /// Returns nil unless the text is 32 hexadecimal digits.
+  /// Parses an id. Returns nil unless the text is 32 hexadecimal digits.
   public init?(hex: String) {
     guard let bytes = [UInt8](hex: hex) else { return nil }
     self.init(bytes)
   }
 
-  /// Makes a new id from at least 16 random or hashed bytes. Its first digit names its kind.
+  /// Makes a new id from at least 16 random or hashed bytes. Replaces the first hexadecimal digit
+  /// with the digit of the id's kind.
   public init(marking bytes: [UInt8]) {
     guard let high = UInt64(bigEndian: bytes, at: 0), let low = UInt64(bigEndian: bytes, at: 8)
     else { preconditionFailure("an id needs 16 bytes, not \(bytes.count)") }
@@ -45,44 +46,55 @@ public struct Identifier<Kind: IdentifierKind>: Hashable, Sendable, Comparable,
   }
 }
 
-/// What an ``Identifier`` names.
+/// The kind of thing that an ``Identifier`` names, such as a study or a file.
 public protocol IdentifierKind: Sendable {
-  /// The first hexadecimal digit of its ids.
+  /// The first hexadecimal digit of all ids of this kind.
   static var digit: UInt8 { get }
 }
 
 /// The kinds of ids.
 public enum IdentifierKinds {
+  /// The kind of a ``CommandID``.
   public enum Command: IdentifierKind { public static let digit: UInt8 = 0xA }
+  /// The kind of an ``ObjectID``.
   public enum Object: IdentifierKind { public static let digit: UInt8 = 0xB }
+  /// The kind of a ``PatientID``.
   public enum Patient: IdentifierKind { public static let digit: UInt8 = 0xC }
+  /// The kind of a ``StudyID``.
   public enum Study: IdentifierKind { public static let digit: UInt8 = 0xD }
+  /// The kind of a ``SeriesID``.
   public enum Series: IdentifierKind { public static let digit: UInt8 = 0xE }
+  /// The kind of a ``FileID``.
   public enum File: IdentifierKind { public static let digit: UInt8 = 0xF }
 }
 
-/// Names all changes that one action of a person or a gateway has made. It is random.
+/// The random id of a command: all changes that one action of a person or a gateway has made.
 public typealias CommandID = Identifier<IdentifierKinds.Command>
-/// Names files that are encrypted and split together. It is random.
+/// The random id of an object: files that are encrypted and split together.
 public typealias ObjectID = Identifier<IdentifierKinds.Object>
+/// The archive's id of a patient, which is not the DICOM attribute Patient ID.
 public typealias PatientID = Identifier<IdentifierKinds.Patient>
+/// The archive's id of a study.
 public typealias StudyID = Identifier<IdentifierKinds.Study>
+/// The archive's id of a series.
 public typealias SeriesID = Identifier<IdentifierKinds.Series>
-/// The same bytes at the same site have the same id, so that an upload can be repeated safely.
+/// The id of a file. The same bytes at the same site have the same id, so that an upload can be
+/// repeated safely.
 public typealias FileID = Identifier<IdentifierKinds.File>
 
 /// The first hexadecimal digits of an id of any kind, as people type them.
 public struct IDPrefix: Sendable {
-  /// Tables show so many. A mistyped id then hardly ever names something else.
+  /// The number of hexadecimal digits of an id that tables show, and the shortest prefix that is
+  /// accepted. With so many digits, a mistyped id hardly ever names something else.
   public static let shownDigits = 12
 
   public let digits: String
-  /// The lowest id that begins with the digits.
+  /// The lowest id that begins with the prefix.
   public let first: [UInt8]
-  /// The highest id that begins with the digits.
+  /// The highest id that begins with the prefix.
   public let last: [UInt8]
 
-  /// Returns nil unless the text has 12 to 32 hexadecimal digits.
+  /// Parses the prefix of an id. Returns nil unless the text has 12 to 32 hexadecimal digits.
   public init?(_ digits: String) {
     let missing = 2 * FileID.byteCount - digits.utf8.count
     guard missing >= 0, digits.utf8.count >= Self.shownDigits,
@@ -94,7 +106,7 @@ public struct IDPrefix: Sendable {
     self.last = last
   }
 
-  /// The id, if no digit is missing.
+  /// The complete id if the prefix has all 32 digits, or else nil.
   public var whole: [UInt8]? { first == last ? first : nil }
 
   public func matches(_ id: [UInt8]) -> Bool { id.hex.hasPrefix(digits) }

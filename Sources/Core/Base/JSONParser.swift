@@ -25,7 +25,7 @@ extension JSONValue {
 }
 
 private struct JSONParser {
-  /// Deeper nesting could exhaust the stack.
+  /// The limit for the nesting of values. Deeper nesting could exhaust the stack.
   static let maximumDepth = 32
   let bytes: [UInt8]
   var offset = 0
@@ -199,7 +199,7 @@ private struct JSONParser {
 }
 
 extension JSONObject {
-  /// Nil unless the bytes are one object.
+  /// Parses a JSON object. Returns nil unless the bytes are exactly one valid object.
   public init?(parsing bytes: [UInt8]) {
     guard case .object(let object) = try? JSONValue(parsing: bytes) else { return nil }
     self = object

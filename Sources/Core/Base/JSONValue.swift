@@ -3,7 +3,7 @@ public enum JSONValue: Equatable, Sendable {
   case null
   case bool(Bool)
   case integer(Int64)
-  /// Only for numbers that were read and exceed the range of `integer`.
+  /// A parsed whole number that exceeds the range of `integer`. No other number uses this case.
   case unsigned(UInt64)
   case number(Double)
   case string(String)
@@ -14,19 +14,21 @@ public enum JSONValue: Equatable, Sendable {
   public init(_ value: Bool) { self = .bool(value) }
   public init(_ texts: [String]) { self = .array(texts.map(JSONValue.string)) }
 
-  /// A measured number with three decimal places. More would only be noise.
+  /// Creates a number from a measurement, rounded to three decimal places. More would only be
+  /// noise.
   public init(_ value: Double) {
     let scaled = (value * 1000).rounded()
     self = .number(scaled.isFinite && abs(scaled) < 9e15 ? scaled / 1000 : value)
   }
 
+  /// The value as JSON text on one line.
   public var text: String {
     var bytes: [UInt8] = []
     write(to: &bytes)
     return String(decoding: bytes, as: UTF8.self)
   }
 
-  /// Appends the text in UTF-8.
+  /// Appends the value to `bytes` as JSON text in UTF-8.
   public func write(to bytes: inout [UInt8]) {
     switch self {
     case .null: bytes += "null".utf8
@@ -93,8 +95,9 @@ extension JSONValue: ExpressibleByStringLiteral, ExpressibleByIntegerLiteral,
   public init(booleanLiteral value: Bool) { self = .bool(value) }
 }
 
-/// An object whose members keep the order in which they were added.
+/// A JSON object whose members keep the order in which they were added.
 public struct JSONObject: Equatable, Sendable, ExpressibleByDictionaryLiteral {
+  /// One key of a JSON object, with its value.
   public struct Member: Equatable, Sendable {
     public let key: String
     public let value: JSONValue
@@ -109,13 +112,13 @@ public struct JSONObject: Equatable, Sendable, ExpressibleByDictionaryLiteral {
 
   public var keys: [String] { members.map(\.key) }
 
-  /// Compares keys by their bytes. A file may have two labels whose keys are equal as Swift
-  /// strings.
+  /// Returns the position of a key. Compares keys by their bytes, because a file may have two
+  /// labels whose keys are equal as Swift strings.
   private func index(of key: String) -> Int? {
     members.firstIndex { $0.key.utf8.elementsEqual(key.utf8) }
   }
 
-  /// Returns nil if the member does not exist. Setting nil removes it.
+  /// The value for a key, or nil if the JSON object has no such key. Setting nil removes the key.
   public subscript(key: String) -> JSONValue? {
     get { index(of: key).map { members[$0].value } }
     set {
@@ -129,12 +132,13 @@ public struct JSONObject: Equatable, Sendable, ExpressibleByDictionaryLiteral {
     }
   }
 
-  /// Adds a member with a key that is known to be new, without a search.
+  /// Appends a key and its value without searching for the key. The caller must know that the key
+  /// is new.
   public mutating func append(new key: String, _ value: JSONValue) {
     members.append(Member(key: key, value: value))
   }
 
-  /// The object on one line.
+  /// The JSON text of the object, on one line.
   public var line: String { JSONValue.object(self).text }
 
   // MARK: reading

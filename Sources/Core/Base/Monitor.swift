@@ -39,10 +39,10 @@ public final class Monitor<State>: @unchecked Sendable {
     return try body(&state)
   }
 
-  /// Wakes every waiter. Call it without the lock, which the waiters need next.
+  /// Wakes all waiting threads. Call it without holding the lock, which those threads need next.
   public func signal() { pthread_cond_broadcast(condition) }
 
-  /// Changes the state and wakes every waiter.
+  /// Changes the state under the lock, and then wakes all waiting threads.
   public func withLockSignalling<Result>(_ body: (inout State) -> Result) -> Result {
     let result = withLock(body)
     signal()
@@ -60,7 +60,8 @@ public final class Monitor<State>: @unchecked Sendable {
     }
   }
 
-  /// The same, but returns nil at a time of the monotonic clock.
+  /// Blocks the calling thread until `body` returns a value, and calls `body` again after each
+  /// signal. Returns nil if the monotonic clock reaches `deadline` first.
   public func wait<Result>(
     untilNanoseconds deadline: UInt64, for body: (inout State) -> Result?
   ) -> Result? {

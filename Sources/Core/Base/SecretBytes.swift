@@ -9,13 +9,13 @@ public final class SecretBytes: Sendable, Equatable, CustomStringConvertible,
 
   public var count: Int { storage.count }
 
-  /// Copies `bytes`, which the caller should zero afterwards.
+  /// Creates a secret from a copy of `bytes`, which the caller should zero afterwards.
   public init(_ bytes: [UInt8]) {
     storage = Self.allocate(bytes.count)
     storage.copyBytes(from: bytes)
   }
 
-  /// Draws random bytes from `entropy`.
+  /// Creates a secret of `count` random bytes from `entropy`.
   public init(randomCount count: Int, entropy: some Entropy) {
     storage = Self.allocate(count)
     entropy.fill(storage)
@@ -32,7 +32,7 @@ public final class SecretBytes: Sendable, Equatable, CustomStringConvertible,
     return UnsafeMutableRawBufferPointer(start: start, count: count)
   }
 
-  /// Lends the bytes as an array for the length of the call, and zeroes the array after it.
+  /// Calls `body` with a copy of the secret's bytes, and zeroes the copy afterwards.
   public func withBytes<Result, Failure: Error>(
     _ body: ([UInt8]) throws(Failure) -> Result
   ) throws(Failure) -> Result {
@@ -48,6 +48,7 @@ public final class SecretBytes: Sendable, Equatable, CustomStringConvertible,
 
   public var description: String { "<secret of \(count) bytes>" }
   public var debugDescription: String { description }
-  /// Hides the storage from a dump or an interpolation of an enclosing type too.
+  /// An empty mirror, which hides the secret also when an enclosing value is dumped or
+  /// interpolated.
   public var customMirror: Mirror { Mirror(self, children: [:]) }
 }

@@ -59,6 +59,6 @@ public enum Signals {
   }
 }
 
-/// Written once, before the handlers that read it exist. A global variable, so that reading it in a
-/// handler runs no initializer.
+/// The write end of the pipe for signals. It is set once, before the handlers that read it exist.
+/// It is a global variable, so that reading it in a handler runs no initializer.
 nonisolated(unsafe) private var signalPipe: Int32 = -1

@@ -13,7 +13,8 @@ public struct SplitMix64: RandomNumberGenerator, Sendable {
     return Self.mixed(state)
   }
 
-  /// A bijection in which every input bit affects every output bit.
+  /// Returns the output function of SplitMix64 for `value`: a bijection in which every input bit
+  /// affects every output bit.
   @inlinable public static func mixed(_ value: UInt64) -> UInt64 {
     var mixed = (value ^ (value >> 30)) &* 0xBF58_476D_1CE4_E5B9
     mixed = (mixed ^ (mixed >> 27)) &* 0x94D0_49BB_1331_11EB
@@ -25,7 +26,7 @@ public struct SplitMix64: RandomNumberGenerator, Sendable {
 }
 
 extension SplitMix64 {
-  /// Returns a number in `range`, from 53 bits.
+  /// Returns a uniformly distributed number in `range`, made from 53 random bits.
   public mutating func uniform(_ range: ClosedRange<Double>) -> Double {
     range.lowerBound + (range.upperBound - range.lowerBound) * Self.unit(next())
   }

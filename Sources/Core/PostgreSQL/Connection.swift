@@ -2,7 +2,7 @@ import Base
 import CPostgreSQL
 import Glibc
 
-/// The server has refused a statement, or cannot be reached.
+/// The error of a PostgreSQL server that has refused a statement, or cannot be reached.
 package struct PostgreSQLError: Error, CustomStringConvertible {
   /// The SQLSTATE; empty if the server has not answered.
   package let state: String
@@ -14,15 +14,16 @@ package struct PostgreSQLError: Error, CustomStringConvertible {
   }
 }
 
-/// One connection with its prepared statements. It connects when it is needed, and again after a
-/// failure. Calls block, and only one thread at a time may make them.
+/// One connection to PostgreSQL, with its prepared statements. It connects when it is needed, and
+/// again after a failure. Calls block, and only one thread at a time may make them.
 package final class Connection: @unchecked Sendable {
+  /// A value for a parameter of an SQL statement.
   package enum Value: Sendable {
     case integer(Int64)
-    /// Zero bytes are dropped, because the server refuses them.
+    /// A text. Its zero bytes are dropped, because the server refuses them.
     case text(String)
     case bytes([UInt8])
-    /// The binary form of the type that the statement implies.
+    /// A value in PostgreSQL's binary form. The server infers its type from the statement.
     case other([UInt8])
 
     fileprivate var encoded: (type: Oid, bytes: [UInt8]) {
@@ -35,7 +36,8 @@ package final class Connection: @unchecked Sendable {
     }
   }
 
-  /// It is valid only inside the function that receives it. NULL reads as 0 or as empty.
+  /// One row of a query's result, valid only inside the function that receives it. NULL reads as 0
+  /// or as empty.
   package struct Row {
     fileprivate let result: OpaquePointer
     fileprivate let number: Int32
@@ -43,7 +45,8 @@ package final class Connection: @unchecked Sendable {
     package func bytes(_ column: Int32) -> [UInt8] { Array(raw(column)) }
     package func text(_ column: Int32) -> String { String(decoding: raw(column), as: UTF8.self) }
 
-    /// Of a BIGINT, or of a smaller type if it is not negative.
+    /// Returns the value of a BIGINT column. Smaller integer types can be read too, if the value is
+    /// not negative.
     package func integer(_ column: Int32) -> Int64 { raw(column).reduce(0) { $0 << 8 | Int64($1) } }
 
     private func raw(_ column: Int32) -> UnsafeRawBufferPointer {
@@ -59,9 +62,12 @@ package final class Connection: @unchecked Sendable {
   private var handle: OpaquePointer?
   private var prepared: [String: String] = [:]
   private var isInTransaction = false
-  /// For two seconds after a timeout, calls fail at once. Otherwise each would wait in turn.
+  /// The last timeout, and the time until which calls repeat its error at once (two seconds).
+  /// Otherwise each call would wait in turn.
   private var silence: (error: PostgreSQLError, until: Instant)?
 
+  /// Creates a connection to the database at `url`. It connects at the first statement.
+  ///
   /// - Parameters:
   ///   - setUp: statements for each new session.
   ///   - timeout: the limit for each statement.
@@ -76,7 +82,8 @@ package final class Connection: @unchecked Sendable {
 
   deinit { close() }
 
-  /// Why the URL cannot be used; nil if it can.
+  /// Returns the reason why a PostgreSQL URL cannot be used, or nil if it can. A URL must not
+  /// contain a password.
   package static func problem(withURL url: String) -> String? {
     guard url.hasPrefix("postgres"), let options = PQconninfoParse(url, nil) else {
       return "is not \"postgresql://USER@HOST/DATABASE\""
@@ -95,14 +102,15 @@ package final class Connection: @unchecked Sendable {
   /// Makes the running call and all later ones fail. Any thread may call it.
   package func cancel() { isCancelled.withLock { $0 = true } }
 
-  /// Runs statements without values.
+  /// Runs SQL statements that have no parameters, and discards their results.
   package func execute(_ sql: String) throws(PostgreSQLError) {
     try connected { handle throws(PostgreSQLError) in try finish(PQsendQuery(handle, sql)) }
   }
 
-  /// Runs one statement whose values are $1, $2 and so on.
+  /// Runs one SQL statement with `values` for $1, $2 and so on, and calls `row` for each row.
   ///
-  /// - Parameter isReused: keeps its plan. Only for statements of a small, fixed set.
+  /// - Parameter isReused: keeps the statement prepared. Use it only for a small, fixed set of
+  ///   statements.
   package func query(
     _ sql: String, _ values: [Value] = [], isReused: Bool = false, _ row: (Row) -> Void = { _ in }
   ) throws(PostgreSQLError) {
@@ -133,7 +141,7 @@ package final class Connection: @unchecked Sendable {
     }
   }
 
-  /// Returns a value for each row.
+  /// Runs one SQL statement, and returns the result of `read` for each row.
   package func all<Result>(_ sql: String, _ values: [Value] = [], _ read: (Row) -> Result)
     throws(PostgreSQLError) -> [Result]
   {
@@ -162,7 +170,8 @@ package final class Connection: @unchecked Sendable {
     prepared = [:]
   }
 
-  /// Repeats the body once if the server has closed an idle connection.
+  /// Runs `body` with an open connection. Repeats it once if the server has closed an idle
+  /// connection.
   private func connected(_ body: (OpaquePointer) throws(PostgreSQLError) -> Void)
     throws(PostgreSQLError)
   {
@@ -205,9 +214,9 @@ package final class Connection: @unchecked Sendable {
     }
   }
 
-  /// Why there is no connection, with the part of the URL that would change it.
+  /// The error for a failed attempt to connect, with advice on the part of the URL to change.
   private var refusal: PostgreSQLError {
-    // libpq does not say which of these it is.
+    // libpq does not say which of the three causes in this message applies.
     guard PQconnectionNeedsPassword(handle) == 0 else {
       return PostgreSQLError(
         "no password: the URL's passfile is missing, is open to other users, or has no line for"

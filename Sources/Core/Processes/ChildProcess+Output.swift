@@ -2,6 +2,7 @@ import Base
 import Glibc
 
 extension ChildProcess {
+  /// The reason why ``output(of:maximumBytes:timeout:)`` has no output to return.
   package enum OutputError: Error, CustomStringConvertible {
     case notStarted(Failure)
     case tooLate(Duration)
@@ -18,8 +19,11 @@ extension ChildProcess {
     }
   }
 
-  /// Runs a program that prints a secret. The result is its only copy: the caller must zero it.
-  /// Discards the standard error, which may have the secret too. Blocks.
+  /// Runs a program that prints a secret, and returns its standard output. `words` has the program
+  /// and its arguments. Blocks.
+  ///
+  /// The result is the only copy of the secret, and the caller must zero it. The standard error is
+  /// discarded, because it may contain the secret too.
   package static func output(of words: [String], maximumBytes: Int, timeout: Duration)
     throws(OutputError) -> [UInt8]
   {

@@ -3,9 +3,10 @@ import Glibc
 
 /// A program that this process has started without a shell.
 package struct ChildProcess: Sendable {
+  /// The error of a program that could not be started.
   package struct Failure: Error, CustomStringConvertible {
     package let program: String
-    /// The `errno` value.
+    /// The `errno` value of the failed start.
     package let code: Int32
 
     package var description: String {
@@ -13,6 +14,7 @@ package struct ChildProcess: Sendable {
     }
   }
 
+  /// How a process has ended: with an exit status, or by a signal.
   package enum End: Equatable, Sendable, CustomStringConvertible {
     case exited(Int32)
     case signalled(Int32)
@@ -38,9 +40,9 @@ package struct ChildProcess: Sendable {
       .parentFolder
   }
 
-  /// Appends the program's output to the log.
+  /// Starts a program, and appends its standard output and standard error to the file `log`.
   ///
-  /// - Parameter ownSession: neither Ctrl-C nor closing the terminal ends the program.
+  /// - Parameter ownSession: if true, neither Ctrl-C nor closing the terminal ends the program.
   package init(_ program: String, _ arguments: [String], log: String, ownSession: Bool)
     throws(Failure)
   {
@@ -106,7 +108,7 @@ package struct ChildProcess: Sendable {
     self.pid = pid
   }
 
-  /// Whether ``wait()`` would return at once.
+  /// Whether the process has ended, so that ``wait()`` would return at once.
   package var hasEnded: Bool {
     var info = siginfo_t()
     return waitid(P_PID, id_t(pid), &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_signo != 0

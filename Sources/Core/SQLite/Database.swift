@@ -1,7 +1,7 @@
 import Base
 import CSQLite
 
-/// SQLite failed. This is a bug or a fault of the machine, never a client's mistake.
+/// An error of SQLite. It means a bug or a fault of the machine, never a client's mistake.
 public struct DatabaseError: Error, Equatable, CustomStringConvertible {
   package let code: Int32
   public let description: String
@@ -11,7 +11,7 @@ public struct DatabaseError: Error, Equatable, CustomStringConvertible {
   }
 }
 
-/// A value that is bound to a statement.
+/// A value for a parameter of an SQLite statement.
 package enum DatabaseValue: Equatable, Sendable {
   case integer(Int64)
   case text(String)
@@ -23,7 +23,8 @@ package final class Database {
   private(set) var connection: OpaquePointer?
   private var statements: [StatementKey: OpaquePointer] = [:]
 
-  /// Hashes only the length, because statements are long and few.
+  /// The key of a prepared statement. It hashes only the length, because statements are long and
+  /// few.
   private struct StatementKey: Hashable {
     let sql: String
 
@@ -41,14 +42,15 @@ package final class Database {
     }
   }
 
-  /// A database that writes no file, not even to sort. It cannot roll back.
+  /// Creates a database in memory, which writes no file, not even to sort. It cannot roll back.
   package static func inMemory() throws(DatabaseError) -> Database {
     let database = try Database(name: ":memory:", vfs: nil)
     try database.execute(Self.memorySettings)
     return database
   }
 
-  /// A database in memory has large pages, because each page wastes about half a row.
+  /// The page size, in bytes, of an SQLite database in memory. On average, the space of half a
+  /// table row stays unused in each page, so large pages waste less.
   package static let memoryPageBytes = 32 << 10
 
   static let memorySettings = """
@@ -56,10 +58,11 @@ package final class Database {
     PRAGMA secure_delete = ON
     """
 
-  /// Opens or creates the file in write-ahead mode.
+  /// Opens or creates an SQLite database file in write-ahead mode.
   ///
-  /// Commits are not synchronized to disk. The replicated log is, and after a crash it is replayed
-  /// from the applied index that every transaction stores.
+  /// Commits are not flushed to disk, so a crash may lose the last transactions. A master recovers
+  /// them from its Raft log: every transaction stores the index of the last log entry that it has
+  /// applied.
   package convenience init(path: String) throws(DatabaseError) {
     try self.init(name: path, vfs: sfm_sqlite_wiping_vfs())
     // Wait if a person reads the file with another tool, instead of stopping the master.
@@ -110,7 +113,7 @@ package final class Database {
     return error
   }
 
-  /// Runs statements that have neither results nor values.
+  /// Runs SQL statements that have neither parameters nor results.
   package func execute(_ sql: String) throws(DatabaseError) {
     if let refusal { throw refusal }
     assertMayBlock("SQLite")
@@ -128,7 +131,7 @@ package final class Database {
     }
   }
 
-  /// Runs one statement and returns a value for each row.
+  /// Runs one SQL statement, and returns the result of `read` for each row.
   package func all<Value>(_ sql: String, _ values: [DatabaseValue], _ read: (Row) -> Value)
     throws(DatabaseError) -> [Value]
   {
@@ -137,7 +140,8 @@ package final class Database {
     return found
   }
 
-  /// Runs one statement that has at most one row.
+  /// Runs one SQL statement, and returns the result of `read` for its first row, or nil if it has
+  /// no row.
   package func first<Value>(_ sql: String, _ values: [DatabaseValue], _ read: (Row) -> Value)
     throws(DatabaseError) -> Value?
   {
@@ -200,7 +204,8 @@ package final class Database {
     isInTransaction = false
   }
 
-  /// Rolls back the open transaction and refuses all later statements.
+  /// Gives up the connection after a failure: rolls back the open transaction, and makes all later
+  /// statements throw.
   package func abandonTransaction(_ error: DatabaseError) {
     // SQLite may have rolled back already.
     sqlite3_exec(connection, "ROLLBACK", nil, nil, nil)
@@ -223,7 +228,8 @@ package final class Database {
     }
   }
 
-  /// Runs queries in one transaction. Otherwise each of them locks and unlocks the file.
+  /// Runs the queries of `body` in one transaction. Otherwise each of them would lock and unlock
+  /// the file.
   package func reading<Result>(_ body: () throws -> Result) rethrows -> Result {
     // If the connection is unusable, the queries report that.
     guard !isInTransaction, (try? query("BEGIN")) != nil else { return try body() }

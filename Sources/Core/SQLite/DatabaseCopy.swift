@@ -1,15 +1,17 @@
 import CSQLite
 
-/// Stores pages of ``Database/memoryPageBytes``, which are numbered from 0.
+/// Storage for the pages of an SQLite database. Pages have ``Database/memoryPageBytes`` bytes, and
+/// are numbered from 0.
 package protocol PageStore {
   func read(page number: Int) throws -> [UInt8]
   func write(_ bytes: [UInt8], page number: Int) throws
 }
 
-/// Copies a database in memory to or from a ``PageStore``, with SQLite's backup API. Stored pages
-/// have no bytes of deleted rows.
+/// Copies an in-memory SQLite database to or from a ``PageStore``, with SQLite's backup API. The
+/// stored pages contain no bytes of deleted rows.
 ///
-/// Until the copy ends, the database must have no transaction. Only reads may come between steps.
+/// The copy advances with each call of ``step()``. Until it is complete, the database must have no
+/// open transaction, and may only be read.
 package final class DatabaseCopy {
   private let memory: Database
   private let store: any PageStore
@@ -19,7 +21,9 @@ package final class DatabaseCopy {
 
   private static let pagesInStep: Int32 = 256
 
-  /// - Parameter loadedPages: the ``pageCount`` of a saved copy, or nil to save one.
+  /// Begins to save the database `memory` to `store`, or to load it from there.
+  ///
+  /// - Parameter loadedPages: the ``pageCount`` of the saved copy to load, or nil to save one.
   package init(of memory: Database, in store: any PageStore, loadedPages: Int? = nil) throws {
     self.memory = memory
     self.store = store
@@ -41,10 +45,10 @@ package final class DatabaseCopy {
 
   deinit { close() }
 
-  /// The size of the database; valid after a step.
+  /// The number of pages of the copied database. It is valid after the first ``step()``.
   package private(set) var pageCount = 0
 
-  /// Copies the next pages. Returns false if the copy is complete.
+  /// Copies the next pages of the database. Returns false if the copy is complete.
   package func step() throws -> Bool {
     precondition(backup != nil, "the copy has ended")
     let code = sqlite3_backup_step(backup, Self.pagesInStep)

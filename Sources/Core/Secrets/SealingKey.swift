@@ -10,13 +10,14 @@ import FoundationEssentials
 public struct SealingKey: Sendable {
   public static let seedBytes = 32
   public static let publicKeyBytes = 1216
-  /// A sealed message begins with so many bytes. The text and its MAC of 16 bytes follow.
+  /// The size of the encapsulated key with which a sealed message begins. The cipher text and its
+  /// MAC of 16 bytes follow.
   public static let encapsulatedBytes = 1120
   private static let suite = HPKE.Ciphersuite.XWingMLKEM768X25519_SHA256_AES_GCM_256
 
   private let key: XWingMLKEM768X25519.PrivateKey
 
-  /// Nil unless the seed has ``seedBytes``.
+  /// Derives a key pair from a seed. Returns nil unless the seed has ``seedBytes`` bytes.
   public init?(seed: [UInt8]) {
     guard seed.count == Self.seedBytes,
       let key = try? XWingMLKEM768X25519.PrivateKey(seedRepresentation: seed, publicKey: nil)
@@ -33,7 +34,7 @@ public struct SealingKey: Sendable {
 
   public var publicKey: [UInt8] { [UInt8](key.publicKey.rawRepresentation) }
 
-  /// Nil if the public key is not valid.
+  /// Encrypts `text` for the owner of a public key. Returns nil if the public key is not valid.
   ///
   /// - Parameter info: binds the message to its purpose. It is not part of the result.
   public static func seal(_ text: [UInt8], to publicKey: [UInt8], info: [UInt8]) -> [UInt8]? {
@@ -46,7 +47,8 @@ public struct SealingKey: Sendable {
     return [UInt8](sender.encapsulatedKey + sealed)
   }
 
-  /// Nil if the message was altered, or sealed for another key or purpose.
+  /// Decrypts a sealed message. Returns nil if the message was altered, or sealed for another key
+  /// or with another `info`.
   public func open(_ sealed: [UInt8], info: [UInt8]) -> [UInt8]? {
     guard sealed.count >= Self.encapsulatedBytes + AES256GCM.macBytes,
       var recipient = try? HPKE.Recipient(

@@ -4,12 +4,12 @@ import FoundationEssentials
 
 /// ECDSA with P-256 and SHA-256. A public key has 65 bytes (X9.63), a signature 64.
 public enum ECDSA {
-  /// Nil if the secret is no key.
+  /// Returns the 65-byte public key of a P-256 private key, or nil if `secret` is not such a key.
   public static func publicKey(of secret: SecretBytes) -> [UInt8]? {
     key(secret).map { [UInt8]($0.publicKey.x963Representation) }
   }
 
-  /// Nil if the secret is no key.
+  /// Returns the 64-byte ECDSA signature of `text`, or nil if `secret` is not a P-256 private key.
   public static func sign(_ text: [UInt8], with secret: SecretBytes) -> [UInt8]? {
     (try? key(secret)?.signature(for: text)).map { [UInt8]($0.rawRepresentation) }
   }

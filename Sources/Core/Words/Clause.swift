@@ -1,11 +1,11 @@
 /// A statement of a report. Its denials are found as in NegEx (Chapman et al., 2001).
 struct Clause {
-  /// All its words.
+  /// The positions of all words of the clause in its passage.
   let range: Range<Int>
-  /// The words that are not denied.
+  /// The positions of the words that are not denied.
   let affirmed: [Int]
 
-  /// The clauses of a sentence that affirm anything.
+  /// Returns those clauses of a sentence that affirm at least one word.
   static func all(in sentence: Range<Int>, of passage: Passage) -> [Clause] {
     var scanner = ClauseScanner(
       passage: passage, end: sentence.upperBound, start: sentence.lowerBound)
@@ -22,7 +22,7 @@ private struct ClauseScanner {
   var start: Int
   var clauses: [Clause] = []
   var affirmed: [Int] = []
-  /// The word with which the present denial begins.
+  /// The position of the word with which the present denial begins, or nil outside a denial.
   var denial: Int?
 
   private static let triggers: [Language.Section] = [
@@ -31,7 +31,7 @@ private struct ClauseScanner {
   /// The most words that a rule looks ahead or back.
   private static let reach = 12
 
-  /// Returns the next word to read.
+  /// Reads the word or phrase at a position, and returns the position of the next word to read.
   mutating func read(_ at: Int) -> Int {
     if let denial, passage.gaps[at].contains(.closingBracket), followsBracket(denial) {
       self.denial = nil
@@ -79,7 +79,7 @@ private struct ClauseScanner {
     denial = nil
   }
 
-  /// Reaches back to the last comma, or over a whole enumeration.
+  /// Denies the words before a position: back to the last comma, or over a whole enumeration.
   private mutating func denyPreceding(_ at: Int) {
     if affirmed.isEmpty || denial != nil { return }
     let comma = (start..<at).last { passage.gaps[$0].contains(.comma) } ?? start
@@ -100,7 +100,7 @@ private struct ClauseScanner {
     passage.bytes[..<passage.words[at].range.lowerBound].last == UInt8(ascii: "(")
   }
 
-  /// Finds the end of a statement that has only a comma, or no punctuation at all.
+  /// Whether a new statement begins at a word that follows only a comma, or no punctuation at all.
   private func beginsStatement(_ at: Int) -> Bool {
     let meanings = passage.meanings
     let hasComma = passage.gaps[at].contains(.comma) && !passage.isJoined(at)
@@ -133,7 +133,7 @@ private struct ClauseScanner {
     return meanings[before].isFinding && (isAnother || changesSide)
   }
 
-  /// Whether a denial passes a comma, as in "keine frische, dislozierte Fraktur".
+  /// Whether a denial continues after a comma, as in "keine frische, dislozierte Fraktur".
   private func continuesDenial(_ at: Int) -> Bool {
     guard let denial, at - denial < Self.reach, !passage.meanings[denial].isIn(.prefixes),
       passage.meanings[denial].isIn(.excludes)

@@ -1,6 +1,6 @@
 import CWords
 
-/// The lists of one language, arranged for lookups. For one thread at a time.
+/// The word lists of one language, arranged for lookups. Only one thread at a time may use it.
 final class Language {
   typealias Section = WordLists.Section
 
@@ -11,28 +11,28 @@ final class Language {
     fileprivate(set) var phrases: [WordLists.Entry] = []
     /// The synonyms that begin with its stem, the longest first.
     fileprivate(set) var synonyms: [Synonym] = []
-    /// Empty unless it is a compound.
+    /// The meanings of the parts of a compound word; empty for other words.
     fileprivate(set) var parts: [Meaning] = []
     /// A bit for each section that lists the word alone.
     fileprivate var sections: UInt32 = 0
     fileprivate(set) var isFinding = false
     fileprivate(set) var isKnown = false
 
-    /// With an empty stem, the word counts for nothing.
+    /// Creates the meaning of a word. A word with an empty stem is ignored.
     init(stem: String) { self.stem = stem }
 
     func isIn(_ section: Section) -> Bool { sections & section.bit != 0 }
 
-    /// The synonyms of the word alone.
+    /// The synonyms that consist of this word alone.
     var ownSynonyms: [Synonym] { synonyms.filter { $0.stems.count == 1 } }
     var isConjunction: Bool { isIn(.and) || isIn(.or) }
   }
 
   struct Synonym {
     let stems: [String]
-    /// What the index adds to a clause with these stems.
+    /// The terms that the index adds to a clause with these stems.
     let terms: [String]
-    /// Whether a search for the stems is one for the terms.
+    /// Whether a search for the stems also searches for the terms.
     let isMutual: Bool
   }
 
@@ -45,9 +45,12 @@ final class Language {
   private var findings: Set<String> = []
   private var vocabulary: Set<String> = []
 
-  /// A shorter end of a word is a known word only by chance.
+  /// The least number of letters in the last part of a compound. A shorter ending is a known word
+  /// only by chance.
   private static let shortestPart = 4
 
+  /// Arranges the entries of one language.
+  ///
   /// - Parameter english: stems the names of synonyms. Nil for English itself.
   init(name: String, entries: [WordLists.Entry], english: Language?) {
     stemmer = sb_stemmer_new(name, nil)

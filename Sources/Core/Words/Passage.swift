@@ -8,7 +8,7 @@ struct Passage {
     static let comma = Gap(rawValue: 2)
     static let colon = Gap(rawValue: 4)
     static let period = Gap(rawValue: 8)
-    /// Any other end of a sentence.
+    /// An end of a sentence other than a period, such as a semicolon or a bullet.
     static let stop = Gap(rawValue: 16)
     static let line = Gap(rawValue: 32)
     static let paragraph = Gap(rawValue: 64)
@@ -18,7 +18,7 @@ struct Passage {
 
   let bytes: [UInt8]
   let words: [Word]
-  /// Before each word, and after the last one.
+  /// The punctuation before each word, and after the last one.
   let gaps: [Gap]
   /// The meaning of each word.
   var meanings: [Language.Meaning] = []
@@ -32,7 +32,8 @@ struct Passage {
       .map { Gap(between: bytes[$0..<$1]) }
   }
 
-  /// Reads "non-small" and "nicht dislozierte" as one word each, which denies no other one.
+  /// Reads "non-small" and "nicht dislozierte" as one word each, so that the prefix denies no other
+  /// word.
   mutating func joinPrefixes(of language: Language) {
     for at in words.indices.dropLast() where meanings[at].isIn(.prefixes) {
       let following = (at + 1..<words.count).prefix(4).prefix { gaps[$0].isSubset(of: .space) }
@@ -48,7 +49,8 @@ struct Passage {
     }
   }
 
-  /// The longest listed phrase that begins at a word. Qualifiers may stand between its words.
+  /// Returns the section and the end of the longest listed phrase that begins at a word. Qualifiers
+  /// may stand between the words of the phrase.
   func phrase(at start: Int, before limit: Int, in sections: [Language.Section])
     -> (section: Language.Section, end: Int)?
   {
@@ -65,7 +67,8 @@ struct Passage {
     return nil
   }
 
-  /// The words that carry a meaning. The letter of "type A" is one.
+  /// Returns the positions of those words that carry a meaning. The letter of "type A" is such a
+  /// word.
   func content(of range: some Sequence<Int>) -> [Int] {
     range.filter { at in
       !meanings[at].isIn(.fillers) && !meanings[at].isConjunction && !meanings[at].stem.isEmpty
@@ -93,7 +96,7 @@ struct Passage {
         || words[at].hasDigit && words[at - 1].hasDigit)
   }
 
-  /// The words before a colon at the start of a sentence, as in a template.
+  /// Returns the words before a colon at the start of a sentence, which name a field of a template.
   func field(of sentence: Range<Int>) -> Range<Int>? {
     sentence.dropFirst().prefix(3).first { gaps[$0].contains(.colon) }.map {
       sentence.lowerBound..<$0
@@ -102,7 +105,7 @@ struct Passage {
 
   func isCapitalised(_ at: Int) -> Bool { text(of: at..<at + 1).first?.isUppercase == true }
 
-  /// As it was written. The range must not be empty.
+  /// Returns a range of words as they were written. The range must not be empty.
   func text(of range: Range<Int>) -> String {
     let start = words[range.lowerBound].range.lowerBound
     let end = words[range.upperBound - 1].range.upperBound

@@ -2,12 +2,12 @@
 struct Sentences {
   let passage: Passage
 
-  /// A program that wraps lines does not end one before this length.
+  /// The length below which a line break is assumed not to come from a program that wraps lines.
   private static let shortLineBytes = 55
 
   private var count: Int { passage.words.count }
 
-  /// Invariant: no range is empty.
+  /// Returns the range of words of each sentence. Invariant: no range is empty.
   func all() -> [Range<Int>] {
     var sentences: [Range<Int>] = []
     var start = 0
@@ -48,7 +48,8 @@ struct Sentences {
     }
   }
 
-  /// A heading has a colon, a line of its own, or capitals before other words.
+  /// Returns the section and the end of the heading that begins at a word, if there is one. A
+  /// heading has a colon, a line of its own, or capitals before other words.
   private func heading(at start: Int) -> (section: Language.Section, end: Int)? {
     guard let found = passage.phrase(at: start, before: count, in: Self.headings) else {
       return nil

@@ -1,8 +1,10 @@
 import Glibc
 
-/// What an index keeps of the texts of a series. A term has only letters, marks and digits.
+/// The search terms that a full-text index keeps for the reports, descriptions and names of a
+/// series. A term is a normalized word or its stem, after one letter that says from which kind of
+/// text it comes. It has only letters, marks and digits.
 public struct Terms: Sendable {
-  /// The first letter of a term says where its word stands.
+  /// The kind of text that a term comes from. The raw value is the first letter of the term.
   enum Source: String {
     /// A stem that a report affirms.
     case affirmed = "a"
@@ -19,14 +21,20 @@ public struct Terms: Sendable {
     func terms(_ words: some Sequence<String>) -> [String] { words.map { rawValue + $0 } }
   }
 
-  /// Each is a ``line(_:)`` with terms in the order of their words.
+  /// The texts of a series as sequences of search terms in the order of their words, so that
+  /// phrases can be found in them. Each sequence is one string, joined by ``line(_:)``.
   public internal(set) var runs: [String] = []
-  /// Invariant: each line has at most ``clauseTerms``.
+  /// The search terms for what the reports state as present, without denied findings such as "no
+  /// fracture". Each string has the terms of one clause, or of a part of a long clause, joined by
+  /// ``line(_:)``. Invariant: each string has at most ``clauseTerms`` terms.
   public internal(set) var clauses: [String] = []
 
+  /// The largest number of search terms in one string of ``clauses``, which stands for one clause
+  /// of a report. A long clause is split into several strings.
   public static let clauseTerms = 24
 
-  /// The terms with a space before and after each one, so that a phrase is a part of its line.
+  /// Joins search terms into one string, with a space before and after each term, so that the line
+  /// of a phrase is a substring of each line that contains the phrase.
   public static func line(_ terms: some Sequence<String>) -> String { line(terms, prefix: "") }
 
   fileprivate static func line(_ words: some Sequence<String>, prefix: String) -> String {
@@ -42,25 +50,28 @@ public struct Terms: Sendable {
   }
 }
 
-/// A condition on ``Terms``. Each engine translates it. Invariant: no list is empty.
+/// A condition on the search ``Terms`` of a series, which each search engine translates to its own
+/// query. Invariant: no list is empty.
 public indirect enum TermQuery: Hashable, Sendable {
-  /// These terms in a row.
+  /// Matches if these terms follow each other in this order.
   case phrase([String])
-  /// A term that begins with this text.
+  /// Matches if any term begins with this text.
   case prefix(String)
-  /// All these phrases in one clause.
+  /// Matches if one clause of a report contains all these phrases.
   case clause([[String]])
   case all([TermQuery])
   case any([TermQuery])
 
-  /// Which texts of a series can have the terms of a phrase.
+  /// Returns where an index must look for a phrase of search terms: among the terms of a series'
+  /// descriptions and names, among those of its reports, or both. The first letter of the phrase's
+  /// first term decides.
   public static func texts(with phrase: [String]) -> (descriptions: Bool, reports: Bool) {
     let source = phrase.first?.unicodeScalars.first.flatMap { Terms.Source(rawValue: String($0)) }
     if source == .named { return (true, false) }
     return (source == .described || source == .literal, source != .described)
   }
 
-  /// A test that is quick to repeat.
+  /// A function that tests terms against this condition. It is prepared once, and quick to repeat.
   var matches: (Terms) -> Bool {
     switch self {
     case .phrase(let phrase):

@@ -2,7 +2,8 @@ import Foundation
 
 /// A word of a text, in the form in which words are compared.
 public struct Word: Sendable {
-  /// In Unicode's compatibility decomposition, with folded case, and without accents.
+  /// The normalized word: in Unicode's compatibility decomposition, with folded case, and without
+  /// accents.
   public let text: String
   /// The word's bytes in the UTF-8 of the text.
   let range: Range<Int>
@@ -11,10 +12,11 @@ public struct Word: Sendable {
 
   private static let maximumBytes = 64
 
-  /// Splits a text into runs of letters, marks and digits (Unicode's categories L, M and N).
+  /// Splits a text into words: runs of letters, marks and digits (Unicode's categories L, M and N).
   ///
   /// In scripts without spaces each character is a word, and a search compares their sequence. A
-  /// dictionary would split a medical term in a sentence otherwise than the same term alone.
+  /// dictionary is not used, because it could split a medical term differently in a sentence and
+  /// alone.
   public static func all(in text: String) -> [Word] {
     let bytes = Array(text.utf8)
     var words: [Word] = []
@@ -44,12 +46,12 @@ public struct Word: Sendable {
     if bytes.allSatisfy({ $0 < 0x80 }) {
       let kept = bytes.prefix(maximumBytes)
       return String(unsafeUninitializedCapacity: kept.count) { buffer in
-        // Digits have this bit already.
+        // The bit 0x20 makes a letter lowercase. Digits have it already.
         for (at, byte) in kept.enumerated() { buffer[at] = byte | 0x20 }
         return kept.count
       }
     }
-    // Capitals unite ß with ss, and the two forms of sigma and of the Turkish i.
+    // Conversion to capitals unites ß with ss, and the two forms of sigma and of the Turkish i.
     let plain = String(decoding: bytes.prefix(4 * maximumBytes), as: UTF8.self)
       .decomposedStringWithCompatibilityMapping.lowercased().uppercased().lowercased()
     var folded = ""
@@ -59,7 +61,8 @@ public struct Word: Sendable {
     return folded
   }
 
-  /// Accents, the vowel signs of Hebrew and Arabic, and invisible characters.
+  /// Whether comparisons ignore the scalar: an accent, a vowel sign of Hebrew or Arabic, or an
+  /// invisible character.
   private static func isOptional(_ scalar: Unicode.Scalar) -> Bool {
     switch scalar.value {
     case 0x300...0x36F, 0x591...0x5C7, 0x640, 0x64B...0x65F: true
@@ -69,7 +72,7 @@ public struct Word: Sendable {
 
   private enum Kind {
     case separator, letter, character
-    /// Belongs to the character before it.
+    /// A mark, which belongs to the character before it.
     case mark
 
     init(_ scalar: Unicode.Scalar) {
@@ -90,7 +93,8 @@ public struct Word: Sendable {
       }
     }
 
-    /// Thai, Lao, Myanmar, Khmer, Kana and Han. Korean has spaces, but attaches its particles.
+    /// Whether the scalar is Thai, Lao, Myanmar, Khmer, Kana, Han or Hangul. Korean has spaces, but
+    /// attaches its particles to words.
     private static func hasNoSpaces(_ scalar: Unicode.Scalar) -> Bool {
       switch scalar.value {
       case 0xE00...0xEFF, 0x1000...0x109F, 0x1100...0x115F, 0x1780...0x17FF, 0x3005...0x31FF,

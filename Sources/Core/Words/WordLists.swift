@@ -1,8 +1,11 @@
 import Base
 import CWords
 
-/// What is known about the languages of reports (docs/formats/word-lists.md).
+/// The vocabulary with which the search understands medical reports, for each language: words that
+/// deny a finding, such as "no", headings of sections, names of findings, and synonyms
+/// (docs/formats/word-lists.md).
 public struct WordLists: Sendable {
+  /// The error for a file of word lists that breaks the format.
   public struct Malformed: Error, Sendable, CustomStringConvertible {
     public let description: String
   }
@@ -13,7 +16,7 @@ public struct WordLists: Sendable {
     case endsClause, beginsStatement, sides, prefixes, supposes, qualifiers, and, or, fillers
     case findings, common, synonyms, includes
 
-    /// As a file writes it, such as "denies following".
+    /// The name of the section as a file writes it, such as "denies following".
     var title: String {
       "\(self)".map { $0.isUppercase ? " \($0.lowercased())" : "\($0)" }.joined()
     }
@@ -30,24 +33,24 @@ public struct WordLists: Sendable {
     let section: Section
     /// The words before the equals sign, if the section has one.
     let name: [String]
-    /// Invariant: not empty.
+    /// The words of the entry. Invariant: not empty.
     let words: [String]
   }
 
-  /// English is the first.
+  /// The entries of each language. English is the first.
   private(set) var languages: [(name: String, entries: [Entry])] = []
-  /// Changes with the lists.
+  /// A SHA-256 over the texts of all word lists, which changes whenever a list changes.
   public private(set) var digest: [UInt8] = []
 
   public var languageNames: [String] { languages.map(\.name).filter { $0 != Self.other } }
 
   /// The name of the list that marks reports in all other languages.
   static let other = "other"
-  /// Each language adds alternatives to each search.
+  /// The limit for the number of languages, because each one adds alternatives to each search.
   private static let maximumLanguages = 8
   private static let maximumFileBytes = 4 << 20
 
-  /// English and German.
+  /// The word lists that are part of the program: English and German.
   public static let builtIn = {
     var lists = WordLists()
     while let text = sfm_word_list(lists.languages.count) {
@@ -58,7 +61,7 @@ public struct WordLists: Sendable {
     return lists
   }()
 
-  /// The built-in lists, extended by these files. Blocks.
+  /// Returns the built-in word lists, extended by the files at `paths`. Blocks.
   public static func reading(_ paths: [String]) throws -> WordLists {
     try paths.reduce(into: builtIn) { lists, path in
       let bytes = try Runtime.disk.read(path, maximumBytes: maximumFileBytes)
@@ -69,8 +72,9 @@ public struct WordLists: Sendable {
     }
   }
 
-  /// Adds a language, or extends one.
-  /// - Parameter name: of the file, for errors.
+  /// Parses the text of a word list, and adds its language or extends a known one.
+  ///
+  /// - Parameter name: the name of the file, for error messages.
   public mutating func add(_ text: String, named name: String) throws(Malformed) {
     var section: Section?
     var language: Int?

@@ -1,10 +1,11 @@
-/// What a person has typed, as conditions on terms (docs/use/search.md#words).
+/// A text that a person has typed into a search, as conditions on search terms
+/// (docs/use/search.md#words).
 public struct WordQuery {
-  /// A series must meet all of these.
+  /// The conditions that a series must all meet to match.
   public private(set) var required: [TermQuery] = []
-  /// A series must meet none of these.
+  /// The conditions of which a matching series must meet none.
   public private(set) var excluded: [TermQuery] = []
-  /// Whether it has words outside of quotation marks.
+  /// Whether the query has words outside of quotation marks, which must not match a denied finding.
   private(set) var dependsOnDenials = false
 
   /// A prepared test for each required condition.
@@ -12,11 +13,12 @@ public struct WordQuery {
 
   private var isExcluding = false
   private var isAlternative = false
-  /// The first word of "left or right effusion".
+  /// The position of the first word of a choice such as "left or right effusion".
   private var otherSide: Int?
 
   private static let quotationMarks = Set("\"“”„«»「」")
-  /// A description may supply this many words at the start or the end of a finding.
+  /// The largest number of words at the start or the end of a finding that may come from a
+  /// description instead of a report.
   private static let describedWords = 2
 
   init(_ text: String, _ reader: WordReader) {
@@ -33,7 +35,7 @@ public struct WordQuery {
     add(literal: text)
   }
 
-  /// Also requires the findings of a text, or else its ``Beginnings``.
+  /// Adds the condition that a series has the findings of a text, or else its ``Beginnings``.
   mutating func add(find text: String, _ reader: WordReader) {
     let findings = WordQuery(text, reader)
     excluded += findings.excluded
@@ -49,7 +51,9 @@ public struct WordQuery {
     required.append(.any([.all(findings.required), beginnings]))
   }
 
-  /// - Parameter readings: of one text in each language.
+  /// Adds the conditions of a text without quotation marks.
+  ///
+  /// - Parameter readings: the text as each language reads it.
   private mutating func read(_ readings: [Passage]) {
     let passage = readings[0]
     let count = passage.words.count
@@ -139,7 +143,8 @@ public struct WordQuery {
     dependsOnDenials = true
   }
 
-  /// The stems of a finding, on request with the name of each synonym in its place.
+  /// Returns the stems of a finding as phrases. If `withSynonyms` is true, each synonym is replaced
+  /// with the name of its group.
   private static func phrases(of range: [Int], in passage: Passage, withSynonyms: Bool)
     -> [[String]]
   {
@@ -165,7 +170,8 @@ public struct WordQuery {
     return phrases
   }
 
-  /// "CT nodule" finds a CT whose report affirms a nodule.
+  /// Returns the ways in which a report and a description can share the phrases of a finding. For
+  /// example, "CT nodule" finds a CT whose report affirms a nodule.
   private static func alternatives(_ phrases: [[String]], inDescriptionsAlone: Bool) -> [TermQuery]
   {
     let affirmed = phrases.map(Terms.Source.affirmed.terms)

@@ -1,16 +1,20 @@
-/// Turns reports and queries into terms (docs/design/catalogue.md#words). For one thread at a time.
+/// Turns reports and queries into search terms (docs/design/catalogue.md#words). Only one thread at
+/// a time may use it.
 public final class WordReader {
-  /// Why a series has matched a query.
+  /// The passages of reports that show why a series has matched a query.
   public struct Evidence: Sendable, Equatable {
-    /// A clause of its reports for each required finding, as far as the reports have one.
+    /// Quotations from a series' reports that show why it has matched a search: the first matching
+    /// clause for each thing that the search asks for. Long clauses are cut.
     public var clauses: [String] = []
-    /// Whether denials count for the query, but a report is in a language without lists.
+    /// Whether the search may have matched a finding that a report denies, as in "no fracture".
+    /// This is so if the query must tell denied findings from present ones, but a report's language
+    /// has no list of denying words.
     public var isLiteral = false
   }
 
   private var languages: [Language] = []
   private var foreignWords: Set<String> = []
-  /// The meaning of a word in each language. Stemming takes longer than all else.
+  /// A cache of the meaning of each word in each language. Stemming takes longer than all else.
   private var meanings: [String: [Language.Meaning]] = [:]
   private var recentReports: [String: Terms] = [:]
   private var recentDescriptions: [[String]: [String]] = [:]
@@ -18,12 +22,14 @@ public final class WordReader {
 
   private static let maximumRecent = 1000
   private static let maximumMeanings = 50_000
-  /// A longer clause is indexed in overlapping parts. The other terms are left for synonyms.
+  /// The most words in one indexed part of a clause. A longer clause is indexed in overlapping
+  /// parts. The remaining terms of a line are left for synonyms.
   private static let clauseWords = 16
-  /// PostgreSQL accepts a megabyte of terms.
+  /// The limit for the terms of one series. PostgreSQL accepts a megabyte of terms.
   private static let maximumTermBytes = 600_000
   private static let quotedCharacters = 300
-  /// The lists of a language know at least one of this many words of its reports.
+  /// A report counts as written in a language if the lists know at least one in this many of its
+  /// words.
   private static let wordsForEachKnown = 6
   private static let knownForEachForeign = 3
 
@@ -37,16 +43,23 @@ public final class WordReader {
     }
   }
 
-  /// - Parameter find: further words, which may also be names or beginnings.
+  /// Parses the text of a search into conditions on search terms.
+  ///
+  /// - Parameter find: a second search text that must match too. Its words may also match a
+  ///   patient's name or id, or only the beginning of a word.
   public func query(_ text: String, find: String = "") -> WordQuery {
     var query = WordQuery(text, self)
     if !find.isEmpty { query.add(find: find, self) }
     return query
   }
 
+  /// Returns the search terms to index for the texts of one series.
+  ///
   /// - Parameters:
-  ///   - descriptions: first that of the examination, then the values of labels.
-  ///   - hasReport: the series has a report besides these.
+  ///   - descriptions: first the description of the examination, then the values of labels.
+  ///   - hasReport: whether the series has a report that is not in `reports`. With any report, a
+  ///     finding in the examination's description, as in "CT pulmonary embolism", counts as a
+  ///     question and not as present.
   ///   - names: the patient's name and id, and the accession number.
   public func terms(
     descriptions: [String], reports: [String], hasReport: Bool = false, names: String = ""
@@ -78,6 +91,7 @@ public final class WordReader {
     return Terms(runs: terms.runs.filter(fits), clauses: terms.clauses.filter(fits))
   }
 
+  /// Returns the passages of a series' reports that match the required conditions of a query.
   public func evidence(for query: WordQuery, descriptions: [String], reports: [String]) -> Evidence
   {
     // A quotation stands in one sentence, whatever the clauses and the descriptions say.
@@ -102,14 +116,16 @@ public final class WordReader {
     return evidence
   }
 
-  /// Drops the texts that it has kept for the other series of their studies.
+  /// Empties the caches of recently read reports and descriptions, which are kept because the
+  /// series of a study often share them.
   public func forgetTexts() {
     recentReports = [:]
     recentDescriptions = [:]
     recentEvidence = [:]
   }
 
-  /// The clauses of a report, and then its sentences as they are written.
+  /// The parts of a report that can be quoted as evidence: its clauses, and then its sentences as
+  /// they are written.
   private final class Quotations {
     let report: Report
     private lazy var clauses = report.clauses.map {
@@ -121,6 +137,8 @@ public final class WordReader {
 
     init(_ report: Report) { self.report = report }
 
+    /// Returns the text of the first clause or sentence that matches.
+    ///
     /// - Parameter context: the runs of the descriptions.
     func first(in context: [String], triesClauses: Bool, that matches: (Terms) -> Bool) -> String? {
       let range =
@@ -131,7 +149,7 @@ public final class WordReader {
     }
   }
 
-  /// A text as each language reads it.
+  /// Returns the text as each language reads it.
   func readings(of text: String) -> [Passage] {
     var passage = Passage(text)
     if meanings.count > Self.maximumMeanings { meanings = [:] }
@@ -158,7 +176,8 @@ public final class WordReader {
     /// The sentences that state findings in this language.
     var sentences: [Range<Int>] = []
 
-    /// The organ of "Liver: normal size. A cyst." belongs to all clauses of its line.
+    /// The clauses of all sentences. The name of a field, such as the organ in "Liver: normal size.
+    /// A cyst.", belongs to all clauses of its line.
     var clauses: [Clause] {
       var field = 0..<0
       var end = 0
@@ -184,7 +203,7 @@ public final class WordReader {
     }
   }
 
-  /// The report, and each of its sentences that seems to be in another language.
+  /// Returns the report, and separately each of its sentences that seems to be in another language.
   private func parts(of text: String) -> [Report] {
     let readings = readings(of: text)
     var whole = report(readings)
@@ -223,7 +242,8 @@ public final class WordReader {
       sentences: isListed ? Sentences(passage: readings[best]).stating() : [])
   }
 
-  /// The name of an examination, such as "CT pulmonary embolism", asks what its report answers.
+  /// Returns the runs of terms of the descriptions. If there is a report, findings in the first
+  /// description are not affirmed: a name such as "CT pulmonary embolism" only asks a question.
   private func runs(of descriptions: [String], hasReport: Bool) -> [String] {
     descriptions.enumerated().flatMap { number, text in
       let withFindings = number > 0 || !hasReport
@@ -234,7 +254,8 @@ public final class WordReader {
     }
   }
 
-  /// A description is too short to show its language, so the denials and stems of all count.
+  /// Returns the runs of terms of one description. It is too short to show its language, so the
+  /// denials and stems of all languages count.
   private func runs(of text: String, withFindings: Bool) -> [String] {
     let readings = readings(of: text)
     let words = readings[0].words

@@ -92,7 +92,7 @@ struct BenchAuditCommand: ToolCommand {
     return (connection, stored.sorted { $0.path < $1.path })
   }
 
-  /// The queries per second of one round.
+  /// Runs one round of queries, and returns its rate in queries per second.
   private func rate(_ connection: ClusterConnection, _ items: [UploadItem]) async throws -> Double {
     let began = ContinuousClock.now
     try await withThrowingTaskGroup(of: Void.self) { group in

@@ -59,7 +59,7 @@ struct BenchCatalogueCommand: ToolCommand {
     let clock = ContinuousClock()
     let memoryBefore = Self.residentMiB()
     var start = Duration.zero
-    // About as many records as a message of the masters has.
+    // Each batch has about as many records as one message from the masters.
     for first in stride(from: 0, to: series * files, by: 200) {
       try Task.checkCancellation()
       // Masters list by id, so the files of a series do not arrive together.
@@ -115,13 +115,14 @@ struct BenchCatalogueCommand: ToolCommand {
     output.print()
   }
 
-  /// In milliseconds.
+  /// Runs `work` nine times, and returns the median time in milliseconds.
   private static func median(_ work: () async throws -> Void) async throws -> Double {
     var times: [Duration] = []
     for _ in 0..<9 { times.append(try await ContinuousClock().measure(work)) }
     return times.sorted()[times.count / 2] / .milliseconds(1)
   }
 
+  /// Returns the resident memory of this process in MiB, or 0 if it cannot be read.
   static func residentMiB() -> Double {
     let text = (try? FileReader("/proc/self/status").next(1 << 16)) ?? []
     let words = String(decoding: text, as: UTF8.self).split(whereSeparator: \.isWhitespace)

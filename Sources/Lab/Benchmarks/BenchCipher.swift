@@ -5,7 +5,8 @@ import ImageCipher
 import SearchBench
 import Terminal
 
-/// A typical image, and one that is larger than all caches.
+/// The measured sizes in bytes: that of a typical file, and one that exceeds the processor's
+/// caches.
 private let kernelSizes = [512 << 10, 64 << 20]
 private let minimumSeconds = 1.0
 private let repeats = 5
@@ -64,6 +65,7 @@ struct BenchCipherCommand: ToolCommand {
     return .success
   }
 
+  /// Returns the rates of encryption and decryption on one core, in 10^6 bytes per second.
   private func measure(_ byteCount: Int) throws -> (encrypt: Double, decrypt: Double) {
     let plaintext = SystemEntropy().bytes(byteCount)
     let key = SecretBytes(randomCount: QMS1.keyBytes, entropy: SystemEntropy())

@@ -3,6 +3,7 @@ import Base
 import DevCluster
 import Terminal
 
+/// The command `sfmedir-lab bench`, which has one subcommand for each benchmark.
 package struct BenchCommand: AsyncParsableCommand {
   package static let configuration = CommandConfiguration(
     commandName: "bench",
@@ -52,6 +53,8 @@ struct BenchClusterOptions: ParsableArguments, Sendable {
 }
 
 extension DevCluster {
+  /// Restarts all daemons with one more setting at the top of their configuration files.
+  ///
   /// - Parameter setting: a line of TOML for all daemons.
   func restart(with setting: String) async throws {
     try stop(plan.nodes)
@@ -63,12 +66,12 @@ extension DevCluster {
   }
 }
 
-/// Wall-clock times of repeated runs.
+/// The wall-clock times of repeated runs of one function, in ascending order.
 struct RepeatedMeasurement {
   private(set) var seconds: [Double] = []
 
-  /// - Parameter minimumSeconds: Continues until this much time has passed and `repeats` runs are
-  ///   done.
+  /// Runs `body` once to warm up, and then measures it until it has run at least `repeats` times
+  /// and for at least `minimumSeconds`.
   init(repeats: Int, minimumSeconds: Double, _ body: () throws -> Void) rethrows {
     let clock = SystemClock()
     // Run once without measuring: the first run touches new pages.

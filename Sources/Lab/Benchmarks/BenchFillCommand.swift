@@ -55,6 +55,7 @@ struct BenchFillCommand: ToolCommand {
     return .success
   }
 
+  /// Fetches the keys of the owner `mo-1` from the KCE, with that owner's certificate.
   private func ownersKeys(in cluster: DevCluster) async throws -> KeyRing {
     let (address, group) = (try cluster.node("kce-1").address, EventLoopGroup(count: 1))
     guard let owner = Identity(cluster: "dev", role: .imageOwner, node: "mo-1")
@@ -71,7 +72,8 @@ struct BenchFillCommand: ToolCommand {
   }
 }
 
-/// Writes objects like the only one. Through the log, a hospital would take hours.
+/// Writes synthetic objects directly into a master's database, with the placements of its only real
+/// object, `model`. Storing a hospital's series through the log would take hours.
 private struct SyntheticState: StateTable {
   let database: Database
   let model: StoredObject
@@ -82,7 +84,8 @@ private struct SyntheticState: StateTable {
     for series in 1..<count {
       try Task.checkCancellation()
       try insert(object(series))
-      // The journal is like one after checkpoints. The master sends it at its next start.
+      // Record the changes as a checkpoint would. The master sends this journal to the slaves at
+      // its next start.
       if series % 1000 == 0 || series == count - 1 {
         let command = LogCommand(
           proposedAtMilliseconds: model.record.storedAtMilliseconds, copies: 2)
@@ -90,7 +93,8 @@ private struct SyntheticState: StateTable {
       }
     }
 
-    // With a full list of changes, a reader without a position gets a listing.
+    // Set the count of changes to the number that masters keep, so that a reader without a position
+    // in the changes gets a listing of all objects.
     try database.execute(
       """
       UPDATE meta SET value = value * \(count) WHERE key = 'shadows';

@@ -98,7 +98,8 @@ struct BenchIndexCommand: ToolCommand {
     try await index.save(at: ObjectChanges(), keys: archive.keys)
   }
 
-  /// Times what the page's library asks for.
+  /// Measures the listings and counts that the library of the web page requests, and adds their
+  /// median times to the report.
   private func list(_ index: CatalogueIndex, _ report: inout BenchReport) async throws {
     let name = SyntheticArchive.name(ofPatient: 300)
     let texts: [(String, Substring)] = [
@@ -122,7 +123,9 @@ struct BenchIndexCommand: ToolCommand {
     }
   }
 
-  /// Runs both searches in turn, without a filter and with the guard.
+  /// Measures the search in two stages and the exact scan of `all` in turn, and adds their times
+  /// and the recall to the report. Both run without a filter, and with the guard of
+  /// `Search.nearest`.
   private func compare(
     _ index: CatalogueIndex, with all: DescriptorSet, _ name: String, views: Int,
     _ report: inout BenchReport

@@ -62,7 +62,7 @@ struct BenchMetadataCommand: ToolCommand {
     let (puts, reads) = try await cluster.run(
       DevSettings(slaves: DevPlan.fewestSlaves), output
     ) { cluster in
-      // The calls are audited, and there are more than a person may make.
+      // The calls are audited, and their rate exceeds the default limit for one person.
       try await cluster.restart(with: "audit.calls_per_second = 1000000")
       let connection = try await cluster.connect()
       let writes = QuotaWrites(masters: try connection.master())

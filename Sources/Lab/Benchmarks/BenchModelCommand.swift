@@ -48,13 +48,14 @@ struct BenchModelCommand: ToolCommand {
     }
   }
 
-  /// The times of runs in seconds, except for the last.
+  /// The timings of inference, training and attack, and the machine's peak rate to compare them
+  /// with.
   private struct Measured {
     var single: RepeatedMeasurement
     var inference: RepeatedMeasurement
     var training: RepeatedMeasurement
     var attack: RepeatedMeasurement
-    /// Operations per second.
+    /// The peak rate of matrix products, in floating-point operations per second.
     var peak: Double
   }
 
@@ -104,7 +105,7 @@ struct BenchModelCommand: ToolCommand {
       single: single, inference: inference, training: training, attack: attacked, peak: peak)
   }
 
-  /// Each run consists of two steps.
+  /// Measures training. Each timed run is an epoch of two batches.
   private func measureTraining(
     _ network: TrainableNetwork, _ set: TrainingSet
   ) throws -> RepeatedMeasurement {

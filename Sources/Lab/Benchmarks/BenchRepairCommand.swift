@@ -57,7 +57,7 @@ struct BenchRepairCommand: ToolCommand {
     (repair.tolerance, repair.spareSlaves) = (3, 4)
     repair.repairAfterSeconds = RepairBench.repairAfterSeconds
     let figures = try await cluster.run(
-      // Only one master: with three voters on two cores, the benchmark would mostly measure them.
+      // Use only one master: three voters on two cores would dominate the figures.
       DevSettings(slaves: slaves, masters: 1, repair: repair), output
     ) { cluster in
       let items = try RepairBench.pictures(

@@ -130,8 +130,8 @@ struct BenchSegmentsCommand: ToolCommand {
     if let widest = results.last { line["vs_raw_disk_64"] = JSONValue(widest.ratio) }
   }
 
-  /// The rate for a plain file in MB/s: writes as many bytes as the writers have in flight, then
-  /// calls fdatasync.
+  /// Measures the raw disk in MB/s: repeatedly writes as many bytes to a plain file as the writers
+  /// have in flight, and calls fdatasync.
   private func raw(_ folder: String, _ disk: SystemDisk, _ writers: Int) throws -> Double {
     let path = "\(folder)/raw"
     let file = try disk.open(path, mode: .createNew)
@@ -150,6 +150,8 @@ struct BenchSegmentsCommand: ToolCommand {
     return Double(offset) / 1e6 / ((ContinuousClock.now - began) / .seconds(1))
   }
 
+  /// Measures concurrent appends to a segment store. Returns their rate in MB/s, and the mean
+  /// number of records in a batch.
   private func append(
     _ folder: String, _ disk: SystemDisk, _ writers: Int
   ) async throws -> (rate: Double, batchRecords: Double) {
@@ -253,6 +255,7 @@ struct BenchSegmentsCommand: ToolCommand {
     try await measureCompaction(path, disk, configuration, keys, output, &line)
   }
 
+  /// Opens the store three times, and returns the median time in seconds.
   private func open(
     _ path: String, _ disk: SystemDisk, _ configuration: SegmentStoreConfiguration
   ) async throws -> Double {

@@ -37,12 +37,13 @@ struct BenchShadowsCommand: ToolCommand {
   @Option(help: "Minimum duration of each measurement.")
   var seconds = 1.0
 
+  /// One measured combination of (r, s) and the size of the secret.
   struct Cell {
     var sharing: Sharing
     var byteCount: Int
   }
 
-  /// MB of the secret each second, by operation.
+  /// The rate of each operation by its name, in 10^6 bytes of the secret per second.
   typealias Rates = KeyValuePairs<String, Double>
 
   func validate() throws {

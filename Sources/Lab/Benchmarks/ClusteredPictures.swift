@@ -1,12 +1,16 @@
 import Base
 import Similarity
 
-/// 20 kinds, patients around them, and slices around each patient: 32 true dimensions and noise.
+/// A generator of synthetic descriptors and embeddings that form clusters.
+///
+/// Patients are scattered around 20 centres, and pictures around their patient. The values are a
+/// linear map of 32 hidden dimensions, plus noise.
 struct ClusteredPictures {
   private static let dimensions = 32
   private static let width = Embedding.count + Descriptor.byteCount
 
-  /// Values of a normal distribution, from which all else is drawn.
+  /// A fixed table of normally distributed values, from which the centres, the map and the noise
+  /// are taken.
   private let normal: [Float]
   private var random: SplitMix64
   private var centre: [Float] = []
@@ -23,6 +27,7 @@ struct ClusteredPictures {
     normal[Int.random(in: 0..<normal.count - count, using: &random)...].prefix(count)
   }
 
+  /// Chooses the centre around which the following pictures are scattered.
   mutating func nextPatient() {
     let kind = normal[(Int.random(in: 0..<20, using: &random) * Self.dimensions)...]
     centre = zip(kind, draw(Self.dimensions)).map { $0 + 0.8 * $1 }

@@ -7,15 +7,16 @@ import RPC
 import SearchBench
 import Terminal
 
+/// The results of `sfmedir-lab bench e2e`.
 struct EndToEndFigures: Sendable {
   var images = 0
-  /// Files in the folder that are not images, and were not stored.
+  /// The number of files in the folder that are not images, and were not stored.
   var notImages = 0
   var bytes: UInt64 = 0
   var uploadSeconds = 0.0
   /// The processor time of all daemons during the uploads.
   var processorSeconds = 0.0
-  /// In microseconds.
+  /// The durations of the queries, in microseconds.
   var queryTimes = Histogram<UInt64>(highestTrackableValue: 3_600_000_000)
   var firstResultTimes = Histogram<UInt64>(highestTrackableValue: 3_600_000_000)
   var results = 0

@@ -7,8 +7,9 @@ import RPC
 import SearchBench
 import Terminal
 
+/// The results of `sfmedir-lab bench failover`.
 struct FailoverFigures: Sendable {
-  /// In milliseconds, sorted.
+  /// For each kill of the leader, the milliseconds until a new write was acknowledged; sorted.
   var firstWrites: [Double] = []
   var transfers: [Double] = []
   var acknowledged: UInt64 = 0
@@ -50,8 +51,10 @@ private final class ContinuousWriters: Sendable {
     /// For each writer, the largest acknowledged number.
     var acknowledged: [UInt64]
     var count: UInt64 = 0
-    /// Look for the first acknowledged write that began after this time.
+    /// The monotonic time in nanoseconds after which a write must begin to set `found`; nil until
+    /// `firstWrite` is called.
     var awaitsAfter: UInt64?
+    /// The monotonic time in nanoseconds of the first acknowledgement that `firstWrite` waits for.
     var found: UInt64?
     var lastAcknowledgement: UInt64 = 0
     var longestPause: UInt64 = 0
@@ -102,7 +105,8 @@ private final class ContinuousWriters: Sendable {
   var acknowledgedCount: UInt64 { record.withLock { $0.count } }
   var acknowledged: [UInt64] { record.withLock { $0.acknowledged } }
 
-  /// The time when the first write that began after `moment` was acknowledged.
+  /// Waits until a write that began after `moment` is acknowledged, and returns the time of that
+  /// acknowledgement. Both times are monotonic nanoseconds. Throws after `patienceSeconds`.
   func firstWrite(after moment: UInt64, patienceSeconds: Double) async throws -> UInt64 {
     record.withLock { ($0.awaitsAfter, $0.found) = (moment, nil) }
     let deadline = moment + UInt64(patienceSeconds * 1e9)
@@ -166,12 +170,13 @@ struct FailoverBench: Sendable {
     return figures
   }
 
-  /// Uses a new connection each time, so that it finds the current leader.
+  /// Finds the leader. It uses a new connection each time, so that the answer is current.
   private func leader() async throws -> Leader {
     try await Leader.find(in: cluster.connect())
   }
 
-  /// Milliseconds from the kill to the first acknowledgement of a write that began after it.
+  /// Kills and restarts the leader. Returns the milliseconds from the kill to the first
+  /// acknowledgement of a write that began after it.
   private func kill(_ writers: ContinuousWriters) async throws -> Double {
     try await waitUntilAllFollow()
     let node = try cluster.node(try await leader().status.leader)
@@ -182,13 +187,14 @@ struct FailoverBench: Sendable {
     let killed = clock.monotonicNanoseconds()
     let found = try await writers.firstWrite(
       after: killed, patienceSeconds: Self.patienceSeconds)
-    // The process is dead; this removes its file in `run`.
+    // The process is already dead; this call removes its file in the cluster's folder `run`.
     _ = try cluster.processes.kill(node)
     _ = try cluster.processes.start(node)
     return Double(found - killed) / 1e6
   }
 
-  /// Milliseconds without an acknowledgement while another master took over.
+  /// Transfers the leadership, and returns the longest time without an acknowledgement meanwhile,
+  /// in milliseconds.
   private func transfer(_ writers: ContinuousWriters) async throws -> Double {
     try await waitUntilAllFollow()
     let leader = try await leader()
@@ -216,6 +222,8 @@ struct FailoverBench: Sendable {
     try await Task.sleep(for: .milliseconds(Double.random(in: 700...1000)))
   }
 
+  /// Returns whether all voters name the same leader and term, and are fewer than 1,000 entries
+  /// behind that leader.
   private func follow(_ voters: [DevNode], _ connection: ClusterConnection) async -> Bool {
     var answers: [ConsensusStatusReply] = []
     for voter in voters {
@@ -232,6 +240,8 @@ struct FailoverBench: Sendable {
     }
   }
 
+  /// Keeps all cores busy for `seconds`, and records the rate of writes and the number of elections
+  /// meanwhile.
   private func load(
     _ writers: ContinuousWriters, _ seconds: Double, _ figures: inout FailoverFigures
   ) async throws {

@@ -6,7 +6,7 @@ import RPC
 /// Calls the masters in closed loops: each caller waits for a reply before its next call.
 struct MasterLoad: Sendable {
   struct Figures: Sendable {
-    /// In microseconds.
+    /// The durations of the successful calls, in microseconds.
     var times = Histogram<UInt64>(highestTrackableValue: 3_600_000_000)
     var seconds = 0.0
     var failed = 0
@@ -22,9 +22,13 @@ struct MasterLoad: Sendable {
   private let executor: any TaskExecutor
   private let clock = SystemClock()
 
+  /// Creates a load whose callers run on one executor.
+  ///
   /// - Parameter executor: The connection's event loop, so that calls do not change threads.
   init(executor: any TaskExecutor) { self.executor = executor }
 
+  /// Lets `callers` concurrent callers repeat `call`, and measures them for `seconds`.
+  ///
   /// - Parameter warmUpSeconds: Time before the measurement; calls in it are not counted.
   func run(
     callers: Int, warmUpSeconds: Double, seconds: Double, _ call: @escaping Call
@@ -69,11 +73,11 @@ struct MasterLoad: Sendable {
 /// Makes small changes to the masters' state: each sets a site's quota, which is one log entry.
 struct QuotaWrites: Sendable {
   let masters: ServiceClient
-  /// Sites per caller; callers do not share sites.
+  /// The number of sites whose quotas each caller sets in turn. Callers do not share sites.
   var sitesPerCaller = 16
   var timeout = Duration.seconds(10)
 
-  /// A name with the maximum length of 63 characters.
+  /// Returns the name of one of a caller's sites, padded to the maximum length of 63 characters.
   static func site(_ caller: Int, _ number: Int) -> String {
     let name = "bench-\(caller)-\(number)-"
     return name + String(repeating: "x", count: 63 - name.count)
@@ -86,7 +90,7 @@ struct QuotaWrites: Sendable {
       MasterCloudMethods.setQuota, request, CallOptions(timeout: timeout))
   }
 
-  /// A small read that always needs the current state.
+  /// Makes a small read that the masters always answer from their current state.
   func read(_ caller: Int, _ number: UInt64) async throws {
     let request = ListEndangeredRequest(limit: 1)
     _ = try await masters.unary(

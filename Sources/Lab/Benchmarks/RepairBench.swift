@@ -8,9 +8,10 @@ import RPC
 import SearchBench
 import Terminal
 
+/// The results of `sfmedir-lab bench repair`.
 struct RepairFigures: Sendable {
   struct Queries: Sendable {
-    /// In microseconds.
+    /// The durations of the successful queries, in microseconds.
     var times = Histogram<UInt64>(highestTrackableValue: 3_600_000_000)
     var failed = 0
 
@@ -27,6 +28,8 @@ struct RepairFigures: Sendable {
   var detectionSeconds = 0.0
   var repairSeconds = 0.0
   var totals = RepairStatus()
+  /// The number of files whose count of good shadows after the repair differs from that before the
+  /// failures.
   var notWhole = 0
   var lost = 0
 
@@ -82,10 +85,11 @@ struct RepairBench: Sendable {
   static let repairAfterSeconds = 5
   private static let concurrency = 4
   private static let resultCount = 5
-  /// The benchmark fails if the repair takes longer.
+  /// The time that the repair may take before the benchmark fails.
   private static let patienceSeconds = 3600.0
   private let clock = SystemClock()
 
+  /// Writes `count` synthetic pictures into a folder, and returns them as items for an upload.
   static func pictures(_ count: Int, seed: UInt64, in folder: String) throws -> [UploadItem] {
     try Runtime.disk.createDirectories(folder, mode: 0o755)
     return try (0..<count).map { index in
@@ -153,7 +157,7 @@ struct RepairBench: Sendable {
     figures.detectionSeconds = detection
     figures.repairSeconds = end
     figures.totals = try await master.clusterStatus().repair ?? RepairStatus()
-    // Use the totals: the other counters restart with each change of the work.
+    // Use the totals: the `done` counters restart whenever the set of pending repairs changes.
     figures.totals.doneShadows = figures.totals.rebuiltShadows + figures.totals.copiedShadows
     figures.totals.doneBytes = figures.totals.madeBytes
     figures.lost = Int(figures.totals.lostFiles)
@@ -165,6 +169,7 @@ struct RepairBench: Sendable {
     return figures
   }
 
+  /// Uploads the items, and returns the ids of the newly stored files.
   static func upload(
     _ items: [UploadItem], over connection: ClusterConnection, _ output: Output
   ) async throws -> [[UInt8]] {
@@ -244,6 +249,7 @@ struct RepairBench: Sendable {
     return counts
   }
 
+  /// Fetches the bytes of a stored file through the user's daemon.
   static func original(of id: [UInt8], over user: Remote) async throws -> [UInt8] {
     try await user.stream(
       ImageUserMethods.getFile, GetFileRequest(fileID: id), timeout: .seconds(120)

@@ -7,8 +7,10 @@ import Keys
 import Messages
 import Similarity
 
-/// Sealed records as a hospital's own daemon receives them: four series in a study, three studies
-/// of a patient, a report of 100 words in each study, and a diagnosis in every third.
+/// A generator of sealed records, as the user's daemon of their own site receives them.
+///
+/// A study has four series, and a patient three studies. Each study has a report of 100 words, and
+/// every third study has a diagnosis.
 struct SyntheticArchive {
   static let codeSpace = "radiology-1"
   static let site = "main"
@@ -17,7 +19,7 @@ struct SyntheticArchive {
     ("CT", "CHEST"), ("CT", "ABDOMEN"), ("CT", "HEAD"), ("MR", "BRAIN"), ("MR", "KNEE"),
     ("DX", "CHEST"), ("DX", "HAND"), ("US", "LIVER"),
   ]
-  /// In the order of their frequency, which follows Zipf's law.
+  /// The 20,000 words of reports, the most frequent first. Their frequencies follow Zipf's law.
   private static let words =
     "the no of is in and left right normal lung mass lesion pleural effusion nodule fracture"
     .split(separator: " ").map(String.init) + (16..<20_000).map { "term\($0)" }
@@ -27,13 +29,16 @@ struct SyntheticArchive {
   private let command = PlainRow.Command(.store, by: "gateway-1")
   private var random = SplitMix64(seed: 1)
 
-  /// - Parameter keys: those of an owner of the site.
+  /// Creates a generator whose records a real cluster can open.
+  ///
+  /// - Parameter keys: the keys of an owner of the site `main`.
   init(keys: KeyRing) throws {
     self.keys = keys
     naming = try SiteNaming(site: Self.site, keys: keys)
   }
 
-  /// Uses a key that is no secret, so that a later run can open what this one saves.
+  /// Creates a generator with a fixed key that is no secret, so that a later run can open what this
+  /// run saves.
   init() throws {
     let key = SecretBytes(Array(repeating: 1, count: KeyRing.keyBytes))
     try self.init(
@@ -43,7 +48,7 @@ struct SyntheticArchive {
       ]))
   }
 
-  /// An object of one file.
+  /// Returns the change that adds an object with one file of a series, and one random picture.
   mutating func change(series: Int, file: Int) throws -> ObjectChange {
     let code = MaskedCode(codeSpace: Self.codeSpace, indexKeyVersion: 1, bits: 16)
     var record = ObjectRecord(
@@ -53,7 +58,8 @@ struct SyntheticArchive {
     return Self.change(of: record)
   }
 
-  /// A series with as many files and key slices as the model, with its tokens and rows.
+  /// Returns the record of a whole series, with its tokens and rows. It has as many files and key
+  /// slices as `model`.
   mutating func object(series: Int, like model: ObjectRecord) throws -> ObjectRecord {
     var record = model
     let metadata = metadata(series: series, file: 0)
@@ -67,10 +73,14 @@ struct SyntheticArchive {
     return record
   }
 
-  /// A file whose frames have these descriptors and embeddings. Here a patient has two series. The
-  /// labels `tenth` and `rare` are those of 10 % and 0.5 % of the patients.
+  /// Returns the change that adds a series whose pictures have the given descriptors and
+  /// embeddings.
   ///
-  /// - Parameter files: with more than one, the pictures are key slices among these.
+  /// Here a patient has two series. 10 % of the patients have the label `tenth`, and 0.5 % the
+  /// label `rare`.
+  ///
+  /// - Parameter files: the number of files. If it is 1, the pictures are the frames of that file.
+  ///   Otherwise they are key slices, spread evenly over the files.
   mutating func change(
     series: Int, files: UInt32 = 1, pictures: [(descriptor: [UInt8], embedding: [UInt8])]
   ) throws
@@ -99,7 +109,8 @@ struct SyntheticArchive {
     return Self.change(of: record)
   }
 
-  /// The index does not read the parts for other sites.
+  /// Wraps a record in a change, without the parts that are sealed for other sites. The index does
+  /// not read those parts.
   private static func change(of record: ObjectRecord) -> ObjectChange {
     var record = record
     record.sharedSummary = []
@@ -107,7 +118,8 @@ struct SyntheticArchive {
     return ObjectChange(objectID: record.objectID, record: record)
   }
 
-  /// One of 8,000 family names, and one of 400 given names.
+  /// Returns a patient's name in the form of DICOM: one of 8,000 family names, and one of 400 given
+  /// names.
   static func name(ofPatient number: Int) -> String {
     let syllables = "ma le schmi ber ko an ri wa tho mu ne sa fi da ha go li pe tu jo".split(
       separator: " ")

@@ -6,11 +6,13 @@ import Terminal
 /// Measures a query whose originals are received, verified and discarded.
 struct TimedQuery {
   private(set) var results = 0
-  /// Until the first original had arrived, and until the last had.
+  /// The time from the start of the query until its first original had arrived.
   private(set) var firstNanoseconds: UInt64 = 0
+  /// The time from the start of the query until its last original had arrived.
   private(set) var nanoseconds: UInt64 = 0
 
-  /// Throws if there are no results, or if an original is missing.
+  /// Runs a query for `count` results with a file. Throws if there are no results, or if an
+  /// original is missing.
   init(_ item: UploadItem, over user: Remote, count: Int) async throws {
     let clock = SystemClock()
     let query = SimilarityQuery(user, QueryImagesHeader(count: UInt32(count), withFiles: true))

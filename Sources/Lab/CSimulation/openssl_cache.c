@@ -1,6 +1,6 @@
-// OpenSSL 3 needs up to a millisecond to parse a key or to verify a certificate.
-// These functions stand in front of OpenSSL's own, and remember their results for equal inputs.
-// Dates, revocations and the signatures of handshakes are still verified each time.
+// OpenSSL 3 needs up to a millisecond to parse a key or to verify a certificate. These functions
+// wrap OpenSSL's own, and cache their results for equal inputs. Dates, revocations and the
+// signatures of handshakes are still verified each time.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <openssl/pem.h>
@@ -21,7 +21,7 @@ static int compare(const void *left, const void *right) {
   return memcmp(a->input, b->input, a->count);
 }
 
-// Returns the place of the input's result, which is NULL at first.
+// Returns the address of the cached result for an input. That result is NULL for a new input.
 static void **result_of(void **tree, const void *input, size_t count) {
   entry wanted = {input, count, NULL};
   entry **found = tfind(&wanted, tree, compare);
@@ -50,7 +50,7 @@ X509 *PEM_read_bio_X509(BIO *bio, X509 **reused, pem_password_cb *ask, void *con
                            context);
 }
 
-// No simulated person has a passphrase.
+// The text alone identifies a key in the cache, because no simulated person has a passphrase.
 EVP_PKEY *PEM_read_bio_PrivateKey(BIO *bio, EVP_PKEY **reused, pem_password_cb *ask,
                                   void *context) {
   static void *tree;

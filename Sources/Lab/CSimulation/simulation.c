@@ -70,7 +70,7 @@ long __wrap_sysconf(int name) {
   return name == _SC_NPROCESSORS_ONLN ? 2 : __sysconf(name);
 }
 
-// A single thread needs no locks.
+// The simulation has a single thread, so OpenSSL's locks do nothing.
 int CRYPTO_THREAD_read_lock(CRYPTO_RWLOCK *lock) { return lock != NULL; }
 int CRYPTO_THREAD_write_lock(CRYPTO_RWLOCK *lock) { return lock != NULL; }
 int CRYPTO_THREAD_unlock(CRYPTO_RWLOCK *lock) { return lock != NULL; }
@@ -82,7 +82,7 @@ ssize_t sfm_simulation_find(const void *needle, size_t needle_count, const void 
 }
 
 pid_t sfm_simulation_fork(void) {
-  // It exists only in a build that counts lines. It replaces "%p" by the child's own number.
+  // This function exists only in a build for coverage. It replaces "%p" by the child's process id.
   extern void __llvm_profile_set_filename(const char *) __attribute__((weak));
   pid_t pid = fork();
   if (pid == 0 && __llvm_profile_set_filename != NULL) {

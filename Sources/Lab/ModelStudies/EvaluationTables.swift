@@ -29,7 +29,7 @@ struct EvaluationTables {
     value.map { Units.fixed($0, digits: 3) } ?? "-"
   }
 
-  /// The k of tables with a single k.
+  /// The number of first results that count in tables with a single k.
   static let k = 100
 
   private func heading(_ row: ModelEvalCommand.Row) -> [String] {
@@ -81,7 +81,7 @@ struct EvaluationTables {
     return tables
   }
 
-  /// One row for each model.
+  /// Returns a table with one row for each model, and the given columns of figures.
   private func table(
     _ title: String, _ columns: [(title: String, value: (ModelEvaluation) -> Double?)]
   ) -> Titled {
@@ -167,7 +167,8 @@ struct EvaluationTables {
     SplitProtocol.allCases.filter { split in rows.contains { $0.split == split } }
   }
 
-  /// One column for each k; the baselines for clean queries follow below the models.
+  /// Returns a table with one row for each model and one column for each k. The baselines for clean
+  /// queries follow below the models.
   private func cutTable(
     _ title: String, _ value: KeyPath<RetrievalScores.Cut, Double>,
     cuts: (ModelEvaluation) -> [RetrievalScores.Cut]
@@ -255,7 +256,8 @@ struct EvaluationTables {
     return text + notes.map { "- \(printable($0))\n" }.joined()
   }
 
-  /// Charts of precision over recall and over k, for each split and kind of training.
+  /// An SVG page with charts of precision over recall and over k, for each split and kind of
+  /// training.
   var svg: String {
     var charts: [Chart] = []
     for split in splits {
@@ -298,6 +300,7 @@ struct EvaluationTables {
     return [recall, precision]
   }
 
+  /// Returns the evaluation of one model as its line of `--json`.
   static func line(_ row: ModelEvalCommand.Row, dataset: String) -> JSONObject {
     let evaluation = row.evaluation
     var line: JSONObject = [

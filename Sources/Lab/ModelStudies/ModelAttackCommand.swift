@@ -66,6 +66,7 @@ struct ModelAttackCommand: ToolCommand {
     }
   }
 
+  /// The hash code of a query, and the results of the search with it.
   private struct Found: Sendable {
     var code: HashCode
     /// The nearest pictures, with their classes.
@@ -155,7 +156,7 @@ struct ModelAttackCommand: ToolCommand {
     return ((0..<own.length).map { own.bits >> UInt64($0) & 1 == 1 ? 1 : -1 }, .away)
   }
 
-  /// The class that the folder assigns to this very file.
+  /// Returns the class of the query if it is one of the folder's files, and nil otherwise.
   private func knownClass(_ folder: PictureFolder) -> String? {
     let name = image.lastPathPart
     return folder.pictures.first {

@@ -80,14 +80,16 @@ struct ModelEvalCommand: ToolCommand {
     }
   }
 
+  /// The evaluation of one model at one code length.
   struct Row: Sendable {
     var path: String
-    /// The evaluated head, and the file that contains it.
+    /// The model, reduced to the head of the evaluated code length.
     var model: ModelFile
     var digest: String
     var split: SplitProtocol
     var evaluation: ModelEvaluation
-    /// Equal for rows that use the same pictures.
+    /// A key for the evaluated set of pictures. It is equal for rows with the same split, seed and
+    /// picture size.
     var pictures: String
     /// Reasons why the figures may be misleading.
     var remarks: [String]

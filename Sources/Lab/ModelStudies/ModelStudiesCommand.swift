@@ -1,5 +1,7 @@
 import ArgumentParser
 
+/// The command `sfmedir-lab model`, whose subcommands evaluate and attack hash networks, and fit
+/// the map of descriptors.
 package struct ModelStudiesCommand: AsyncParsableCommand {
   package static let configuration = CommandConfiguration(
     commandName: "model", abstract: "Evaluate and attack hash networks, as the paper does.",

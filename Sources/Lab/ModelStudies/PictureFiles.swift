@@ -2,13 +2,13 @@ import Base
 import Imaging
 import Terminal
 
-/// Pictures in files.
+/// Decodes picture files in this process, for the studies of models.
 enum PictureFiles {
-  /// Larger originals are not drawn, because a whole original must fit into memory.
+  /// The size of the largest query file. A whole file must fit into memory.
   private static let maximumFileBytes: UInt64 = 256 << 20
   private static let queryAdvice = "the query must be a \(ImageFormat.list) file"
 
-  /// The middle frame, which represents the file.
+  /// Reads a file and returns its middle frame, which represents the file.
   static func frame(ofFile path: String) throws -> Frame {
     let bytes = try Runtime.disk.read(path, maximumBytes: Int(maximumFileBytes))
     do {

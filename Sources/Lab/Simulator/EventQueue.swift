@@ -1,7 +1,8 @@
 /// Planned events in order of time. Events at the same time keep the order in which they were
 /// added.
 struct EventQueue<Event> {
-  /// Separate from the events, which are large and would be moved often in the heap.
+  /// An event's entry in the heap. The events are stored separately, because they are large and the
+  /// heap moves its entries often.
   private struct Key {
     var time: UInt64
     var number: UInt64
@@ -53,7 +54,10 @@ struct EventQueue<Event> {
   }
 }
 
-/// A queue of objects for other modules, which could not specialize the generic one.
+/// A queue of objects in order of time, for the simulator of the whole cluster. Objects with the
+/// same time keep the order in which they were added.
+///
+/// It wraps `EventQueue`, because another module could not specialize that generic type.
 package struct ObjectQueue {
   private var queue = EventQueue<AnyObject>()
 

@@ -14,12 +14,13 @@ protocol SequentialModel {
 struct Operation<Input, Output> {
   var client: UInt64
   var input: Input
-  /// Nil if the client got no answer: the operation may take effect at any later time, or never.
+  /// The answer, or nil if the client got none. Without an answer, the operation may take effect at
+  /// any later time, or never.
   var output: Output?
   var invoked: UInt64
-  /// Ignored without an output, unless the operation is optional.
+  /// The time of the answer. It is ignored without an output, unless the operation is optional.
   var completed: UInt64
-  /// Without an output: the operation takes effect before `completed`, or never.
+  /// Whether an operation without an output must take effect before `completed`, or never.
   var isOptional = false
 }
 
@@ -51,7 +52,7 @@ struct LinearizabilityChecker<Model: SequentialModel> {
   private struct Timeline {
     var next: [Int]
     var previous: [Int]
-    /// For each event, its operation and whether it is the answer.
+    /// For each event, the index of its operation in the history.
     let operation: [Int]
     let isAnswer: [Bool]
     let callEvent: [Int]
@@ -144,7 +145,7 @@ struct LinearizabilityChecker<Model: SequentialModel> {
         }
         done[operation / 64] &= ~(1 << UInt64(operation % 64))
       }
-      // An answer whose call has no place: backtrack.
+      // The search has reached an answer whose call has no place in the order: backtrack.
       while let last = stack.last, last.isLeftOut {
         stack.removeLast()
         done[last.operation / 64] &= ~(1 << UInt64(last.operation % 64))

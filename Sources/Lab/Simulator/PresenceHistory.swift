@@ -1,24 +1,28 @@
 import Foundation
 
-/// The presence of an image, which is absent at first.
+/// The sequential model of one file in the archive, for checks of linearizability. Its state is
+/// whether the file is present; at first it is absent.
 ///
-/// An upload that finds the image counts as one that stores it: a repeated attempt may find what an
+/// An upload that finds the file counts as one that stores it: a repeated attempt may find what an
 /// earlier one has stored.
 public struct PresenceModel: SequentialModel {
+  /// An operation of a client on one file.
   public enum Input: String, Hashable, Sendable, Codable {
     case upload, remove, read
   }
 
+  /// The answer that a client got to an upload, a removal or a read.
   public enum Output: String, Hashable, Sendable, Codable {
-    /// Result of an upload.
+    /// The answer to an upload, whether the file was new or already present.
     case stored
-    /// Result of a removal that found the image.
+    /// The answer to a removal that found the file.
     case removed
-    /// Result of a removal or a read that found no image.
+    /// The answer to a removal or a read that did not find the file.
     case absent
-    /// Result of a read.
+    /// The answer to a read that returned the stored bytes.
     case found
-    /// Result of a read that returned other bytes than were stored. No history allows that.
+    /// The answer to a read that returned other bytes than were stored. A history with this answer
+    /// is never linearizable.
     case altered
   }
 
@@ -42,33 +46,40 @@ public struct PresenceModel: SequentialModel {
 /// The operations of a real cluster's clients, as `cluster/chaos` records them: one JSON object in
 /// each line.
 public struct PresenceHistory: Sendable {
-  /// One operation. Times are nanoseconds of the same clock.
+  /// One upload, removal or read in a recorded history. Its times are nanoseconds of a clock that
+  /// all clients share.
   public struct Line: Codable, Sendable, Equatable {
     public var image: String
     public var client: UInt64
     public var input: PresenceModel.Input
-    /// Nil if the outcome is unknown.
+    /// The answer that the client got, or nil if the outcome of the operation is unknown.
     public var output: PresenceModel.Output?
     public var invoked: UInt64
     public var completed: UInt64
   }
 
+  /// The error for a line of a history that cannot be parsed. Lines are numbered from 1.
   public struct BadLine: Error, CustomStringConvertible {
     public let number: Int
     public let problem: String
     public var description: String { "line \(number): \(problem)" }
   }
 
+  /// The result of a check for linearizability. It is `undecided` if the search has exceeded its
+  /// maximum number of steps.
   public enum Verdict: String, Sendable, Codable {
     case linearizable, violated, undecided
   }
 
+  /// The result of checking the operations on one file for linearizability.
   public struct Finding: Sendable, Codable {
     public var image: String
     public var operations: Int
+    /// The number of uploads and removals whose outcome is unknown.
     public var unknown: Int
     public var verdict: Verdict
-    /// For a violation: the operations that no order explains.
+    /// The operations that no sequential order explains. The list is empty unless the verdict is
+    /// `violated`.
     public var unplaced: [Line]
   }
 
@@ -76,6 +87,8 @@ public struct PresenceHistory: Sendable {
 
   init(lines: [Line]) { self.lines = lines }
 
+  /// Parses a history with one JSON object in each line, and skips empty lines. Throws for the
+  /// first invalid line.
   public init(parsing text: String) throws(BadLine) {
     let decoder = JSONDecoder()
     for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
@@ -94,7 +107,9 @@ public struct PresenceHistory: Sendable {
     }
   }
 
-  /// Checks each image separately. The results are sorted by name.
+  /// Checks the operations on each file for linearizability, and returns one finding for each file,
+  /// sorted by name.
+  ///
   /// - Parameter repeats: whether clients repeat attempts, so that a call may take effect twice
   ///   before its answer.
   public func check(repeats: Bool = false, maximumSteps: Int = 5_000_000) -> [Finding] {

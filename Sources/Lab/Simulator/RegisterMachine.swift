@@ -10,7 +10,7 @@ enum RegisterInput: Hashable, Sendable {
 enum RegisterOutput: Hashable, Sendable {
   case value(UInt64)
   case done
-  /// Whether an exchange found the expected value.
+  /// The answer to an exchange: whether it found the expected value.
   case exchanged(Bool)
 }
 
@@ -33,7 +33,8 @@ struct RegisterModel: SequentialModel {
   }
 }
 
-/// A client's command. Its number ensures that it takes effect once, even if it is proposed twice.
+/// A client's command for a register. Its `sequence` ensures that it takes effect once, even if it
+/// is proposed twice.
 struct RegisterCommand: Hashable, Sendable {
   var client: UInt64
   var sequence: UInt64
@@ -86,7 +87,10 @@ struct RegisterMachine: Equatable, Sendable {
 
   func value(of register: UInt64) -> UInt64 { registers[register] ?? 0 }
 
-  /// - Parameter isWrong: simulates a bug.
+  /// Applies a log entry. Returns the output of its command, or nil if it has no command or an
+  /// outdated one.
+  ///
+  /// - Parameter isWrong: whether to simulate a bug by falsifying the hash of the state.
   mutating func apply(_ entry: Entry, isWrong: Bool = false) -> RegisterOutput? {
     if isWrong { mix(1) }
     base.position = Position(term: entry.term, index: base.position.index + 1)

@@ -1,16 +1,20 @@
 import Base
 import Foundation
 
-/// What a power failure leaves of the changes that were not synchronized.
+/// The rule for which unsynchronized changes of a simulated disk survive a power failure.
 public enum CrashModel: CaseIterable, Sendable {
+  /// A power failure loses all unsynchronized changes.
   case dropAll
+  /// All unsynchronized changes survive, as if only the process had ended.
   case keepAll
-  /// The first changes in order. The last write may be torn at any byte.
+  /// A random number of the first unsynchronized changes survives. The last surviving write may be
+  /// cut off at any byte.
   case prefixTornAtByte
-  /// Any 512-byte sectors of any writes, whatever their order. Lost sectors within the file read as
-  /// zeros.
+  /// Each 512-byte sector of each unsynchronized write survives or is lost at random, whatever the
+  /// order of the writes. Lost sectors within the file read as zeros.
   case anySectors
-  /// As `anySectors`, but lost sectors contain stale bytes.
+  /// Each 512-byte sector of each unsynchronized write survives or is lost at random. The gaps that
+  /// lost sectors leave in a growing file contain random bytes.
   case anySectorsStale
 }
 
@@ -65,22 +69,31 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
   }
 
   // MARK: controls for tests
+  /// The number of changing operations so far, which is also the number that the next one gets.
   public var operations: Int { locked { operationCount } }
+  /// The number of synchronizations of files that have begun so far.
   public var synchronizations: Int { locked { synchronizationCount } }
+  /// Makes the operation with this number fail with the `errno` value `code`.
   public func fail(operation: Int, code: Int32) { locked { faults[operation] = code } }
+  /// Makes the power fail at the operation with this number, so that it and all later ones fail.
   public func cutPower(atOperation operation: Int) { locked { cutAt = operation } }
-  /// Whether the power was cut. Then every operation fails; continue with ``afterCrash(_:_:)``.
+  /// Whether the power was cut. Then every change and every opening of a file fails; continue with
+  /// the disk that ``afterCrash(_:_:)`` returns.
   public var isWithoutPower: Bool { locked { hasLostPower } }
+  /// Limits the total size of all files. A write beyond it is cut short and fails with `ENOSPC`.
   public func limitCapacity(_ bytes: Int) { locked { capacityBytes = bytes } }
+  /// Makes reads that overlap a range of bytes in a file fail with `EIO`. It replaces the range of
+  /// an earlier call.
   public func makeUnreadable(_ path: String, _ range: Range<Int>) {
     locked { unreadable = (path, range) }
   }
-  /// Sets a function that is called before each synchronization of file data, with its number from
-  /// 1. No lock is held then.
+  /// Sets a function that is called before each synchronization of a file, with the number of that
+  /// synchronization, counted from 1. The disk's lock is not held during the call.
   public func onSynchronize(_ body: @escaping @Sendable (Int) -> Void) {
     locked { beforeSynchronize = body }
   }
   public func content(_ path: String) -> [UInt8]? { locked { names[path]?.content } }
+  /// Creates or overwrites a file durably, without counting an operation.
   public func setContent(_ path: String, _ bytes: [UInt8]) {
     locked {
       let node = names[path] ?? Node()
@@ -90,6 +103,7 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
       durableNames[path] = node
     }
   }
+  /// Removes a file durably, without counting an operation.
   public func removeFile(_ path: String) {
     locked {
       names[path] = nil
@@ -243,7 +257,8 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
     }
   }
 
-  /// Like the creation of a directory, this is durable at once.
+  /// Renames a directory with all that it contains. Like the creation of a directory, this is
+  /// durable at once.
   private func renameDirectory(_ source: String, to target: String) throws(DiskError) {
     try synchronizeDirectory(source)
     func renamed(_ path: String) -> String {
@@ -300,7 +315,8 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
     }
   }
 
-  /// The disk has one user, so everything is private.
+  /// Returns the kind and the identity of a file or directory, or nil if it does not exist. The
+  /// disk has one user, so the permissions are always 0700.
   public func status(of path: String, followingLinks: Bool) -> FileStatus? {
     locked {
       let node = names[path]
@@ -439,11 +455,13 @@ private final class SimulatedLock: DiskLock {
     self.path = path
   }
   deinit { release() }
-  /// A second call must not release the lock of a later holder.
+  /// Releases the lock. A second call does nothing, so that it cannot release the lock of a later
+  /// holder.
   func release() { if isHeld.withLock({ exchange(&$0, with: false) }) { disk.release(path) } }
 }
 
 extension SplitMix64 {
+  /// Returns `count` pseudo-random bytes.
   public mutating func bytes(_ count: Int) -> [UInt8] {
     (0..<count).map { _ in UInt8.random(in: 0...255, using: &self) }
   }

@@ -1,14 +1,18 @@
 import Raft
 
+/// The simulated network between the nodes: which links are cut, and how messages are lost,
+/// duplicated and delayed.
 struct SimulatedLinks {
   struct Link: Hashable {
     var from: NodeID
     var to: NodeID
   }
 
+  /// For each cut link, the number of faults that cut it now.
   private var cut: [Link: Int] = [:]
-  /// Percentages of messages.
+  /// The percentage of messages that are lost.
   var loss: UInt64 = 0
+  /// The percentage of messages that get a second copy.
   var duplication: UInt64 = 0
   /// The usual maximum delay in milliseconds. `late` percent of the messages take up to `latest`.
   var longestDelay: UInt64 = 2
@@ -34,7 +38,8 @@ struct SimulatedLinks {
     }
   }
 
-  /// Sets the quality of all links; nil for a fast network without losses.
+  /// Sets the loss, duplication and delays of all links from a profile. Nil selects a fast network
+  /// without losses.
   mutating func setQuality(_ profile: SimulationProfile?) {
     (loss, duplication) = (profile?.loss ?? 0, profile?.duplication ?? 0)
     longestDelay = profile?.longestDelay ?? 2

@@ -9,19 +9,21 @@ final class SimulatedNode {
   let id: NodeID
   let role: Voter.Role
   var disk: SimulatedDisk
-  /// Counts process starts. Events for an earlier process are ignored.
+  /// The number of this node's process. It rises with each start and stop, and events for an
+  /// earlier process are ignored.
   var incarnation = 0
   var journal: Journal?
-  /// Nil while the process is down.
+  /// The node's consensus, or nil while its process is down.
   var replica: Replica?
   /// The state in memory.
   var machine: RegisterMachine
   /// The states that a restart may find, oldest first. The newest one survives the process; after a
   /// power failure any of them may be left.
   var storedMachines: [RegisterMachine]
-  /// A snapshot file for another node.
+  /// The state that stands for a snapshot file for another node, or nil if there is none.
   var outgoingSnapshot: RegisterMachine?
-  /// Counts snapshot transfers. Each has one result; later ones are ignored.
+  /// The number of snapshot transfers that this node has begun. Only the first result of the latest
+  /// transfer counts.
   var transfers = 0
   /// A received snapshot that is not installed yet.
   var arrivedSnapshot: SimulatedSnapshot?
@@ -30,16 +32,17 @@ final class SimulatedNode {
   var proposed: [Event.Proposal] = []
   var diskDelay: UInt64 = 1
   var pausedUntil: UInt64 = 0
-  /// The disk is lost for good. Another node replaces this one.
+  /// Whether the disk is lost for good, so that another node replaces this one.
   var isLost = false
-  /// The journal has a flipped bit, so the node must refuse to start.
+  /// Whether the journal has a flipped bit, so that the node must refuse to start.
   var isCorrupted = false
-  /// The values that the ledger checked last; nil for a new process.
+  /// The term and commit index that the `Ledger` checked last; nil for a new process.
   var checked: (term: Term, commit: Index)?
-  /// For an injected bug: the term as the entries show it.
+  /// The highest term among the written entries. The injected bug `forgetsTerm` stores it in place
+  /// of the real term.
   var termOfEntries: Term = 0
 
-  /// The clock's drift in parts per million, and its start value.
+  /// The drift of this node's clock, in parts per million.
   let clockDrift: Int64
   let clockStart: UInt64
   var clockJumps: UInt64 = 0
@@ -81,7 +84,8 @@ final class SimulatedNode {
     clockStart + clockJumps + UInt64(Int64(time) + Int64(time) * clockDrift / 1_000_000)
   }
 
-  /// Throws if the node cannot start from its disk.
+  /// Starts a process from the journal and the newest stored state. Throws if the node cannot start
+  /// from its disk.
   func start(
     at time: UInt64, configuration: RaftConfiguration,
     replicaConfiguration: Replica.Configuration = .init(), mutant: SimulationMutant?
@@ -126,11 +130,13 @@ final class SimulatedNode {
     storedMachines = Array(storedMachines.prefix(kept))
   }
 
+  /// Stores the state without a flush: it survives the process, but maybe not a power failure.
   func commit() {
     storedMachines.append(machine)
     if storedMachines.count > 64 { storedMachines.removeFirst(32) }
   }
 
+  /// Stores the state durably.
   func checkpoint() { storedMachines = [machine] }
 }
 
@@ -138,7 +144,7 @@ struct SimulatedSnapshot {
   var from: NodeID
   var to: NodeID
   var term: Term
-  /// See ``SimulatedNode/transfers``.
+  /// The number of this transfer at the sender, as ``SimulatedNode/transfers`` counts it.
   var transfer: Int
   var machine: RegisterMachine
 }

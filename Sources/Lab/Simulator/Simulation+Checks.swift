@@ -37,8 +37,8 @@ struct Ledger {
       throw simulation.violation(
         .twoLeaders, "\(other) and \(raft.id) both lead in term \(term)")
     }
-    // Leader completeness (figure 3 of the paper). A leader need not know what later leaders
-    // committed.
+    // Check leader completeness (figure 3 of the Raft paper). A leader need not know what later
+    // leaders committed.
     let last = UInt64(committedIn.lastIndex { $0 < term }.map { $0 + 1 } ?? 0)
     guard raft.lastPosition.index > last || last == 0 else {
       throw simulation.violation(
@@ -103,14 +103,15 @@ struct Ledger {
     states[index] = machine.hash
   }
 
-  /// Whether all entries that were committed at a time are at or before the index.
+  /// Returns whether all entries that were committed before `time` are at or before `index`.
   func includes(_ index: Index, committedBy time: UInt64) -> Bool {
     index >= lastCommitted || committedAt[Int(index)] >= time
   }
 }
 
 extension Simulation {
-  /// Checks that logs with an equal entry also agree in all earlier ones (figure 3 of the paper).
+  /// Checks that logs with an equal entry also agree in all earlier ones (figure 3 of the Raft
+  /// paper).
   func checkLogMatching() throws {
     let rafts = nodes.compactMap(\.raft)
     for left in rafts {

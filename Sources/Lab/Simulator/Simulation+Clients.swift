@@ -2,11 +2,12 @@ import Raft
 
 struct ClientRequest {
   var client: Int
-  /// Numbers this client's attempts. Answers to earlier attempts are ignored.
+  /// The number of this attempt of the client. Answers to earlier attempts are ignored.
   var number: UInt64
   var register: UInt64
   var input: RegisterInput
-  /// Identifies the command together with `sequence`, so that it is applied only once.
+  /// The client's identity. Together with `sequence` it identifies the command, so that it is
+  /// applied only once.
   var identity: UInt64
   var sequence: UInt64
   /// The maximum age of the state for a read on any data node; nil for a linearizable read.
@@ -207,7 +208,7 @@ extension Simulation {
   }
 
   mutating func finish(_ number: UInt64, _ output: RegisterOutput?, at node: SimulatedNode) {
-    // The client has continued with a later command.
+    // There is no output if the client has already continued with a later command.
     guard let output else {
       waiting[number] = nil
       return

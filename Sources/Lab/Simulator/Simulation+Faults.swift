@@ -69,7 +69,7 @@ extension Simulation {
     }
   }
 
-  /// Makes a checkpoint out of turn and rewrites the journal, as an erasure does.
+  /// Makes an unscheduled checkpoint and rewrites the journal, as an erasure does.
   private mutating func purge(_ node: SimulatedNode) throws {
     if node.role == .data {
       node.checkpoint()
@@ -112,8 +112,8 @@ extension Simulation {
 
   // MARK: lost disks
 
-  /// Allows one lost disk at a time, and only if the other nodes have all of its committed entries.
-  /// No cluster survives more.
+  /// Returns whether a node may lose its disk now. Only one disk is lost at a time, and only if the
+  /// other nodes have all of its committed entries. No cluster survives more.
   private func mayLose(_ lost: SimulatedNode) -> Bool {
     guard replacement == nil, report.replacements < 2, lost.raft?.role != .leader,
       nodes.allSatisfy({ !$0.isCorrupted || $0.isLost }),

@@ -20,7 +20,7 @@ extension Simulation {
         at: time, configuration: raftConfiguration, replicaConfiguration: profile.replica,
         mutant: configuration.mutant)
     } catch {
-      // A full or failing disk, or a power failure during the start. The node tries again.
+      // The disk is full or failing, or the power failed during the start. The node tries again.
       if let store = error as? SegmentStoreError, case .disk = store {
         log("\(id) cannot start yet: \(error)")
         crash(node, losesPower: true)
@@ -101,7 +101,7 @@ extension Simulation {
         log("\(node.id): \(leadership)")
         if leadership.role == .leader { elected(node) }
       case .halt(let reason):
-        // The simulated disks keep what they promise, so no node has a reason to halt.
+        // The simulated disks keep all synchronized data, so no node has a reason to halt.
         throw violation(.halt, "\(node.id) halts: \(reason)")
       }
     }
@@ -160,7 +160,7 @@ extension Simulation {
       node.journal!.performWaitingWrites()
       if let number = written.number { try step(node, .persisted(number: number)) }
     case .failure(let error)?:
-      // Only a restart finds out what is on the disk.
+      // After a failed write, only a restart finds out what is on the disk.
       log("\(node.id) cannot write: \(error)")
       crash(node, losesPower: true)
     case nil: break
@@ -243,7 +243,7 @@ extension Simulation {
       from: node.id, to: target, term: term, transfer: node.transfers, machine: machine)
     let isDropped = !network.isOpen(from: node.id, to: target) || chance(10)
     if !isDropped { queue.add(.snapshot(snapshot), at: time + draw(5...300)) }
-    // The sender's timeout, in case the receiver does not answer.
+    // Schedule the sender's timeout, in case the receiver does not answer.
     queue.add(
       .snapshotSent(snapshot, incarnation: node.incarnation, installed: nil),
       at: time + (isDropped ? 200 : 2000))

@@ -3,17 +3,22 @@ import Consensus
 import Raft
 import SegmentStore
 
-/// Simulates two data nodes, a witness and their clients from a seed.
+/// A simulation of the masters' consensus under faults, with two data nodes, a witness and their
+/// clients.
 ///
 /// The real `Raft`, ``Replica`` and `Journal` run in one thread on simulated clocks, disks and
 /// network, so the same seed always gives the same run.
 public struct Simulation {
+  /// The settings of a simulation of the consensus that do not depend on its seed.
   public struct Configuration: Sendable {
-    /// The time with faults, and the time in which the cluster must recover afterwards.
+    /// The simulated time at the start of a run during which faults are injected.
     public var faultMilliseconds: UInt64 = 14_000
+    /// The simulated time within which the cluster must recover after the faults have ended.
     public var recoveryMilliseconds: UInt64 = 20_000
     public var clients = 4
+    /// The number of registers that the simulated clients read and write.
     public var registers: UInt64 = 3
+    /// The bug to inject, or nil for none.
     public var mutant: SimulationMutant?
     public var isVerbose = false
 
@@ -39,7 +44,7 @@ public struct Simulation {
   /// Whether the faults have ended.
   var isRecovering = false
   var operationsInRecovery = 0
-  /// No process is paused after this time.
+  /// The time in milliseconds at which the last pause of a process ends.
   var pausedUntil: UInt64 = 0
   var replacement: (old: NodeID, new: NodeID)?
   var nextName = 1
@@ -63,7 +68,8 @@ public struct Simulation {
     network = SimulatedLinks(profile)
   }
 
-  /// Simulates one seed. Throws a ``Violation`` if a check fails.
+  /// Simulates one seed, and returns the counts of its events. Throws a ``Violation`` if a check
+  /// fails.
   public static func run(
     seed: UInt64, configuration: Configuration = Configuration()
   ) throws -> Report {

@@ -2,13 +2,16 @@ import Base
 import Glibc
 import Raft
 
-/// The results of many seeds, which run in parallel.
+/// The combined results of simulating the consensus with many seeds, which run in parallel.
 public struct SimulationBatch: Sendable {
   public private(set) var seeds = 0
   public private(set) var violations: [Simulation.Violation] = []
   public private(set) var total = Simulation.Report()
   public private(set) var seconds = 0.0
 
+  /// Simulates each seed of a range, on `threads` concurrent tasks or, for 0, on one for each
+  /// processor.
+  ///
   /// - Parameter wanted: the batch ends at the first violation of one of these kinds.
   public static func run(
     seeds: ClosedRange<UInt64>, threads: Int = 0, configuration: Simulation.Configuration,
@@ -16,7 +19,8 @@ public struct SimulationBatch: Sendable {
   ) async -> SimulationBatch {
     let count = threads > 0 ? threads : max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
     let began = SystemClock().monotonicNanoseconds()
-    // Nil after the last seed, which may be the maximum of its type.
+    // The next seed to simulate. It is nil after the last seed, which may be the maximum of its
+    // type.
     let next = Locked<UInt64?>(seeds.lowerBound)
     var batch = await withTaskGroup(of: SimulationBatch.self) { group in
       for _ in 0..<count {
@@ -62,14 +66,15 @@ public struct SimulationBatch: Sendable {
 
   public var seedsPerSecond: Double { seconds > 0 ? Double(seeds) / seconds : 0 }
 
-  /// For each check, the number of seeds in which it failed, in descending order.
+  /// The checks that have failed, each with the number of seeds in which it failed, the most
+  /// frequent first.
   public var kinds: [(kind: Simulation.Violation.Kind, seeds: Int)] {
     Simulation.Violation.Kind.allCases.map { kind in
       (kind, violations.count { $0.kind == kind })
     }.filter { $0.seeds > 0 }.sorted { ($1.seeds, $0.kind.rawValue) < ($0.seeds, $1.kind.rawValue) }
   }
 
-  /// Returns the command that repeats a violation.
+  /// Returns the command line that repeats the run in which a violation occurred.
   public static func replay(
     _ violation: Simulation.Violation, mutant: SimulationMutant? = nil
   ) -> String {
@@ -77,6 +82,7 @@ public struct SimulationBatch: Sendable {
       + (mutant.map { " --mutant \($0.rawValue)" } ?? "")
   }
 
+  /// A summary of the batch for people, in three lines.
   public var text: String {
     """
     \(seeds) seeds, \(violations.count) violations, \(rounded(seedsPerSecond)) seeds/s
@@ -88,6 +94,8 @@ public struct SimulationBatch: Sendable {
     """
   }
 
+  /// Returns the totals and the violations of the batch as one line of JSON.
+  ///
   /// - Parameter mutant: the injected bug, for the commands that repeat violations.
   public func json(mutant: SimulationMutant? = nil) -> String {
     let line: JSONObject = [
@@ -112,7 +120,8 @@ public struct SimulationBatch: Sendable {
     return line.line
   }
 
-  /// Summarizes how an injected bug was found.
+  /// Returns a line of JSON that says in how many seeds, and by which checks, an injected bug was
+  /// found.
   public func json(of mutant: SimulationMutant) -> String {
     let line: JSONObject = [
       "mutant": .string(mutant.rawValue), "seeds": JSONValue(seeds),
@@ -123,7 +132,7 @@ public struct SimulationBatch: Sendable {
     return line.line
   }
 
-  /// Whether one of the expected checks found the bug.
+  /// Returns whether an injected bug was found by one of the checks that are expected to find it.
   public func hasSeen(_ mutant: SimulationMutant) -> Bool {
     violations.contains { mutant.seenBy.contains($0.kind) }
   }

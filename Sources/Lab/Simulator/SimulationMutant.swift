@@ -1,7 +1,7 @@
 import Consensus
 import Raft
 
-/// Bugs that the simulator injects to test its checks.
+/// A bug that the simulation of the consensus can inject, to test that its checks find it.
 public enum SimulationMutant: String, CaseIterable, Sendable {
   // Bugs from the literature and from our models.
   case witnessForgetsLog
@@ -23,7 +23,7 @@ public enum SimulationMutant: String, CaseIterable, Sendable {
   case journalMissesCorruption
   case resetsLogBeforeState
 
-  /// The checks that can find this bug. At least one must.
+  /// The checks that can find this injected bug. At least one of them must find it in some seed.
   public var seenBy: Set<Simulation.Violation.Kind> {
     switch self {
     case .forgetsVote: [.twoLeaders]
@@ -51,7 +51,7 @@ public enum SimulationMutant: String, CaseIterable, Sendable {
     }
   }
 
-  /// Changes the stored state at a restart.
+  /// Removes from the stored state of a restarting node what this bug loses.
   func forget(_ stored: inout StoredLog, role: Voter.Role) {
     switch self {
     case .witnessForgetsLog where role == .witness: stored.entries = []
@@ -62,7 +62,7 @@ public enum SimulationMutant: String, CaseIterable, Sendable {
     }
   }
 
-  /// Changes a write to the journal.
+  /// Changes a write to the journal as this bug would.
   func change(_ persist: inout Persist, at node: SimulatedNode) {
     switch self {
     case .acknowledgesWithoutRecording where node.role == .witness:
@@ -77,7 +77,8 @@ public enum SimulationMutant: String, CaseIterable, Sendable {
     }
   }
 
-  /// Changes a message before the receiver processes it.
+  /// Changes a message before the receiver processes it, so that the receiver acts as if it had
+  /// this bug.
   func change(_ message: inout Message, for receiver: Raft) {
     switch message.body {
     case .requestVote(var request):

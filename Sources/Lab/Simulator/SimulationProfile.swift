@@ -8,7 +8,7 @@ struct SimulationProfile {
     /// Any combination of faults.
     case mixed
     /// Leaders are isolated or crash soon after their election and return with uncommitted entries,
-    /// which conflict with those of other leaders (figure 8 of the paper).
+    /// which conflict with those of other leaders (figure 8 of the Raft paper).
     case fragileLeaders
     /// Several candidates compete on a slow network, and voters crash right after their votes.
     case rivals
@@ -18,8 +18,9 @@ struct SimulationProfile {
   var configuration: RaftConfiguration
   var replica = Replica.Configuration()
 
-  /// The longest time between two faults, and until a crashed process restarts.
+  /// The longest time between two faults, in milliseconds.
   var longestFaultInterval: UInt64 = 1500
+  /// The longest time until a crashed process restarts, in milliseconds.
   var longestOutage: UInt64 = 2500
   /// The percentage of crashed processes that restart within 30 ms.
   var quickRestart: UInt64 = 30
@@ -41,10 +42,10 @@ struct SimulationProfile {
   var voterCrash: UInt64 = 5
   var longestFaultDelay: UInt64 = 40
 
-  /// The average interval of proposals without a client on all nodes that believe to lead; 0 for
-  /// none.
+  /// The average milliseconds between proposals without a client, which every node that believes to
+  /// lead makes; 0 for none.
   var backgroundWriteInterval: UInt64 = 0
-  /// The longest time between an answer and the client's next operation.
+  /// The longest time between an answer and the client's next operation, in milliseconds.
   var longestThinkTime: UInt64 = 120
   /// The percentage of reads among the operations, and of stale reads among the reads.
   var reads: UInt64 = 40
@@ -100,7 +101,7 @@ struct SimulationProfile {
 }
 
 extension RaftConfiguration {
-  /// Random settings with low limits, so that runs reach them.
+  /// Creates random settings with low limits, so that runs reach these limits.
   init(seed: UInt64, _ random: inout SplitMix64) {
     func one<Value>(of values: [Value]) -> Value { values.randomElement(using: &random)! }
     self.init()

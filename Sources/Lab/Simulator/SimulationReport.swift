@@ -1,47 +1,58 @@
 import Raft
 
 extension Simulation {
-  /// Counts what happened in one or more runs.
+  /// The counts of operations, elections and faults in one or more simulations of the consensus.
   public struct Report: Equatable, Sendable {
     public var operations = 0
+    /// The number of operations whose client gave up without an answer.
     public var unknownOperations = 0
+    /// The number of reads for which a follower claimed that its state was recent enough.
     public var staleReads = 0
     public var commits: Index = 0
     public var elections = 0
     public var crashes = 0
+    /// The number of faults that cut links of the network.
     public var cuts = 0
     public var snapshots = 0
+    /// The number of nodes that lost their disks, and so had to be replaced.
     public var replacements = 0
     public var faults: [String: Int] = [:]
-    /// Equal for runs with the same events, and almost certainly different otherwise.
+    /// A number that identifies the course of a simulation. It is equal for runs with the same
+    /// events, and almost certainly different otherwise.
     public var fingerprint: UInt64 = 0
   }
 
+  /// A check that has failed in a simulation of the consensus, with the seed that repeats the
+  /// failure.
   public struct Violation: Error, CustomStringConvertible, Sendable {
+    /// The checks of a simulation of the consensus, each named after its failure.
     public enum Kind: String, CaseIterable, Sendable {
-      /// Two leaders in one term.
+      /// Two nodes were leaders in the same term.
       case twoLeaders = "two_leaders"
-      /// A committed entry is missing or differs.
+      /// A committed log entry is missing at a node, or differs there.
       case lostCommit = "lost_commit"
       /// A node's term or commit index has decreased.
       case wentBack = "went_back"
-      /// Two logs agree in an entry but not in an earlier one.
+      /// Two nodes' logs agree in an entry, but differ in an earlier one.
       case logMatching = "log_matching"
-      /// Two state machines differ after the same entries.
+      /// The state machines of two nodes differ after they have applied the same log entries.
       case state
-      /// A register's history is not linearizable.
+      /// The history of the clients' operations on a register is not linearizable.
       case history
-      /// A follower's state was older than it claimed.
+      /// The state from which a follower would answer a read was older than the follower claimed.
       case staleness
+      /// A node has halted, although its simulated disk has kept all synchronized data.
       case halt
       /// A node cannot start from its disk, or starts from a corrupted one.
       case start
-      /// The cluster has not recovered after the faults.
+      /// The cluster has not recovered in time after the faults have ended.
       case recovery
+      /// The simulation itself has failed, or could not decide whether a history is linearizable.
       case simulator
     }
 
     public let seed: UInt64
+    /// The simulated time of the failure, in milliseconds since the start of the run.
     public let time: UInt64
     public let kind: Kind
     public let text: String

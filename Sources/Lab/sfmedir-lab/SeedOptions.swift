@@ -28,6 +28,7 @@ struct SeedOptions: ParsableArguments {
     }
   }
 
-  /// Computed without overflow, even if it ends with the maximum seed.
+  /// The seeds to simulate. The range is computed without overflow, even if it ends with the
+  /// maximum seed.
   var range: ClosedRange<UInt64> { from...(from + (seeds - 1)) }
 }

@@ -113,7 +113,8 @@ struct Load: AsyncParsableCommand {
   }
 }
 
-/// The calls of one caller.
+/// One caller of the load. It records the durations of the calls that end between `from` and
+/// `until`, which are monotonic nanoseconds.
 struct Caller: Sendable {
   let from: UInt64
   let until: UInt64

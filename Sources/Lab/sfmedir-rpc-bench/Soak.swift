@@ -59,7 +59,7 @@ struct Soak: AsyncParsableCommand {
     try report(seed, tally.counts, samples, left)
   }
 
-  /// Busy connections release their buffers after this time.
+  /// The pause before a sample, in which connections that were busy release their buffers.
   private static let coolingMilliseconds = 600
 
   private func sample(_ until: UInt64, _ server: Server, _ tally: SoakTally) async -> [SoakSample] {
@@ -152,17 +152,20 @@ struct Soak: AsyncParsableCommand {
     if !faults.isEmpty { throw ExitCode(1) }
   }
 
-  /// The runtime opens these for its timers, when it first needs them.
+  /// The number of additional descriptors that is no leak. The runtime opens them for its timers,
+  /// when it first needs them.
   private static let lateDescriptors = 4
   private static let samplesForSlope = 10
-  /// Allows for one connection more or less at the time of a sample. A leak of 100 bytes per call
-  /// would be several MiB.
+  /// The largest growth of the heap that is no leak. It allows for one connection more or less at
+  /// the time of a sample. A leak of 100 bytes per call would be several MiB.
   private static let allowedSlopeKiBPerMinute = 256.0
-  /// The largest payloads make the resident memory vary.
+  /// The largest growth of the resident memory that is no leak. It is high, because the largest
+  /// payloads make the resident memory vary.
   private static let allowedResidentSlopeKiBPerMinute = 8192.0
 }
 
-/// What is left after a soak.
+/// The handlers, unread bytes and descriptors that remain after a soak test, and the server's
+/// counts of connections.
 struct SoakLeft {
   var handlers: Int
   var unreadBytes: Int

@@ -7,7 +7,7 @@ struct SoakCaller {
   private var generator: SplitMix64
   private let until: UInt64
   private let tally: SoakTally
-  /// After this many calls, it opens a new connection and drops the old one with its running calls.
+  /// The number of calls after which a caller closes its connection and opens a new one.
   private static let callsPerChannel = 400
 
   init(seed: UInt64, until: UInt64, tally: SoakTally) {
@@ -77,7 +77,8 @@ struct SoakCaller {
     }
   }
 
-  /// Abandons the call after the given number of steps.
+  /// Echoes `body` in a streaming call. If `abandonsAfter` is 0, 1 or 2, it abandons the call after
+  /// the header, the body or the reply's header.
   private static func bulk(
     _ body: [UInt8], _ channel: Channel, _ timeout: Duration, abandonsAfter: Int
   ) async -> Result<[UInt8], RPCError> {

@@ -26,7 +26,8 @@ final class SoakTally: Sendable {
 
   var openCalls: Int { state.withLock { $0.open.count } }
 
-  /// While paused, callers start no new calls, so that remaining memory belongs to no call.
+  /// Stops or resumes the start of new calls, so that a sample sees only memory that belongs to no
+  /// call.
   func pause(_ isPaused: Bool) { state.withLock { $0.isPaused = isPaused } }
 
   func waitWhilePaused() async {
@@ -68,7 +69,7 @@ final class SoakTally: Sendable {
 struct SoakSample {
   let elapsedSeconds: Int
   let residentKiB: Int
-  /// Bytes that are allocated and not freed.
+  /// The memory that is allocated and not freed.
   let heapKiB: Int
   let descriptors: Int
 

@@ -2,12 +2,14 @@ import Base
 import CSimulation
 import Glibc
 
-/// One seed in a child process, so that a crash is a result and no state reaches the next seed.
+/// The simulation of one seed. It runs in a child process, so that a crash is a result and no state
+/// reaches the next seed.
 struct Run {
   struct Report {
     let seed: UInt64
     let trace: [Substring]
-    /// Empty if all promises have held.
+    /// The promise that was broken and how, or the signal of a crash; empty if all promises have
+    /// held.
     let violation: String
     let fingerprint: String
     let counts: [String: Int64]
@@ -17,7 +19,8 @@ struct Run {
   private let seed: UInt64
   private let output: UnsafeMutablePointer<FILE>
 
-  /// Ends a child in which simulated time no longer advances.
+  /// The real time after which a child is killed. This limit ends a child in which simulated time
+  /// no longer advances.
   private static let longestSeconds: UInt32 = 900
 
   init(_ scenario: Scenario, seed: UInt64) throws(DiskError) {

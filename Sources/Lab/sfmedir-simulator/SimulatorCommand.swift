@@ -29,7 +29,8 @@ struct SimulatorCommand: ParsableCommand {
 
   private static let shownLines = 60
   private static let shownEarlierFaults = 8
-  /// `cluster/lab/simulation` fills this list in its copy of the sources.
+  /// The names of the planted faults in this build. `cluster/lab/simulation` fills this list in its
+  /// copy of the sources.
   private static let plantedFaults: [String] = []
   private static let plantedFault = getenv("SFMEDIR_PLANTED").map { String(cString: $0) } ?? ""
 
@@ -73,14 +74,16 @@ struct SimulatorCommand: ParsableCommand {
     if !failed.isEmpty { throw ExitCode.failure }
   }
 
-  /// Swift chooses the order of sets and dictionaries before `main` runs.
+  /// Executes this program again with an environment that makes runs repeatable, unless it has that
+  /// environment already. A restart is needed because Swift chooses the order of sets and
+  /// dictionaries before `main` runs.
   private static func restartWithFixedEnvironment() {
     guard getenv("SWIFT_DETERMINISTIC_HASHING") == nil else { return }
     setenv("SWIFT_DETERMINISTIC_HASHING", "1", 1)
     setenv("OPENBLAS_NUM_THREADS", "1", 1)
     // The machine's order of TLS groups would change the simulated packets, and so the run.
     setenv("OPENSSL_CONF", "/dev/null", 1)
-    // Without these, a seventh of the time goes to malloc(3) and its page faults.
+    // Without these settings, a seventh of the time goes to malloc(3) and its page faults.
     let tunables = ["tcache_count=65535", "top_pad=16777216", "mmap_threshold=16777216"]
     setenv("GLIBC_TUNABLES", tunables.map { "glibc.malloc.\($0)" }.joined(separator: ":"), 1)
     execv("/proc/self/exe", CommandLine.unsafeArgv)

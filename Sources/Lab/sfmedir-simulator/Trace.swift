@@ -9,11 +9,11 @@ enum Promise: String {
   case access
   /// The slaves and the recovery sheet give what was acknowledged.
   case restore
-  /// A healthy status and the exit code 0 are true.
+  /// A healthy status, and the exit code 0 of a command, report the true state of the cluster.
   case status
   /// All work ends once the faults have ended.
   case liveness
-  /// What a fixed story expects.
+  /// The cluster behaves as a fixed story expects.
   case story
 }
 
@@ -39,6 +39,8 @@ final class Trace: @unchecked Sendable {
     fflush(nil)
   }
 
+  /// Adds one to a counter of the run's report.
+  ///
   /// - Parameter name: a group and a kind, such as "faults: power failure".
   func count(_ name: String) { counts[name, default: 0] += 1 }
 

@@ -162,7 +162,8 @@ private let keywords: Set = [
   "struct", "switch", "throws", "true", "false", "nil", "var", "where", "while",
 ]
 
-/// Converts `image_id` to `fileID`.
+/// Converts a name of the schemas to that of a Swift property: `file_id` becomes `fileID`. A
+/// keyword gets backticks.
 func lowerCamel(_ snake: String) -> String {
   let parts = snake.split(separator: "_").map(String.init)
   if keywords.contains(snake) { return "`\(snake)`" }

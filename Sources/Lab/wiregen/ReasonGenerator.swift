@@ -7,7 +7,8 @@ struct ReasonGenerator {
     let meaning: String
     let advice: String
 
-    /// `NotStored` becomes `notStored`, and `TLSFailed` `tlsFailed`.
+    /// The name of the Swift case: `NotStored` becomes `notStored`, and `TLSFailed` becomes
+    /// `tlsFailed`.
     var label: String {
       let length = max(1, name.prefix(while: \.isUppercase).count - 1)
       return name.prefix(length).lowercased() + name.dropFirst(length)

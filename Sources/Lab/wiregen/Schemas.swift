@@ -34,7 +34,9 @@ struct Schemas {
       oneofName: sfm_learning_oneof_name)
   }
 
-  /// - Parameter file: nil for the lists of all messages and methods.
+  /// Returns the comment and the imports at the top of a generated file.
+  ///
+  /// - Parameter file: the schema's name, or nil for the file that lists all messages and methods.
   func heading(of file: String?) -> String {
     let modules = (file == nil ? [] : [cModule]) + imports
     return """

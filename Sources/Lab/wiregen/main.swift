@@ -20,6 +20,7 @@ func refuseRecursion(
   }
 }
 
+/// Returns the Swift source of a protobuf enumeration, as a struct that also holds unknown values.
 func enumText(_ type: ProtobufCEnumDescriptor) -> String {
   let name = String(cString: type.short_name)
   var text = "public struct \(name): WireEnum {\n"
@@ -38,7 +39,7 @@ func enumText(_ type: ProtobufCEnumDescriptor) -> String {
   return text + "}\n\n"
 }
 
-/// Returns the case of `Idempotency` in Messages.
+/// Returns the name of the case of `Idempotency` in Messages for a method's idempotency level.
 func idempotency(_ level: Int32) throws -> String {
   switch level {
   case 0: return "unknown"
@@ -48,6 +49,7 @@ func idempotency(_ level: Int32) throws -> String {
   }
 }
 
+/// Returns the Swift source that declares the methods of all services in one schema.
 func servicesText(file: String, in schemas: Schemas) throws -> String {
   var text = ""
   var service = ""

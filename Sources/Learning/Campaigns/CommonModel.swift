@@ -1,32 +1,38 @@
 import Glibc
 
-/// The parameters that the participants of a federation share during one stage.
+/// The network that the sites of a federated training share, during one stage of that training: its
+/// parameters, their momentum and their moving average.
 ///
 /// The coordinator and `sfmedir-learn model train --clients` both use this type, so they compute
 /// the same models.
 public struct CommonModel: Sendable, Equatable {
-  /// The parameters with which the next round starts: [P].
+  /// The parameters of the shared network, as one flat vector. The next round of federated training
+  /// starts with them.
   public var parameters: [Float]
-  /// The momentum of the mean updates: [P].
+  /// The momentum vector of federated training: a decaying sum of the earlier rounds' mean
+  /// parameter changes, with one value for each parameter.
   public var velocity: [Float]
-  /// The moving average of the parameters: [P]. It is the result of the stage.
+  /// The moving average of the parameters over the rounds. It is the result of the training stage.
   public var average: [Float]
-  /// Number of updates that were applied in this stage.
+  /// The number of rounds of federated training whose result has been applied to the model in this
+  /// stage.
   public var rounds = 0
 
-  /// Starts a stage. A later stage starts with the ``average`` of the stage before it.
+  /// Creates the common model at the start of a training stage. A later stage starts with the
+  /// ``average`` of the stage before it.
   public init(parameters: [Float]) {
     self.parameters = parameters
     velocity = [Float](repeating: 0, count: parameters.count)
     average = parameters
   }
 
-  /// Applies the mean update of a round, with Nesterov momentum (Hsu et al., 2019, FedAvgM).
+  /// Changes the shared parameters by the mean of the participants' parameter changes (updates) in
+  /// one round of federated training, with Nesterov momentum (Hsu et al., 2019, FedAvgM).
   ///
   /// A mean of n updates moves the model only as far as one participant does with an nth of the
   /// pictures. Momentum restores the distance. It uses only the mean, so it suits a secure sum.
   /// - Parameters:
-  ///   - mean: [P].
+  ///   - mean: the mean update, with one value for each parameter.
   ///   - steps: the sum of the participants' steps. The average then decays as fast as in a
   ///     training on pooled pictures.
   ///   - momentum: the final momentum, 0 to below 1. With 0 this is FedAvg.

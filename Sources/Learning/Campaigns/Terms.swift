@@ -1,25 +1,34 @@
 import Base
 
-/// The terms of a campaign: what is trained, for which purpose, and under which rules.
+/// The terms of a campaign, in which several sites train one model together: what is trained, for
+/// which purpose, and under which rules.
 ///
-/// Participants consent to the exact ``bytes``. `docs/design/federation.md` describes the keys.
+/// The terms are a JSON file, to whose exact ``bytes`` the participants consent.
+/// `docs/design/federation.md` describes its keys.
 public struct Terms: Sendable, Equatable {
+  /// One of the classes of pictures that a campaign learns to distinguish.
   public struct Class: Sendable, Equatable {
     public let name: String
-    /// The number of the class and its codeword in the code space. Nil with equidistant codes.
+    /// The number of the class in the campaign's code space, which selects the fixed hash code that
+    /// the network learns for the class. It is nil if the campaign has no such numbers, and
+    /// computes codes that lie far apart instead.
     public let number: Int?
   }
 
+  /// The source of a campaign's first parameters: a random seed or an existing model.
   public enum Beginning: Sendable, Equatable {
     case seed(UInt64)
-    /// The version of a registered model, in hexadecimal.
+    /// Training begins with an existing model, named by its version in hexadecimal.
     case model(String)
   }
 
+  /// How the coordinator combines the participants' updates: a secure sum, a median or a trimmed
+  /// mean.
   public enum Aggregation: Sendable, Equatable {
     case secure
     case median
-    /// The mean without the `trim` largest and the `trim` smallest values.
+    /// Combines the updates by each parameter's mean without the `trim` largest and the `trim`
+    /// smallest values.
     case trimmed(trim: Int)
 
     public var name: String {
@@ -31,42 +40,50 @@ public struct Terms: Sendable, Equatable {
     }
   }
 
+  /// Who may get the model that a campaign has trained.
   public enum Recipient: String, Sendable {
     case consortium, anybody
   }
 
-  /// How much a participant trains in one round.
+  /// How much a participant trains in one round: a number of epochs or of steps.
   public enum LocalWork: Sendable, Equatable {
     case epochs(Int)
     case steps(Int)
   }
 
+  /// A part of a campaign of training: a number of rounds that use the same training settings.
   public struct Stage: Sendable, Equatable {
     public let name: String
     public let rounds: Int
     public let work: LocalWork
     public let isAdversarial: Bool
-    /// This and ``averageDecay`` are for ``CommonModel``.
+    /// The Nesterov momentum with which the coordinator applies mean updates, 0 to 0.999. It and
+    /// ``averageDecay`` are passed to ``CommonModel``.
     public let serverMomentum: Double
     public let averageDecay: Double
-    /// All other keys with their values as text. `RecipeSettings` checks them when the campaign
-    /// starts, and again in each participant's trainer.
+    /// The stage's training settings that have no property of their own, such as the learning rate,
+    /// by their JSON keys and with their values as text. `RecipeSettings` checks them when the
+    /// campaign starts, and again in each participant's trainer process.
     public let recipe: [String: String]
   }
 
-  /// A campaign of one round that pools the sums for a head, instead of training a network.
+  /// The terms of a campaign that learns a head instead of training a network. It has one round,
+  /// which adds up the sites' sums of embeddings.
   public struct Head: Sendable, Equatable {
-    /// The label key. The classes are its values.
+    /// The key of the label that the head learns. The campaign's classes are values of this label.
     public let label: String
-    /// The first digits of the encoder's version.
+    /// The first hexadecimal digits, at least 16, of the version of the encoder that all sites must
+    /// use.
     public let encoder: String
-    /// A site takes part only with this many patients, and leaves out classes with fewer than the
-    /// second number.
+    /// The number of patients that a site needs to take part in learning a head. A site also leaves
+    /// out each class with fewer patients than ``minimumClassPatients``.
     public let minimumPatients: Int
     public let minimumClassPatients: Int
   }
 
-  /// The time limits for the steps of a session.
+  /// The time limits, in seconds, for the five steps in which a campaign sums its participants'
+  /// parameter changes securely after each round of training (docs/design/federation.md, section
+  /// 3.5).
   public struct Limits: Sendable, Equatable {
     public let joinSeconds: Double
     public let shareSeconds: Double
@@ -78,46 +95,55 @@ public struct Terms: Sendable, Equatable {
   public static let maximumBytes = 64 << 10
   public static let maximumParticipants = 64
   public static let maximumClasses = 256
-  /// The largest network of a campaign.
+  /// The largest number of parameters that a campaign's network may have.
   public static let maximumParameters = 1 << 24
-  /// The longest round in which a site with one class may take part.
+  /// The largest number of training steps in a round at which a site whose pictures are mostly of
+  /// one class may still take part. In longer rounds, such a site would pull the model towards one
+  /// answer.
   public static let maximumStepsWithOneClass = 16
 
   public let bytes: [UInt8]
-  /// SHA-256 of ``bytes``.
+  /// The SHA-256 of the terms' exact ``bytes``.
   public let digest: [UInt8]
-  /// 1 to 63 of a-z, 0-9 and -, so it can name a folder.
+  /// The campaign's name: 1 to 63 of the characters a-z, 0-9 and -, so it can name a folder.
   public let name: String
   public let purpose: String
   public let contact: String
   /// The last day of training, as YYYY-MM-DD.
   public let ends: String
-  /// The end of that day in UTC, in milliseconds since 1970.
+  /// The end of the last day of training in UTC, in milliseconds since 1970.
   public let endsAtMilliseconds: UInt64
-  /// Invariant: either all classes have a number, or none.
+  /// The 2 to 256 classes that the campaign learns. Invariant: either all have a number, or none.
   public let classes: [Class]
-  /// Nil if the model is its own code space. Not nil if the classes have numbers.
+  /// The name of the code space for which the model is trained, or nil if the model is its own code
+  /// space. Never nil for a hash network whose classes have numbers.
   public let codeSpace: String?
-  /// Nil if the campaign trains a hash network. Otherwise the sizes of that network are empty.
+  /// The terms for learning a head, or nil if the campaign trains a hash network. If this is not
+  /// nil, the properties that give a network's sizes are empty or 0.
   public let head: Head?
   public let depths: [Int]
   public let dims: [Int]
   public let inputSide: Int
   public let bits: Int
   public let beginsWith: Beginning
-  /// At least one, with different names.
+  /// The campaign's 1 to 8 stages of training in their order. Their names differ.
   public let stages: [Stage]
   public let aggregation: Aggregation
-  /// Nil if the terms use the default; see ``minimumParticipants(accepted:)``.
+  /// The smallest number of participants whose training results may be summed in a round, so that
+  /// no single result is revealed. It is nil if the terms use the default; see
+  /// ``minimumParticipants(accepted:)``.
   public let minimumParticipants: Int?
-  /// The participants that must all have accepted before round 1. May be empty.
+  /// The names of the participants that must all have accepted the terms before round 1. May be
+  /// empty.
   public let participants: [String]
   public let weightCap: Int
-  /// S of the first round of each stage.
+  /// The largest Euclidean length of a participant's change of the parameters in the first round of
+  /// each stage of training. Longer changes are scaled down. docs/design/federation.md calls this
+  /// bound S.
   public let normBound: Float
   public let vetoLoss: Double
   public let modelGoesTo: Recipient
-  /// The time that a round gives participants to train.
+  /// The time, in hours, that a round gives participants to train.
   public let hours: Double
   public let limits: Limits
 
@@ -154,7 +180,7 @@ public struct Terms: Sendable, Equatable {
           name: "sums", rounds: 1, work: .steps(1), isAdversarial: false, serverMomentum: 0,
           averageDecay: 0, recipe: [:])
       ]
-      // Honest sums are never clipped: their norm is at most the root of 3.
+      // Honest sums are never clipped: their norm is at most the square root of 3.
       (aggregation, normBound, vetoLoss) = (.secure, 2, 0)
     }
     let fewest = aggregation.fewestParticipants
@@ -169,12 +195,15 @@ public struct Terms: Sendable, Equatable {
     try keys.finish()
   }
 
-  /// m, the smallest number of participants in a sum.
+  /// Returns the smallest number of participants whose training results may be summed in a round (m
+  /// in docs/design/federation.md). Unless the terms set it, it is half of the number that have
+  /// `accepted` the terms, but at least what the chosen ``Aggregation`` needs.
   public func minimumParticipants(accepted: Int) -> Int {
     minimumParticipants ?? max(aggregation.fewestParticipants, (accepted + 1) / 2)
   }
 
-  /// Whether all rounds are short enough for a site with one class.
+  /// Whether a site whose pictures are mostly of one class may take part in the campaign. Every
+  /// stage must then limit its rounds to at most ``maximumStepsWithOneClass`` training steps.
   public var admitsOneClassSites: Bool {
     stages.allSatisfy {
       if case .steps(let count) = $0.work { count <= Self.maximumStepsWithOneClass } else { false }
@@ -189,7 +218,8 @@ extension Terms.Aggregation {
 }
 
 extension Terms {
-  /// The root mean square of the rounding error in a weighted sum, at most
+  /// Returns an upper bound on the root mean square of the error that fixed-point rounding causes
+  /// in the secure, weighted sum of the parameter changes of `counted` participants
   /// (docs/design/federation.md, section 3.2).
   public func roundingError(ofParticipants counted: Int) -> Double {
     let invited = Double(max(counted, participants.count))

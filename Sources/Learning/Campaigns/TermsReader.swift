@@ -1,9 +1,10 @@
 import Base
 import Glibc
 
-/// Why terms are invalid.
+/// The reason why the terms of a campaign are invalid.
 public struct TermsError: Error, Sendable, Equatable, CustomStringConvertible {
-  /// The path of the key, such as `stages[1].rounds`. Empty for the whole file.
+  /// The path of the invalid key, such as `stages[1].rounds`. Empty if the error concerns the whole
+  /// file.
   public let key: String
   public let reason: String
 
@@ -103,7 +104,8 @@ struct TermsField {
     }
   }
 
-  /// People consent to what they see, so the text has no characters that hide or reorder others.
+  /// Returns the value as a text. Refuses characters that hide or reorder others, because people
+  /// consent to what they see.
   func text(maximumBytes: Int) throws(TermsError) -> String {
     let hidden: [Unicode.GeneralCategory] = [
       .control, .format, .lineSeparator, .paragraphSeparator,

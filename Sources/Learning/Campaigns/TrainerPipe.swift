@@ -1,18 +1,21 @@
 import Base
 import Foundation
 
-/// A message between a participant and its trainer.
+/// A message between a participant's daemon and `sfmedir-trainer`, the confined process that trains
+/// for it.
 ///
-/// A frame has the lengths of header and bulk (BE32 each), the header as JSON, and the bulk.
+/// On the pipe, a message has the lengths of its two parts (32 bits each, big-endian), then its
+/// fields as JSON, and then any raw bytes, such as a network's parameters.
 public protocol TrainerMessage: Codable, Sendable, Equatable {
   static var maximumHeaderBytes: Int { get }
 }
 
+/// A failure to send or receive a message between a participant and its trainer process.
 public enum TrainerPipeError: Error, Sendable, Equatable, CustomStringConvertible {
   case closed
   case tooLarge
   case malformed
-  /// - Parameter code: the `errno` value.
+  /// A read or write has failed with this `errno` value.
   case failed(code: Int32)
 
   public var description: String {
@@ -26,7 +29,8 @@ public enum TrainerPipeError: Error, Sendable, Equatable, CustomStringConvertibl
 }
 
 extension TrainerMessage {
-  /// Writes a frame. Blocks until the other process takes it or ends. SIGPIPE must be ignored.
+  /// Writes this message and its raw bytes to a pipe as one frame. Blocks until the other process
+  /// takes it or ends. SIGPIPE must be ignored.
   public func write(bulk: [UInt8] = [], to descriptor: Int32) throws(TrainerPipeError) {
     guard let header = try? JSONEncoder().encode(self) else { throw .malformed }
     guard header.count <= Self.maximumHeaderBytes, let bulkBytes = UInt32(exactly: bulk.count)
@@ -42,7 +46,8 @@ extension TrainerMessage {
     }
   }
 
-  /// Reads a frame. Blocks until the other process sends one or ends.
+  /// Reads one message and its raw bytes from a pipe. Blocks until the other process sends one or
+  /// ends.
   public static func read(
     from descriptor: Int32, maximumBulkBytes: Int
   ) throws(TrainerPipeError) -> (message: Self, bulk: [UInt8]) {

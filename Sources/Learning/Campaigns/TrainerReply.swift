@@ -1,32 +1,36 @@
-/// What `sfmedir-trainer` writes to its standard output.
+/// A message that `sfmedir-trainer` writes to its standard output, for the participant's daemon.
 ///
-/// The trainer parses pictures, so the daemon must not rely on the ranges of the numbers.
+/// The trainer parses untrusted pictures, so the daemon must not rely on the ranges of the numbers.
 public enum TrainerReply: TrainerMessage {
-  /// - Parameter missing: the protections that this kernel does not offer.
+  /// The trainer has confined itself. `missing` names the protections that this kernel lacks.
   case ready(missing: [String])
-  /// Sent about once a second while a job works.
+  /// The progress of the running job, sent about once a second.
   case progress(TrainerProgress)
-  /// The job has halted. The checkpoint of a training is on disk.
+  /// The job has halted after a `pause`. A training job has written its checkpoint.
   case paused
   case scanned([PictureIdentity])
   case checked(PictureReport)
   case judged(Judgement)
-  /// The bulk is the update: the trained parameters minus the common ones, not clipped.
+  /// A round is trained. The raw bytes of the message are the update: the trained parameters minus
+  /// the common ones, not clipped.
   case trained(TrainedRound)
   case evaluated(SiteFigures)
-  /// The reason names no picture and no patient.
+  /// The job has failed. The reason names no picture and no patient.
   case failed(reason: String)
 
   public static let maximumHeaderBytes = 64 << 20
 }
 
-/// What the daemon needs to find out whether a picture was withheld or erased.
+/// The identifiers of a training picture. With them, the participant's daemon asks the owner's
+/// daemon whether the patient has objected or has an erased file, so that training must leave the
+/// picture out.
 public struct PictureIdentity: Codable, Sendable, Equatable {
-  /// SHA-256 of the file in hexadecimal.
+  /// The SHA-256 of the picture's file in hexadecimal.
   public var file: String
-  /// The group in the manifest and the DICOM Patient ID, as far as they are known.
+  /// The ids of the picture's patient, as far as they are known: the value in the column `group` of
+  /// the training folder's manifest.csv, and the DICOM Patient ID.
   public var patients: [String]
-  /// The SOP Instance UID, or empty.
+  /// The picture's DICOM SOP Instance UID, or an empty string if it has none.
   public var instance: String
 
   public init(file: String, patients: [String], instance: String) {
@@ -36,13 +40,15 @@ public struct PictureIdentity: Codable, Sendable, Equatable {
   }
 }
 
+/// The progress of a job in the trainer process.
 public struct TrainerProgress: Codable, Sendable, Equatable {
+  /// The kind of work that the trainer is doing.
   public enum Activity: String, Codable, Sendable {
     case reading, measuring, training
   }
 
   public var activity: Activity
-  /// Pictures or steps.
+  /// The amount of finished work, counted in pictures or in training steps.
   public var done: Int
   public var total: Int
 
@@ -53,55 +59,69 @@ public struct TrainerProgress: Codable, Sendable, Equatable {
   }
 }
 
-/// What a site has to train on.
+/// A summary of the pictures that a site has for training: counts by class, problems and speed.
 public struct PictureReport: Codable, Sendable, Equatable {
   public var classes: [String] = []
-  /// The number of pictures for each of the ``classes``.
+  /// The number of training pictures for each of the ``classes``, without held-out pictures.
   public var training: [Int] = []
   public var heldOut: [Int] = []
-  /// Pictures with the same pixels as an earlier one. They are used.
+  /// The number of pictures with the same pixels as an earlier one. They are not left out.
   public var duplicates = 0
-  /// Pictures that are left out because they have no label, or one that is not a class.
+  /// The number of a site's pictures that training leaves out because they have no label, or a
+  /// label that is none of the classes to learn.
   public var unlabelled = 0
-  /// Pictures that the daemon has excluded.
+  /// The number of a site's pictures that training leaves out because their patient has objected or
+  /// has an erased file.
   public var excluded = 0
   public var unreadable = 0
-  /// Up to ten paths. They may name patients, so they must not be logged.
+  /// The paths of up to ten unreadable files. They may name patients, so they must not be logged.
   public var firstUnreadable: [String] = []
-  /// An estimate for each stage of the terms. Without terms, one for the default recipe. Empty if
-  /// there is an ``obstacle``.
+  /// The site's estimated training speed in epochs per hour: one value for each stage of the
+  /// campaign or, without a campaign, one for the default settings. The list is empty if the site
+  /// cannot train (``obstacle``).
   public var epochsPerHour: [Double] = []
-  /// Why the site cannot train, or nil.
+  /// The reason why the site cannot train, or nil if it can.
   public var obstacle: String?
-  /// Whether one class has half of the training pictures, and no other one has a tenth.
+  /// Whether the site's training pictures are mostly of one class: that class has more than half of
+  /// them, and every other class has less than a tenth.
   public var hasOneClass = false
 
   public init() {}
 }
 
-/// A participant's verdict on a common model.
+/// A participant's verdict on the model that a campaign has trained so far. It says whether the
+/// participant objects because the model has become worse, and has the retrieval quality on the
+/// pictures that the site keeps out of training.
 public struct Judgement: Codable, Sendable, Equatable {
   public var objects = false
-  /// The number of queried pictures. 0 if the site cannot measure retrieval.
+  /// The number of held-out pictures that were used as queries, or 0 if the site cannot measure
+  /// retrieval.
   public var queries = 0
-  /// The sum of their average precisions.
+  /// The sum of the average precisions of all queries with held-out pictures.
   public var precisionSum = 0.0
-  /// The same under attack. Only a closing order measures it.
+  /// The number of queries whose retrieval was also measured under an adversarial attack. This is
+  /// done only for the final model of a stage of training; otherwise the number is 0.
   public var attackedQueries = 0
   public var attackedPrecisionSum = 0.0
-  /// The number of training pictures for each class of the terms.
+  /// The number of the site's training pictures in each class, in the order of the campaign's
+  /// classes.
   public var pictures: [Int] = []
-  /// The figures behind the verdict, as metadata for the site's log.
+  /// The measurements, by name, from which a participant has decided whether to object to a model,
+  /// such as its mean average precision and the loss against earlier models. They go into the
+  /// site's log.
   public var figures: [String: Double] = [:]
 
   public init() {}
 }
 
+/// The figures of one round of training at a site.
 public struct TrainedRound: Codable, Sendable, Equatable {
-  /// The number of training pictures for each class of the terms. Their sum is the weight.
+  /// The number of the site's training pictures in each class, in the order of the campaign's
+  /// classes. Their sum, up to the campaign's cap, is the weight of the site's result in the
+  /// round's mean.
   public var pictures: [Int]
   public var steps: Int
-  /// The mean over the steps.
+  /// The mean training loss over the steps of the round.
   public var loss: Double
 
   public init(pictures: [Int], steps: Int, loss: Double) {
@@ -111,15 +131,18 @@ public struct TrainedRound: Codable, Sendable, Equatable {
   }
 }
 
-/// mAP@100 of a model: the site's held-out pictures are queried among its other pictures.
+/// A model's retrieval quality at one site, as mAP@100: the site's held-out pictures are queried
+/// among its other pictures.
 public struct SiteFigures: Codable, Sendable, Equatable {
   public var queries = 0
   public var database = 0
   public var clean = 0.0
   public var attackedQueries = 0
-  /// Under the targeted attack of `sfmedir-lab model eval`.
+  /// The mean average precision of the first 100 results (mAP@100) when an adversarial attack moves
+  /// each query towards another class, as in `sfmedir-lab model eval`. Results of the query's true
+  /// class count as relevant.
   public var attacked = 0.0
-  /// With shuffled codes.
+  /// The mAP@100 that chance gives, measured with shuffled hash codes.
   public var chance = 0.0
 
   public init() {}

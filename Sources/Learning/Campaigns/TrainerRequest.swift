@@ -1,12 +1,13 @@
-/// What a participant writes to the standard input of `sfmedir-trainer`.
+/// A message that a participant's daemon writes to the standard input of `sfmedir-trainer`.
 ///
 /// The first request is `setup`. Jobs follow, one at a time. A job is answered by any number of
 /// `progress` replies, and then by its result or `failed`. To cancel a job, kill the process.
 public enum TrainerRequest: TrainerMessage {
-  /// Answered by `ready`, or by `failed` and the end of the process.
+  /// Configures and confines the trainer. Answered by `ready`, or by `failed` and the end of the
+  /// process.
   case setup(TrainerSetup)
-  /// A job that reads the folder again. Other jobs use the pictures that the last `scan` found, and
-  /// scan only if there was none. Answered by `scanned`.
+  /// A job that reads the folder of pictures again. Other jobs use the pictures that the last
+  /// `scan` found, and scan only if there was none. Answered by `scanned`.
   case scan
   /// Leaves out pictures from the next job on, and replaces the previous list. Not answered.
   /// - Parameter files: values of ``PictureIdentity/file``.
@@ -14,37 +15,43 @@ public enum TrainerRequest: TrainerMessage {
   /// A job that counts the pictures. With the bytes of terms, it also checks their recipes. Without
   /// terms, every label is a class. Answered by `checked`.
   case check(terms: [UInt8]?)
-  /// A job that decides on the veto. The bulk is the common parameters. Answered by `judged`.
+  /// A job that decides whether the site objects to the common model. The message's raw bytes are
+  /// the common parameters. Answered by `judged`.
   case judge(TrainerRound)
-  /// A job that trains a round. The bulk is the common parameters. Answered by `trained`. If it is
-  /// repeated, also after a kill, it gives the same update.
+  /// A job that trains a round. The message's raw bytes are the common parameters. Answered by
+  /// `trained`. If it is repeated, even after a kill, it gives the same update.
   case train(TrainerRound)
-  /// A job that measures a model. The bulk is the model file. Answered by `evaluated`.
+  /// A job that measures a model's retrieval quality. The message's raw bytes are the model file.
+  /// Answered by `evaluated`.
   case evaluate
-  /// Halts this and later jobs within a batch, until `resume`. A training writes a checkpoint
-  /// first. A job that halts sends `paused`.
+  /// Halts the running job within one batch, and later jobs too, until `resume`. A training job
+  /// writes a checkpoint first. A job that halts sends `paused`.
   case pause
   case resume
 
   public static let maximumHeaderBytes = 16 << 20
 }
 
-/// What a trainer may use. It confines itself to that before it reads a picture.
+/// The folders, cores and memory that a trainer process may use. The trainer confines itself to
+/// them before it reads a picture.
 public struct TrainerSetup: Codable, Sendable, Equatable {
   /// Where the label of a picture comes from.
   public enum LabelSource: Codable, Sendable, Equatable {
-    /// `manifest.csv` if it exists, otherwise the first folder of the picture's path.
+    /// Labels come from `manifest.csv` if it exists, otherwise from the first folder of the
+    /// picture's path.
     case folder
-    /// A DICOM attribute.
+    /// The label is the text of the DICOM attribute with this tag.
     case attribute(group: UInt16, element: UInt16)
-    /// A list of paths or DICOM identifiers with labels, in the folder of pictures.
+    /// Labels come from a CSV file in the folder of pictures, which lists paths or DICOM
+    /// identifiers with their labels.
     case csv(file: String)
   }
 
-  /// The folder of pictures.
+  /// The path of the folder with the site's training pictures.
   public var pictures: String
   public var labels: LabelSource
-  /// The class for a label. Other labels are taken as names of classes.
+  /// A map from the site's labels to the names of classes. A label without an entry is taken as the
+  /// name of a class.
   public var classOfLabel: [String: String]
   /// An existing folder for the trainer alone. It gets a subfolder with the name of each campaign.
   public var workFolder: String
@@ -64,17 +71,21 @@ public struct TrainerSetup: Codable, Sendable, Equatable {
   }
 }
 
-/// An order, as far as the trainer needs it.
+/// What the trainer process must know about one round of a campaign: the campaign's terms, a random
+/// seed, and how far the training has come.
 public struct TrainerRound: Codable, Sendable, Equatable {
-  /// The bytes of the terms.
+  /// The campaign's terms, as the bytes of their JSON file.
   public var terms: [UInt8]
-  /// The participant's seed for the campaign.
+  /// The participant's random seed for its training in this campaign.
   public var seed: UInt64
-  /// The number of the order. It rises through failed and rolled-back rounds.
+  /// The serial number that the coordinator has given this round of the campaign. Rounds that
+  /// failed or were taken back count too.
   public var number: Int
-  /// The index of the stage.
+  /// The index of the current stage among the stages of the campaign's terms.
   public var stage: Int
-  /// The number of rounds that were applied in the stage. In a closing order these are all.
+  /// The number of rounds whose results have been applied to the model in the current stage of
+  /// training. It equals the stage's number of rounds when the participants only judge the stage's
+  /// final model.
   public var position: Int
 
   public init(terms: [UInt8], seed: UInt64, number: Int, stage: Int, position: Int) {

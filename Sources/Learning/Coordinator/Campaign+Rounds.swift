@@ -7,7 +7,8 @@ import Messages
 extension Campaign {
   private static let failuresToHalt: UInt32 = 2
   private static let rollbacksToHalt: UInt32 = 3
-  /// The history must fit one message, together with the terms and the participants.
+  /// The size limit of the history, which must fit one message together with the terms and the
+  /// participants.
   static let maximumHistoryBytes = 512 << 10
 
   /// The participants of the next round.
@@ -43,7 +44,7 @@ extension Campaign {
   private var stage: Terms.Stage { terms.stages[Int(summary.stage)] }
   private var isClosing: Bool { model.values.rounds == stage.rounds }
 
-  /// Why no round can begin with these participants.
+  /// Returns why no round can begin with these participants, or nil if one can.
   func obstacle(inviting names: [String]) -> String? {
     if summary.state == .registered {
       if terms.participants.isEmpty { return "it begins when an officer resumes it" }
@@ -177,7 +178,7 @@ extension Campaign {
     return actions + [record(entry)]
   }
 
-  /// The record of the round that made the model.
+  /// The index in `history` of the round that made the current model.
   private var placeOfModel: Int? { history.lastIndex { $0.round == model.facts.round } }
 
   private mutating func closeRound(

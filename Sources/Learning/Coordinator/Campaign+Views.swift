@@ -9,7 +9,7 @@ extension Campaign {
   private static let listedParticipants = 256
   private static let listedAcceptances = 16
 
-  /// Whether it has begun, and cannot continue until a person acts.
+  /// Whether the campaign has begun, and cannot continue until a person acts.
   var needsHelp: Bool {
     summary.state == .halted || (summary.state == .running && summary.round > 0 && round == nil)
   }
@@ -56,7 +56,8 @@ extension Campaign {
     participants.invited.contains(name) || history.contains { $0.counted.contains(name) }
   }
 
-  /// The consortium's people, the participants that have taken part, and the people of their sites.
+  /// Returns whether a caller may see the rounds: the people of the main site, the participants
+  /// that have taken part, and the people of their sites.
   private func maySeeRounds(_ caller: Identity) -> Bool {
     guard caller.role.isPerson else { return hasTakenPart(caller.node) }
     return caller.site == Identity.mainSite

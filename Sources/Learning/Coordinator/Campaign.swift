@@ -8,19 +8,19 @@ import RPC
 ///
 /// It has no clock, disk or socket. The caller steps a copy, saves it, and only then shows it.
 struct Campaign: Sendable {
-  /// The caller has authenticated the names.
+  /// An input to the campaign. The caller has authenticated the participants' names.
   enum Event: Sendable {
     case consent(from: String, ConsentRequest)
     case leave(String)
     case judge(from: String, round: UInt32, objects: Bool)
     case decline(from: String, round: UInt32, reason: String)
-    /// An answer or an upload.
+    /// A participant's answer or upload in the round's session.
     case message(from: String, round: UInt32, [UInt8])
     case pause, resume
     case stop(by: String)
     /// The time limit of the present step has passed.
     case expired
-    /// Only the time or the register may have changed.
+    /// A regular check, at which only the time or the register may have changed.
     case tick
   }
 
@@ -37,11 +37,12 @@ struct Campaign: Sendable {
   /// All that a rollback restores.
   struct Checkpoint: Equatable, Sendable {
     var facts: StoredModel
-    /// Empty when the campaign has ended.
+    /// The model's parameters, which are empty when the campaign has ended.
     var values: CommonModel
   }
 
-  /// The updates of 64 participants then take 1 GiB.
+  /// The largest network for a median or trimmed mean. The updates of 64 participants then take 1
+  /// GiB.
   private static let maximumPlainParameters = 1 << 22
   private static let maximumReasonBytes = 200
 
@@ -51,17 +52,17 @@ struct Campaign: Sendable {
   var model: Checkpoint
   /// The model before the last applied round. Nil at the start of a stage and after a rollback.
   var previous: Checkpoint?
-  /// Invariant: it has not ended.
+  /// The round in progress, if any. Invariant: it has not ended.
   var round: Round?
   /// What the participants have done in ``round``.
   var attendance = StoredOrder()
   var declines: [StoredDecline] = []
   var history: [RoundRecord] = []
-  /// Failed rounds in a row.
+  /// The number of rounds that have failed in a row.
   var failures: UInt32 = 0
   var rollbacks: UInt32 = 0
 
-  /// All that is small and changes often.
+  /// The part of the state that is small and changes often, as it is saved.
   var stored: StoredCampaign {
     StoredCampaign(
       summary: summary, failures: failures, rollbacks: rollbacks, model: model.facts,
@@ -95,11 +96,11 @@ extension Campaign {
     summary.reason = obstacle(inviting: []) ?? ""
   }
 
-  /// If it throws, the caller discards this value. A repeated event gives no actions.
+  /// Applies an event, and returns the actions that the caller must perform. A repeated event gives
+  /// no actions. If this throws, the caller must discard this value.
   ///
-  /// - Parameters:
-  ///   - participants: those with a valid key in the register.
-  ///   - now: milliseconds since 1970.
+  /// `enrolled` has the participants with a valid key in the register. `now` is in milliseconds
+  /// since 1970.
   mutating func step(_ event: Event, enrolled: NodeKeys, at now: UInt64) throws -> [Action] {
     let before = (stored, participants)
     var actions: [Action] = []

@@ -15,7 +15,7 @@ final class CampaignFolder {
     let description: String
   }
 
-  /// Left free for the audit journal and the certificate.
+  /// The disk space that commits leave free for the audit journal and the certificate.
   static let reserveBytes = 64 << 20
   private static let maximumFileBytes = 16 * Terms.maximumParameters
   private static let version: UInt32 = 2
@@ -23,9 +23,10 @@ final class CampaignFolder {
 
   private let path: String
   private let disk: any Disk
-  /// Failed commits use up a number too, because they may be on the disk.
+  /// The number of the last commit. Failed commits use up a number too, because they may be on the
+  /// disk.
   private var lastNumber: UInt64 = 0
-  /// For each part, the commit that wrote it.
+  /// The number of the commit that wrote each file, by the name of its part.
   private var parts: [String: UInt64] = [:]
   private var saved: (participants: CampaignParticipants, history: [RoundRecord], sum: [UInt8])?
 
@@ -34,7 +35,7 @@ final class CampaignFolder {
     self.disk = disk
   }
 
-  /// Returns nil if a crash came before the first commit.
+  /// Reads the campaign, or returns nil if a crash came before the first commit.
   func load() throws -> Campaign? {
     guard try disk.listDirectory(path).contains(Self.stateFile) else { return nil }
     // A killed process may have renamed the file only in the page cache.
@@ -69,7 +70,8 @@ final class CampaignFolder {
     return campaign
   }
 
-  /// Returns when the campaign, and the results among the actions, are durable.
+  /// Writes the campaign and the stage results among the actions, and returns when they are
+  /// durable.
   func save(_ campaign: Campaign, after actions: [Campaign.Action] = []) throws {
     var new: [String: [UInt8]] = [:]
     if saved == nil {
@@ -136,7 +138,7 @@ final class CampaignFolder {
     parts = next
   }
 
-  /// If a removal fails, the next commit tries again.
+  /// Deletes the files that `state` does not name. If a removal fails, the next commit tries again.
   private func removeUnusedFiles() {
     let used = parts.isEmpty ? [] : parts.map { "\($0.key).\($0.value)" } + [Self.stateFile]
     for name in (try? disk.listDirectory(path)) ?? [] where !used.contains(name) {

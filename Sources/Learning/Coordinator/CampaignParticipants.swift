@@ -11,7 +11,7 @@ typealias NodeKeys = [String: [UInt8]]
 struct CampaignParticipants: Equatable, Sendable {
   private struct Entry: Equatable {
     let consent: ConsentRequest
-    /// Invariant: it has the participant itself.
+    /// The keys that this participant has accepted. Invariant: they include its own.
     let accepted: NodeKeys
 
     init(_ consent: ConsentRequest) {
@@ -43,7 +43,7 @@ struct CampaignParticipants: Equatable, Sendable {
 
   func key(of name: String) -> [UInt8]? { entries[name]?.accepted[name] }
 
-  /// - Parameter key: the participant's key in the register.
+  /// Checks and stores a participant's consent. `key` is the participant's key in the register.
   mutating func add(
     _ consent: ConsentRequest, of name: String, key: [UInt8], to terms: Terms
   ) throws(RPCError) {
@@ -80,7 +80,8 @@ struct CampaignParticipants: Equatable, Sendable {
 
   /// Chooses participants that have all accepted one another.
   ///
-  /// - Parameter preferred: they are chosen first, so no number of newcomers can displace them.
+  /// - Parameter preferred: the participants that are chosen first, so that no number of newcomers
+  ///   can displace them.
   func invitation(preferring preferred: [String]) -> [String] {
     let core = withoutConflicts(names.filter(preferred.contains))
     let newcomers = names.filter { name in
@@ -113,7 +114,8 @@ struct CampaignParticipants: Equatable, Sendable {
 
 extension FederationError: RPCErrorConvertible {
   public var rpcError: RPCError {
-    // Unlike an officer's, a participant's signature is only a part of its message.
+    // A participant's signature is only a part of its message, so a bad one is an invalid argument.
+    // An officer's bad signature has another status.
     RPCError(reason == .badSignature ? .invalidArgument : reason.status, text, reason: reason)
   }
 }

@@ -10,7 +10,7 @@ import RPC
 
 /// Runs campaigns with a clock and a disk. It has its own thread, because sums and writes block.
 actor Coordinator {
-  /// Parameters to send.
+  /// Encoded parameters to send to a caller, with their SHA-256.
   struct Download: Sendable {
     let bytes: [UInt8]
     let digest: [UInt8]
@@ -23,12 +23,12 @@ actor Coordinator {
   }
 
   private final class Entry {
-    /// Invariant: it is on the disk, except for the updates of a median.
+    /// The campaign's state. Invariant: it is on the disk, except for the updates of a median.
     var campaign: Campaign
     let folder: CampaignFolder
     var deadlineNanoseconds: UInt64?
     var followers: [String: Follower] = [:]
-    /// All participants get the same copy.
+    /// The encoded common model of this round, cached so that all participants get the same copy.
     var download: Download?
     var isWritable = true
 
@@ -46,7 +46,8 @@ actor Coordinator {
   private let register: @Sendable () -> NodeKeys?
   private let clock: any Clock
   private let logger: Logger
-  /// Changes all sequences at a restart, after which a prompt may need its answer again.
+  /// Random bytes that change all sequence numbers of views at a restart, after which a prompt may
+  /// need its answer again.
   private let salt = Runtime.entropy.bytes(16)
   private var entries: [String: Entry] = [:]
   /// For each campaign that cannot be read, the reason.
@@ -58,7 +59,8 @@ actor Coordinator {
 
   nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
-  /// - Parameter register: returns the participants with a valid key; nil while they are unknown.
+  /// Creates a coordinator whose campaigns are stored below `path`. `register` returns the
+  /// participants with a valid key, or nil while they are unknown.
   init(
     path: String, disk: any Disk, clock: any Clock, logger: Logger,
     register: @escaping @Sendable () -> NodeKeys?
@@ -70,7 +72,7 @@ actor Coordinator {
     self.register = register
   }
 
-  /// No write follows.
+  /// Ends all waiting `follow` calls. The coordinator writes nothing afterwards.
   func stop() {
     isStopped = true
     for follower in entries.values.flatMap(\.followers.values) { follower.wait.finish() }
@@ -276,7 +278,8 @@ actor Coordinator {
     figures.withLock { $0[summary.name] = (summary, isHalted) }
   }
 
-  /// Without the register, a step would remove all participants.
+  /// Returns the keys of the registered participants. Throws while they are unknown, because a step
+  /// would then remove all participants.
   private func enrolled() throws -> NodeKeys {
     guard let enrolled = register() else {
       throw RPCError(.unavailable, "the coordinator waits for the key control entity")

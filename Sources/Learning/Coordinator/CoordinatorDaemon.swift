@@ -6,7 +6,7 @@ import Monitoring
 import RPC
 
 extension NodeDaemon {
-  /// Reads the configuration file of the coordinator.
+  /// Reads the coordinator's configuration file at `path`, and returns the daemon for it.
   package static func coordinator(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let settings = try CommonConfiguration.learning(file)

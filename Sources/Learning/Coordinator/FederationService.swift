@@ -10,7 +10,8 @@ import RPC
 final class FederationService: Sendable {
   /// The burst of consents and withdrawals of one participant. It gets one more each second.
   static let consentBurst = 20
-  /// For each caller at a time. A second transfer lets it retry while a dead one times out.
+  /// The number of concurrent transfers of each caller. The second lets it retry while a dead one
+  /// times out.
   private static let maximumTransfers = 2
   private static let maximumCalls = 16
   private static let longestFollow = Duration.seconds(50)
@@ -126,7 +127,8 @@ final class FederationService: Sendable {
     return try await coordinator.step(event, named: request.name)
   }
 
-  /// A round bounds the writes that all other calls of a participant cause.
+  /// Applies a consent or a withdrawal, with a rate limit. Other calls of a participant need none,
+  /// because a round bounds the writes that they cause.
   private func changeConsent(
     _ event: Campaign.Event, in id: [UInt8], _ context: CallContext
   ) async throws -> Empty {

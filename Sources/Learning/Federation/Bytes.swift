@@ -54,6 +54,9 @@ extension [UInt8] {
     for name in names { append(short: name) }
   }
 
+  /// Appends a table of byte strings whose keys are the numbers of participants, from 1. Writes a
+  /// 64-bit mask of these numbers, and then the byte strings in the order of their numbers, without
+  /// lengths.
   package mutating func append(table: [Int: [UInt8]]) {
     append(bigEndian: ParticipantSet(table.keys).bits)
     for (_, bytes) in table.sorted(by: { $0.key < $1.key }) { self += bytes }
@@ -90,7 +93,7 @@ func labelled(_ label: String, _ parts: [UInt8]...) -> [UInt8] {
 ///
 /// `SecretBytes` is for keys: its locked memory is too small for updates, and each access copies.
 final class WipedBytes: @unchecked Sendable, CustomReflectable {
-  /// Only `deinit` changes them.
+  /// The secret bytes. Only `deinit` changes them.
   private(set) var bytes: [UInt8]
 
   init(_ bytes: consuming [UInt8]) { self.bytes = bytes }

@@ -1,14 +1,17 @@
 import Base
 
-/// What a site has accepted. Its participant refuses orders and rosters that differ.
+/// What a site has accepted for a campaign of training: its terms and the other participants. The
+/// site's participant refuses a round that has other terms or other participants.
 public struct Consent: Equatable, Sendable {
   public var campaign: [UInt8]
   public var termsDigest: [UInt8]
   public var mode: Order.Mode
-  /// An order may ask for more participants, but not for fewer.
+  /// The smallest number of participants with whose training results the site lets its own be
+  /// summed. The coordinator may demand more for a round, but not fewer.
   public var minimumParticipants: Int
   public var weightCap: Int
-  /// Node keys by name.
+  /// The participants that the site has accepted: the public signing key of each one's daemon, by
+  /// name.
   public var participants: [String: [UInt8]]
 
   public init(
@@ -24,7 +27,8 @@ public struct Consent: Equatable, Sendable {
     self.participants = participants
   }
 
-  /// Returns the text that a participant signs to consent.
+  /// Returns the bytes that a participant signs to accept a campaign. They have the digest of the
+  /// campaign's terms, and the names and public keys of the accepted participants.
   public static func text(termsDigest: [UInt8], participants: [String: [UInt8]]) -> [UInt8] {
     var text = labelled("consent", termsDigest)
     for (name, key) in participants.sorted(by: { Roster.precedes($0.key, $1.key) }) {
@@ -34,7 +38,8 @@ public struct Consent: Equatable, Sendable {
     return text
   }
 
-  /// Returns eight groups of four hexadecimal digits, for people to compare.
+  /// Returns the fingerprint of a participant's public signing key, for people to compare: the
+  /// start of its SHA-256 in eight groups of four hexadecimal digits.
   public static func fingerprint(of nodeKey: [UInt8]) -> String {
     let digest = sha256(nodeKey)
     return (0..<8).map { digest.part($0, of: 2).hex }.joined(separator: " ")

@@ -12,9 +12,9 @@ struct Dealing: Sendable {
     let message: [UInt8]
   }
 
-  /// 32 bytes for each of the dealer's seeds.
+  /// The commitments to the dealer's seeds, 32 bytes each.
   let commitments: [UInt8]
-  /// In the order of the roster.
+  /// A delivery for each participant, in the order of the roster.
   let deliveries: [Delivery]
 
   var bytes: [UInt8] { deliveries.reduce(into: commitments) { $0 += $1.bytes } }
@@ -62,7 +62,7 @@ extension Dealing {
     )
   }
 
-  /// The way of a delivery.
+  /// The dealer and the recipient of a delivery.
   struct Route {
     let roster: Roster
     let dealer: Int
@@ -109,7 +109,8 @@ extension Dealing.Delivery {
       .badSignature, "\(dealer.name) has not signed this share message for this roster")
   }
 
-  /// Returns nil if the text does not open, or if its shares have other digests.
+  /// Decrypts the seed and the shares. Returns nil if the text does not open, or if its shares have
+  /// other digests.
   func open(
     _ route: Dealing.Route, kemSeed: WipedBytes, _ cryptography: any SumCryptography
   ) -> (seed: WipedBytes?, shares: [WipedBytes])? {

@@ -22,16 +22,18 @@ func require(
   if !condition { throw FederationError(reason, text()) }
 }
 
-/// A participant that did not follow the protocol.
+/// A report that a participant did not follow the protocol of a round.
 public struct Fault: Equatable, Sendable {
   public let participant: String
   public let reason: Reason
-  /// The participant that claims the fault; it may lie. Nil if the coordinator saw the fault
+  /// The participant that claims the fault, which may lie, or nil if the coordinator saw the fault
   /// itself.
   public var reporter: String?
 }
 
-/// Bugs for the simulator that changes of inputs and outputs cannot imitate.
+/// Deliberate bugs that can be switched on in the protocol that sums the participants' training
+/// results, to prove that the simulator finds them. They lie inside the protocol's code, because
+/// the simulator cannot imitate them by changing messages.
 package enum SumMutant: Sendable {
   case opensAllSeeds, savesWithoutSum, addsRepeatedUpload, acceptsLateUpload, closesWithTooFew
 }

@@ -1,10 +1,14 @@
 import Base
 
-/// What the coordinator asks of all participants in one round. Every value of this type is valid.
+/// The message with which the coordinator starts a round of federated training. It names the
+/// campaign, the round and the model, and sets the limits for summing the participants' results.
+/// The initializers reject invalid values.
 public struct Order: Equatable, Sendable {
+  /// Whether the coordinator sees only the sum of the updates, or each update.
   public enum Mode: UInt8, Sendable {
     case secure = 1
-    /// The coordinator sees each update, for a median or a trimmed mean.
+    /// The coordinator sees each participant's update unmasked, as a median or a trimmed mean
+    /// requires.
     case plain = 2
   }
 
@@ -27,7 +31,10 @@ public struct Order: Equatable, Sendable {
   public let bytes: [UInt8]
   public let digest: [UInt8]
 
-  /// - Parameter invited: the number of invited participants. It sets the fraction bits.
+  /// Creates the message that starts a round of federated training, and throws if a value is out of
+  /// range. `parameters` and `statistics` are the numbers of values that each participant uploads.
+  /// The values are summed as fixed-point numbers, whose precision follows from `normBound` and the
+  /// number of `invited` participants.
   public init(
     mode: Mode, minimumParticipants: Int, invited: Int, campaign: [UInt8], round: Int,
     parameters: Int,
@@ -85,16 +92,20 @@ public struct Order: Equatable, Sendable {
     try checkSum(of: minimumParticipants)
   }
 
-  /// Whether the participants only judge the model and sum their figures, without training.
+  /// Whether this round ends a stage of training: the participants do not train, but only measure
+  /// the stage's final model and sum their measurements.
   public var isClosing: Bool { parameters == 0 }
 
-  /// The length of the message that carries an upload.
+  /// The length in bytes of the message in which a participant uploads its update and statistics.
   public var uploadBytes: Int { SumMessage.headerBytes + vectorBytes }
 
-  /// Returns the value for ``modelDigest``, from the SHA-256 of the parameters.
+  /// Returns the digest by which the coordinator names the starting point of a round of training
+  /// (``modelDigest``). It covers the SHA-256 of the parameters (`model`), the index of the stage,
+  /// and the number of rounds that the stage has completed (`position`).
   ///
-  /// Stage and position set the learning rate. If they could differ between the participants of a
-  /// sum, a coordinator could make all updates but one nearly zero.
+  /// Stage and position set the learning rate. If they could differ between participants, a
+  /// coordinator could make the parameter changes of all but one nearly zero, and read that one
+  /// from the sum.
   public static func digest(model: [UInt8], stage: UInt32, position: UInt32) -> [UInt8] {
     var bytes = model
     bytes.append(bigEndian: stage)
@@ -102,7 +113,7 @@ public struct Order: Equatable, Sendable {
     return sha256(bytes)
   }
 
-  /// Returns the SHA-256 of parameters.
+  /// Returns the SHA-256 of a network's parameters as float32 bytes.
   public static func digest(of parameters: [Float]) -> [UInt8] {
     var hasher = SHA256Hasher()
     parameters.withUnsafeBytes { hasher.update($0) }
@@ -110,7 +121,7 @@ public struct Order: Equatable, Sendable {
   }
 
   var vectorBytes: Int { 4 * (parameters + statistics) }
-  /// 2^f
+  /// The fixed-point number that stands for 1: 2 to the power of `fractionBits`.
   var unit: Double { Double(sign: .plus, exponent: fractionBits, significand: 1) }
 
   /// Checks that this many participants are enough, and that their sum cannot overflow.
@@ -125,7 +136,8 @@ public struct Order: Equatable, Sendable {
       "a sum of \(participants) participants with \(fractionBits) fraction bits can overflow")
   }
 
-  /// max(m, t): the least number of updates in a sum.
+  /// Returns the least number of updates in a sum: the larger of the order's minimum (m) and the
+  /// threshold (t).
   func quorum(of participants: Int) -> Int {
     max(minimumParticipants, Roster.threshold(of: participants))
   }

@@ -2,7 +2,7 @@ import Base
 
 /// Computes a participant's answer to one request.
 struct ParticipantTurn {
-  /// `next` is nil if the state stays as it is.
+  /// The participant's next state, or nil if it stays as it is, and the action to perform.
   typealias Answer = (next: SumParticipant.State?, action: SumParticipant.Action)
 
   let state: SumParticipant.State
@@ -10,8 +10,8 @@ struct ParticipantTurn {
   let request: SumMessage
   let context: SumParticipant.Context
 
-  /// Returns nil if the participant has nothing to say: it still trains, has passed this step, or
-  /// holds no shares.
+  /// Returns the answer, or nil if the participant has nothing to say: it still trains, has passed
+  /// this step, or holds no shares.
   func answer() throws(FederationError) -> Answer? {
     if request.kind == .join && request.session > session { return try join() }
     try require(
@@ -58,7 +58,8 @@ struct ParticipantTurn {
     case .trained(let trained): vector = trained
     case .joined(let joined), .shared(let joined, _): vector = joined.vector
     case .uploaded, .agreed:
-      // M1: the difference of two sums would reveal an update.
+      // Invariant M1: an update goes into one session only, because the difference of two sums
+      // would reveal it.
       throw FederationError(.updateSpent, "the update was uploaded in session \(session)")
     }
     let kemSeed = WipedBytes(context.entropy.bytes(SumLength.seed))
@@ -79,7 +80,7 @@ struct ParticipantTurn {
       roster[own].nodeKey == nodeKey && joined.answer.starts(with: roster[own].kemKey),
       .notInRoster, "the roster has other keys for \(context.name)")
     for entry in roster.entries {
-      // M5
+      // Invariant M5: refuse participants that this site has not accepted.
       try require(
         entry.name == context.name || context.consent.participants[entry.name] == entry.nodeKey,
         .unknownParticipant, "this site has not accepted \(entry.name) with this key")
@@ -126,7 +127,8 @@ struct ParticipantTurn {
     return (.uploaded(roster, shares: .joined(shares), masked: masked), send(masked))
   }
 
-  /// `open` repeats the counted set, because the coordinator waits for only t signatures.
+  /// Answers the requests `agree` and `open`. `open` repeats the counted set, because the
+  /// coordinator waits for only t signatures.
   private func agreeOrOpen(
     _ roster: Roster, _ shares: WipedBytes
   ) throws(FederationError) -> Answer {
@@ -139,7 +141,7 @@ struct ParticipantTurn {
     var next: SumParticipant.State?
     let signature: [UInt8]
     if case .agreed(_, _, let signed, let saved) = state {
-      // M2
+      // Invariant M2: sign only one counted set for each roster.
       try require(counted == signed, .otherSet, "the participant has signed another counted set")
       signature = saved
     } else {
@@ -158,7 +160,7 @@ struct ParticipantTurn {
     for (participant, signature) in signatures {
       try roster.checkAgreement(signature, of: participant, to: counted, context.cryptography)
     }
-    // M3
+    // Invariant M3: give only the shares that this counted set needs.
     let given = roster.pairs.enumerated().filter {
       counted.needs($0.element) || context.mutant == .opensAllSeeds
     }

@@ -1,7 +1,10 @@
 import Base
 
-/// The participants of a session and their keys. They have the numbers 1 to n, in order of names.
+/// The participants, with their public keys, of one attempt (a session) to sum the training results
+/// of a round securely. They have the numbers 1 to n, in the order of their names.
 package struct Roster: Sendable {
+  /// One participant of an attempt to sum training results securely: its name, its lasting public
+  /// signing key, and the signed encryption key that it has made for this attempt.
   package struct Entry: Equatable, Sendable {
     package let name: String
     let nodeKey: [UInt8]
@@ -56,7 +59,9 @@ package struct Roster: Sendable {
     digest = sha256(bytes)
   }
 
-  /// Checks all but the participants' keys and signatures.
+  /// Decodes the list of the participants in a secure sum. Throws if the list is malformed, has too
+  /// few or too many participants, or belongs to another round than `order` starts. It does not
+  /// verify the participants' keys and signatures.
   package init(bytes: [UInt8], order: Order) throws(FederationError) {
     var reader = Reader(bytes)
     try require(try reader.bytes(5) == Self.magic, .badRoster, "the version is unknown")
@@ -80,14 +85,15 @@ package struct Roster: Sendable {
     digest = sha256(bytes)
   }
 
-  /// t: two thirds, rounded up.
+  /// Returns the threshold t that unmasks a sum: two thirds of the participants, rounded up.
   static func threshold(of participants: Int) -> Int { (2 * participants + 2) / 3 }
 
   static func precedes(_ left: String, _ right: String) -> Bool {
     left.utf8.lexicographicallyPrecedes(right.utf8)
   }
 
-  /// Only printable ASCII: names appear in logs, and equal strings must have equal bytes.
+  /// Returns whether a name is valid: 1 to 255 printable ASCII characters. Names appear in logs,
+  /// and equal strings must have equal bytes.
   static func isName(_ name: String) -> Bool {
     (1...255).contains(name.utf8.count) && name.utf8.allSatisfy { (0x21...0x7E).contains($0) }
   }
@@ -113,6 +119,9 @@ package struct Roster: Sendable {
 
   var pairs: [Pair] { numbers.flatMap(pairs(of:)) }
 
+  /// Returns the bytes that a participant signs to take part in an attempt to sum a round's
+  /// training results. `session` is the number of the attempt, and `kemKey` the public encryption
+  /// key that the participant has made for it.
   package static func joinText(
     order: Order, session: Int, name: String, kemKey: [UInt8]
   ) -> [UInt8] {
@@ -122,6 +131,8 @@ package struct Roster: Sendable {
     return text + kemKey
   }
 
+  /// Returns the bytes that a participant signs to confirm that the secure sum of a round contains
+  /// the training results of exactly the participants in `counted`.
   package func countedText(_ counted: ParticipantSet) -> [UInt8] {
     labelled("counted", digest, counted.bytes)
   }
@@ -137,7 +148,8 @@ package struct Roster: Sendable {
   }
 }
 
-/// Participants of a roster: bit u - 1 stands for participant u.
+/// A set of participants of a secure sum, as a bit mask. Participants have the numbers 1 to 64 of
+/// their ``Roster``, and bit u - 1 stands for participant u.
 package struct ParticipantSet: Hashable, Sendable {
   package let bits: UInt64
 

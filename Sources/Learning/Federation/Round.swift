@@ -1,33 +1,41 @@
 import Base
 
-/// The coordinator's side of one round: objections, sessions and the result.
+/// The coordinator's state machine for one round of federated training. It collects the
+/// participants' objections to the present model, and combines their changes of the parameters into
+/// one result. If a participant fails early, it starts another attempt without that participant.
 ///
 /// It has no clock, disk or socket. The caller offers each participant ``request(for:)`` until the
 /// participant has answered, so lost messages and restarts need no further handling.
 public struct Round: Sendable {
+  /// How a round combines the participants' updates.
   public enum Aggregation: Equatable, Sendable {
     case secure, median
-    /// The mean without this many largest and smallest values.
+    /// Combines the updates by each parameter's mean without this many largest and smallest values.
     case trimmed(Int)
 
     public var mode: Order.Mode { self == .secure ? .secure : .plain }
   }
 
+  /// The step that a round has reached.
   public enum Phase: String, Sendable {
     case ordered, training, joining, sharing, uploading, agreeing, opening
     case done, failed, rolledBack
   }
 
+  /// How a round has ended.
   public enum Outcome: Equatable, Sendable {
     case done(Aggregate)
     case failed(FederationError)
-    /// The participants object to the model of this order.
+    /// The round ends without a result, because enough participants object to its common model.
     case rolledBack
   }
 
-  /// One wait. No two waits of a round are equal.
+  /// Names one wait for the participants' answers in a round of training: the step whose time limit
+  /// applies, and the number of the attempt to sum their results. No two waits of a round have
+  /// equal timers.
   public struct Timer: Hashable, Sendable {
-    /// The time limit of the terms that applies.
+    /// The steps of a round of training for which the campaign's terms set a time limit: the
+    /// training itself, and the five steps of summing its results.
     public enum Limit: String, Sendable {
       case training, join, share, upload, agree, open
     }
@@ -36,23 +44,25 @@ public struct Round: Sendable {
     public let session: Int
   }
 
-  /// The caller has authenticated the names.
+  /// An input to a round. The caller must have authenticated the participants' names.
   public enum Event: Sendable {
-    /// A participant has judged the model of the order. Only its first verdict counts.
+    /// A participant has judged the round's common model, and may object to it. Only its first
+    /// verdict counts.
     case verdict(from: String, objects: Bool)
     case message(from: String, [UInt8])
-    /// The round no longer waits for this participant. If it has uploaded, it stays counted.
+    /// A participant has left the round, which no longer waits for it. If it has uploaded its
+    /// update, that update stays in the sum.
     case withdrew(String)
     case expired(Timer)
   }
 
-  /// The caller performs actions in their order.
+  /// Something that the caller must do for a round. It performs the actions in their order.
   public enum Action: Equatable, Sendable {
     /// Write and synchronize a ``SavedRound`` before answering the call or offering a request.
     case save
     case fault(Fault)
     case entered(Phase)
-    /// Replaces the last timer.
+    /// Start this timer in place of the previous one, and report its end as the event `expired`.
     case startTimer(Timer)
     case ended(Outcome)
   }
@@ -66,7 +76,8 @@ public struct Round: Sendable {
   }
 
   public let order: Order
-  /// Node keys by name.
+  /// The participants that the coordinator has invited to this round of training: the public
+  /// signing key of each, by name.
   public let invited: [String: [UInt8]]
   public package(set) var session = 1
   public internal(set) var faults: [Fault] = []
@@ -75,7 +86,7 @@ public struct Round: Sendable {
   /// The participants of this session in order of names. Each further session has fewer.
   var participants: [String]
   var withdrawn: Set<String> = []
-  /// True for a participant that objects.
+  /// The verdicts by name; true means that the participant objects.
   var verdicts: [String: Bool] = [:]
   var state = State.joining([:])
   package var cryptography: any SumCryptography = StandardCryptography()
@@ -85,7 +96,12 @@ public struct Round: Sendable {
     var mutant: SumMutant? { nil }
   #endif
 
-  /// - Parameter mayRollBack: whether there is an earlier model. If not, objections are only noted.
+  /// Starts a round of training with the `invited` participants, whose public signing keys are
+  /// given by name. Throws if their number, a name or a key is invalid, or if `order` does not suit
+  /// `aggregation`.
+  ///
+  /// `mayRollBack` says whether an earlier model exists, to which the campaign can return if
+  /// participants object to the present one. If not, their objections are only recorded.
   public init(
     order: Order, invited: [String: [UInt8]], aggregation: Aggregation, mayRollBack: Bool
   ) throws(FederationError) {
@@ -118,7 +134,7 @@ public struct Round: Sendable {
     }
   }
 
-  /// The current wait; nil if the round has ended.
+  /// The timer of the step that the round now waits for, or nil if the round has ended.
   public var timer: Timer? {
     let limit: Timer.Limit? =
       switch phase {
@@ -138,10 +154,12 @@ public struct Round: Sendable {
 
   public var objectors: [String] { verdicts.filter(\.value).keys.sorted() }
 
-  /// The participants whose answers are missing in this phase.
+  /// The names of the participants whose answers the coordinator still awaits in the current step
+  /// of the round.
   public var awaited: [String] { participants.filter(awaits) }
 
-  /// Returns what a participant must answer now; nil if it is not awaited.
+  /// Returns the message that a participant must answer now, or nil if the round does not wait for
+  /// it.
   public func request(for name: String) -> [UInt8]? {
     guard participants.contains(name), awaits(name) else { return nil }
     let request: (kind: SumMessage.Kind, body: [UInt8])? =
@@ -154,7 +172,8 @@ public struct Round: Sendable {
     return request.map { SumMessage.bytes($0.kind, order: order, session: session, body: $0.body) }
   }
 
-  /// If it throws, the round is unchanged. A repeated event gives no actions.
+  /// Applies an event, and returns the actions that the caller must perform. A repeated event gives
+  /// no actions. If this throws, the round is unchanged.
   public mutating func step(_ event: Event) throws(FederationError) -> [Action] {
     let before = (phase: phase, timer: timer, faults: faults.count)
     let isChanged = try apply(event)
@@ -191,7 +210,7 @@ public struct Round: Sendable {
     return key
   }
 
-  /// Returns whether the saved state has changed.
+  /// Applies an event, and returns whether the state to save has changed.
   private mutating func apply(_ event: Event) throws(FederationError) -> Bool {
     switch event {
     case .verdict(let name, let objects):

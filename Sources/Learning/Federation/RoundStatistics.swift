@@ -1,9 +1,11 @@
-/// The figures that are summed together with the updates: one participant's, or their sums.
+/// The figures of a round of federated training, such as the loss and the numbers of pictures:
+/// those of one participant, or the sums of all. Participants upload them with their parameter
+/// changes, so both are summed together.
 public struct RoundStatistics: Equatable, Sendable {
-  /// The result of queries with held-out pictures.
+  /// The retrieval quality that queries with held-out pictures have measured.
   public struct Precision: Equatable, Sendable {
     public var queries: Int
-    /// The sum of their average precisions at 100.
+    /// The sum of the queries' average precisions over their first 100 results.
     public var sum: Double
 
     public init(queries: Int, sum: Double) {
@@ -11,17 +13,18 @@ public struct RoundStatistics: Equatable, Sendable {
       self.sum = sum
     }
 
-    /// mAP@100; nil without queries.
+    /// The mean average precision at 100 (mAP@100), or nil if there were no queries.
     public var mean: Double? { queries > 0 ? min(1, sum / Double(queries)) : nil }
 
-    /// More than 4096 queries count as 4096 with the same mean.
+    /// The two statistics to send: the number of queries and their scaled sum. More than 4096
+    /// queries count as 4096 with the same mean.
     fileprivate var values: [Double] {
       let count = Double(min(queries, 4096))
       return [count, (mean ?? 0) * count * RoundStatistics.unit]
     }
   }
 
-  /// The sum of 64 statistics of this size fits in 32 bits.
+  /// The largest value of a statistic. The sum of 64 such values fits in 32 bits.
   static let maximum = 1 << 26 - 1
   /// The number of statistics before those of the classes.
   static let leading = 6
@@ -30,17 +33,20 @@ public struct RoundStatistics: Equatable, Sendable {
   static let normUnit = 1024.0
   private static let trailing = 3
   private static let unit = 4096.0
-  /// A loss can be negative, a statistic cannot.
+  /// The amount added to a loss, because a loss can be negative and a statistic cannot.
   private static let lossOffset = 4096.0
 
-  /// The number of pictures, but at most the weight cap.
+  /// The weight of a participant's parameter change in the round's mean: its number of training
+  /// pictures, but at most the campaign's `weight_cap`. In the result of a round, this is the sum
+  /// of all weights.
   public var weight: Int
   public var steps: Int
-  /// The mean training loss. In an aggregate: the mean of the participants' losses.
+  /// The mean training loss of a participant in one round. In the combined result of a round, this
+  /// is the mean of the participants' losses.
   public var loss: Double
   public var clean: Precision
   public var attacked: Precision
-  /// The number of pictures of each class.
+  /// The number of training pictures of each class.
   public var pictures: [Int]
 
   public init(
@@ -69,11 +75,13 @@ public struct RoundStatistics: Equatable, Sendable {
       pictures: Array(sums[Self.leading..<end]))
   }
 
-  /// Returns R for an order.
+  /// Returns how many integers of statistics a participant uploads with its parameter change, if
+  /// the campaign has this many classes.
   public static func count(classes: Int) -> Int { leading + classes + trailing }
 
-  /// One participant's statistics, clamped to their range. ``SumParticipant`` fills in norm and
-  /// clipping.
+  /// One participant's statistics as the 32-bit integers that it uploads, clamped to their range.
+  /// Two places are still 0: ``SumParticipant`` fills in the length of the parameter change, and
+  /// whether that change was scaled down.
   public var words: [UInt32] {
     var values = [Double(weight), Double(steps), 0, 0] + clean.values
     values += pictures.map { Double($0) }
@@ -86,29 +94,33 @@ public struct RoundStatistics: Equatable, Sendable {
   }
 }
 
-/// The result of a round.
+/// The result of a round: the combined update, who has contributed to it, and the summed
+/// statistics.
 public struct Aggregate: Equatable, Sendable {
-  /// The weighted mean, the median or the trimmed mean of the updates: [P].
+  /// The weighted mean, the median or the trimmed mean of the updates, with one value for each
+  /// parameter.
   public let mean: [Float]
-  /// The participants whose updates it contains, in order of names.
+  /// The names of the participants whose updates are in this result, in sorted order.
   public let counted: [String]
   package let statisticSums: [UInt32]
 
-  /// Participants state these figures themselves, and the coordinator cannot check them.
+  /// The sums of the participants' statistics. Participants state these figures themselves, and the
+  /// coordinator cannot check them.
   public var statistics: RoundStatistics {
     RoundStatistics(sums: statisticSums, participants: counted.count)
   }
 
-  /// The mean norm of the updates before clipping.
+  /// The mean Euclidean norm of the participants' updates before they were clipped.
   public var meanNorm: Double {
     Double(statisticSums[RoundStatistics.normIndex]) / RoundStatistics.normUnit
       / Double(counted.count)
   }
 
-  /// The number of updates that were clipped.
+  /// The number of participants' updates that were scaled down to the round's norm bound.
   public var clipped: Int { min(counted.count, Int(statisticSums[RoundStatistics.clippedIndex])) }
 
-  /// Returns twice the mean norm, but within a factor of two of the last bound.
+  /// Returns the norm to which the next round clips updates: twice this round's mean norm, but
+  /// within a factor of two of the `last` bound.
   public func nextNormBound(after last: Float) -> Float {
     let bound = min(max(Float(2 * meanNorm), last / 2), last * 2)
     return min(max(bound, Order.normBounds.lowerBound), Order.normBounds.upperBound)

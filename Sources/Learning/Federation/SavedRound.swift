@@ -2,11 +2,14 @@ import Base
 import LearningMessages
 import Messages
 
-/// The state of a round, which must be saved in one piece (C1). It has no unmasked update of a
-/// single participant.
+/// The coordinator's state of a ``Round`` of training, in the form that is written to disk. It must
+/// be saved in one write (invariant C1 of docs/design/federation.md). It never has the unmasked
+/// training result of a single participant.
 public struct SavedRound: Equatable, Sendable {
   public var state: StoredRound
-  /// The masked sum, or the result. It is too large for a message.
+  /// The sum of the participants' parameter changes so far, still hidden under their random masks;
+  /// or the combined change once the round is done. It is kept apart from `state` because it is too
+  /// large for a protobuf message.
   public var vector: [UInt8]
 
   public init(state: StoredRound, vector: [UInt8]) { (self.state, self.vector) = (state, vector) }
@@ -41,6 +44,7 @@ public struct SavedRound: Equatable, Sendable {
     }
   }
 
+  /// Rebuilds the round from this saved state. Throws if the state is inconsistent.
   public func restored() throws(FederationError) -> Round {
     let order = try Order(bytes: state.order)
     var round = try Round(

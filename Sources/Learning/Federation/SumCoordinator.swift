@@ -23,15 +23,17 @@ struct SumCoordinator: Sendable {
 
   let order: Order
   let roster: Roster
-  /// From `sharing` to `opening`. Each phase fills one table, and later phases only read it.
+  /// The phase, from `sharing` to `opening`. Each phase fills one table, and later phases only read
+  /// it.
   private(set) var phase = Round.Phase.sharing
   private var dealings: [Int: Dealing] = [:]
-  /// H(y) of each upload. Invariant: `sum` contains exactly these uploads (C1).
+  /// The SHA-256 of each upload. Invariant: `sum` contains exactly these uploads (C1).
   private var uploads: [Int: [UInt8]] = [:]
-  /// Empty before the first upload.
+  /// The sum of the masked uploads; empty before the first one.
   private var sum: [UInt8] = []
   private var signatures: [Int: [UInt8]] = [:]
-  /// Invariant: all these shares have the digests that their dealers announced.
+  /// The shares that each participant has opened. Invariant: all have the digests that their
+  /// dealers announced.
   private var openings: [Int: [UInt8]] = [:]
   /// Participants that refused a share message or gave a wrong share. They are not asked again.
   private var dismissed: Set<Int> = []
@@ -123,11 +125,11 @@ struct SumCoordinator: Sendable {
     message.body.withUnsafeBytes { hasher.update($0) }
     let digest = hasher.finalize()
     if let first = uploads[participant] {
-      // C2
+      // Invariant C2: add a participant's upload only once.
       try require(first == digest, .otherUpload, "another upload arrived before")
       guard mutant == .addsRepeatedUpload else { return [] }
     }
-    // C3
+    // Invariant C3: accept no new upload after the counted set is announced.
     try require(
       phase == .uploading && !dismissed.contains(participant) || mutant == .acceptsLateUpload,
       .tooLate,
@@ -137,7 +139,8 @@ struct SumCoordinator: Sendable {
     return [.save]
   }
 
-  /// The participant drops out. A new session is impossible, because others may have uploaded (M1).
+  /// Drops a participant that has refused a share message. A new session is impossible, because
+  /// others may have uploaded (M1).
   private mutating func accept(
     refusal message: SumMessage, from participant: Int
   ) throws(FederationError) -> [Action] {
@@ -168,7 +171,7 @@ struct SumCoordinator: Sendable {
     return [.save]
   }
 
-  /// Throws the reason if the round has failed.
+  /// Ends the current phase. Throws the reason if the round has failed.
   private mutating func close(_ mutant: SumMutant?) throws(FederationError) -> [Action] {
     let needed = roster.threshold
     switch phase {
@@ -219,7 +222,7 @@ struct SumCoordinator: Sendable {
 }
 
 extension Order {
-  /// C4
+  /// Throws if too few participants have uploaded for the sum to be used (invariant C4).
   func checkQuorum(_ uploads: Int, of participants: Int, _ mutant: SumMutant?)
     throws(FederationError)
   {

@@ -1,21 +1,22 @@
 import Base
 import Secrets
 
-/// The public-key operations of a session. The simulator replaces them with fast imitations.
+/// The public-key operations that a secure sum needs. The simulator replaces them with fast
+/// imitations.
 public protocol SumCryptography: Sendable {
-  /// Returns the public key, 65 bytes.
+  /// Returns the public node key, 65 bytes, for a private key.
   func nodeKey(of secret: SecretBytes) throws(FederationError) -> [UInt8]
-  /// Returns 64 bytes.
+  /// Signs a text with a private node key, and returns the signature of 64 bytes.
   func sign(_ text: [UInt8], with secret: SecretBytes) throws(FederationError) -> [UInt8]
   func isValid(_ signature: [UInt8], for text: [UInt8], nodeKey: [UInt8]) -> Bool
-  /// Returns the public key, 1216 bytes, for a seed of 32 bytes.
+  /// Derives a KEM key pair from a seed of 32 bytes, and returns its public key of 1216 bytes.
   func kemKey(seed: [UInt8]) throws(FederationError) -> [UInt8]
-  /// Returns 1136 bytes more than `text` has.
+  /// Encrypts a text for the holder of a KEM key. The result is 1136 bytes longer than `text`.
   func seal(_ text: [UInt8], to kemKey: [UInt8], info: [UInt8]) throws(FederationError) -> [UInt8]
   func open(_ sealed: [UInt8], seed: [UInt8], info: [UInt8]) -> [UInt8]?
 }
 
-/// Lengths in bytes.
+/// The lengths, in bytes, of the keys, signatures and seeds of the secure sum.
 package enum SumLength {
   package static let nodeKey = 65
   package static let signature = 64
@@ -26,7 +27,8 @@ package enum SumLength {
   static let shareDigest = 16
 }
 
-/// ECDSA with P-256 and SHA-256; HPKE (RFC 9180) with X-Wing, HKDF-SHA256 and AES-256-GCM.
+/// The real cryptography of the secure sum: ECDSA with P-256 and SHA-256 for signatures, and HPKE
+/// (RFC 9180) with X-Wing, HKDF-SHA256 and AES-256-GCM for sealing.
 public struct StandardCryptography: SumCryptography {
   public init() {}
 

@@ -1,17 +1,22 @@
 import Base
 
-/// A request of the coordinator, or a participant's answer of the same kind.
+/// A message of the protocol that sums the participants' parameter changes after a round of
+/// training: a request of the coordinator, or a participant's answer to it.
 ///
 /// Daemons pass its bytes on without reading them.
 public struct SumMessage: Sendable {
+  /// The step to which a message belongs, in the protocol that sums the participants' parameter
+  /// changes (docs/design/federation.md, section 3.5).
   package enum Kind: UInt8, Sendable {
     case join = 1
     case share, upload, agree, open
-    /// Answers `upload` if a share message is bad.
+    /// A participant's answer to an `upload` request if the shares from another participant are
+    /// invalid.
     case refuse
   }
 
-  /// The limit for all messages but uploads. It suffices for 64 participants.
+  /// The size limit for the messages that sum a round's training results, except for the uploads of
+  /// the results themselves. It suffices for 64 participants.
   public static let maximumBytes = 320 << 10
   static let headerBytes = 37
 
@@ -19,7 +24,8 @@ public struct SumMessage: Sendable {
   package let session: Int
   package let body: ArraySlice<UInt8>
 
-  /// Reads a message that belongs to `order`.
+  /// Decodes a message of the secure sum. Throws if it is malformed, or does not belong to the
+  /// round that the coordinator has started with `order`.
   package init(_ bytes: [UInt8], order: Order) throws(FederationError) {
     var reader = Reader(bytes)
     guard let kind = Kind(rawValue: try reader.byte()) else {
@@ -39,6 +45,9 @@ public struct SumMessage: Sendable {
       "there is no session \(session)")
   }
 
+  /// Encodes a message of the protocol that sums a round's training results: its kind, the digest
+  /// of the `order` that has started the round, the number of the attempt (`session`), and the
+  /// body.
   package static func bytes(
     _ kind: Kind, order: Order, session: Int, body: [UInt8] = []
   ) -> [UInt8] {

@@ -1,13 +1,16 @@
 import Base
 
-/// A participant's side of the rounds of one campaign. It has no clock, disk or socket.
+/// A participant's state machine for the rounds of one campaign. It answers the coordinator's
+/// requests, and masks the site's training result if the campaign uses a secure sum. It has no
+/// clock, disk or socket.
 ///
-/// M1 to M5 are the invariants of docs/design/federation.md.
+/// The names M1 to M5 in its code are the invariants of docs/design/federation.md.
 public struct SumParticipant: Sendable {
-  /// What a participant needs beside its saved state.
+  /// What a participant's state machine needs besides its saved state: its name and private key,
+  /// what its site has accepted of the campaign, random bytes, and the public-key operations.
   public struct Context: Sendable {
     public var name: String
-    /// The scalar of the node key.
+    /// The private key with which the participant's daemon signs its messages, as a P-256 scalar.
     public var nodeSecret: SecretBytes
     public var consent: Consent
     public var entropy: any Entropy
@@ -34,30 +37,35 @@ public struct SumParticipant: Sendable {
     }
   }
 
+  /// An input to a participant's side of a round.
   public enum Event: Sendable {
-    /// Starts a round and wipes the last one. The caller checks the model, P and R.
+    /// An order starts a new round and wipes the last one. The caller must have checked the model,
+    /// and the order's numbers of parameters and statistics.
     case order(Order)
-    /// The result of the training, with ``RoundStatistics/words``. Only the first one of a round
-    /// counts.
+    /// The training has produced this update, with the statistics of ``RoundStatistics/words``.
+    /// Only the first such event of a round counts.
     case trained(update: [Float], statistics: [UInt32])
-    /// The bytes of ``Round/request(for:)``. A repeated request gets the same answer.
+    /// The coordinator has sent a request, as made by ``Round/request(for:)``. A repeated request
+    /// gets the same answer.
     case request([UInt8])
     /// Wipes all secrets. The participant takes no further part in this round.
     case wipe
   }
 
-  /// The caller performs actions in their order.
+  /// Something that the caller must do for the participant. It performs the actions in their order.
   public enum Action: Equatable, Sendable {
-    /// Write and synchronize ``SumParticipant/bytes``. If that fails, return to the value before
-    /// the step and send nothing (M4).
+    /// Write ``SumParticipant/bytes`` to disk and flush them. If that fails, return to the value
+    /// before the step and send nothing (invariant M4).
     case save
     case send([UInt8])
-    /// A message of ``Order/uploadBytes`` bytes.
+    /// Upload this message, which has the update and is ``Order/uploadBytes`` long, to the
+    /// coordinator.
     case upload([UInt8])
   }
 
-  /// In plain mode a participant stays `joined`, because the coordinator may ask for the update
-  /// again.
+  /// The step that a participant has reached in the current round of training. If the campaign
+  /// sends results unmasked (``Order/Mode/plain``), the step stays `joined` after the upload,
+  /// because the coordinator may ask for the result again.
   public enum Stage: String, Sendable {
     case idle, ordered, trained, joined, shared, uploaded, agreed
   }
@@ -88,13 +96,14 @@ public struct SumParticipant: Sendable {
     case agreed(Roster, shares: WipedBytes, counted: ParticipantSet, signature: [UInt8])
   }
 
-  /// Invariant: nil only if the state is `idle`. Its round never falls.
+  /// The last accepted order. Invariant: nil only if the state is `idle`. Its round never falls.
   var lastOrder: Order?
   var state = State.idle
 
   public init() {}
 
-  /// The order of the current round; nil if the participant is idle.
+  /// The coordinator's message that has started the current round of training, or nil if the
+  /// participant is in no round.
   public var order: Order? { stage == .idle ? nil : lastOrder }
 
   public var stage: Stage {
@@ -109,13 +118,15 @@ public struct SumParticipant: Sendable {
     }
   }
 
-  /// The counted set that this participant has signed.
+  /// The names of the participants whose training results are in the round's sum, as this
+  /// participant has confirmed them with its signature. It is nil until the participant has signed.
   public var counted: [String]? {
     guard case .agreed(let roster, _, let counted, _) = state else { return nil }
     return roster.names(of: counted)
   }
 
-  /// If it throws, the participant is unchanged.
+  /// Applies an event, and returns the actions that the caller must perform. If this throws, the
+  /// participant is unchanged.
   public mutating func step(
     _ event: Event, _ context: Context
   ) throws(FederationError) -> [Action] {
@@ -149,7 +160,7 @@ public struct SumParticipant: Sendable {
 extension SumParticipant {
   private static let magic = Array("SFSM".utf8) + [1]
 
-  /// The state to save. It contains secrets: zero it after writing.
+  /// The participant's state, encoded for saving. It contains secrets: zero it after writing.
   public var bytes: [UInt8] {
     var bytes = Self.magic
     bytes.append(short: stage.rawValue)

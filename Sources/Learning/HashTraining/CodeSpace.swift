@@ -1,7 +1,7 @@
 import Base
 import Foundation
 
-/// Why a list of classes is invalid.
+/// The reason why the file of a code space, which lists its classes, cannot be used.
 public enum CodeSpaceError: Error, Sendable, Equatable, CustomStringConvertible {
   case unreadable(path: String, reason: String)
   case malformed(String)
@@ -14,27 +14,30 @@ public enum CodeSpaceError: Error, Sendable, Equatable, CustomStringConvertible 
   }
 }
 
-/// A list of classes with fixed codewords. Codes of networks that are trained with the same list
-/// can be compared.
+/// A list of classes, each with a fixed hash code (its codeword) that networks learn to give the
+/// pictures of that class. Hash codes of networks that are trained with the same list can be
+/// compared.
 ///
 /// Entries are only appended: class i keeps codeword i forever
 /// (``DeepHash/ClassCodes/codeword(_:bits:)``).
 public struct CodeSpace: Sendable, Equatable, Codable {
   public struct Class: Sendable, Equatable, Codable {
     public var name: String
-    /// Training pictures of the class, as `SET/CLASS`.
+    /// The sources of this class's training pictures, each named `SET/CLASS`: a data set and a
+    /// class in it.
     public var pictures: [String]
   }
 
-  /// Stored with every code. If existing entries change, the list needs a new name.
+  /// The name of the code space, which is stored with every hash code. If existing classes change,
+  /// the code space needs a new name.
   public var name: String
   public var classes: [Class]
 
   private static let maximumFileBytes = 1 << 20
-  /// Number of codewords with 16 bits.
+  /// The largest number of classes: the number of codewords with 16 bits.
   static let maximumClasses = 256
 
-  /// Reads a file such as `Models/classes.json`.
+  /// Reads and checks a code space from a JSON file such as `Models/classes.json`.
   public init(path: String) throws(CodeSpaceError) {
     let bytes: [UInt8]
     do throws(DiskError) {

@@ -1,23 +1,25 @@
 import DeepHash
 import TrainingSteps
 
-/// A model file, usually in half precision, and how the reduced precision changed the codes.
+/// A model file whose parameters were converted to another precision, usually 16-bit floats, with a
+/// measurement of how the conversion has changed the hash codes of sample pictures.
 public struct CompactModel: Sendable {
-  /// The complete file.
+  /// The bytes of the complete model file in the chosen precision.
   public let bytes: [UInt8]
-  /// Number of compared pictures.
+  /// The number of pictures whose hash codes were compared before and after the conversion.
   public let pictures: Int
-  /// Indices of the pictures whose codes changed.
+  /// The indices of the compared pictures whose hash codes differ after the model's parameters were
+  /// converted to a lower precision.
   public let changed: [Int]
-  /// Largest change of a network output.
+  /// The largest absolute change of any network output, over the compared pictures, that converting
+  /// the model to a lower precision has caused.
   public let largestChange: Float
 
-  /// - Parameters:
-  ///   - precision: precision of the file.
-  ///   - set: pictures of the size of the network's input.
-  ///   - lanes: number of threads.
-  ///   - isCancelled: called between passes. If it returns true, the initializer throws a
-  ///     `CancellationError`.
+  /// Encodes a model in a lower precision, and compares its outputs before and after.
+  ///
+  /// `set` has pictures of the size of the network's input, and `lanes` is the number of threads.
+  /// `isCancelled` is called between passes; if it returns true, the initializer throws a
+  /// `CancellationError`.
   public init(
     _ model: ModelFile, precision: SafetensorsWriter.Precision = .half,
     comparedOn set: TrainingSet, lanes: Int, isCancelled: @Sendable () -> Bool = { false }

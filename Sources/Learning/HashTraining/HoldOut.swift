@@ -2,12 +2,14 @@ import Base
 
 /// Selects the pictures that a participant of a federation never trains on.
 public enum HoldOut {
-  /// The share that participants hold out.
+  /// The share of its patients that a participant keeps out of training, to judge models with.
   public static let participantShare = 0.1
 
-  /// Whether a picture is held out. The result does not depend on other pictures, so it stays the
-  /// same when a site adds pictures.
-  /// - Parameter key: the patient's id. If it is unknown, the SHA-256 of the file.
+  /// Returns whether a picture is held out from training. The result does not depend on other
+  /// pictures, so it stays the same when a site adds pictures.
+  ///
+  /// `key` is the patient's id or, if that is unknown, the SHA-256 of the file. `share` is the
+  /// fraction of keys to hold out.
   public static func contains(_ key: [UInt8], share: Double) -> Bool {
     let leading = sha256(key).prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
     return Double(leading) < share * 0x1p64
@@ -15,7 +17,9 @@ public enum HoldOut {
 }
 
 extension PictureFolder {
-  /// The training pictures without those that ``HoldOut`` selects. A group counts as a patient.
+  /// Returns the indices of the training pictures, without the `share` of the patients that
+  /// ``HoldOut`` keeps out of training. A picture's patient is its `group` in manifest.csv; a
+  /// picture without a group is selected by the SHA-256 of its file.
   public func trainingImages(holdingOut share: Double) throws -> [Int] {
     guard share > 0 else { return trainingImages }
     return try trainingImages.filter { number in

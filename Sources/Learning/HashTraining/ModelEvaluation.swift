@@ -8,24 +8,25 @@ import TrainingSteps
 /// The test pictures are the queries, the training pictures the database. Attacks know the model
 /// and the codes in the database, and change only the queries.
 public struct ModelEvaluation: Sendable {
+  /// The settings of a model's evaluation.
   public struct Options: Sendable {
-    /// Lengths of the result list.
+    /// The lengths k of the result list at which retrieval is scored.
     public var ks = [1, 5, 10, 20, 50, 100, 200, 500, 1000]
-    /// Nil skips the attacks.
+    /// The adversarial attack to run on the queries, or nil to skip the attacks.
     public var attack: HashAttack? = HashAttack()
-    /// Whether to run the attack away from the query's own class, too.
+    /// Whether to run the untargeted attack too, which moves a query away from its own class.
     public var attacksAwayToo = true
-    /// Number of attacked queries, drawn at random. Nil attacks all.
+    /// The number of queries to attack, drawn at random, or nil to attack all.
     public var attackedQueries: Int?
-    /// Whether to measure retrieval by pixels alone, too.
+    /// Whether to also measure the baseline that ranks by pixels alone, without a network.
     public var measuresPixels = true
     public var seed: UInt64 = 5
-    /// Number of threads.
+    /// The number of threads that run the network.
     public var lanes = 2
-    /// Receives the completed fraction of an attack, on any thread.
+    /// A callback that receives the completed fraction of an attack, on any thread.
     public var attackProgress: @Sendable (Double) -> Void = { _ in }
-    /// Called before each step of an attack. If it returns true, the evaluation throws a
-    /// `CancellationError`.
+    /// A check for cancellation, called before each step of an attack. If it returns true, the
+    /// evaluation throws a `CancellationError`.
     public var isCancelled: @Sendable () -> Bool = { false }
 
     public init() {}
@@ -34,44 +35,52 @@ public struct ModelEvaluation: Sendable {
   /// How much an attack changed the pictures. Pixels range from 0 to 1.
   public struct Perturbation: Sendable {
     public var largest = 0.0
-    /// Mean Euclidean length over the pictures.
+    /// The Euclidean length of an attack's change to a picture, as a mean over the pictures.
     public var length = 0.0
     public var meanSquare = 0.0
   }
 
+  /// The retrieval scores of queries before and after an adversarial attack.
   public struct Attacked: Sendable {
     public var queries = 0
-    /// The scores of the same queries before the attack.
+    /// The retrieval scores of the queries that were chosen for the attack, measured on their
+    /// unchanged pictures.
     public var clean: RetrievalScores
-    /// Items with the true label of the query are relevant.
+    /// The retrieval scores after the attack, where items with the query's true label are relevant.
     public var trueLabel: RetrievalScores
-    /// t-MAP: items with the label that the attacker wanted are relevant. Nil for attacks away from
-    /// a class.
+    /// The success of a targeted attack (t-MAP): the retrieval scores if results of the class that
+    /// the attacker wanted count as relevant. It is nil for an attack that only moves queries away
+    /// from their own class.
     public var wantedLabel: RetrievalScores?
     public var perturbation: Perturbation
   }
 
   public var queries: Int
-  /// Number of pictures in the database.
+  /// The number of pictures in the database that the queries search.
   public var database: Int
-  /// The attack in the options.
+  /// The attack that this evaluation has run, or nil if it has run none.
   public var attack: HashAttack?
   public var seed: UInt64
   public var clean: RetrievalScores
-  /// The attack towards the code of another class, drawn uniformly.
+  /// The result of the attack towards the code of another class, which is drawn uniformly. Nil if
+  /// no attack has run.
   public var targeted: Attacked?
-  /// The attack away from the code of the query's own class.
+  /// The result of the attack away from the code of the query's own class, or nil if it has not
+  /// run.
   public var nontargeted: Attacked?
   /// The scores after a random permutation of the queries' codes: the level of chance.
   public var shuffled: RetrievalScores
   public var queryCodes: LabelledCodes
   public var storedCodes: LabelledCodes
-  /// Retrieval by pixels alone.
+  /// The scores of the baseline that ranks by pixels alone, or nil if it was not measured.
   public var pixels: NearestPixels?
-  /// Context-aware codes of the classes, computed from the database: [class][l].
+  /// The hash code that represents each class, as +1 and -1 in the shape [class][bit]. It is the
+  /// sign of the mean code of the class's database pictures minus the mean code of all others (the
+  /// paper's context-aware codes).
   public var classCodes: [[Float]]
 
-  /// - Parameter progress: receives a description of each step before it starts.
+  /// Evaluates a model with the folder's test pictures as queries and its training pictures as the
+  /// database. `progress` receives a description of each step before it starts.
   public init(
     _ model: ModelFile, set: TrainingSet, folder: PictureFolder, options: Options,
     progress: (String) -> Void = { _ in }
@@ -142,14 +151,14 @@ public struct ModelEvaluation: Sendable {
 /// A network and the database that its queries are compared with.
 private struct Retrieval {
   private let bits: Int
-  /// See ``ModelEvaluation/classCodes``.
+  /// The code of each class, as in ``ModelEvaluation/classCodes``.
   let classCodes: [[Float]]
   private let network: TrainableNetwork
   private let set: TrainingSet
   let stored: LabelledCodes
   private let options: ModelEvaluation.Options
 
-  /// - Parameter database: indices of pictures in the set.
+  /// Computes the codes of the database, which is given as indices of pictures in the set.
   init(
     _ model: ModelFile, set: TrainingSet, database: [Int], _ options: ModelEvaluation.Options
   ) throws {

@@ -18,17 +18,20 @@ public enum ModelFileError: Error, Sendable, Equatable, CustomStringConvertible 
   }
 }
 
-/// A trained model as a file: safetensors with timm's names. The metadata describe the training.
+/// A trained hash network as a safetensors file, whose tensors are named as in the PyTorch library
+/// timm. The file's metadata describe the training.
 public struct ModelFile: Sendable {
+  /// The names of the metadata fields in a model file.
   public typealias Field = ModelField
 
-  /// A network from which the training started, directly or through other models. Unknown fields
-  /// are empty.
+  /// An earlier model from which a model's training has started, directly or through other models.
+  /// Fields whose values are unknown are empty.
   public struct Ancestor: Codable, Sendable, Equatable {
-    /// SHA-256 of the file in hexadecimal.
+    /// The SHA-256 of the ancestor's model file in hexadecimal.
     public var digest = ""
     public var dataset = ""
-    /// "group" or "random".
+    /// How the pictures of this earlier model were split into training and test sets: "group" keeps
+    /// each person on one side, and "random" shuffles single pictures.
     public var split = ""
     public var splitDigest = ""
 
@@ -48,7 +51,8 @@ public struct ModelFile: Sendable {
     return (try? JSONDecoder().decode([Ancestor].self, from: Data(text.utf8))) ?? []
   }
 
-  /// The value of ``ModelField/ancestors`` for a model whose training starts from this one.
+  /// Returns the ancestors of a model whose training starts from this one: this model's ancestors,
+  /// and this model.
   /// - Parameter digest: SHA-256 of this model's file.
   public func descent(digest: String) -> [Ancestor] {
     ancestors + [
@@ -58,14 +62,15 @@ public struct ModelFile: Sendable {
     ]
   }
 
-  /// Ancestors in the format of ``ModelField/ancestors``.
+  /// Encodes a list of ancestors as JSON, for the metadata field ``ModelField/ancestors``.
   public static func text(of ancestors: [Ancestor]) throws -> String {
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.sortedKeys]
     return String(decoding: try encoder.encode(ancestors), as: UTF8.self)
   }
 
-  /// The value of ``ModelField/preprocessing`` for new models.
+  /// The description of how pictures are prepared for the network, which new models store in the
+  /// metadata field ``ModelField/preprocessing``.
   public static let preprocessing =
     "grey, fitted into a square with its aspect kept, black around it, 0 to 1"
 
@@ -73,11 +78,13 @@ public struct ModelFile: Sendable {
   public var parameters: [Float]
   public var metadata: [String: String]
 
-  /// Lengths of the codes in the order of the outputs. The heads were trained together on one
-  /// trunk.
+  /// The length in bits of each hash code that the network outputs, in the order of the outputs.
+  /// Each length has its own output layer (head). All heads share the layers before them, and were
+  /// trained together.
   public let heads: [Int]
 
-  /// - Parameter heads: nil for one head with all outputs.
+  /// Creates a model. `heads` has the code length of each output head; nil means one head with all
+  /// outputs.
   public init(
     configuration: NetworkConfiguration, parameters: [Float], metadata: [String: String],
     heads: [Int]? = nil
@@ -90,7 +97,7 @@ public struct ModelFile: Sendable {
     self.metadata = metadata
   }
 
-  /// Size of the largest accepted file.
+  /// The size of the largest model file that is accepted.
   public static let maximumBytes = 1 << 30
 
   public init(safetensors bytes: [UInt8]) throws {
@@ -151,7 +158,8 @@ public struct ModelFile: Sendable {
     }
   }
 
-  /// Seed of the shuffle for a random split of folders.
+  /// The seed of the shuffle that split the model's pictures into training and test sets at random.
+  /// It is 1 if the file does not state it.
   public var splitSeed: UInt64 { metadata[Field.splitSeed].flatMap { UInt64($0) } ?? 1 }
 
   /// Names of the classes in the training set, or empty if the file does not have them.
@@ -160,11 +168,12 @@ public struct ModelFile: Sendable {
     return (try? JSONDecoder().decode([String].self, from: Data(text.utf8))) ?? []
   }
 
-  /// Side of the network's input in pixels. 64 if the file does not have it.
+  /// The width and height of the network's input in pixels; 64 if the file does not state it.
   public var side: Int { metadata[Field.side].flatMap { Int($0) } ?? ModelInput.defaultSide }
 
   public var split: SplitProtocol? { metadata[Field.split].flatMap { SplitProtocol(rawValue: $0) } }
 
+  /// Returns the model as a safetensors file. Throws if a parameter does not fit the precision.
   public func encoded(precision: SafetensorsWriter.Precision) throws -> [UInt8] {
     if precision == .half, let large = parameters.first(where: { !Float16($0).isFinite }) {
       throw ModelFileError.unusable(
@@ -176,7 +185,7 @@ public struct ModelFile: Sendable {
     return try model.safetensors(precision: precision, metadata: metadata)
   }
 
-  /// The model with only one of the heads.
+  /// Returns a copy of the model with only the output head at this index of ``heads``.
   public func head(_ index: Int) throws -> ModelFile {
     let ranges = ParameterLayout(configuration).entries.map { entry in
       Self.isOfHead(entry.name) ? Self.range(ofHead: index, of: heads, in: entry) : entry.range
@@ -186,7 +195,8 @@ public struct ModelFile: Sendable {
       parameters: ranges.flatMap { parameters[$0] }, metadata: metadata)
   }
 
-  /// The model with only the head for codes of that length, or nil if there is none.
+  /// Returns a copy of the model with only the output head for codes of this length, or nil if it
+  /// has none.
   public func head(bits: Int) throws -> ModelFile? {
     try heads.firstIndex(of: bits).map { try head($0) }
   }
@@ -202,7 +212,9 @@ public struct ModelFile: Sendable {
     return begin..<begin + heads[index] * width
   }
 
-  /// Combines models with the same trunk into one with several heads. Metadata come from the first.
+  /// Combines models that differ only in their output layers into one model, which has an output
+  /// layer for each code length. The metadata come from the model with the shortest code. Throws if
+  /// the models were not trained together, or if two have the same code length.
   public static func joined(_ models: [ModelFile]) throws -> ModelFile {
     var models = try models.flatMap { model in
       try model.heads.indices.map { try model.head($0) }
@@ -237,8 +249,9 @@ public struct ModelFile: Sendable {
       parameters: parameters, metadata: first.metadata, heads: heads)
   }
 
-  /// The model with the mean of all parameters. If one model was fine-tuned from the other, the
-  /// mean often generalises better (Wortsman et al., 2022, "Model soups").
+  /// Returns the model whose parameters are the mean of these models' parameters. If one model was
+  /// fine-tuned from the other, the mean often generalises better (Wortsman et al., 2022, "Model
+  /// soups").
   /// - Parameter models: at least one. All have the same sizes and lengths of codes.
   public static func mean(of models: [ModelFile]) throws -> ModelFile {
     var mean = models[0]
@@ -255,14 +268,17 @@ public struct ModelFile: Sendable {
     return mean
   }
 
-  /// Initial parameters for a training that starts from this model.
+  /// Returns the initial parameters for training the network `wanted`, starting from this model.
+  /// Throws if the two networks differ in their kind, depths or widths.
   ///
   /// The new network may have other channels or outputs. If it takes grey pictures and this model
-  /// does not, the kernels of the stem are summed over the channels. The result is the same as for
-  /// a grey picture in all channels. Heads of new lengths start with random parameters.
+  /// does not, the kernels of the first convolution are summed over the channels. The result is the
+  /// same as for a grey picture in all channels. Output layers for new code lengths start with
+  /// random parameters.
   ///
-  /// A file with three channels and without metadata comes from timm. Its pictures were normalised
-  /// by the mean and deviation of ImageNet, which this method folds into the stem.
+  /// A file with three channels and without metadata comes from the PyTorch library timm. Its
+  /// pictures were normalised by the mean and deviation of ImageNet, which this method folds into
+  /// the first convolution.
   public func adapted(
     to wanted: NetworkConfiguration, heads wantedHeads: [Int]? = nil, layerScale: Float,
     seed: UInt64
@@ -331,8 +347,8 @@ public struct ModelFile: Sendable {
 }
 
 extension TrainableNetwork {
-  /// Like ``outputs(of:images:isCancelled:)``. Throws if it was cancelled, or if an output is not
-  /// finite.
+  /// Returns the network's outputs as ``outputs(of:images:isCancelled:)`` does, but throws if it
+  /// was cancelled or if an output is not finite.
   func checkedOutputs(
     of set: TrainingSet, images: [Int], isCancelled: @Sendable () -> Bool
   ) throws -> [Float] {

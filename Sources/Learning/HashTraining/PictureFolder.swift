@@ -6,11 +6,11 @@ import TrainingSteps
 
 /// How pictures are split into a training and a test set.
 public enum SplitProtocol: String, Sendable, CaseIterable, Codable {
-  /// No subject, scan series or group of near-duplicates is on both sides. This gives realistic
-  /// results.
+  /// Keeps each subject, scan series and group of near-duplicates on one side of the split into
+  /// training and test pictures. This gives realistic results.
   case group
-  /// Pictures are shuffled, as in the paper. Neighbouring slices of one person are on both sides,
-  /// so results are too good.
+  /// Splits shuffled pictures, as the paper does. Neighbouring slices of one person then land in
+  /// both the training and the test set, so results are too good.
   case random
 }
 
@@ -19,7 +19,8 @@ public enum PictureFolderError: Error, Sendable, Equatable, CustomStringConverti
   case unreadable(path: String, reason: String)
   case notFound(path: String)
   case notAFolder(path: String)
-  /// A file or folder that does not fit the layout. It is not ignored silently.
+  /// A file or folder does not fit the expected layout of pictures, and would otherwise be ignored
+  /// silently.
   case unexpected(path: String, reason: String)
   case noPictures(path: String)
   case badManifest(line: Int, reason: String)
@@ -70,35 +71,42 @@ public enum PictureFolderError: Error, Sendable, Equatable, CustomStringConverti
 /// - folders `train/CLASS/` and `test/CLASS/`;
 /// - folders `CLASS/`. Their pictures are shuffled with the seed, and four fifths are for training.
 public struct PictureFolder: Sendable {
+  /// One picture of a folder: its path, its class, and its side of the split.
   public struct Picture: Sendable, Equatable {
-    /// Relative to the folder.
+    /// The picture's path, relative to the folder of pictures.
     public let path: String
     public let label: Int
     public let isForTraining: Bool
-    /// The subject, scan series or near-duplicates that the picture belongs to, from the manifest.
-    /// May be empty.
+    /// The name of the person, scan series or set of near-duplicates that the picture belongs to,
+    /// from the column `group` of manifest.csv. Pictures of one group belong on the same side of
+    /// the split into training and test pictures. The name may be empty.
     public let group: String
   }
 
   public let directory: String
-  /// Sorted by name, or by codeword if there is a code space.
+  /// The names of the pictures' classes, sorted by name or, if there is a code space, by their
+  /// numbers in that space.
   public let classes: [String]
-  /// Defines the names of the classes. Nil keeps the names of the folders or the manifest.
+  /// The code space that names the classes, or nil if they keep the names of the folders or the
+  /// manifest.
   public let codeSpace: CodeSpace?
-  /// The number of each class in the code space. Empty without one.
+  /// The number that each of the ``classes`` has in the code space, or an empty list without a code
+  /// space.
   public let codewords: [Int]
-  /// Sorted by path.
+  /// All training and test pictures of the folder, sorted by path.
   public let pictures: [Picture]
-  /// A remark on the split that readers of results should know, or nil.
+  /// A warning for readers of results that one person may have both training and test pictures,
+  /// because the folder does not say for every picture to whom it belongs. It is nil if the folder
+  /// does, or if the split is random.
   public let splitRemark: String?
 
   public static let maximumPictures = 1 << 20
   private static let maximumManifestBytes = 256 << 20
 
-  /// - Parameters:
-  ///   - codeSpace: defines the names of the classes. Nil keeps the names of the folders or the
-  ///     manifest.
-  ///   - leftOut: names of classes in the code space whose pictures are ignored.
+  /// Lists the pictures of a folder, and splits them into training and test pictures.
+  ///
+  /// `codeSpace` defines the names of the classes; nil keeps the names of the folders or the
+  /// manifest. `leftOut` names classes of the code space whose pictures are ignored.
   public init(
     directory: String, split: SplitProtocol, seed: UInt64, codeSpace: CodeSpace? = nil,
     leavingOut leftOut: Set<String> = []
@@ -156,7 +164,8 @@ public struct PictureFolder: Sendable {
     if Set(training.map(\.label)).count < 2 { throw .oneClass(classes[training[0].label]) }
   }
 
-  /// Digest of the paths on both sides. Results are comparable only if it is equal.
+  /// A SHA-256, in hexadecimal, of the paths of the training and the test pictures. Results are
+  /// comparable only if their digests are equal.
   public var splitDigest: String {
     var text = ""
     for picture in pictures {
@@ -209,8 +218,8 @@ public struct PictureFolder: Sendable {
     return (found, ungrouped)
   }
 
-  /// - Parameter ungrouped: number of pictures without a group, or nil if the manifest has no
-  ///   groups.
+  /// Returns a caveat if the split by groups cannot be checked. `ungrouped` is the number of
+  /// pictures without a group, or nil if the manifest has no groups.
   private static func remark(_ directory: String, ungrouped: Int?) -> String? {
     guard ungrouped != 0 else { return nil }
     return "\(directory): the split is taken as it is"
@@ -218,7 +227,8 @@ public struct PictureFolder: Sendable {
       + ". It was not checked that no person is on both sides"
   }
 
-  /// - Parameter split: nil takes the split that the manifest has. Without one, all is training.
+  /// Reads a folder's `manifest.csv`. If `split` is nil, takes the split that the manifest has;
+  /// without one, all pictures are for training.
   /// - Returns: the pictures and the number of pictures without a group. The number is nil if there
   ///   is no column `group`.
   static func manifest(
@@ -418,7 +428,7 @@ public struct PictureFolder: Sendable {
 
   private static let decodedTogether = 256
 
-  /// A picture in its original size.
+  /// Reads and decodes the picture with this index, in its original size.
   public func picture(_ number: Int) throws -> GrayImage {
     try ImageDecoder.decode(contents(number)).image
   }

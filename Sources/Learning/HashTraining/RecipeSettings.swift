@@ -3,18 +3,20 @@ import TrainingSteps
 /// The settings of a training that a person chooses: as options of `sfmedir-learn model train`, or
 /// as keys of a stage in the terms of a campaign.
 public struct RecipeSettings: Sendable {
-  /// One setting, with its name in terms: `warm_up` for the option `--warm-up`.
+  /// One training setting: its key, its help, and functions that read and write it as text. The key
+  /// is the name in a campaign's terms, such as `warm_up` for the option `--warm-up`.
   public struct Setting: Sendable {
     public let key: String
     public let help: String
-    /// The values that it takes, for messages.
+    /// A description of the values that this setting accepts, for messages.
     public let allowed: String
     public let read: @Sendable (RecipeSettings) -> String
-    /// Returns false if the text is no allowed value.
+    /// Parses a text and stores it as this setting's value. Returns false if the value is not
+    /// allowed.
     public let write: @Sendable (inout RecipeSettings, String) -> Bool
   }
 
-  /// Without an attack.
+  /// The recipe for training without adversarial attacks.
   public var recipe = TrainingRecipe()
   public var layerScale = 0.5
   private var attackSteps = 3
@@ -22,7 +24,7 @@ public struct RecipeSettings: Sendable {
   private var ownAdversarialRate: Double?
   private var ownAdversarialCodes: TrainingRecipe.ClassCodeRule?
 
-  /// The steps and radii that an attack accepts, in 255ths.
+  /// The allowed step sizes and radii of an attack, in 255ths of the range of a pixel.
   public static let pixelChanges = 0.001...255.0
 
   public init() {}
@@ -42,7 +44,9 @@ public struct RecipeSettings: Sendable {
     set { recipe.augmentation.flips = !newValue }
   }
 
-  /// The recipe of a stage with attacks.
+  /// The hyperparameters for the adversarial stage of training: those of ``recipe``, with an attack
+  /// on each batch, and with this stage's own learning rate and its own rule for the classes'
+  /// target codes.
   public var adversarialRecipe: TrainingRecipe {
     var (recipe, attack) = (recipe, HashAttack())
     attack.steps = attackSteps

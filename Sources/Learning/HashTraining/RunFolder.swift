@@ -8,9 +8,10 @@ public enum RunFolderError: Error, Sendable, Equatable, CustomStringConvertible 
   case damagedCheckpoint(path: String, reason: String)
   case damagedLog(path: String, reason: String)
   case locked(path: String)
-  /// The checkpoint belongs to a training with other options.
+  /// The checkpoint in the run's folder belongs to a training with other options.
   case otherTraining(theirs: String, ours: String)
-  /// The options are the same, but the pictures or the initial parameters differ.
+  /// The checkpoint has the same options as this training, but other pictures or initial
+  /// parameters.
   case otherOrigin(what: String)
   /// The folder contains a training, and resuming was not requested.
   case inUse(path: String)
@@ -72,10 +73,10 @@ public struct RunFolder: Sendable {
 
   private static let maximumCheckpointBytes = 8 << 30
   private static let maximumLogBytes = 256 << 20
-  /// Larger numbers in the log are damage.
+  /// The largest valid epoch number. A larger one in the log means damage.
   private static let maximumEpochs = 1 << 30
 
-  /// Replaces a file atomically and durably.
+  /// Writes a file in the run's folder atomically and durably, replacing any file with that name.
   public func write(_ bytes: [UInt8], to name: String) throws {
     do {
       let file = try AtomicFile("\(path)/\(name)")
@@ -117,8 +118,8 @@ public struct RunFolder: Sendable {
     }
   }
 
-  /// The completed epochs. Lines that an interruption truncated are skipped, because those epochs
-  /// are repeated.
+  /// Reads the reports of the completed epochs from the log. Skips lines that an interruption
+  /// truncated, because those epochs are repeated.
   public func log() throws -> [EpochReport] {
     guard FileManager.default.fileExists(atPath: logPath) else { return [] }
     let bytes: [UInt8]

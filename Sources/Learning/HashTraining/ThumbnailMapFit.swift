@@ -14,10 +14,12 @@ extension ThumbnailMap {
 
   private static let copyCount = 4
 
-  /// Fits the map of the descriptor format to pictures of 128 x 128 pixels.
-  /// - Parameters:
-  ///   - images: indices of pictures in the set.
-  ///   - limit: largest number of pictures to use. They are drawn at random.
+  /// Fits the linear map that turns a picture's thumbnail of 16 x 16 values into the bytes of its
+  /// descriptor that describe its appearance. The map is chosen so that slightly changed copies of
+  /// a picture get similar bytes. The set's pictures must have 128 x 128 pixels.
+  ///
+  /// `images` are indices of pictures in the set. At most `limit` of them are used, drawn at
+  /// random.
   public static func fit(
     to set: TrainingSet, images: [Int], limit: Int = 4000, seed: UInt64 = 1
   ) throws -> Fit {

@@ -3,13 +3,15 @@ import DeepHash
 import Glibc
 import TrainingSteps
 
-/// What is trained, on which clients' pictures, and in which stages: Algorithm 1 of the paper with
-/// all clients in one process.
+/// The plan of a training on one machine: the network, the stages, and how the pictures are divided
+/// among clients, which simulate the sites of a federated training. It is Algorithm 1 of the paper
+/// with all clients in one process.
 public struct TrainingPlan: Sendable {
   /// A part of the training with its own recipe.
   public struct Stage: Sendable {
     public var name: String
-    /// Number of passes over the pictures of each client.
+    /// The number of epochs of this stage of training: the passes over the pictures of each
+    /// simulated site.
     public var epochs: Int
     public var recipe: TrainingRecipe
 
@@ -21,26 +23,30 @@ public struct TrainingPlan: Sendable {
   }
 
   public var configuration: NetworkConfiguration
-  /// Side of the network's input in pixels.
+  /// The width and height of the network's input in pixels.
   public var side: Int
   public var stages: [Stage]
-  /// Number of clients. 1 trains on all pictures without a federation.
+  /// The number of simulated clients of a federation. With 1, training uses all pictures without a
+  /// federation.
   public var clients = 1
   /// Fraction of the clients that take part in a round. At least one takes part.
   public var fraction = 1.0
-  /// Number of epochs that a client trains in each round.
+  /// The number of epochs that each simulated site (client) trains in a round, before the sites'
+  /// results are averaged.
   public var localEpochs = 1
-  /// Whether clients are weighted by their number of pictures (FedAvg, McMahan et al., 2017) or
-  /// equally (line 27 of the paper's algorithm).
+  /// Whether the mean of the simulated sites' training results weights each site by its number of
+  /// pictures (FedAvg, McMahan et al., 2017). If false, all sites count equally (line 27 of the
+  /// paper's algorithm).
   public var weighted = true
-  /// Concentration of the Dirichlet distribution that assigns pictures of each class to clients.
-  /// Nil distributes them evenly.
+  /// The concentration of the Dirichlet distribution that assigns the pictures of each class to
+  /// clients; smaller values are more uneven. Nil distributes the pictures evenly.
   public var labelSkew: Double?
-  /// Momentum with which the mean updates are applied; see ``Campaigns/CommonModel``.
+  /// The momentum with which the mean of the clients' updates is applied after each round; see
+  /// ``Campaigns/CommonModel``.
   public var serverMomentum = 0.0
   public var layerScale: Float = 0.5
   public var seed: UInt64 = 1
-  /// Number of threads.
+  /// The number of threads that share each batch.
   public var lanes = 2
 
   public init(configuration: NetworkConfiguration, side: Int, stages: [Stage]) {
@@ -62,18 +68,20 @@ public struct TrainingPlan: Sendable {
     stage.recipe.attack.map { 2 + Double($0.steps) * 2 / 3 } ?? 1
   }
 
-  /// The seed of a client. Clients need different augmentations and starts of attacks, because
-  /// averaging does not cancel what they have in common.
+  /// Returns the random seed of a simulated site (client) in a stage of training. Each site needs
+  /// its own random changes of pictures and its own starting points of attacks, because averaging
+  /// does not cancel noise that all sites share.
   package func seed(ofClient client: Int, _ stage: Stage) -> UInt64 {
     if clients == 1 { return stage.recipe.seed }
     var random = SplitMix64(seed: stage.recipe.seed ^ UInt64(client + 1) << 32)
     return random.next()
   }
 
-  /// Distributes pictures to the clients. Each part is sorted, like a real participant's pictures.
-  /// - Parameters:
-  ///   - images: indices of the pictures.
-  ///   - labels: labels of all pictures of the set.
+  /// Divides pictures among the simulated sites (clients) of a federated training, and returns the
+  /// indices of each site's pictures. Each list is sorted, like a real participant's pictures.
+  ///
+  /// `images` are indices in a `TrainingSet`, and `labels` has the labels of all pictures of the
+  /// set.
   package func parts(of images: [Int], labels: [Int]) -> [[Int]] {
     if clients == 1 { return [images] }
     var random = SplitMix64(seed: seed ^ 0x636C_6965_6E74_7300)
@@ -104,7 +112,8 @@ public struct TrainingPlan: Sendable {
     return parts.map { $0.sorted() }
   }
 
-  /// The clients that take part in a round, in order.
+  /// Returns the numbers of the simulated sites (clients) that train in this round, in ascending
+  /// order. They are a random ``fraction`` of all sites, and the same for the same seed.
   package func selection(stage: Int, round: Int) -> [Int] {
     let count = min(clients, max(1, Int((fraction * Double(clients)).rounded(.up))))
     if count == clients { return Array(0..<clients) }

@@ -19,7 +19,7 @@ extension TrainingRun {
   private static let headerField = "training"
   /// SHA-256 of the header and all vectors, in hexadecimal.
   private static let digestField = "digest"
-  /// Larger numbers in a checkpoint are damage.
+  /// The largest valid number of steps. A larger one in a checkpoint means damage.
   private static let maximumSteps = 1 << 40
 
   /// Writes a safetensors file with the flat vectors of parameters, and for each client its

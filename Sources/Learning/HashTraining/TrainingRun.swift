@@ -4,15 +4,17 @@ import DeepHash
 import Glibc
 import TrainingSteps
 
-/// The results of an epoch.
+/// The losses, learning rate and speed of one epoch of training, as the run's log records them.
 public struct EpochReport: Sendable, Codable, Equatable {
   public var stage: String
-  /// Counted from 1.
+  /// The number of the epoch within its stage, counted from 1.
   public var epoch: Int
   public var epochs: Int
   public var client: Int
   public var loss: Double
-  /// L_ori, L_adl, L_quant and L_bit, before their weights.
+  /// The epoch's mean loss on pictures without an attack (L_ori in the paper), before it is
+  /// weighted in the total. `adversarial`, `quantization` and `balance` are the same means of the
+  /// losses L_adl, L_quant and L_bit.
   public var original: Double
   public var adversarial: Double
   public var quantization: Double
@@ -20,7 +22,7 @@ public struct EpochReport: Sendable, Codable, Equatable {
   public var rate: Double
   public var gradientNorm: Double
   public var imagesPerSecond: Double
-  /// Duration of the whole run so far.
+  /// The duration of the whole training run so far, in seconds.
   public var seconds: Double
 
   enum CodingKeys: String, CodingKey {
@@ -42,7 +44,7 @@ public struct EpochReport: Sendable, Codable, Equatable {
 /// Writes `checkpoint.safetensors`, `log.jsonl` and the models of each stage into its own folder.
 /// Only one call at a time is allowed.
 public final class TrainingRun {
-  /// The next batch.
+  /// The position of the next batch in the run.
   struct Position: Equatable, Codable {
     var stage = 0
     var round = 0
@@ -58,7 +60,8 @@ public final class TrainingRun {
   let description: String
   let set: TrainingSet
   let network: TrainableNetwork
-  /// The pictures of each client, as indices in the set.
+  /// The training pictures of each simulated site (client) of a federated training, as indices in
+  /// the run's `TrainingSet`.
   public let parts: [[Int]]
   let folder: RunFolder
 
@@ -69,7 +72,7 @@ public final class TrainingRun {
   /// Weighted sum of the clients' updates in this round, and the sum of the weights.
   var gathered: [Float] = []
   var gatheredWeight = 0.0
-  /// M, as the clients of the round have agreed on it: [head][class][l].
+  /// The class codes (M in the paper) that the clients of the round agree on: [head][class][bit].
   var agreedCodes: [[[Float]]] = []
   /// Digests of the pictures and of the initial parameters.
   let origin: Origin
@@ -97,9 +100,11 @@ public final class TrainingRun {
   private var lastCheckpoint: UInt64 = 0
   private var lastRate = 0.0
 
-  /// - Parameters:
-  ///   - description: text of the options. A checkpoint must have the same.
-  ///   - parameters: the initial parameters if there is no checkpoint.
+  /// Starts a training run in `folder`, or with `resumes` continues from the folder's checkpoint.
+  ///
+  /// `description` has the run's options as text. A run resumes only from a checkpoint with the
+  /// same text. `images` are the indices of the training pictures in the set. `parameters` are the
+  /// network's initial parameters.
   public init(
     plan: TrainingPlan, description: String, set: TrainingSet, images: [Int], parameters: [Float],
     folder: RunFolder, resumes: Bool
@@ -134,11 +139,12 @@ public final class TrainingRun {
     }
   }
 
-  /// Whether any batch has been trained.
+  /// Whether the run has trained at least one batch.
   public var hasBegun: Bool { position != Position() }
   public var isFinished: Bool { position.stage == plan.stages.count }
 
-  /// The parameters that all clients share. After the last stage, the final parameters.
+  /// The network's current parameters, from which all simulated sites start their next round. After
+  /// the last stage, these are the result of the training.
   public var parameters: [Float] { common.parameters }
 
   private func beginStage() throws {
@@ -149,7 +155,8 @@ public final class TrainingRun {
     beginRound()
   }
 
-  /// - Parameter codes: M at the start of the stage, for all clients: [head][class][l].
+  /// Creates a trainer for each client. `codes` are the class codes at the start of the stage:
+  /// [head][class][bit].
   func makeTrainers(
     _ stage: TrainingPlan.Stage, codes: [[[Float]]]
   ) throws(TrainingError) -> [HashTrainer] {
@@ -175,7 +182,8 @@ public final class TrainingRun {
     agreedCodes = plan.clients > 1 ? codesOfAll() : []
   }
 
-  /// M, computed from the class sums of all clients. No client could compute it alone.
+  /// Returns the class codes, computed from the class sums of all clients. No client could compute
+  /// them alone.
   private func codesOfAll() -> [[[Float]]] {
     guard plan.stages[position.stage].recipe.classCodes == .refreshed else {
       return trainers[0].codes

@@ -42,7 +42,7 @@ struct ParentOption: ParsableArguments, Sendable {
     completion: .file())
   var parent: String?
 
-  /// Nil if the terms begin with a seed.
+  /// Reads the parent model's file, or returns nil if the terms begin with a seed.
   func file(for terms: Terms) throws -> [UInt8]? {
     guard case .model(let version) = terms.beginsWith else {
       if parent == nil { return nil }

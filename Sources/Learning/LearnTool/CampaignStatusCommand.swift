@@ -152,7 +152,7 @@ extension RoundRecord {
 }
 
 extension HeldOutPrecision {
-  /// 0 to 1, whatever the coordinator has sent.
+  /// The mean precision, clamped to 0 to 1 whatever the coordinator has sent.
   var value: Double { .minimum(1, .maximum(0, Double(bitPattern: mean))) }
 }
 

@@ -8,7 +8,7 @@ import Terminal
 extension ClusterConnection {
   /// The coordinator that the bulletin names.
   func coordinator() async throws -> Remote {
-    // It reports each second, and may have started a moment ago.
+    // The coordinator reports its address each second, and may have started a moment ago.
     for attempt in 0..<4 {
       if attempt > 0 { try await Runtime.clock.sleep(for: .milliseconds(500)) }
       await enrollment.refreshBulletin(isUrgent: true)

@@ -27,7 +27,7 @@ struct FederationCommand: AsyncParsableCommand {
 }
 
 extension ConnectionOptions {
-  /// - Parameter seconds: the timeout unless the person has chosen one.
+  /// Calls the site's participant. `seconds` is the timeout unless the person has chosen one.
   func callParticipant<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, seconds: Int = 60, during action: String,
     _ output: Output

@@ -19,7 +19,8 @@ struct HeadCampaign {
 
   var parameterCount: Int { HeadSums.momentCount(classes: terms.classes.count) }
 
-  /// Throws unless the head has won the participants' cross-validation.
+  /// Returns the file of the pooled head. Throws unless the head has won the participants'
+  /// cross-validation.
   func file(moments: [Float], _ campaign: CampaignDescription) throws -> [UInt8] {
     guard let applied = campaign.rounds.last(where: { $0.result == .applied }),
       let closing = campaign.rounds.last(where: { $0.result == .checked }),

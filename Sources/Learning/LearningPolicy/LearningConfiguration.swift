@@ -3,8 +3,8 @@ import LearningMessages
 import RPC
 
 extension CommonConfiguration {
-  /// The settings of a coordinator or a participant, with the permissions and the audit of their
-  /// methods.
+  /// Reads the common settings of a coordinator or a participant, and adds the permissions and the
+  /// audit rules for their methods.
   public static func learning(_ file: ConfigurationFile) throws -> CommonConfiguration {
     var settings = try CommonConfiguration(file)
     settings.permissions = .learning

@@ -4,7 +4,8 @@ import Messages
 import RPC
 
 extension PermissionTable {
-  /// The cluster's table, with the methods of the coordinator and of participants.
+  /// The table of which role may call which method: the cluster's table, extended by the methods of
+  /// the coordinator and of participants.
   public static let learning = cluster.adding(
     [
       FederationMethods.listCampaigns.name: [.participant, .admin, .operator, .officer, .auditor],

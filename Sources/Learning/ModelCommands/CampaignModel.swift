@@ -5,18 +5,22 @@ import HashTraining
 import Terminal
 import TrainingSteps
 
-/// The network of a campaign: its recipes, its first parameters and its model file.
+/// Builds the network that the terms of a campaign describe: supplies its initial parameters, and
+/// turns trained parameters into a model file.
 package struct CampaignModel: Sendable {
   package let plan: CampaignPlan
   private var layerScale: Float { plan.layerScale }
 
-  /// Checks the network and the recipes of the terms.
+  /// Creates the network's description from a campaign's terms. Throws if their network or recipes
+  /// are invalid.
   package init(_ terms: Terms) throws {
     do { plan = try CampaignPlan(terms) } catch { throw CommandFailure(.badInput, "\(error)") }
   }
 
   package var parameterCount: Int { plan.parameterCount }
 
+  /// Returns the parameters with which the campaign begins: random ones, or those of a parent
+  /// model.
   /// - Parameter parent: the model file that `begins_with` names, or nil for a seed.
   package func firstParameters(parent: [UInt8]?) throws -> [Float] {
     if case .seed(let seed) = plan.terms.beginsWith {
@@ -27,7 +31,8 @@ package struct CampaignModel: Sendable {
     } catch { throw CommandFailure(model: error) }
   }
 
-  /// The model file for the result of a stage.
+  /// Returns the bytes of the model file for the parameters with which a stage of the campaign
+  /// ended.
   package func file(parameters: [Float], stage: Int, parent: [UInt8]?) throws -> [UInt8] {
     let terms = plan.terms
     guard terms.stages.indices.contains(stage), parameters.count == parameterCount,

@@ -3,11 +3,12 @@ import Terminal
 
 /// A line chart as SVG 1.1 with axes, grid and legend. It needs no particular font.
 package struct Chart: Sendable {
+  /// How a line of a chart is drawn.
   package enum Style: Sendable {
     case solid
-    /// Same colour as the solid line before it.
+    /// A dashed line in the colour of the solid line before it.
     case dashed
-    /// Grey and dotted: for baselines.
+    /// A grey, dotted line for a baseline.
     case baseline
   }
 
@@ -24,7 +25,8 @@ package struct Chart: Sendable {
   package var verticalRange: ClosedRange<Double>?
   private(set) var series: [Series] = []
 
-  /// Distinguishable with colour blindness (Okabe and Ito, 2008).
+  /// The colours of the lines, which people with colour blindness can distinguish (Okabe and Ito,
+  /// 2008).
   private static let colours = [
     "#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#000000",
   ]
@@ -36,7 +38,7 @@ package struct Chart: Sendable {
     (self.title, self.horizontal, self.vertical) = (title, horizontal, vertical)
   }
 
-  /// Leaves out points that are not finite.
+  /// Adds a named line to the chart. Leaves out points that are not finite.
   package mutating func add(
     _ name: String, _ points: [(Double, Double)], as style: Style = .solid
   ) {
@@ -48,7 +50,7 @@ package struct Chart: Sendable {
     Self.top + Self.plotHeight + Self.axis + Self.legendLine * Double(series.count) + 12
   }
 
-  /// Stacks the charts vertically.
+  /// Returns one SVG document with the charts stacked vertically.
   package static func page(_ charts: [Chart]) -> String {
     let height = charts.reduce(0) { $0 + $1.height }
     var text =
@@ -71,7 +73,7 @@ package struct Chart: Sendable {
     return low < high ? low...high : low - 0.5...low + 0.5
   }
 
-  /// Round numbers, about `count` of them.
+  /// Returns about `count` round numbers within the range, for the ticks of an axis.
   private static func ticks(_ range: ClosedRange<Double>, about count: Double) -> [Double] {
     let rough = (range.upperBound - range.lowerBound) / count
     let power = pow(10, (log10(rough)).rounded(.down))

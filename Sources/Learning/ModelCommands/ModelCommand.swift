@@ -7,7 +7,7 @@ import ImageEncoder
 import Terminal
 import TrainingSteps
 
-/// The commands that need no cluster.
+/// The command `sfmedir-learn model`, whose subcommands work on local files and need no cluster.
 package struct LocalModelCommand: AsyncParsableCommand {
   package static let configuration = CommandConfiguration(
     commandName: "model", abstract: "Train, describe and compact hash networks.",
@@ -16,16 +16,18 @@ package struct LocalModelCommand: AsyncParsableCommand {
   package init() {}
 }
 
+/// The number of threads with which a command runs a network.
 package enum NetworkThreads {
   package static let accepted = 1...64
-  /// - Parameter asked: Nil for one thread per core.
+  /// Returns the number of threads: `asked`, or for nil one for each core, but at most 64.
   package static func count(_ asked: Int? = nil) -> Int {
     asked ?? min(accepted.upperBound, max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   }
 }
 
 extension ToolCommand {
-  /// Runs a computation on a thread of its own, and converts its errors.
+  /// Runs a long computation of a command on a blocking thread, and returns its result. Any error
+  /// is thrown as a `CommandFailure`, which has an exit code and advice.
   package func runLongJob<Value: Sendable>(
     _ body: @escaping @Sendable () throws -> Value
   ) async throws -> Value {
@@ -42,7 +44,8 @@ extension ModelFile {
     }
   }
 
-  /// The head with this code length; without `bits`, the only head.
+  /// Reads a model file, and returns the model with only the output head for codes of `bits` bits.
+  /// If `bits` is nil, the file must have a single head.
   package static func read(_ path: String, bits: Int?) throws -> ModelFile {
     let model = try read(path).model
     if let bits { return try model.only(bits: bits, path) }
@@ -54,7 +57,8 @@ extension ModelFile {
     return model
   }
 
-  /// The head with this code length.
+  /// Returns the model with only the output head for codes of `bits` bits. Throws an error that
+  /// names `path` if there is none.
   package func only(bits: Int, _ path: String) throws -> ModelFile {
     guard let head = try head(bits: bits) else {
       throw CommandFailure(
@@ -63,7 +67,7 @@ extension ModelFile {
     return head
   }
 
-  /// The code lengths, for messages.
+  /// The lengths of the model's hash codes as text for messages, such as "16, 32 bits".
   package var lengths: String { heads.map { "\($0)" }.joined(separator: ", ") + " bits" }
 }
 
@@ -73,7 +77,8 @@ extension CommandFailure {
       .joined(separator: "\n")
   }
 
-  /// Converts errors of pictures, models and trainings.
+  /// Converts an error of reading pictures, loading a model or training to a failure with the right
+  /// exit code and advice.
   package init(model error: any Error) {
     switch error {
     case PictureFolderError.unreadable, RunFolderError.disk: self.init(.inputOutput, "\(error)")

@@ -2,10 +2,10 @@ import DeepHash
 import HashTraining
 
 extension ModelFile {
-  /// Reasons why this model's codes and figures for a folder may be misleading.
-  /// - Parameters:
-  ///   - split: How the folder's pictures are split.
-  ///   - dataset: The name of the folder.
+  /// Returns the reasons why this model's codes and figures for a folder may be misleading, such as
+  /// training on its test pictures.
+  ///
+  /// `split` is how the folder's pictures are split, and `dataset` the name of the folder.
   package func remarks(split: SplitProtocol, of folder: PictureFolder, dataset: String) -> [String]
   {
     if let codeSpace = metadata[Field.codeSpace], metadata[Field.dataset] != dataset {

@@ -144,7 +144,8 @@ struct ModelTrainCommand: ToolCommand {
 
   // MARK: - The plan
 
-  /// Classes of a code space have fixed codewords in all stages.
+  /// Returns the settings of the recipe. With a code space, classes have fixed codewords in all
+  /// stages.
   func settings() throws -> RecipeSettings {
     var settings = try RecipeSettings(options: recipe)
     if classes != nil {
@@ -364,7 +365,7 @@ private struct InitialModel {
   let file: ModelFile
   private let ancestors: [ModelFile.Ancestor]
 
-  /// - Parameter paths: At least one.
+  /// Reads at least one model, and averages their parameters.
   init(_ paths: [String]) throws {
     var files: [ModelFile] = []
     var ancestors: [ModelFile.Ancestor] = []
@@ -383,7 +384,7 @@ private struct InitialModel {
     ancestors.compactMap { $0.remark(of: folder, dataset: dataset) }
   }
 
-  /// In the format of model files.
+  /// The ancestors as JSON, in the format of model files.
   var descent: String {
     get throws { try ModelFile.text(of: ancestors) }
   }

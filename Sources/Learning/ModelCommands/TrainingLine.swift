@@ -29,7 +29,7 @@ final class TrainingLine {
     return text
   }
 
-  /// - Parameter done: completed fraction of the run.
+  /// Updates the progress line. `done` is the completed fraction of the run.
   func show(_ report: EpochReport, done: Double) {
     let now = clock.monotonicNanoseconds()
     if began == nil { began = (now, done) }

@@ -18,7 +18,7 @@ extension RecipeSettings {
     }
   }
 
-  /// The reverse of ``init(options:)``.
+  /// The settings as options of the command line: the reverse of ``init(options:)``.
   var options: String {
     Self.all.compactMap {
       $0.isFlag ? ($0.read(self) == "true" ? $0.option : nil) : "\($0.option) \($0.read(self))"

@@ -28,7 +28,8 @@ struct CampaignOffer: Sendable {
     else { throw invalid("a name or key of a participant is invalid or repeated") }
   }
 
-  /// The coordinator chooses all that is hashed, so the code must resist collisions.
+  /// The code with which a person confirms these terms and keys. The coordinator chooses all that
+  /// is hashed, so the code must resist collisions.
   var code: String {
     let text = Consent.text(
       termsDigest: terms.digest,

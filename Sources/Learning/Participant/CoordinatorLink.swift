@@ -14,7 +14,7 @@ final class CoordinatorLink: Sendable {
   /// All bytes of messages and bulk so far.
   var traffic: (sent: UInt64, received: UInt64) { counts.withLock { $0 } }
 
-  /// The default timeout is above the 50 s for which `Follow` waits.
+  /// Calls the coordinator. The default timeout is above the 50 s for which `Follow` waits.
   @discardableResult func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, timeout: Duration = .seconds(60)
   ) async throws -> Reply {
@@ -46,7 +46,8 @@ final class CoordinatorLink: Sendable {
     _ = try await call.receiveOnly()
   }
 
-  /// Allows for a queue at the coordinator, and for 32 KiB each second.
+  /// Returns the options for a transfer. The timeout allows for a queue at the coordinator, and for
+  /// a rate of 32 KiB per second.
   private static func options(_ sizeBytes: Int) -> CallOptions {
     CallOptions(timeout: .seconds(600 + sizeBytes >> 15))
   }
@@ -63,7 +64,7 @@ final class CoordinatorRoute: Sendable {
 
   init(dial: @escaping @Sendable (Address) -> Channel) { self.dial = dial }
 
-  /// - Parameter address: nil closes the channel.
+  /// Switches the channel to another address, or closes it for nil.
   func change(to address: Address?) {
     current.withLock { channel in
       guard channel?.address != address else { return }

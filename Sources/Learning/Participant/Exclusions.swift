@@ -5,14 +5,14 @@ import RPC
 
 /// The files that a site must not train on.
 struct Exclusions: Sendable {
-  /// Values of ``PictureIdentity/file``.
+  /// The SHA-256 of each excluded file, as in ``PictureIdentity/file``.
   var files: Set<String> = []
   /// The masters' state for which ``files`` holds. Nil if they were not asked yet.
   var version: [UInt8]?
 }
 
 extension OwnerLink {
-  /// So many of the longest names fit into one message.
+  /// The number of names in one question. This many of the longest names fit into one message.
   private static let namesPerQuestion = 500
   private static let maximumNameBytes = 1024
 

@@ -7,14 +7,14 @@ import RPC
 /// Starts a trainer when a job needs one, and keeps withheld patients from it. Runs one job at a
 /// time, which the caller must ensure.
 actor LocalTrainer {
-  /// The actor works with files.
+  /// The actor's own thread, because its work with files blocks.
   private let queue = BlockingQueue()
   nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
   private let site: TrainingSite
   private let setup: TrainerSetup
   private var process: (any TrainerConnection)?
-  /// Invariant: both describe what ``process`` knows.
+  /// The last scan of the pictures. Invariant: it and `exclusions` describe what ``process`` knows.
   private var scan: (pictures: [PictureIdentity], at: Double)?
   private var exclusions = Exclusions()
   private static let rescanSeconds = 86_400.0
@@ -38,7 +38,8 @@ actor LocalTrainer {
     return try await call(request, bulk, supervisor)
   }
 
-  /// Asks the masters. Returns whether the last job has used pictures that are now excluded.
+  /// Updates the exclusions from the masters, through the owner. Returns whether the last job has
+  /// used pictures that are now excluded.
   func excludesMore() async throws -> Bool {
     let before = exclusions.files
     exclusions = try await site.owner.exclusions(among: scan?.pictures ?? [], known: exclusions)

@@ -9,7 +9,8 @@ import Similarity
 struct OwnerLink: Sendable {
   let channel: Channel
 
-  /// An owner that is down has no uploads, but one that answers too slowly is busy.
+  /// Returns whether the owner is busy with uploads. An owner that is down has none, but one that
+  /// answers too slowly counts as busy.
   func isUploading() async -> Bool {
     do {
       return try await ask(about: nil, timeout: .seconds(2)).isUploading
@@ -27,8 +28,9 @@ struct OwnerLink: Sendable {
     return try await call.receiveOnly()
   }
 
-  /// - Parameter pooled: the moments of the question's pooled sums, if it has any.
-  /// - Returns: the moments are empty unless the question wants them and there is no obstacle.
+  /// Asks the owner about a head. `pooled` has the moments of the question's pooled sums, if any.
+  /// - Returns: the answer, and the site's moments. These are empty unless the question wants them
+  ///   and there is no obstacle.
   func head(_ question: HeadQuestion, pooled: [UInt8] = []) async throws -> (
     answer: HeadAnswer, moments: [Float]
   ) {
@@ -66,7 +68,8 @@ extension HeadQuestion {
 }
 
 extension HeadAnswer {
-  /// The margin takes the place of the loss, so the round has the mean of the sites' margins.
+  /// The statistics to upload. The margin takes the place of the loss, so the round has the mean of
+  /// the sites' margins.
   var statistics: [UInt32] {
     func sum(ofMean bits: UInt64) -> RoundStatistics.Precision {
       RoundStatistics.Precision(

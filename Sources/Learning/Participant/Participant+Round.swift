@@ -12,16 +12,16 @@ import Similarity
 struct RoundWork {
   var order: [UInt8] = []
   var round: UInt32 = 0
-  /// Kept until the update exists, so that a retry does not fetch it again.
+  /// The common model, kept until the update exists so that a retry does not fetch it again.
   var model: [UInt8]?
   var lostTrainers = 0
   /// The last prompt whose answer the coordinator has accepted.
   var answered: [UInt8] = []
   /// The reason for the coordinator, if the participant has declined.
   var refusal: String?
-  /// The end of the training, in seconds of the monotonic clock.
+  /// The time by which the training must end, in seconds of the monotonic clock.
   var deadline = 0.0
-  /// Nil if no job runs.
+  /// Whether the running job may use the processor now, or nil if no job runs.
   var pace: Pace?
   var progress: TrainerProgress?
   /// The time and the step since which the training has run without a pause.
@@ -110,8 +110,8 @@ extension Participant {
     return true
   }
 
-  /// Checks what ``SumParticipant`` cannot know. The trainer compares P with the network of the
-  /// terms.
+  /// Checks the parts of an order that ``SumParticipant`` cannot know. The trainer compares the
+  /// number of parameters with the network of the terms.
   private func check(_ order: Order, _ offered: CampaignOrder, parameterCount: Int) throws {
     guard let stage = terms.stages.dropFirst(Int(offered.stage)).first,
       offered.position <= stage.rounds, order.isClosing == (offered.position == stage.rounds)
@@ -277,7 +277,7 @@ extension Participant {
 
   // MARK: Session
 
-  /// Returns whether a message was sent.
+  /// Answers the coordinator's request, and returns whether a message was sent.
   private func answer(_ prompt: [UInt8]) async throws -> Bool {
     if prompt.isEmpty { return false }
     // A restarted coordinator asks again, but a hostile one must not fill the site's uplink.

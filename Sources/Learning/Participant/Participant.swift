@@ -11,7 +11,7 @@ import RPC
 /// One task changes the sum, and it saves each change before a message leaves. After an error or a
 /// restart it asks for a fresh view, so no step has a recovery of its own.
 actor Participant {
-  /// The actor works with files.
+  /// The actor's own thread, because its work with files blocks.
   private let queue = BlockingQueue()
   nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
@@ -24,7 +24,7 @@ actor Participant {
   private let files: ParticipantFiles
   private(set) var seed: UInt64
   var record: MembershipStatus
-  /// Invariant: it equals the file (M4).
+  /// The state of the secure sum. Invariant: it equals the saved file (M4).
   private(set) var sum: SumParticipant
   var work = RoundWork()
   private let workers: Workers
@@ -37,9 +37,9 @@ actor Participant {
   private var charged: (sent: UInt64, received: UInt64) = (0, 0)
 
   static let backoff = Backoff(first: .milliseconds(80), longest: .seconds(5))
-  /// Even without failures, a coordinator cannot make the participant spin.
+  /// The shortest time between two passes, so that a coordinator cannot make the participant spin.
   static let shortestPause = Duration.milliseconds(10)
-  /// So that the status fits into one message.
+  /// The size limit of the record of rounds, so that the status fits into one message.
   private static let maximumHistoryBytes = 768 << 10
 
   init(_ stored: StoredMembership, _ site: TrainingSite) throws {
@@ -89,7 +89,8 @@ actor Participant {
     await trainer.stop()
   }
 
-  /// Returns when the files are wiped. If the coordinator cannot be reached, it is informed later.
+  /// Leaves the campaign, and returns when its files are wiped. If the coordinator cannot be
+  /// reached, it is informed later.
   func leave() async throws {
     await stop()
     defer { start() }

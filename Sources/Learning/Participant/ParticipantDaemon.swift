@@ -9,7 +9,7 @@ import Processes
 import RPC
 
 extension NodeDaemon {
-  /// Reads the configuration file of a participant.
+  /// Reads a participant's configuration file at `path`, and returns the daemon for it.
   package static func participant(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let common = try CommonConfiguration.learning(file)

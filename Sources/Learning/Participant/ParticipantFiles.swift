@@ -40,7 +40,8 @@ struct ParticipantFiles: Sendable {
 
   func save(_ record: StoredMembership) throws { try write(record.encoded(), to: recordPath) }
 
-  /// Appends a digest, so that a damaged file is never taken for a consent or a state.
+  /// Writes a file with its digest appended, so that a damaged file is never taken for a consent or
+  /// a state.
   private func write(_ bytes: [UInt8], to path: String) throws {
     let file = try AtomicFile(path)
     try file.write(bytes)

@@ -95,7 +95,8 @@ extension SiteTraining {
     return AcceptCampaignReply(termsDigest: terms.digest, participants: names, pictures: pictures)
   }
 
-  /// A new consent to the same campaign keeps its history, and its last round in the sum's file.
+  /// Saves a consent, and makes it the current campaign. A new consent to the same campaign keeps
+  /// its history, and its last round in the sum's file.
   private func store(_ new: MembershipStatus, _ terms: Terms, _ consent: ConsentRequest)
     async throws
   {

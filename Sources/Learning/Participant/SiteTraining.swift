@@ -10,7 +10,7 @@ import RPC
 /// Training at a hospital: the campaigns that its people have accepted, and checks of its pictures
 /// (docs/design/federation.md).
 actor SiteTraining {
-  /// The actor works with files.
+  /// The actor's own thread, because its work with files blocks.
   private let queue = BlockingQueue()
   nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
@@ -47,7 +47,8 @@ actor SiteTraining {
     return try ParticipantFiles.records(in: site.settings.folder)
   }
 
-  /// - Parameter name: empty for the campaign that was accepted last.
+  /// Returns the site's status in a campaign. An empty name means the campaign that was accepted
+  /// last.
   func status(of name: String) async throws -> MembershipStatus {
     if let current, name.isEmpty || name == current.terms.name { return await current.status }
     if let damage, current == nil { throw damage }
@@ -83,7 +84,7 @@ actor SiteTraining {
     return SitePictures(report)
   }
 
-  /// A person waits for this job. So it gets a process of its own, which does not pause.
+  /// Runs a job for which a person waits. It gets a process of its own, which does not pause.
   private func runOnce(_ request: TrainerRequest, bulk: [UInt8] = []) async throws -> TrainerReply {
     let pass = try await checks.enter()
     defer { pass.leave() }
@@ -156,7 +157,7 @@ struct TrainingSite: Sendable {
 }
 
 extension SitePictures {
-  /// Bounds all that the trainer reports.
+  /// Converts the trainer's report, and limits the size of everything in it.
   fileprivate init(_ report: PictureReport) {
     let rows = zip(report.classes, zip(report.training, report.heldOut)).prefix(1000).map {
       ClassPictures(

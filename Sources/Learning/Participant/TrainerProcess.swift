@@ -22,7 +22,7 @@ protocol TrainerConnection: Sendable {
   /// Sends a request and waits for its result. After an error, the caller must call ``stop()``.
   func run(_ request: TrainerRequest, bulk: [UInt8], _ supervisor: Supervisor) async throws
     -> (reply: TrainerReply, bulk: [UInt8])
-  /// Returns when the trainer can no longer write files.
+  /// Ends the trainer, and returns when it can no longer write files.
   func stop() async
 }
 
@@ -31,7 +31,7 @@ protocol TrainerConnection: Sendable {
 final class TrainerProcess: TrainerConnection {
   private enum Life {
     case starting
-    /// Invariant: the process is not reaped, so no other process has this id.
+    /// The process runs. Invariant: it is not reaped, so no other process has this id.
     case running(pid_t)
     case stopping
     case ended(String)
@@ -39,7 +39,7 @@ final class TrainerProcess: TrainerConnection {
 
   private struct Job {
     let wake: Wakeup
-    /// An update has the size of the model.
+    /// The size limit of the reply's raw bytes. An update has the size of the model.
     let maximumBulkBytes: Int
     var heardAt: UInt64
     var progress: TrainerProgress?
@@ -52,7 +52,8 @@ final class TrainerProcess: TrainerConnection {
     var job: Job?
   }
 
-  /// Long, because a process of the idle class gets little time on a busy machine.
+  /// The time without a reply after which the trainer counts as lost. It is long, because a process
+  /// of the idle scheduling class gets little time on a busy machine.
   static let silenceSeconds: UInt64 = 900
   private let state = Monitor(State())
   private let clock: any Clock

@@ -3,9 +3,9 @@ import Glibc
 /// The part of each day in which a site trains, in local time.
 struct TrainingHours: Sendable, Equatable {
   private static let day = 86_400
-  /// Seconds after midnight.
+  /// The start of the hours, in seconds after midnight.
   private let start: Int
-  /// Invariant: 0 < length <= day.
+  /// The length of the hours in seconds. Invariant: 0 < length <= day.
   private let length: Int
 
   /// Reads "always", or a range such as "20:00-06:00".

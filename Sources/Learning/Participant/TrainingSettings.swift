@@ -4,15 +4,16 @@ import DaemonSupport
 
 /// The table `[training]` of a participant's configuration.
 struct TrainingSettings: Sendable {
-  /// Its work folder is that of the campaign's trainer.
+  /// The setup of the trainer, with the work folder of the campaign's trainer.
   let setup: TrainerSetup
   let hours: TrainingHours
-  /// The seed of the first consent to a campaign. Nil: a random one.
+  /// The seed of the first consent to a campaign, or nil for a random one.
   let seed: UInt64?
-  /// Has a folder for each accepted campaign, and those of the trainers.
+  /// The folder that has a subfolder for each accepted campaign and for each trainer.
   let folder: String
 
-  /// Without the table, a site takes part only in campaigns for heads.
+  /// Whether the table `[training]` exists. Without it, a site takes part only in campaigns for
+  /// heads.
   var trainsNetworks: Bool { !setup.pictures.isEmpty }
 
   init(_ file: ConfigurationFile, stateDirectory: String) throws(ConfigurationError) {

@@ -9,9 +9,10 @@ package struct BenchReport {
 
   package init() {}
 
-  /// The figures with the build, date and machine.
+  /// The benchmark's line of JSON: all figures, with the build, the date and the machine.
   package var line: JSONObject { BenchContext.added(to: figures) }
 
+  /// Adds a figure under a JSON key. With a `name`, it also gets a row in the table.
   package mutating func add(
     _ key: String, _ value: Double, _ name: String? = nil, digits: Int = 1, _ unit: String = ""
   ) {
@@ -26,7 +27,8 @@ package struct BenchReport {
 
   package mutating func add(_ key: String, _ value: JSONValue) { figures[key] = value }
 
-  /// - Parameter summary: What was measured, for the last line of the text.
+  /// Prints the figures as a table or as JSON. `summary` says what was measured, in the last line
+  /// of the text.
   package func show(_ summary: String, to output: Output) {
     output.emit(line)
     output.print(table)
@@ -47,7 +49,7 @@ package enum BenchContext {
 
   package static var text: String { "\(Build.kind) build, \(machine())" }
 
-  /// "AMD EPYC ..., 2 cores"
+  /// Returns the processor and its number of cores, such as "AMD EPYC ..., 2 cores".
   private static func machine() -> String {
     let lines = ((try? ProcessTable.text("/proc/cpuinfo")) ?? "").split(separator: "\n")
     let cores = ProcessTable.processorCount

@@ -9,6 +9,7 @@ import Processes
 import Similarity
 import Terminal
 
+/// The command `sfmedir-learn bench search`, which measures the search without a cluster.
 package struct BenchSearchCommand: ToolCommand {
   package static let configuration = CommandConfiguration(
     commandName: "search",

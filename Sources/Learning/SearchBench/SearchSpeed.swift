@@ -8,7 +8,8 @@ import Similarity
 /// The processor time on one core to embed a picture, and to decrypt and rank a million.
 enum SearchSpeed {
   private static let pictures = 1_000_000
-  /// Sealing is slower than opening: seal only this many, and open them repeatedly.
+  /// The number of pictures to seal. Sealing is slower than opening, so these are opened
+  /// repeatedly.
   private static let sealed = 20_000
 
   static func report(_ encoder: EncoderModel?) -> BenchReport {

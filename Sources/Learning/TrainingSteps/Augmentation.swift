@@ -3,24 +3,24 @@ import CKernels
 import DeepHash
 import Glibc
 
-/// Random changes of training pictures.
+/// The limits of the random changes that training applies to its pictures (data augmentation).
 public struct Augmentation: Sendable, Equatable {
-  /// Largest rotation in each direction, in degrees.
+  /// The largest random rotation of a training picture in each direction, in degrees.
   public var rotationDegrees = 12.0
-  /// Largest shift in each direction, as a fraction of the side.
+  /// The largest random shift of a training picture in each direction, as a fraction of its side.
   public var shift = 0.08
-  /// Largest relative change of size.
+  /// The largest random change of a training picture's size, as a fraction.
   public var scale = 0.10
-  /// Largest relative change of contrast.
+  /// The largest random change of a training picture's contrast, as a fraction.
   public var contrast = 0.20
-  /// Largest change of brightness. Black stays black.
+  /// The largest random offset of a picture's brightness, whose range is 0 to 1. Black stays black.
   public var brightness = 0.05
   /// Whether pictures may be mirrored. Switch it off if left and right differ in the anatomy.
   public var flips = true
 
   public init() {}
 
-  /// Leaves every picture as it is.
+  /// The augmentation that leaves every picture as it is.
   public static var none: Augmentation {
     var none = Augmentation()
     (none.rotationDegrees, none.shift, none.scale, none.contrast, none.brightness, none.flips) = (
@@ -29,7 +29,7 @@ public struct Augmentation: Sendable, Equatable {
     return none
   }
 
-  /// Darker values are background.
+  /// The pixel value below which a pixel counts as background.
   private static let floor: Float = 0.02
 
   /// Writes a changed copy of a planar image. The same random numbers give the same copy.
@@ -89,7 +89,7 @@ enum TrainingRandom {
 }
 
 extension Augmentation {
-  /// A changed copy of a picture.
+  /// Returns the pixels of a randomly changed copy of a picture. The same seed gives the same copy.
   package func view(of set: TrainingSet, image: Int, seed: UInt64) -> [Float] {
     var random = SplitMix64(seed: seed)
     var out = [Float](repeating: 0, count: set.imageElements)

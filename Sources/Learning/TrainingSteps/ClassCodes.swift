@@ -4,14 +4,15 @@ import DeepHash
 /// Codes for the classes of a training set. Training pulls pictures towards them, and attacks push
 /// pictures away.
 extension ClassCodes {
-  /// The context-aware code of each class (called mainstay code in SAAT; paper, Eq. 1): sign(mean
-  /// of its codes - mean of all other codes), with sign(0) = +1. It is computed from integer sums
-  /// of signs, so ties are exact.
+  /// Returns the hash code that represents each class, in the shape [class][bit]: sign(mean of the
+  /// codes of its images - mean of all other codes), with sign(0) = +1. The paper calls it the
+  /// context-aware code (Eq. 1), and the method SAAT the mainstay code. It is computed from integer
+  /// sums of signs, so ties are exact.
   ///
   /// If a class contains all images, its code is the sign of its sum. If it contains none, its code
   /// is the opposite of the sign of the total.
   /// - Parameters:
-  ///   - sums: sums of the codes' signs, +1 or -1: [class][l].
+  ///   - sums: sums of the codes' signs, +1 or -1: [class][bit].
   ///   - counts: number of images in each class.
   public static func mainstay(sums: [[Int]], counts: [Int]) -> [[Float]] {
     var codes = sums.map { [Float](repeating: 1, count: $0.count) }
@@ -19,7 +20,7 @@ extension ClassCodes {
     return codes
   }
 
-  /// Like ``mainstay(sums:counts:)``, but replaces existing codes without allocating.
+  /// Computes the codes of ``mainstay(sums:counts:)`` into existing arrays, without allocating.
   static func putMainstay(sums: [[Int]], counts: [Int], into codes: inout [[Float]]) {
     precondition(
       codes.count == sums.count && zip(codes, sums).allSatisfy { $0.count == $1.count },
@@ -37,8 +38,8 @@ extension ClassCodes {
     }
   }
 
-  /// Codes with large distances between each other, +1 or -1: [class][l]. The caller ensures that
-  /// there are as many codes of l bits.
+  /// Returns a code for each class, with large Hamming distances between them. The values are +1 or
+  /// -1, in the shape [class][bit]. The caller ensures that `bits` allows that many distinct codes.
   ///
   /// If there are enough bits, the codes are rows of a Hadamard matrix without its constant column,
   /// repeated to the length. With m - 1 bits, where m is the next power of two, any two codes
@@ -56,7 +57,8 @@ extension ClassCodes {
     }
   }
 
-  /// Up to this length all codes are candidates. For longer codes, 2 to this power are drawn.
+  /// The code length up to which all codes are candidates. For longer codes, 2 to this power are
+  /// drawn.
   private static let lookedAtBits = 12
 
   private static func farthest(classes: Int, bits: Int) -> [[Float]] {

@@ -1,10 +1,11 @@
 import DeepHash
 
-/// The latest code of each training image, and the sums over the codes that the losses need.
+/// The hash code that the network has last computed for each training image, with the sums over
+/// these codes that the loss functions need.
 ///
 /// The sums are updated with each change, so a batch costs time in proportion to its own size, not
-/// to that of the set. They are integers, so the order of changes does not matter. A client of a
-/// federation would have to share only these sums.
+/// to that of the set. They are integers, so the order of changes does not matter. A site in a
+/// federated training would have to share only these sums.
 public struct CodeBuffer: Sendable {
   public let bits: Int
   public let labels: [Int]
@@ -16,14 +17,16 @@ public struct CodeBuffer: Sendable {
   private var momentUnits: [Int64]
   /// Sum of u_j for each class, in units of 2^-21: [class][l].
   private var sumUnits: [[Int64]]
-  /// Sum of sign(u_j) for each class: [class][l].
+  /// The sum of the signs (+1 or -1) of the training images' latest hash codes, for each class and
+  /// bit: [class][bit].
   public private(set) var signSums: [[Int]]
 
   private static let unit = 1.0 / Double(1 << 21)
-  /// With more images, the sums could overflow 64 bits.
+  /// The largest number of images. With more, the sums could overflow 64 bits.
   static let maximumImages = 1 << 20
 
-  /// - Parameter values: h of each image, from -1 to 1: [image][l].
+  /// Creates a buffer with a code for each image. `values` has the tanh of the network's outputs,
+  /// from -1 to 1, in the shape [image][bit].
   public init(values: [Float], bits: Int, labels: [Int], classes: Int) {
     precondition(values.count == labels.count * bits, "\(values.count) values")
     precondition(labels.count <= Self.maximumImages, "\(labels.count) images")
@@ -42,10 +45,13 @@ public struct CodeBuffer: Sendable {
     }
   }
 
-  /// h of each image, rounded to the unit: [image][l].
+  /// The stored code of each image: the tanh of the network's outputs, rounded to multiples of
+  /// 2^-21, in the shape [image][bit].
   public var values: [Float] { units.map { Float(Double($0) * Self.unit) } }
 
-  /// The context-aware codes of the classes: [class][l].
+  /// The hash code that represents each class, as +1 and -1 in the shape [class][bit]. It is the
+  /// sign of the mean stored code of the class's images minus that of all other images (the paper's
+  /// context-aware codes).
   public var mainstay: [[Float]] { ClassCodes.mainstay(sums: signSums, counts: counts) }
 
   /// Sum of u_bit u_other over all images.
@@ -56,7 +62,8 @@ public struct CodeBuffer: Sendable {
   /// Sum of u over the images of a class.
   func sum(of label: Int, _ bit: Int) -> Double { Double(sumUnits[label][bit]) * Self.unit }
 
-  /// - Parameter value: returns h for each bit.
+  /// Replaces the stored code of one image, and updates the sums. `value` returns the tanh of the
+  /// network's output for a bit.
   package mutating func replace(_ image: Int, value: (Int) -> Float) {
     count(image, -1)
     for bit in 0..<bits { put(value(bit), image, bit) }

@@ -3,42 +3,46 @@ import CKernels
 import DeepHash
 import Glibc
 
-/// Projected gradient descent (Madry et al., 2018) against hash codes. The defaults are those that
-/// SAAT uses for evaluation: 100 steps of 1/255 within 8/255.
+/// An adversarial attack that changes a picture's pixels slightly in order to change its hash code,
+/// by projected gradient descent (Madry et al., 2018). The defaults are those with which the
+/// published method SAAT is evaluated: 100 steps of 1/255, which change no pixel by more than
+/// 8/255.
 public struct HashAttack: Sendable, Equatable {
-  /// Largest change of a pixel. Pixels range from 0 to 1.
+  /// The largest total change that the attack may make to a pixel. Pixels range from 0 to 1.
   public var radius: Float = 8 / 255
-  /// Change of a pixel in each step.
+  /// The change of a pixel in each step of the attack. Pixels range from 0 to 1.
   public var stepSize: Float = 1 / 255
   public var steps = 100
 
   public init() {}
 
+  /// Whether an adversarial attack moves a picture's hash code away from a given code (untargeted)
+  /// or towards it (targeted).
   public enum Direction: Sendable {
-    /// Moves away from a code.
+    /// An untargeted attack, which moves a picture's hash code away from a given code.
     case away
-    /// Moves towards a code.
+    /// A targeted attack, which moves a picture's hash code towards a given code.
     case towards
   }
 
-  /// The factor in tanh(alpha f), which approximates the sign: 0.1 for the first half of the steps,
-  /// then 0.2, 0.3, 0.5, 0.7 and 1 for a tenth each.
+  /// Returns the factor alpha for one step of an attack. The attack replaces the sign of each
+  /// network output by tanh(alpha * output), which has a gradient. Alpha is 0.1 for the first half
+  /// of the steps, then 0.2, 0.3, 0.5, 0.7 and 1 for a tenth of the steps each.
   package static func alpha(step: Int, of steps: Int) -> Float {
     let half = steps / 2
     guard step >= half else { return 0.1 }
     return [0.2, 0.3, 0.5, 0.7, 1][min(4, (step - half) * 10 / max(steps, 1))]
   }
 
-  /// Creates adversarial images: [count][channels][height][width].
+  /// Attacks pictures, and returns the adversarial images: [count][channels][height][width].
   ///
-  /// The objective is that of SAAT. With s = tanh(alpha f) M, multiplied by -1 for
-  /// ``Direction/away``, it maximises the sum of (2 - s) s over all bits with s < 0.5. Other bits
-  /// have reached their goal.
-  /// - Parameters:
-  ///   - images: indices of pictures in the set.
-  ///   - codes: the code to approach or to leave, for each image: [count][l].
-  ///   - seed: seed of the random start.
-  ///   - isCancelled: called before each step. If it returns true, the result is incomplete.
+  /// The objective is that of the published method SAAT. With s = tanh(alpha * output) * code,
+  /// multiplied by -1 for ``Direction/away``, it maximises the sum of (2 - s) s over all bits with
+  /// s < 0.5. Other bits have reached their goal.
+  ///
+  /// `images` are indices of pictures in the set, and `codes` has the code to approach or to leave
+  /// for each: [count][bit]. `seed` sets the random start. `isCancelled` is called before each
+  /// step; if it returns true, the result is incomplete.
   public func run(
     against network: TrainableNetwork, on set: TrainingSet, images: [Int], codes: [[Float]],
     direction: Direction, seed: UInt64, isCancelled: @escaping @Sendable () -> Bool = { false }
@@ -80,16 +84,17 @@ public struct HashAttack: Sendable, Equatable {
     }
   }
 
-  /// The derivative of the objective with respect to one output of the network.
-  /// - Parameter code: the wanted sign of the output, +1 or -1.
+  /// Returns the derivative of the attack's objective with respect to one output of the network.
+  /// `code` is the wanted sign of that output, +1 or -1.
   package static func slope(_ output: Float, code: Float, alpha: Float) -> Float {
     let value = tanh(alpha * output)
     let s = value * code
     return s < 0.5 ? (2 - 2 * s) * code * alpha * (1 - value * value) : 0
   }
 
-  /// Number of times that ``run(against:on:images:codes:direction:seed:isCancelled:)`` runs all its
-  /// steps. It attacks a few images at a time.
+  /// Returns the number of batches into which an attack on `lanes` threads divides this many
+  /// images. ``run(against:on:images:codes:direction:seed:isCancelled:)`` runs all its steps once
+  /// for each batch, so a caller can compute its progress.
   public func passes(of images: Int, lanes: Int) -> Int {
     (0..<lanes).reduce(0) { sum, lane in
       let share = Lanes.share(of: images, lane: lane, lanes: lanes).count

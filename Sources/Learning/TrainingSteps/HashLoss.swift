@@ -1,37 +1,42 @@
 import Glibc
 
-/// The losses of a batch (`docs/design/training.md`; paper, Eq. 3 to 6, with the corrections in
+/// The loss function that trains the hash network: the choice of its terms and their weights
+/// (`docs/design/training.md`; paper, Eq. 3 to 6, with the corrections in
 /// `docs/design/divergence.md`).
 public struct HashLoss: Sendable {
-  /// The loss L_ori.
+  /// The choice of the loss on clean pictures (L_ori in the paper).
   public enum Original: String, Sendable, CaseIterable {
-    /// The pairwise loss of deep polarized hashing as in SAAT: mean over batch and set of (h_i u_j
-    /// / l - s_ij)^2.
+    /// The pairwise loss of deep polarized hashing, as in SAAT: the mean of (h_i u_j / l - s_ij)^2.
+    /// Here h_i is a code of the batch, u_j a stored code of the set, l the code length, and s_ij
+    /// is +1 for the same class and otherwise -1.
     case pairwise
-    /// Binary cross-entropy between 2 f and the class code (Yuan et al., CSQ, 2020): mean of log(1
-    /// + exp(-2 f c)).
+    /// The binary cross-entropy between twice the network's output f and the class code c (Yuan et
+    /// al., CSQ, 2020): the mean of log(1 + exp(-2 f c)).
     case central
   }
 
-  /// The loss L_adl, which keeps the code of an adversarial image close to that of its class.
+  /// The choice of the adversarial loss (L_adl in the paper), which keeps the code of an attacked
+  /// image close to that of its class.
   public enum Adversarial: String, Sendable, CaseIterable {
-    /// -(1/l) M h(x*): paper, Eq. 3.
+    /// The negative mean, over the bits, of the class code times the attacked image's code: -(1/l)
+    /// M h(x*) in the paper's Eq. 3.
     case mainstay
-    /// The same formula as `central` of L_ori. Its gradient does not vanish when an attack
-    /// succeeds.
+    /// The binary cross-entropy between the attacked image's outputs and its class code, as in
+    /// `Original.central`. Its gradient does not vanish when an attack succeeds.
     case central
   }
 
   public var original = Original.pairwise
   public var adversarial = Adversarial.mainstay
-  /// Weights of L_adl, L_quant and L_bit.
+  /// The weight in the total loss of L_adl, the loss on attacked pictures. `phi` is the weight of
+  /// the quantization loss L_quant, and `chi` that of L_bit, the loss that balances the bits.
   public var lambda = 1.0
   public var phi = 1e-4
   public var chi = 0.1
 
   public init() {}
 
-  /// The losses of a batch, each before its weight.
+  /// The terms of a batch's loss, each before its weight, and their weighted total.
   public struct Terms: Sendable, Equatable, Codable {
     public var original = 0.0
     public var adversarial = 0.0
@@ -164,7 +169,8 @@ public struct HashLoss: Sendable {
     }
   }
 
-  /// (1/l) sum over bits of (mean of h over the batch)^2
+  /// Adds the gradient of L_bit and returns that loss: (1/l) sum over bits of (mean of h over the
+  /// batch)^2.
   private func addBalance(_ batch: Batch) -> Double {
     let (count, bits) = (batch.count, batch.bits)
     var loss = 0.0
@@ -179,7 +185,8 @@ public struct HashLoss: Sendable {
     return loss
   }
 
-  /// mean of (h - sign h)^2, where the sign is treated as a constant
+  /// Adds the gradient of L_quant and returns that loss: the mean of (h - sign h)^2, where the sign
+  /// is treated as a constant.
   private func addQuantization(_ batch: Batch) -> Double {
     var loss = 0.0
     for at in batch.indices {
@@ -191,7 +198,7 @@ public struct HashLoss: Sendable {
     return loss
   }
 
-  /// -mean of (1/l) M h
+  /// Adds the gradient of L_adl and returns that loss: the mean of -(1/l) M h.
   private func addMainstay(_ batch: Batch, _ labels: [Int], _ codes: [[Float]]) -> Double {
     var loss = 0.0
     for at in batch.indices {
@@ -204,9 +211,9 @@ public struct HashLoss: Sendable {
 
   private static func pairwiseValues(bits: Int) -> Int { bits * bits + bits }
 
-  /// mean over i and j of (h_i u_j / l - s_ij)^2, computed from the sums in the buffer:
-  /// h^T (sum u u^T) h / l^2 - 2 h (sum s_ij u_j) / l + N. Here sum s_ij u_j is twice the sum of
-  /// the class minus the sum of all.
+  /// Adds the gradient of the pairwise loss and returns it: the mean over i and j of (h_i u_j / l -
+  /// s_ij)^2. It is computed from the sums in the buffer: h^T (sum u u^T) h / l^2 - 2 h (sum s_ij
+  /// u_j) / l + N. Here sum s_ij u_j is twice the sum of the class minus the sum of all.
   private func addPairwise(
     _ batch: Batch, _ labels: [Int], _ buffer: CodeBuffer, _ memory: UnsafeMutablePointer<Double>
   ) -> Double {
@@ -235,7 +242,8 @@ public struct HashLoss: Sendable {
     return loss
   }
 
-  /// mean over images and bits of log(1 + exp(-2 f c)). The gradient is multiplied by `factor`.
+  /// Adds the gradient of the central loss, multiplied by `factor`, and returns that loss: the mean
+  /// over images and bits of log(1 + exp(-2 f c)).
   private func addCentral(
     _ batch: Batch, _ labels: [Int], _ codes: [[Float]], factor: Double
   ) -> Double {

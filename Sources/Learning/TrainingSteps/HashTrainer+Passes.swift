@@ -4,7 +4,8 @@ import DeepHash
 
 /// The passes of a training step. Each lane processes its share of the batch.
 extension HashTrainer {
-  /// - Parameter number: the number of the step, which seeds its random numbers.
+  /// Computes the outputs of a batch. `number` is the number of the step, which seeds its random
+  /// numbers.
   func forward(_ batch: Batch, number: Int) {
     let pass = ForwardPass(
       network: network, set: set, recipe: recipe, batch: batch, number: number, codes: codes,
@@ -73,7 +74,7 @@ private struct ForwardPass: @unchecked Sendable {
   let number: Int
   let codes: [[[Float]]]
   let headOutputs: [Range<Int>]
-  /// See ``HashTrainer/outputs``.
+  /// The trainer's buffer for the outputs; ``HashTrainer/outputs`` has the layout.
   let outputs: UnsafeMutablePointer<Float>
 
   func run(lane laneNumber: Int) {
@@ -132,7 +133,8 @@ private struct ForwardPass: @unchecked Sendable {
     }
   }
 
-  /// [block][image], in the lane's scratch memory. Nil if no block is dropped.
+  /// Draws the factors of stochastic depth into the lane's scratch memory: [block][image]. Returns
+  /// nil if no block is dropped.
   private func branchFactors(_ share: Range<Int>, lane: Lane) -> UnsafePointer<Float>? {
     guard recipe.dropPath > 0 else { return nil }
     let (blocks, count) = (network.blockCount, recipe.copies * share.count)

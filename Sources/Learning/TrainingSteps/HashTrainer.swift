@@ -3,29 +3,32 @@ import CKernels
 import DeepHash
 import Glibc
 
-/// Trains a network on a set of pictures: the local training of FCAT (paper, Algorithm 1, lines 10
-/// to 24).
+/// Trains a hash network on a set of pictures. This is the part of the paper's federated method
+/// FCAT that each site runs (Algorithm 1, lines 10 to 24).
 ///
-/// The same seed and number of lanes give identical parameters, also if training was interrupted
+/// The same seed and number of threads give identical parameters, also if training was interrupted
 /// and resumed from ``state``.
 public final class HashTrainer {
   public let network: TrainableNetwork
   public let recipe: TrainingRecipe
   let set: TrainingSet
-  /// Indices of the training pictures in the set.
+  /// The pictures on which this trainer trains, as indices in its ``TrainingSet``.
   public let images: [Int]
 
   private var optimizer: Optimizer
   /// Moving average of the parameters, or empty if it is not used.
   private var average: [Float]
-  /// See ``TrainingRecipe/headOutputs``.
+  /// The range of each head among the network's outputs.
   let headOutputs: [Range<Int>]
-  /// One for each head.
+  /// The latest codes of the training pictures, in one buffer for each output head of the network.
   package internal(set) var buffers: [CodeBuffer]
-  /// M of each head: [head][class][l]. A federation sets the codes that its clients agreed on.
+  /// The hash code that the network should learn for each class (M in the paper), for each of its
+  /// code lengths (output heads): [head][class][bit]. In a federated training, the caller sets the
+  /// codes that all sites share.
   public package(set) var codes: [[[Float]]]
 
-  /// [batch][2][outputs]: clean, then adversarial. The gradients have the same layout.
+  /// The network's outputs of a batch: [2][image][output], first clean and then adversarial. The
+  /// gradients have the same layout.
   let outputs: FloatBuffer
   let gradients: FloatBuffer
   private let lossMemory = HashLoss.Memory()
@@ -48,16 +51,18 @@ public final class HashTrainer {
     }
   }
 
+  /// The losses, gradient norm and learning rate of one training step.
   public struct Step: Sendable {
     public var terms: HashLoss.Terms
-    /// Before clipping.
+    /// The Euclidean norm of the step's gradient before clipping.
     public var gradientNorm: Double
     public var rate: Double
   }
 
-  /// - Parameters:
-  ///   - images: indices of the training pictures in the set. Others are not used.
-  ///   - codes: M, if a federation has agreed on it: [head][class][l].
+  /// Creates a trainer for some pictures of a set. Throws if they are fewer than one batch.
+  ///
+  /// `images` are the indices of the training pictures; others are not used. `codes` are the class
+  /// codes if a federation has agreed on them: [head][class][bit].
   public init(
     network: TrainableNetwork, set: TrainingSet, images: [Int], recipe: TrainingRecipe,
     codes: [[[Float]]]? = nil
@@ -105,9 +110,11 @@ public final class HashTrainer {
     if !outputs.isEmpty { self.codes = buffers.map(\.mainstay) }
   }
 
-  /// M at the beginning of a stage: [head][class][l].
-  /// - Parameter images: all images of the stage. In a federation these are the images of all
-  ///   clients.
+  /// Returns the target code of each class at the beginning of a stage (M in the paper), in the
+  /// shape [head][class][bit]. Throws if the codes are too short for the classes.
+  ///
+  /// `images` are the indices of all pictures of the stage. In a federation these are the pictures
+  /// of all clients.
   public static func initialCodes(
     _ network: TrainableNetwork, _ set: TrainingSet, _ images: [Int], _ recipe: TrainingRecipe
   ) throws(TrainingError) -> [[[Float]]] {
@@ -152,25 +159,29 @@ public final class HashTrainer {
   /// The moving average of the parameters, or the parameters if there is no average.
   public var averagedParameters: [Float] { average.isEmpty ? network.parameters : average }
 
-  /// Takes over the parameters at the start of a federation's round. The optimizer's moments stay.
+  /// Sets the network to the common parameters at the start of a federation's round. The
+  /// optimizer's moments stay.
   public func beginRound(_ parameters: [Float]) {
     network.setParameters(parameters)
     origin = recipe.proximity > 0 ? parameters : []
   }
 
-  /// Resumes a round that started with these parameters. The network's parameters stay.
+  /// Continues an interrupted round of federated training that started with these parameters. They
+  /// become the reference of the penalty for moving away from a round's start
+  /// (``TrainingRecipe/proximity``). The network's parameters stay as they are.
   public func resumeRound(_ parameters: [Float]) {
     origin = recipe.proximity > 0 ? parameters : []
   }
 
   // MARK: - Interruption
 
-  /// Everything that is needed to resume, apart from the parameters of the network.
+  /// The trainer's state for a checkpoint: all that resuming needs, apart from the network's
+  /// parameters.
   public struct State: Sendable {
     public var steps: Int
-    /// The moments of the optimizer, `first` and `second`, and the moving `average` of the
-    /// parameters: [parameterCount], or empty if not used. For each head `buffer.N`, [image][l],
-    /// and `codes.N`, [class][l].
+    /// The vectors of the state by name. The optimizer's moments `first` and `second`, and the
+    /// moving `average`, have a value for each parameter, or are empty if not used. Each output
+    /// head N has `buffer.N`, [image][bit], and `codes.N`, [class][bit].
     public var vectors: [String: [Float]]
   }
 
@@ -183,7 +194,8 @@ public final class HashTrainer {
     return State(steps: optimizer.steps, vectors: vectors)
   }
 
-  /// - Returns: false if the state belongs to another training. Nothing has changed then.
+  /// Restores the trainer from a saved state. Returns false, and changes nothing, if the state's
+  /// vectors have other names or sizes.
   public func restore(_ state: State) -> Bool {
     guard state.vectors.mapValues(\.count) == self.state.vectors.mapValues(\.count) else {
       return false
@@ -209,7 +221,8 @@ public final class HashTrainer {
   /// - Parameters:
   ///   - epochs: number of epochs of the stage, for the learning-rate schedule.
   ///   - first: the batch to start with, after an interruption.
-  ///   - agreesOnCodes: whether a federation has set ``codes``, which then stay.
+  ///   - agreesOnCodes: whether the classes' target ``codes`` are shared with other sites, so that
+  ///     training must not change them.
   ///   - observer: receives the number and the result of each step. Returns whether to continue.
   /// - Returns: the number of the next batch, or ``batchesPerEpoch`` at the end.
   public func run(
@@ -273,8 +286,8 @@ public final class HashTrainer {
     return Step(terms: terms, gradientNorm: norm, rate: rate)
   }
 
-  /// Throws if the outputs of the network are not finite. A step checks only the parameters before
-  /// it.
+  /// Throws if the network's outputs for one batch are not finite. A training step does not notice
+  /// if its own update has caused that.
   public func checkGivesNumbers(epoch: Int) throws(TrainingError) {
     let outputs = network.outputs(of: set, images: Array(images.prefix(recipe.batchSize)))
     if !outputs.allSatisfy(\.isFinite) {

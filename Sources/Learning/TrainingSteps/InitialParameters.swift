@@ -2,12 +2,12 @@ import Base
 import DeepHash
 
 extension HashNetwork {
-  /// Random parameters for the start of training, as one flat vector: [parameterCount].
+  /// Returns random parameters for the start of training, as one flat vector.
   ///
   /// Kernels and matrices are normally distributed with variance 1 / inputs. Biases are 0.
-  /// Normalisations have weight 1 and bias 0.
-  /// - Parameter layerScale: initial layer scale of every block: near 0 for deep networks, 0.5 for
-  ///   a few blocks.
+  /// Normalisations have weight 1 and bias 0. `layerScale` is the initial value of the learned
+  /// factor by which every residual block scales its branch: near 0 for deep networks, 0.5 for a
+  /// few blocks.
   public static func initialParameters(
     _ configuration: NetworkConfiguration, layerScale: Float, seed: UInt64
   ) -> [Float] {

@@ -7,7 +7,7 @@ package final class Lane: @unchecked Sendable {
   let trained = PassWorkspace()
   let attacked = PassWorkspace()
   let inferring = PassWorkspace()
-  /// They grow to the size that a step needs and stay.
+  /// The scratch buffers, which grow to the size that a step needs and are then reused.
   private var buffers: [FloatBuffer] = []
 
   init(parameterCount: Int) {

@@ -2,8 +2,9 @@ import CKernels
 import DeepHash
 import Glibc
 
-/// Updates parameters from their gradient.
+/// The optimizer of training, which updates a network's parameters from their gradient.
 public struct Optimizer: Sendable {
+  /// The algorithm of an optimizer.
   public enum Kind: String, Sendable, CaseIterable {
     /// Adam with decoupled weight decay (Loshchilov and Hutter, 2019), betas 0.9 and 0.999, epsilon
     /// 1e-8.
@@ -13,9 +14,11 @@ public struct Optimizer: Sendable {
   }
 
   public let kind: Kind
-  /// Applies only to tensors with two or more dimensions: kernels and matrices.
+  /// The factor of weight decay. It applies only to tensors with two or more dimensions: kernels
+  /// and matrices.
   public let weightDecay: Float
-  /// Moments: [parameterCount] each. SGD uses only the first.
+  /// The optimizer's momentum (the first moment of the gradient), with one value for each
+  /// parameter. AdamW also keeps second moments in `second`; SGD does not.
   public internal(set) var first: [Float]
   public internal(set) var second: [Float]
   public internal(set) var steps = 0
@@ -79,26 +82,26 @@ public struct Optimizer: Sendable {
   }
 }
 
-/// The learning rate over a stage of training.
+/// The schedule of the learning rate over a stage of training: a warm-up and then a decay.
 public struct LearningRateSchedule: Sendable {
+  /// How the learning rate decays over a stage.
   public enum Shape: String, Sendable, CaseIterable {
-    /// Decreases from the rate to zero along half a cosine.
+    /// The learning rate decreases from its highest value to zero along half a cosine.
     case cosine
-    /// The rate, a tenth of it after half of the epochs, a hundredth after three quarters.
+    /// The learning rate drops to a tenth after half of the epochs, and to a hundredth after three
+    /// quarters.
     case steps
     case constant
   }
 
   public var shape = Shape.cosine
   public var rate = 2e-3
-  /// Number of epochs in which the rate grows linearly.
+  /// The number of epochs at the start in which the learning rate grows linearly from zero.
   public var warmUpEpochs = 1.0
 
   public init() {}
 
-  /// - Parameters:
-  ///   - position: progress in epochs.
-  ///   - epochs: number of epochs in the stage.
+  /// Returns the learning rate after `position` epochs of a stage that has `epochs` epochs.
   public func rate(at position: Double, of epochs: Double) -> Double {
     let done = min(1, position / max(epochs, 1e-9))
     let warm = warmUpEpochs > 0 ? min(1, position / warmUpEpochs) : 1

@@ -1,10 +1,11 @@
 import CKernels
 import DeepHash
 
-/// A network with changing parameters, and the passes that training and attacks need.
+/// A hash network whose parameters can change, with the forward and backward passes that training
+/// and adversarial attacks need.
 ///
-/// Each batch is split between lanes, one thread each; see ``Lane``. Only one call at a time is
-/// allowed.
+/// Each batch is split between several threads, each with its own ``Lane`` of memory. Only one call
+/// at a time is allowed.
 public final class TrainableNetwork: @unchecked Sendable {
   public let configuration: NetworkConfiguration
   public let height: Int
@@ -18,9 +19,8 @@ public final class TrainableNetwork: @unchecked Sendable {
   var imageElements: Int { configuration.channels * height * width }
   var blockCount: Int { configuration.depths.reduce(0, +) }
 
-  /// - Parameters:
-  ///   - parameters: the flat vector of ``ParameterLayout``.
-  ///   - lanes: number of threads.
+  /// Creates a network for pictures of this size. `parameters` is the flat vector of
+  /// ``ParameterLayout``, and `lanes` the number of threads.
   public init(
     configuration: NetworkConfiguration, parameters: [Float], height: Int, width: Int, lanes: Int
   ) throws(NetworkError) {
@@ -69,9 +69,10 @@ public final class TrainableNetwork: @unchecked Sendable {
       parameterGradient: lane.gradient.pointer, imageGradient: imageGradient)
   }
 
-  /// Computes the gradient of an objective with respect to the images.
-  /// - Parameter objective: receives the outputs, [count][l], and replaces them by the gradient
-  ///   with respect to them.
+  /// Computes the gradient of an objective with respect to the pixels of `count` images, as an
+  /// adversarial attack needs it. `lane` is the working memory of the calling thread.
+  /// - Parameter objective: receives the network's outputs, [count][bit], and replaces them by the
+  ///   gradient with respect to them.
   package func imageGradient(
     lane: Lane, images: UnsafePointer<Float>, count: Int,
     into gradient: UnsafeMutablePointer<Float>,
@@ -95,8 +96,9 @@ public final class TrainableNetwork: @unchecked Sendable {
     static let factors = 3
   }
 
-  /// The outputs for pictures of a set: [picture][l].
-  /// - Parameter isCancelled: called between passes. If it returns true, the result is incomplete.
+  /// Runs the network on the pictures of a set with these indices, and returns its outputs:
+  /// [picture][output]. `isCancelled` is called between passes; if it returns true, the result is
+  /// incomplete.
   public func outputs(
     of set: TrainingSet, images: [Int], isCancelled: @Sendable () -> Bool = { false }
   ) -> [Float] {
@@ -112,7 +114,8 @@ public final class TrainableNetwork: @unchecked Sendable {
       "a network for \(extent(1)), grey pictures of \(set.side) x \(set.side)")
   }
 
-  /// The outputs for images [image][channels][height][width]: [image][l].
+  /// Runs the network on images in the shape [image][channels][height][width], and returns its
+  /// outputs: [image][output].
   public func outputs(of images: [Float]) -> [Float] {
     precondition(images.count % imageElements == 0, "\(images.count) values")
     return images.withUnsafeBufferPointer { values in

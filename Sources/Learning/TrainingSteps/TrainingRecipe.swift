@@ -1,21 +1,24 @@
-/// The settings of a training.
+/// The hyperparameters of one stage of training: code lengths, optimizer, losses and attack.
 public struct TrainingRecipe: Sendable {
-  /// How the codes of the classes, M, are chosen, and with them u.
+  /// The rule that chooses the hash code that the network should learn for each class (M in the
+  /// paper). It also decides which codes training keeps for the single pictures (u in the paper).
   public enum ClassCodeRule: String, Sendable, CaseIterable {
-    /// Computed from the network's codes after every batch (paper, Algorithm 1). Warm-up epochs use
-    /// equidistant codes.
+    /// The class codes are computed from the network's codes after every batch (paper, Algorithm
+    /// 1). Warm-up epochs use equidistant codes.
     case refreshed
-    /// Computed once from the network's codes at the start of the stage. u_j is the code of its
-    /// class.
+    /// The class codes are computed once from the network's codes, at the start of the stage. Each
+    /// picture's stored code is the code of its class.
     case frozen
-    /// Codes with the largest possible distances; see ``ClassCodes/equidistant(classes:bits:)``.
+    /// The classes get fixed codes with the largest possible distances between them; see
+    /// ``ClassCodes/equidistant(classes:bits:)``.
     case equidistant
-    /// Fixed codewords of a code space; see ``TrainingRecipe/codewords``. Codes of networks that
-    /// are trained with them can be compared.
+    /// The classes get the fixed codewords of a code space; see ``TrainingRecipe/codewords``. Codes
+    /// of networks that are trained with them can be compared.
     case codewords
   }
 
-  /// Lengths of the codes that are trained together on one trunk.
+  /// The length in bits of each hash code that is trained. Each has its own output head on one
+  /// shared trunk.
   public var heads = [16]
   public var batchSize = 32
   public var optimizer = Optimizer.Kind.adamW
@@ -23,27 +26,29 @@ public struct TrainingRecipe: Sendable {
   public var schedule = LearningRateSchedule()
   /// Largest norm of the gradient. Longer gradients are scaled down.
   public var clipNorm = 5.0
-  /// Probability of skipping the last block. It decreases linearly towards the first block
-  /// (stochastic depth, Huang et al., 2016).
+  /// The probability that training skips the network's last block. It decreases linearly towards
+  /// the first block (stochastic depth, Huang et al., 2016).
   public var dropPath = 0.05
   /// Decay per step of the moving average of the parameters, or 0 for no average.
   public var averageDecay = 0.0
   public var augmentation = Augmentation()
   public var loss = HashLoss()
-  /// Creates adversarial images of each batch. Nil trains only on clean images.
+  /// The attack that makes adversarial images of each batch, or nil to train only on clean images.
   public var attack: HashAttack?
   public var classCodes = ClassCodeRule.refreshed
-  /// For ``ClassCodeRule/codewords``: the number of the codeword for each class of the training
-  /// set.
+  /// The number that each class of the training set has in a code space, which selects the fixed
+  /// hash code that the network learns for it. Only the rule ``ClassCodeRule/codewords`` uses these
+  /// numbers.
   public var codewords: [Int] = []
-  /// Number of epochs at the start of a stage in which ``ClassCodeRule/refreshed`` keeps
-  /// equidistant codes.
+  /// The number of epochs at the start of a stage in which the rule ``ClassCodeRule/refreshed``
+  /// still trains towards fixed codes that lie far apart. Afterwards it computes the classes' codes
+  /// from the network's outputs.
   public var warmEpochs = 4
-  /// Weight mu of the distance to the parameters at the start of a federation's round: (mu / 2)
-  /// |theta - theta_0|^2 (FedProx, Li et al., 2020).
+  /// The weight mu of the penalty for leaving the parameters with which a federation's round began:
+  /// (mu / 2) |theta - theta_0|^2 (FedProx, Li et al., 2020).
   public var proximity = 0.0
   public var seed: UInt64 = 1
-  /// Number of the stage. Each stage has its own random numbers.
+  /// The number of the training stage, which gives each stage its own random numbers.
   public var stage = 0
 
   public init() {}
@@ -52,7 +57,8 @@ public struct TrainingRecipe: Sendable {
   /// because attacks need codes of the network.
   var beginsWithEquidistantCodes: Bool { attack == nil && warmEpochs > 0 }
 
-  /// Number of outputs of the network: the sum over all heads.
+  /// The number of outputs of the network: the sum of the lengths, in bits, of all hash codes that
+  /// it learns (``heads``).
   public var outputCount: Int { heads.reduce(0, +) }
   var headOutputs: [Range<Int>] {
     heads.indices.map { heads[..<$0].reduce(0, +)..<heads[...$0].reduce(0, +) }

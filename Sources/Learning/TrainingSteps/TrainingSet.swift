@@ -3,9 +3,9 @@ import DeepHash
 
 /// Square grey pictures and their classes, in memory.
 public final class TrainingSet: @unchecked Sendable {
-  /// Width and height of each picture.
+  /// The width and height of each picture in pixels.
   public let side: Int
-  /// The class of each picture.
+  /// The class of each picture, as an index into ``classes``.
   public let labels: [Int]
   public let classes: [String]
   private let images: FloatBuffer
@@ -13,7 +13,8 @@ public final class TrainingSet: @unchecked Sendable {
   public var count: Int { labels.count }
   public var imageElements: Int { side * side }
 
-  /// - Parameter fill: writes the pixels of a picture, from 0 to 1.
+  /// Creates a set with a picture for each label. `fill` writes the pixels of the picture with the
+  /// given index, as values from 0 to 1.
   public init<Failure: Error>(
     labels: [Int], classes: [String], side: Int,
     fill: (Int, UnsafeMutableBufferPointer<Float>) throws(Failure) -> Void
@@ -33,7 +34,7 @@ public final class TrainingSet: @unchecked Sendable {
 
   package func labels(of images: [Int]) -> [Int] { images.map { labels[$0] } }
 
-  /// SHA-256 of some pictures and their labels.
+  /// Returns the SHA-256 of the pixels and labels of the pictures with these indices.
   public func digest(of numbers: [Int]) -> [UInt8] {
     var bytes: [UInt8] = []
     for number in numbers {
@@ -43,12 +44,13 @@ public final class TrainingSet: @unchecked Sendable {
     return sha256(bytes)
   }
 
+  /// Returns a pointer to a picture's pixels, which is valid as long as this set exists.
   package func image(_ number: Int) -> UnsafePointer<Float> {
     precondition(labels.indices.contains(number), "picture \(number) of \(count)")
     return UnsafePointer(images.pointer + number * imageElements)
   }
 
-  /// A copy of a picture, row by row.
+  /// Returns a copy of a picture's pixels, row by row.
   public func pixels(_ number: Int) -> [Float] {
     withExtendedLifetime(self) {
       Array(UnsafeBufferPointer(start: image(number), count: imageElements))

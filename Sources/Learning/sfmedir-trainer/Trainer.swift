@@ -53,7 +53,8 @@ struct Trainer: ParsableCommand {
     }
   }
 
-  /// Without this variable OpenBLAS starts threads before `main`, which Landlock would not bind.
+  /// Restarts this program with OPENBLAS_NUM_THREADS=1, unless that is set. Otherwise OpenBLAS
+  /// starts threads before `main`, which Landlock would not bind.
   private static func restartWithOneThread() {
     let name = "OPENBLAS_NUM_THREADS"
     if getenv(name).map({ String(cString: $0) }) == "1" { return }
@@ -62,7 +63,7 @@ struct Trainer: ParsableCommand {
     fail("cannot restart the trainer: \(String(cString: strerror(errno)))")
   }
 
-  /// Returns the protections that are not available.
+  /// Confines this process, and returns the protections that are not available.
   private static func confine(to setup: TrainerSetup) -> [String] {
     // The check for withheld patients needs their ids in any character set.
     TextEncoding.load()

@@ -1,18 +1,19 @@
 import Base
 import Glibc
 
-/// The open connections of a server, by socket. If all places are taken, the connection that has
-/// been without a running handler for the longest time is closed. So slow clients cannot lock
-/// others out.
+/// The open connections of a server, by socket. At the limit, a new connection replaces the one
+/// that has been without a running handler for the longest time. So slow clients cannot lock others
+/// out.
 final class HTTPConnections: Sendable {
   private struct Entry {
     var exchange: HTTPExchange?
-    /// Nil while a handler runs.
+    /// The monotonic time since which no handler runs, in nanoseconds; nil while one runs.
     var idleSince: UInt64? = Runtime.clock.monotonicNanoseconds()
   }
 
   private let maximum: Int
-  /// Nil after ``endAll()``. Invariant: each socket is open; it is removed before it closes.
+  /// The connections by socket; nil after ``endAll()``. Invariant: each socket is open; it is
+  /// removed before it closes.
   private let entries = Locked<[Int32: Entry]?>([:])
 
   init(maximum: Int) { self.maximum = maximum }
@@ -33,7 +34,7 @@ final class HTTPConnections: Sendable {
 
   func closes(_ socket: Int32) { entries.withLock { $0?[socket] = nil } }
 
-  /// Returns false if the connection was dropped.
+  /// Records that a request has begun on a socket. Returns false if the connection was dropped.
   func began(_ exchange: HTTPExchange, on socket: Int32) -> Bool {
     entries.withLock { entries in
       guard entries?[socket] != nil else { return false }

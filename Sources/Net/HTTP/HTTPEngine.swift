@@ -8,14 +8,15 @@ final class HTTPEngine: @unchecked Sendable {
   private let handler: HTTPServer.Handler
   /// The runtime for handlers. The threads of libmicrohttpd do not inherit one.
   private let runtime = Runtime.current
-  /// Set once, before the first callback.
+  /// The daemon of libmicrohttpd. It is set once, before the first callback.
   private var daemon: OpaquePointer?
 
   private static let idleSeconds: UInt32 = 120
-  /// A client that is still sending may miss an early answer. So smaller bodies are read first.
+  /// The largest request body that is read completely before an early answer is sent. A client that
+  /// is still sending may miss the answer.
   private static let largestDrainedBytes: UInt64 = 8 << 20
 
-  /// The engine lives until ``stop()``.
+  /// Starts a daemon of libmicrohttpd. The engine lives until ``stop()``.
   init(
     tls: HTTPServer.TLS?, _ connections: HTTPConnections, limit: Int,
     _ handler: @escaping HTTPServer.Handler
@@ -146,7 +147,7 @@ private func queue(
 {
   guard let response, let made = make(response.body, exchange) else { return .NO }
   defer { MHD_destroy_response(made) }
-  // It refuses a value with a line break.
+  // libmicrohttpd refuses a header value with a line break.
   for (name, value) in response.fields where MHD_add_response_header(made, name, value) != .YES {
     return .NO
   }

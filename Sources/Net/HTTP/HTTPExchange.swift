@@ -5,16 +5,18 @@ import Glibc
 /// and the handler's task. It holds one piece at a time.
 final class HTTPExchange: Sendable {
   private struct State {
-    /// The handler waits for a piece of the request.
+    /// The handler's continuation while it waits for a piece of the request.
     var reader: CheckedContinuation<[UInt8]?, any Error>?
     var isRequestComplete = false
     var response: HTTPResponse?
-    /// Invariant: `writer` is set as long as this is not empty.
+    /// The bytes of the answer that the connection has not taken. Invariant: `writer` is set as
+    /// long as this is not empty.
     var unsent: ArraySlice<UInt8> = []
     var writer: CheckedContinuation<Void, any Error>?
     var isResponseComplete = false
     var isBroken = false
-    /// Invariant: the socket is open while this is set.
+    /// Whether a broken answer ends with a TCP reset. Invariant: the socket is open while this is
+    /// set.
     var resetsIfBroken = false
     var task: Task<Void, Never>?
   }
@@ -27,13 +29,16 @@ final class HTTPExchange: Sendable {
 
   private let state = Monitor(State())
   private let socket: Int32
-  /// Handlers have shorter deadlines of their own.
+  /// The longest wait of the connection's thread for the handler. Handlers have shorter deadlines
+  /// of their own.
   private static let patienceSeconds = 3600
 
   init(socket: Int32) { self.socket = socket }
 
   // MARK: The handler's task
 
+  /// Runs the handler in a new task.
+  ///
   /// - Parameter done: runs after the handler and its stream.
   func start(
     _ handler: @escaping @Sendable () async -> HTTPResponse, done: @escaping @Sendable () -> Void
@@ -78,7 +83,8 @@ final class HTTPExchange: Sendable {
     let task = state.withLockSignalling { state in
       (state.isBroken, state.unsent) = (true, [])
       if exchange(&state.resetsIfBroken, with: false) {
-        // This address resets the connection at once. libmicrohttpd would end it in order.
+        // Connecting to an empty address resets the connection at once. libmicrohttpd would close
+        // it in an orderly way.
         var none = sockaddr()
         _ = connect(socket, &none, socklen_t(MemoryLayout<sockaddr>.size))
       }
@@ -116,8 +122,8 @@ final class HTTPExchange: Sendable {
     return wait { $0.response }
   }
 
-  /// HTTP/1.0 ends a stream of unknown length by closing. A broken one must therefore end with a
-  /// reset, also if this process is killed.
+  /// Sets whether closing the socket resets the connection. HTTP/1.0 ends a stream of unknown
+  /// length by closing, so a broken one must end with a reset, also if this process is killed.
   func setResetsIfBroken(_ resets: Bool) {
     guard state.withLock({ exchange(&$0.resetsIfBroken, with: resets) }) != resets else { return }
     var option = linger(l_onoff: resets ? 1 : 0, l_linger: 0)
@@ -139,7 +145,8 @@ final class HTTPExchange: Sendable {
     return output ?? .broken
   }
 
-  /// Nil if the exchange is broken, or if the client is gone.
+  /// Blocks until `body` returns a value. Returns nil if the exchange is broken, or if the client
+  /// is gone.
   private func wait<Value>(for body: (inout State) -> Value?) -> Value? {
     for _ in 0..<Self.patienceSeconds {
       let deadline = SystemClock().monotonicNanoseconds() + 1_000_000_000

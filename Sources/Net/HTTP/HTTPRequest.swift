@@ -1,13 +1,15 @@
 import Base
 
-/// The head of a request, and the way to its body.
+/// An HTTP request that a server has received: its method, path and header fields, and a body that
+/// is read on demand.
 package struct HTTPRequest: Sendable {
   package var method: String
-  /// Decoded, and without the query.
+  /// The path of the URL, percent-decoded and without the query.
   package var path: String
-  /// Decoded, in their order.
+  /// The parameters of the URL's query, percent-decoded and in their original order.
   package var query: [(name: String, value: String)]
-  /// Names are in lower case. The values of a repeated field are joined by commas.
+  /// The header fields, by their names in lower case. The values of a repeated field are joined by
+  /// commas.
   package var fields: [String: String]
   package var body: HTTPBody
   /// The IP address of the other end of the connection.
@@ -27,14 +29,15 @@ package struct HTTPRequest: Sendable {
   }
 }
 
-/// The body of a request. The client can send only as fast as it is read.
+/// The body of an HTTP request. The client can send only as fast as the handler reads.
 package struct HTTPBody: Sendable {
-  /// Nil if the client sends chunks.
+  /// The length of the body that the client has announced, or nil if it sends chunks.
   package let sizeBytes: UInt64?
-  /// The next piece; nil at the end. Throws ``HTTPError``.
+  /// Returns the next piece of the body, or nil at its end. Throws ``HTTPError``.
   package let next: @Sendable () async throws -> [UInt8]?
 
-  /// The whole body. It must arrive within a minute.
+  /// Reads the whole body. Throws ``HTTPError`` if it has more than `maximumBytes`, or does not
+  /// arrive within a minute.
   package func collect(maximumBytes: Int) async throws -> [UInt8] {
     guard sizeBytes ?? 0 <= maximumBytes else { throw HTTPError.tooLarge(maximumBytes) }
     let deadline = Instant.now + .seconds(60)
@@ -57,6 +60,7 @@ extension HTTPBody {
   }
 }
 
+/// An error of the HTTP server, or of one of its requests.
 package enum HTTPError: Error, Equatable {
   /// The client is gone or too slow, or the server stops.
   case brokenOff

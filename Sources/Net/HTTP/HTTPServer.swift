@@ -4,6 +4,7 @@ import Transport
 /// An HTTP/1.1 server on libmicrohttpd. Each request is answered in a task, which is cancelled
 /// when its connection ends.
 package final class HTTPServer: ListenerOwner, Sendable {
+  /// A function that answers one HTTP request.
   package typealias Handler = @Sendable (HTTPRequest) async -> HTTPResponse
 
   /// A certificate chain and its key, as PEM.
@@ -17,12 +18,14 @@ package final class HTTPServer: ListenerOwner, Sendable {
   }
 
   private struct State {
-    /// The last one takes new connections. Earlier ones have older certificates.
+    /// The running engines. The last one takes new connections, and earlier ones have older
+    /// certificates.
     var engines: [HTTPEngine] = []
     var tls: TLS?
   }
 
-  /// The port in use. It differs from the configured one if that is 0.
+  /// The TCP port on which the server listens. If the configured port is 0, the system has chosen
+  /// it.
   package let port: UInt16
   private let loop: EventLoop
   private let listener: Listener
@@ -30,7 +33,7 @@ package final class HTTPServer: ListenerOwner, Sendable {
   private let makeEngine: @Sendable (TLS?) throws(HTTPError) -> HTTPEngine
   private let state: Locked<State>
 
-  /// Listens on the address. The lookup of its host may block.
+  /// Creates an HTTP server that listens on the address. The lookup of its host may block.
   package init(
     address: Address, loop: EventLoop, tls: TLS? = nil, maximumConnections: Int,
     handler: @escaping Handler
@@ -56,7 +59,7 @@ package final class HTTPServer: ListenerOwner, Sendable {
 
   package func start() { loop.execute { [self] in listener.start(owner: self) } }
 
-  /// Uses another certificate for new connections. After an error the old one stays in use.
+  /// Uses another certificate for new connections. If this throws, the old one stays in use.
   package func reload(_ tls: TLS) throws(HTTPError) {
     if state.withLock({ $0.tls == tls }) { return }
     let engine = try makeEngine(tls)
@@ -67,7 +70,8 @@ package final class HTTPServer: ListenerOwner, Sendable {
     }
   }
 
-  /// Stops listening, and waits for running handlers for at most this time. Then closes.
+  /// Stops listening, waits at most `patience` for running handlers, and then closes all
+  /// connections.
   package func drain(for patience: Duration) async {
     loop.execute { [self] in listener.close() }
     let deadline = Instant.now + patience

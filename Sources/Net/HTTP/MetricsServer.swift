@@ -5,10 +5,10 @@ import Transport
 extension HTTPServer {
   package static let maximumMetricsConnections = 16
 
-  /// A server that answers GET /metrics and /ready, without encryption. The lookup of its host may
-  /// block.
+  /// Creates a server that answers GET /metrics and /ready, without encryption. The lookup of its
+  /// host may block.
   ///
-  /// - Parameter obstacle: says why the node is not ready; nil if it is.
+  /// - Parameter obstacle: returns why the node is not ready, or nil if it is ready.
   package static func metrics(
     address: Address, loop: EventLoop, collect: @escaping @Sendable () async -> MetricsPage,
     obstacle: @escaping @Sendable () async -> String?
@@ -38,7 +38,7 @@ extension HTTPServer {
 private actor MetricsCache {
   private let collect: @Sendable () async -> MetricsPage
   private var latest: Task<String, Never>?
-  /// Nil while `latest` runs.
+  /// The time until which `latest` is reused; nil while it runs.
   private var expiry: Instant?
 
   init(_ collect: @escaping @Sendable () async -> MetricsPage) { self.collect = collect }

@@ -1,30 +1,38 @@
 import Base
 
-/// The one rule for trying an HTTP request again (docs/design/web.md#trying-again).
+/// Counts the attempts of one HTTP request, and decides whether and when to send it again
+/// (docs/design/web.md#trying-again).
 public struct Attempts {
   private let isInterrupted: () -> Bool
   private var patience: Duration
   private var failures = 0
 
-  /// A server that says it is busy gets more attempts than one that fails.
+  /// The most attempts for each HTTP status. A server that says it is busy gets more attempts than
+  /// one that fails.
   private static let limits = [408: 3, 500: 3, 502: 3, 504: 3, 429: 6, 503: 6]
   private static let backoff = Backoff(first: .milliseconds(75), longest: .seconds(2))
   private static let step = Duration.milliseconds(100)
 
+  /// Creates the counter for one request.
+  ///
   /// - Parameter patience: the longest sum of all pauses.
   init(patience: Duration, isInterrupted: @escaping () -> Bool) {
     self.patience = patience
     self.isInterrupted = isInterrupted
   }
 
-  /// Pauses and returns true if the request should be sent again.
+  /// Decides whether to send the request again after a response with this status. If so, blocks for
+  /// the backoff and returns true.
   ///
-  /// - Parameter retryAfter: that field of the response. A date counts as absent.
+  /// - Parameter retryAfter: the response's header field Retry-After, which sets the shortest pause
+  ///   in seconds. A value in the form of a date is ignored.
   public mutating func goOn(after status: Int, retryAfter: String?) -> Bool {
     pause(
       limit: Self.limits[status] ?? 0, atLeast: .seconds(retryAfter.flatMap { UInt32($0) } ?? 0))
   }
 
+  /// Decides whether to send the request again after it got no complete response. If so, blocks for
+  /// the backoff and returns true.
   public mutating func goOn(after failure: HTTPClient.Failure) -> Bool {
     pause(limit: failure.isTransient ? 3 : 0, atLeast: .zero)
   }

@@ -5,29 +5,34 @@ import CCurl
 ///
 /// Calls block, so they must not run on Swift's cooperative threads. They may run in parallel.
 public final class HTTPClient: Sendable {
+  /// An HTTP request to send, with its limits and its options for TLS and signing.
   public struct Request {
     public var method: String
     public var url: String
-    /// Whole header lines.
+    /// The header fields to send, each as a whole line "Name: value".
     public var fields: [String] = []
     public var body: (file: any ReadableFile, range: Range<UInt64>)?
-    /// Signs the request with AWS Signature Version 4.
+    /// The region and the access key with which the request is signed (AWS Signature Version 4), or
+    /// nil for no signature.
     public var signature: (region: String, keyID: String, secret: SecretBytes)?
-    /// Trusts only the authorities in this PEM file.
+    /// The path of a PEM file with the only certificate authorities to trust, or nil for those of
+    /// the system.
     public var authorityFile: String?
-    /// Ignores the machine's proxies.
+    /// Whether the request ignores the machine's proxy settings.
     public var isDirect = false
     public var followsRedirects = false
-    /// The limits for the whole request, and for a pause in it.
+    /// The time limit for the whole request, in seconds. `silenceSeconds` limits how long the
+    /// transfer may stall within that time.
     public var timeoutSeconds = 10
     public var silenceSeconds = 10
-    /// A slower transfer counts as a pause.
+    /// The transfer rate below which the request counts as silent, for the limit `silenceSeconds`.
     public var minimumBytesPerSecond = 1
 
     public init(_ method: String, _ url: String) { (self.method, self.url) = (method, url) }
   }
 
-  /// The status and header fields of a response. They are valid only during the callback.
+  /// The status and header fields of an HTTP response. The value is valid only inside the closure
+  /// that receives it from ``HTTPClient/send(_:receive:finish:)``.
   public struct Header {
     fileprivate let curl: UnsafeMutableRawPointer
 
@@ -35,7 +40,8 @@ public final class HTTPClient: Sendable {
 
     public subscript(name: String) -> String? { value(of: name, inResponse: -1) }
 
-    /// The first value of a field in the redirects and the response.
+    /// Returns the first value of a header field in any response to the request, including
+    /// redirects.
     public func firstValue(of name: String) -> String? {
       (0...Int32(maximumRedirects)).compactMap { value(of: name, inResponse: $0) }.first
     }
@@ -50,7 +56,7 @@ public final class HTTPClient: Sendable {
     }
   }
 
-  /// A request got no complete response.
+  /// The error of an HTTP request that got no complete response.
   public struct Failure: Error, CustomStringConvertible {
     public let description: String
     /// Whether a connection broke, so that another attempt may succeed at once.
@@ -69,10 +75,11 @@ public final class HTTPClient: Sendable {
 
   public init() {}
 
-  /// Makes the requests fail that are running now, within a second.
+  /// Makes all running requests of this client fail within a second.
   public func interrupt() { interruptions.withLock { $0 += 1 } }
 
-  /// Returns a response whose body has at most this size. Tries again as ``Attempts`` says.
+  /// Sends a request, repeats it as ``Attempts`` allows, and returns the status and the body of the
+  /// last response. Throws if the body has more than `maximumBytes`.
   public func fetch(_ request: Request, maximumBytes: Int) throws(Failure) -> (
     status: Int, body: [UInt8]
   ) {
@@ -94,12 +101,16 @@ public final class HTTPClient: Sendable {
     }
   }
 
-  /// For a caller of ``send(_:receive:finish:)``, which sends only once.
+  /// Returns a retry counter for a caller of ``send(_:receive:finish:)``, which itself sends only
+  /// once. `patience` is the longest sum of all pauses.
   public func attempts(patience: Duration) -> Attempts {
     let before = interruptions.withLock { $0 }
     return Attempts(patience: patience) { self.interruptions.withLock { $0 } != before }
   }
 
+  /// Sends a request once, passes the response's body to `receive`, and returns the result of
+  /// `finish`.
+  ///
   /// - Parameters:
   ///   - receive: gets each piece of the body. False ends the request with an error.
   ///   - finish: runs after the last piece.
@@ -221,7 +232,7 @@ private final class Transfer {
 }
 
 extension String {
-  /// With only the unreserved characters of RFC 3986.
+  /// The text with all bytes percent-encoded, except the unreserved characters of RFC 3986.
   public var percentEncoded: String {
     var encoded: [UInt8] = []
     for byte in utf8 {

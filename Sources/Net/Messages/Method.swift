@@ -1,10 +1,10 @@
-/// The effect of calling a method twice with the same arguments. The schema declares it.
+/// The effect of calling an RPC method twice with the same arguments. The schema declares it.
 public enum Idempotency: Sendable {
-  /// The second call may have another effect.
+  /// A second call of the method may have a further effect.
   case unknown
-  /// The second call changes nothing more.
+  /// A second call of the method changes nothing that the first has not changed.
   case idempotent
-  /// No call changes anything.
+  /// The method only reads: no call changes anything.
   case noSideEffects
 }
 
@@ -18,9 +18,9 @@ public protocol AnyMethod: Sendable {
   var idempotency: Idempotency { get }
 }
 
-/// A method: its full name, its types, and which sides stream.
+/// The description of an RPC method: its full name, its message types, and which sides stream.
 public struct Method<Request: WireMessage, Reply: WireMessage>: AnyMethod {
-  /// For example "sfmedir.v1.MasterCloud/HasFiles".
+  /// The full name of the method, for example "sfmedir.v1.MasterCloud/HasFiles".
   public let name: String
   public let clientStreams: Bool
   public let serverStreams: Bool

@@ -4,29 +4,35 @@ import Base
 public enum ObjectLimits {
   public static let files = 512
   public static let saltBytes = 16
-  /// The length of a token, and of a row's id.
+  /// The length of a token (a hash by which masters find objects), and of a row's id.
   public static let tokenBytes = 16
 }
 
 /// Limits of rows (docs/formats/rows.md).
 public enum RowLimits {
-  /// All rows of one commit, encoded. With an object they may have half of it.
+  /// The size limit, in bytes, for all encoded rows that the masters commit together. If the same
+  /// commit also stores an object, the rows may have only half of this size.
   public static let commitBytes = 560 << 10
-  /// The sealed part of a list.
+  /// The size limit, in bytes, for the encrypted content of a row that holds a person's saved list
+  /// of cases.
   public static let listBytes = 513 << 10
-  /// The sealed part of any other row.
+  /// The limit for the size of the sealed part of a row of labels or of a setting.
   public static let sealedBytes = 65 << 10
-  /// The sealed labels of all files of an object, because its record must fit a message.
+  /// The size limit, in bytes, for the encrypted labels of all single files of one object together.
+  /// The object's record is sent with these labels, and must fit one RPC message.
   public static let fileLabelBytes = 544 << 10
-  /// The patients that a study may have had.
+  /// The most rows of consent on which one study can depend. A study depends on one for each
+  /// Patient ID that it has had, so that an objection under a former id still applies.
   public static let consents = 16
-  /// The names of one `Lookup`.
+  /// The most ids and keyed hashes that one call of the masters' RPC `Lookup` may ask for.
   public static let lookupNames = 4000
-  /// The targets of one call that changes rows.
+  /// The most patients, studies, series or files that one call may name, for instance to label,
+  /// remove or list them.
   public static let targets = 1000
 }
 
-/// A frame of a file of an object. Both numbers count from 0.
+/// The position of a picture in an object: the numbers of its file and its frame, both counted from
+/// 0.
 public struct PictureIndex: Hashable, Sendable, Comparable {
   public let file: UInt32
   public let frame: UInt32
@@ -46,12 +52,15 @@ extension SearchablePicture {
 }
 
 extension ObjectFile {
-  /// The file has expired or is erased, so it cannot be restored.
+  /// Whether the file is deleted for good: it was erased, or the time in which its removal could be
+  /// undone has passed. Its id is then empty.
   public var isGone: Bool { fileID.isEmpty }
 }
 
 extension ObjectRecord {
-  /// Changes with each re-coding. A re-coding names the revision that it replaces.
+  /// A SHA-256 that identifies the present hash codes, encoders and embeddings of the object's
+  /// pictures. A request that replaces them states the revision that it was made for, so that it
+  /// cannot overwrite a newer one.
   public var revision: [UInt8] {
     let codes = pictures.map {
       SearchablePicture(code: $0.code, sealedEmbedding: $0.embeddingMark, encoder: $0.encoder)
@@ -59,8 +68,10 @@ extension ObjectRecord {
     return sha256(ObjectRecord(pictures: codes).encoded())
   }
 
-  /// 16 bytes that cover what masters can read of an upload, except its pictures
-  /// (docs/formats/object.md). The record must name all its files.
+  /// A 16-byte digest of the parts of an uploaded record that masters can read: the ids, salts and
+  /// keyed hashes of its files, and the lengths and the last MAC of the object
+  /// (docs/formats/object.md). The site keeps it encrypted, to detect later changes. It does not
+  /// cover the pictures. The record must name all its files.
   public var uploadDigest: [UInt8] {
     var readable = ObjectRecord(lastMac: lastMac, partBytes: partBytes)
     readable.files = files.map {
@@ -72,19 +83,21 @@ extension ObjectRecord {
     return Array(sha256(readable.encoded()).prefix(16))
   }
 
-  /// The models that made codes and embeddings. An owner codes all pictures of an object alike.
+  /// The models that made the object's hash codes and embeddings. An owner uses the same models for
+  /// all pictures of an object.
   public var coding: Coding {
     guard let picture = pictures.first, let code = picture.code else { return Coding() }
     return Coding(codeSpace: code.codeSpace, model: code.model, encoder: picture.encoder)
   }
 
-  /// Lists of files are in the order of these bytes.
+  /// Returns the sort key of a file in listings: the object's id, followed by the file's number in
+  /// two bytes.
   public func listPosition(ofFile number: UInt32) -> [UInt8] {
     objectID + [number >> 8, number].map { UInt8(truncatingIfNeeded: $0) }
   }
 }
 
-/// Names a row of a site.
+/// The kind and the id of a row, which identify it within its site.
 public struct RowName: Hashable, Sendable, CustomStringConvertible {
   public let kind: RowKind
   public let id: [UInt8]
@@ -105,9 +118,10 @@ extension SealedRow {
 }
 
 extension [SearchablePicture] {
-  /// The picture whose code has the lowest Hamming distance.
+  /// Returns the picture whose hash code has the lowest Hamming distance to the query's code, or
+  /// nil if there are no pictures.
   ///
-  /// - Parameter codes: one code under each version of K_IDX.
+  /// - Parameter codes: the query's code, masked under each version of the index key K_IDX.
   public func nearest(to codes: [MaskedCode]) -> SearchablePicture? {
     let distances: [Int] = map { picture in
       guard let code = picture.code,
@@ -122,6 +136,8 @@ extension [SearchablePicture] {
 extension SearchablePicture {
   public static let embeddingMarkBytes = 4
 
-  /// The end of the embedding's MAC. The masters' state has it in place of the embedding.
+  /// The last four bytes of the picture's encrypted embedding, which belong to its MAC and so
+  /// identify it. The masters' database keeps only these bytes; the whole embedding is in the
+  /// journal.
   public var embeddingMark: [UInt8] { sealedEmbedding.suffix(Self.embeddingMarkBytes) }
 }

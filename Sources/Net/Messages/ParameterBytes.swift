@@ -1,8 +1,9 @@
-/// Float32 values as bulk, little-endian.
+/// Converts Float32 values to and from raw little-endian bytes, as calls transfer them.
 public enum ParameterBytes {
   public static func encode(_ values: [Float]) -> [UInt8] { values.withUnsafeBytes { Array($0) } }
 
-  /// Returns nil if the length is not a multiple of 4.
+  /// Decodes little-endian Float32 values. Returns nil if the number of bytes is not a multiple of
+  /// 4.
   public static func decode(_ bytes: [UInt8]) -> [Float]? {
     guard bytes.count % 4 == 0 else { return nil }
     var values = [Float](repeating: 0, count: bytes.count / 4)

@@ -7,13 +7,13 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case witness
   case slave = "scs"
   case imageUser = "mu"
-  /// The DICOM node that faces a hospital's network. It has no keys.
+  /// The daemon that speaks DICOM with a hospital's network. It has no keys.
   case gateway
   /// The web server of a site. It has no keys, and calls in the name of people.
   case web
-  /// Runs the campaigns in which sites train together. It has no keys.
+  /// The daemon that runs the campaigns in which sites train together. It has no keys.
   case coordinator
-  /// Trains for one site in campaigns. It has no keys.
+  /// The daemon that trains for one site in campaigns. It has no keys.
   case participant
   /// A person who searches and opens images.
   case reader
@@ -43,7 +43,7 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
 
   public var description: String { rawValue }
 
-  /// Reads names that are joined by "+" or ","; nil if one is unknown.
+  /// Parses names of roles that are joined by "+" or ",". Returns nil if one is unknown.
   public static func parse(_ names: String) -> Set<Role>? {
     let parts = names.split(omittingEmptySubsequences: false) { $0 == "+" || $0 == "," }
     let roles = parts.compactMap { Role(rawValue: String($0)) }
@@ -51,19 +51,21 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   }
 }
 
-/// When a call is made in the name of a person.
+/// The rules for calls that a daemon makes in the name of a person.
 public enum Delegation {
-  /// Whether a daemon may say for which person of its site it calls.
+  /// Whether a daemon of this role may name the person of its site for whom it calls.
   public static func isAllowed(to role: Role) -> Bool { role == .imageOwner || role == .imageUser }
 
-  /// The roles of the people for whom a daemon may stand in. A server treats such a call as the
-  /// person's own.
+  /// Returns the roles of the people for whom a daemon of this role may call with those people's
+  /// own permissions. A server treats such a call as the person's own. Only the web server may do
+  /// this, for readers, researchers and uploaders.
   public static func rolesStoodIn(by role: Role) -> Set<Role> {
     role == .web ? [.reader, .researcher, .uploader] : []
   }
 
-  /// Whether the calls that serve this method name its caller. Masters call slaves, which must
-  /// learn neither who reads nor why.
+  /// Whether a server that handles this RPC method passes the calling person's name on, in the
+  /// calls that it makes to other daemons. It is false for the masters' methods, because slaves
+  /// must learn neither who reads nor why.
   public static func isPassedOn(by method: String) -> Bool {
     !method.hasPrefix("sfmedir.v1.MasterCloud/")
   }

@@ -1,13 +1,14 @@
 import Base
 
-/// A patient, a study, a series or a file. The first digit of an id says which.
+/// The id of a patient, a study, a series or a file. The first digit of an id says which.
 public enum Subject: Hashable, Sendable {
   case patient(PatientID)
   case study(StudyID)
   case series(SeriesID)
   case file(FileID)
 
-  /// Returns nil unless the bytes are an id of one of the four levels.
+  /// Creates a subject from the bytes of an id. Returns nil unless they are an id of a patient, a
+  /// study, a series or a file.
   public init?(_ bytes: [UInt8]) {
     let subject: Subject? =
       switch (bytes.first ?? 0) >> 4 {
@@ -41,10 +42,10 @@ public enum Subject: Hashable, Sendable {
 }
 
 extension SubjectLevel {
-  /// From the widest to the narrowest.
+  /// The four levels, from patient to file.
   public static let all: [SubjectLevel] = [.patient, .study, .series, .file]
 
-  /// The word for people, in the singular.
+  /// The name of the level in messages, in the singular.
   public var name: String {
     switch self {
     case .patient: "patient"
@@ -54,7 +55,7 @@ extension SubjectLevel {
     }
   }
 
-  /// For example "1 study" or "40 files".
+  /// Returns a count with the name of the level, for example "1 study" or "40 files".
   public func text(count: some BinaryInteger) -> String {
     let plural = self == .study ? "studies" : self == .series ? name : name + "s"
     return "\(count) \(count == 1 ? name : plural)"
@@ -62,7 +63,8 @@ extension SubjectLevel {
 }
 
 extension SubjectCounts {
-  /// For example "1 patient, 2 studies, 5 series, 412 files", without the levels that have none.
+  /// The counts as text, for example "1 patient, 2 studies, 5 series, 412 files". Levels above the
+  /// file are left out if their count is 0.
   public var text: String {
     zip(SubjectLevel.all, [patients, studies, series, files])
       .filter { $0 == .file || $1 > 0 }.map { $0.text(count: $1) }.joined(separator: ", ")

@@ -1,6 +1,6 @@
 public import CWire
 
-/// Why bytes could not be decoded.
+/// The reason why bytes could not be decoded as a protobuf message.
 public enum WireError: Error, Equatable, Sendable, CustomStringConvertible {
   case malformed
   case notUTF8
@@ -19,10 +19,12 @@ public enum WireError: Error, Equatable, Sendable, CustomStringConvertible {
 /// whole.
 public struct Arena: ~Copyable {
   let storage: UnsafeMutablePointer<sfm_arena>
-  /// Whether fields are copied to the C message, not from it.
+  /// Whether this memory serves to encode a protobuf message. Fields are then copied from the Swift
+  /// value to protobuf-c's struct; for decoding they are copied the other way.
   package let encodes: Bool
 
-  /// `limitBytes` limits the memory that a hostile message can make the decoder allocate.
+  /// Creates an arena. `limitBytes` limits the memory that a hostile message can make the decoder
+  /// allocate.
   init(limitBytes: Int, encodes: Bool) {
     storage = sfm_arena_begin(limitBytes)
     self.encodes = encodes
@@ -86,7 +88,7 @@ extension WireMessage {
     }
   }
 
-  /// Decodes protobuf bytes in place. The result does not refer to them.
+  /// Decodes protobuf bytes directly from a buffer. The result does not refer to the buffer.
   public init(
     decoding bytes: UnsafeRawBufferPointer, memoryLimitBytes: Int = messageMemoryLimitBytes
   ) throws(WireError) {
@@ -113,11 +115,11 @@ extension WireMessage {
     }
   }
 
-  /// The length of ``encoded()``.
+  /// The number of bytes that ``encoded()`` would return.
   public var encodedByteCount: Int { withCMessage { $1 } }
 
-  /// Encodes into the memory that `room` returns. It receives the exact size; if it returns nil,
-  /// nothing is encoded.
+  /// Encodes the message into the memory that `room` returns. `room` receives the exact size; if it
+  /// returns nil, nothing is encoded.
   public func encode(into room: (Int) -> UnsafeMutableRawBufferPointer?) {
     withCMessage { message, count in
       guard let bytes = room(count), count > 0 else { return }
@@ -135,8 +137,8 @@ extension WireMessage {
     return body(message, protobuf_c_message_get_packed_size(message))
   }
 
-  /// Swift cannot import the descriptor, a C global, as a constant. So an initialized message is
-  /// asked.
+  /// protobuf-c's description of the message type. It is read from an initialized message, because
+  /// Swift cannot import that C global as a constant.
   public static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> {
     withUnsafeTemporaryAllocation(of: CMessage.self, capacity: 1) { buffer in
       initialize(buffer.baseAddress!)

@@ -8,7 +8,8 @@ public protocol WireValue {
 }
 
 extension Arena {
-  /// Copies a field from the C message, or to it.
+  /// Copies one field between a Swift message and protobuf-c's struct: from `value` to `field` when
+  /// encoding, and from `field` to `value` when decoding.
   package func copy<Value: WireValue>(_ value: inout Value, _ field: inout Value.Wire)
     throws(WireError)
   {
@@ -19,7 +20,8 @@ extension Arena {
     }
   }
 
-  /// Copies a repeated field.
+  /// Copies a repeated field between a Swift message and protobuf-c's struct: from `values` to
+  /// `fields` and `count` when encoding, and the other way when decoding.
   package func copy<Value: WireValue>(
     _ values: inout [Value], _ fields: inout UnsafeMutablePointer<Value.Wire>?, _ count: inout Int
   ) throws(WireError) {
@@ -49,8 +51,11 @@ extension Bool: WireValue {
 }
 
 extension String: WireValue {
-  /// Checks UTF-8, which protobuf-c does not. A text with a zero byte was already cut there by
-  /// protobuf-c, and this is not detected. So use bytes for important keys and names.
+  /// Converts a text field of protobuf-c, and throws unless it is UTF-8, which protobuf-c does not
+  /// check.
+  ///
+  /// A text with a zero byte was already cut there by protobuf-c, and this is not detected. So use
+  /// bytes for important keys and names.
   public init(wire: UnsafeMutablePointer<CChar>?, in _: borrowing Arena) throws(WireError) {
     guard let wire, let text = String(validatingCString: wire) else { throw .notUTF8 }
     self = text
@@ -77,7 +82,7 @@ extension [UInt8]: WireValue {
   public func wire(in arena: borrowing Arena) -> ProtobufCBinaryData { arena.bytes(self) }
 }
 
-/// An enumeration of the schemas. It can have values that this version does not know.
+/// An enumeration of the protobuf schemas. It can have values that this version does not know.
 public protocol WireEnum: WireValue, RawRepresentable, Hashable, Sendable
 where RawValue == UInt32, Wire: RawRepresentable<UInt32> {}
 

@@ -1,9 +1,10 @@
 import Base
 
-/// The figures of a daemon in Prometheus's text format 0.0.4.
+/// The metrics of a daemon in Prometheus's text format 0.0.4.
 ///
 /// Samples with the same name form a family, whose kind and help are those of its first sample.
 public struct MetricsPage: Sendable {
+  /// The names and values of a sample's Prometheus labels.
   public typealias Labels = [(String, String)]
 
   private enum Kind: String { case counter, gauge, histogram, summary }
@@ -18,7 +19,7 @@ public struct MetricsPage: Sendable {
 
   public init() {}
 
-  /// Adds a value that can rise and fall.
+  /// Adds a gauge: a metric that can rise and fall.
   public mutating func gauge(
     _ name: String, _ help: String, _ value: Double, _ labels: Labels = []
   ) {
@@ -31,21 +32,23 @@ public struct MetricsPage: Sendable {
     gauge(name, help, Double(value), labels)
   }
 
-  /// Adds 1 for true and 0 for false.
+  /// Adds a gauge that is 1 for true and 0 for false.
   public mutating func flag(
     _ name: String, _ help: String, _ value: Bool, _ labels: Labels = []
   ) {
     gauge(name, help, value ? 1.0 : 0.0, labels)
   }
 
-  /// Adds a time in seconds since 1970. Leaves it out if it is 0, which means never.
+  /// Adds a gauge with a date, converted from milliseconds to seconds since 1970. Adds nothing if
+  /// the date is 0, which means never.
   public mutating func time(
     _ name: String, _ help: String, milliseconds: UInt64, _ labels: Labels = []
   ) {
     if milliseconds > 0 { gauge(name, help, Double(milliseconds) / 1000, labels) }
   }
 
-  /// Adds a value that only rises until the daemon restarts. Its name ends with "_total".
+  /// Adds a counter: a metric that only rises until the daemon restarts. Its name ends with
+  /// "_total".
   public mutating func counter(
     _ name: String, _ help: String, _ value: Double, _ labels: Labels = []
   ) {
@@ -58,7 +61,7 @@ public struct MetricsPage: Sendable {
     counter(name, help, Double(value), labels)
   }
 
-  /// Adds the distribution of durations. The name ends with "_seconds".
+  /// Adds a histogram of durations, in seconds. Its name ends with "_seconds".
   public mutating func histogram(
     _ name: String, _ help: String, _ value: DurationHistogram, _ labels: Labels = []
   ) {
@@ -97,7 +100,7 @@ public struct MetricsPage: Sendable {
     families[name, default: Family(kind: kind, help: help)].samples += lines
   }
 
-  /// The whole page, sorted by name.
+  /// All metrics in Prometheus's text format, sorted by name.
   public var text: String {
     var text = ""
     for (name, family) in families.sorted(by: { $0.key < $1.key }) {
@@ -122,7 +125,7 @@ public struct MetricsPage: Sendable {
     return escaped
   }
 
-  /// Whole numbers without a fraction; the names of Go for the others.
+  /// Formats a value: whole numbers without a fraction, and infinities and NaN as Go names them.
   private static func text(_ value: Double) -> String {
     if value.isNaN { return "NaN" }
     if value.isInfinite { return value < 0 ? "-Inf" : "+Inf" }

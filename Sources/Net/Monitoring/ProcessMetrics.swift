@@ -1,11 +1,11 @@
 import Base
 import Glibc
 
-/// The figures of this process, with the names that Prometheus's clients use.
+/// Collects the metrics of this process, with the names that Prometheus's clients use.
 public struct ProcessMetrics: Sendable {
   private let startMilliseconds: UInt64
 
-  /// Call it when the process starts.
+  /// Records the present time as the start of the process, so call it when the process starts.
   public init(clock: any Clock = Runtime.clock) { startMilliseconds = clock.wallMilliseconds() }
 
   public func collect(into page: inout MetricsPage) {
@@ -38,7 +38,7 @@ public struct ProcessMetrics: Sendable {
     Double(time.tv_sec) + Double(time.tv_usec) / 1e6
   }
 
-  /// The second number of `statm`.
+  /// Returns the resident memory in pages: the second number of `statm`.
   private static func residentPages() -> UInt64? {
     guard let file = try? SystemDisk().open("/proc/self/statm", mode: .readOnly),
       let bytes = try? file.read(at: 0, count: 128)

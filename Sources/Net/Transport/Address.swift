@@ -12,7 +12,7 @@ public struct Address: Hashable, Sendable, CustomStringConvertible {
     self.port = port
   }
 
-  /// Nil if the text is not such an address.
+  /// Parses "host:port" or "[IPv6]:port". Returns nil if the text has another form.
   public init?(_ text: String) {
     guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...])
     else { return nil }

@@ -1,26 +1,32 @@
 import Base
 
-/// The connection that uses a transport. All methods are called on the loop's thread.
+/// A connection of a higher protocol, such as RPC or DICOM, that uses a ``ByteTransport`` and
+/// receives its events. All methods are called on the thread of the transport's event loop.
 package protocol TransportOwner: AnyObject {
-  /// Bytes may be sent. `peerURI` is the URI in the peer's certificate; nil if it has none.
+  /// Tells the owner that the handshake is complete and bytes may be sent. `peerURI` is the URI in
+  /// the peer's certificate; nil if it has none.
   func transportIsReady(_ peerURI: String?)
-  /// Received bytes, which are valid during the call.
+  /// Passes received bytes to the owner. They are valid only during the call.
   func transportReceived(_ bytes: UnsafeRawBufferPointer)
-  /// True if the next bytes belong to a known frame. ``transportFill(_:)`` then saves a copy.
+  /// Whether the owner wants the next bytes through ``transportFill(_:)``, which saves a copy. It
+  /// does if they belong to a frame that has begun.
   var transportWantsFilling: Bool { get }
-  /// Lets `read` write bytes directly into their frame. It returns how many it wrote.
+  /// Lets the transport write received bytes directly into the owner's buffer. The owner passes
+  /// that buffer to `read`, which returns how many bytes it wrote.
   func transportFill(_ read: (UnsafeMutableRawBufferPointer) -> Int)
-  /// Output was sent, so there is room for more.
+  /// Tells the owner that output was sent, so that there is room for more.
   func transportHasRoom()
-  /// The transport has ended for this reason. This is the last call.
+  /// Tells the owner that the transport has ended, and why. No call follows this one.
   func transportClosed(_ error: TransportError)
 }
 
-/// Ordered bytes to and from one peer. Confined to its loop.
+/// An ordered stream of bytes to and from one peer, such as a TLS connection. It is confined to its
+/// event loop.
 open class ByteTransport {
-  /// Set before ``start()``. Nil once the transport has ended.
+  /// The connection that receives the transport's events. Set it before ``start()``. It is nil once
+  /// the transport has ended.
   package final var owner: (any TransportOwner)?
-  /// Called once when the transport has ended and its last output was sent.
+  /// A callback that runs once, when the transport has ended and its last output was sent.
   package final var onOver: (() -> Void)?
   package final let loop: EventLoop
   final var output: OutputQueue
@@ -48,14 +54,16 @@ open class ByteTransport {
   /// unread data is closed, the connection is reset and the last output is lost.
   open func closeAfterFlush() { close() }
 
-  /// Nil if the peer has no certificate. It does not change after the handshake.
+  /// The key in the peer's certificate, or nil if the peer has none. It does not change after the
+  /// handshake.
   package var peerKey: PeerKey? { nil }
-  /// Why the peer must be disconnected; nil if it may stay.
+  /// Returns the reason why the peer must be disconnected, such as a revoked key, or nil if it may
+  /// stay.
   package func peerRefusal() -> TransportError? { nil }
   /// Whether the peer's machine has not accepted the connection yet.
   package var isConnecting: Bool { false }
 
-  /// Whether the handshake resumed an earlier session.
+  /// Whether the TLS handshake resumed an earlier TLS session.
   package var isResumed: Bool { false }
 
   /// Whether the peer has a verified certificate for this host name or IP address.
@@ -70,7 +78,7 @@ open class ByteTransport {
 
   // MARK: output
 
-  /// Output that the operating system has not accepted, in bytes.
+  /// The number of output bytes that the operating system has not accepted yet.
   package var pendingBytes: Int { output.count }
 
   /// Returns room for `count` bytes of output, which the caller must fill at once.
@@ -85,7 +93,9 @@ open class ByteTransport {
     output.append(slice: bytes, from: first, to: last)
   }
 
-  /// Removes output. For subclasses; see ``OutputQueue/takeNext(limit:_:)``.
+  /// Removes the next bytes, at most `limit`, from the queued output, and passes them to `body`,
+  /// which also learns whether more bytes are queued. Returns false if no output is queued.
+  /// Subclasses call it to send the output; see ``OutputQueue/takeNext(limit:_:)``.
   package final func takeOutput(
     limit: Int, _ body: (UnsafeRawBufferPointer, _ more: Bool) -> Void
   ) -> Bool {
@@ -95,7 +105,8 @@ open class ByteTransport {
   /// Sends the queued output. Subclasses override it.
   open func flush() {}
 
-  /// Sends the output at the end of the loop's round, together with later output of the round.
+  /// Schedules the sending of the queued output for the end of the event loop's current iteration,
+  /// so that all output of that iteration is sent together.
   package final func flushAtRoundEnd() {
     if flushIsScheduled { return }
     flushIsScheduled = true
@@ -113,8 +124,11 @@ open class ByteTransport {
   private static let lingerMilliseconds: UInt64 = 1000
   private static let mostLingerings = 30
 
-  /// For ``closeAfterFlush()``: closes if the peer accepts nothing for a second, and after half a
-  /// minute in any case.
+  /// Closes the transport after a delay in which its queued output can still be sent; subclasses
+  /// use it in ``closeAfterFlush()``. The transport closes after the first second in which the
+  /// queue has not shrunk, and after 30 seconds in any case.
+  ///
+  /// - Parameter rounds: the number of the second that begins, from 1. Callers leave it out.
   package final func linger(_ rounds: Int = 1) {
     let pending = pendingBytes
     _ = loop.schedule(afterMilliseconds: Self.lingerMilliseconds) { [self] in

@@ -1,14 +1,14 @@
 import Base
 import CSystem
 
-/// One address of a server.
+/// One address at which a ``Connector`` can try to reach its server.
 package enum Endpoint: Sendable {
   case socket(sfm_address)
-  /// An address that only its connector can interpret.
+  /// An address that is not a socket's, and that only its ``Connector`` can interpret.
   case number(Int)
 }
 
-/// Creates transports to one server.
+/// Finds the addresses of one server, and creates connections (``ByteTransport``) to them.
 package protocol Connector: Sendable {
   /// The server's address, for messages.
   var name: String { get }
@@ -18,14 +18,16 @@ package protocol Connector: Sendable {
   func transport(to endpoint: Endpoint, on loop: EventLoop) throws(TransportError) -> ByteTransport
 }
 
-/// Connects with TLS over TCP. All transports must be created on one loop, which the TLS session is
-/// confined to.
+/// Creates TCP connections to one server, with or without TLS. All of them must be created on the
+/// same event loop, because they share a TLS session that is not thread-safe.
 package final class SocketConnector: Connector, @unchecked Sendable {
   private let address: Address
   private let tls: TLSContext?
   private let session = TLSSession()
   private let lookups = BlockingQueue()
 
+  /// Creates a connector to the server at `address`.
+  ///
   /// - Parameter tls: nil connects without encryption.
   package init(address: Address, tls: TLSContext?) {
     self.address = address

@@ -4,7 +4,8 @@ import Glibc
 /// Takes the connections of a ``Listener``. All methods are called on the listener's loop.
 package protocol ListenerOwner: AnyObject, Sendable {
   func accepted(_ socket: AcceptedSocket)
-  /// No connection can be accepted for a second, because no descriptors or memory are left.
+  /// Tells the owner that the listener accepts no connection for a second, because no descriptors
+  /// or memory are left.
   func acceptingPaused()
 }
 
@@ -17,8 +18,8 @@ package struct AcceptedSocket: Sendable {
 
   package func close() { sfm_close(descriptor) }
 
-  /// The server's side of a TLS connection. Nil if there is no memory for it; the socket is then
-  /// closed.
+  /// Returns the server's side of a TLS connection over this socket. If there is no memory for it,
+  /// closes the socket and returns nil.
   package func transport(tls: TLSContext, on loop: EventLoop) -> ByteTransport? {
     guard let stream = TLSStream(context: tls, descriptor: descriptor) else {
       close()
@@ -27,7 +28,7 @@ package struct AcceptedSocket: Sendable {
     return SocketTransport(loop: loop, stream: stream, connecting: false)
   }
 
-  /// The server's side of a connection without encryption.
+  /// Returns the server's side of a connection over this socket, without encryption.
   package func plainTransport(on loop: EventLoop) -> ByteTransport {
     SocketTransport(loop: loop, stream: SocketStream(descriptor: descriptor), connecting: false)
   }
@@ -35,7 +36,8 @@ package struct AcceptedSocket: Sendable {
 
 /// A listening TCP socket. Confined to its loop once it is started.
 package final class Listener: DescriptorHandler, @unchecked Sendable {
-  /// The port in use. It differs from the requested one if that is 0.
+  /// The TCP port on which the socket listens. If the requested port is 0, the system has chosen
+  /// it.
   package let port: UInt16
   private let descriptor: Int32
   private let loop: EventLoop
@@ -68,7 +70,7 @@ package final class Listener: DescriptorHandler, @unchecked Sendable {
     precondition(added, "epoll refused the listening socket")
   }
 
-  /// Loop thread only.
+  /// Stops listening and closes the socket. Call it only on the loop's thread.
   package func close() {
     guard !isClosed else { return }
     isClosed = true
@@ -94,7 +96,8 @@ package final class Listener: DescriptorHandler, @unchecked Sendable {
     }
   }
 
-  /// The connection that cannot be accepted would wake the loop again and again.
+  /// Stops accepting for a second. The connection that cannot be accepted would otherwise wake the
+  /// loop again and again.
   private func pause() {
     loop.modify(descriptor, events: 0)
     _ = loop.schedule(afterMilliseconds: Self.pauseMilliseconds) { [self] in

@@ -3,11 +3,14 @@ import Glibc
 
 /// A blocking connection to a Unix socket of a system service.
 public final class LocalSocket: Sendable {
+  /// The type of a Unix socket.
   public enum Kind: Sendable { case stream, datagram }
 
   private let descriptor: Int32
   private let path: String
 
+  /// Connects to a Unix socket.
+  ///
   /// - Parameters:
   ///   - path: a file, or "@" and one of Linux's abstract names.
   ///   - timeoutSeconds: the limit for each wait for the service.
@@ -54,8 +57,9 @@ public final class LocalSocket: Sendable {
     }
   }
 
-  /// Ends a stream, and waits until the service closes it too. Throws if the service has left
-  /// bytes unread, or if it answers. After ETIMEDOUT, another call continues the wait.
+  /// Closes the sending side of a Unix stream socket, and blocks until the service at the other end
+  /// closes its side too. Throws if the service has left bytes unread, or if it sends any. After
+  /// the error ETIMEDOUT, another call continues the wait.
   public func finish() throws(DiskError) {
     assertMayBlock("waiting for \(path)")
     shutdown(descriptor, Int32(SHUT_WR))

@@ -12,7 +12,7 @@ class SocketStream {
   }
 
   enum Peer: Equatable {
-    /// Without a certificate of the cluster.
+    /// The peer has no certificate of the cluster.
     case anonymous
     case uri(String)
     case unreadable(String)
@@ -28,7 +28,7 @@ class SocketStream {
 
   func handshake() -> Outcome { .done(1) }
 
-  /// Call it after the handshake.
+  /// Returns who the peer is. Call it after the handshake.
   func peer() -> Peer { .anonymous }
 
   func read(into buffer: UnsafeMutableRawBufferPointer) -> Outcome {

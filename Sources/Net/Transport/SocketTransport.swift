@@ -12,13 +12,13 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     /// The TLS handshake is in progress.
     case handshaking
     case open
-    /// Closed by its owner; the last output still leaves.
+    /// The owner has closed the transport, and the last output is still being sent.
     case lingering
     case closed
   }
 
   private let stream: SocketStream
-  /// The same object, unless there is no encryption.
+  /// The same object as `stream` if the connection uses TLS; otherwise nil.
   private let tls: TLSStream?
   private var descriptor: Int32 { stream.descriptor }
   private var state: State
@@ -37,6 +37,8 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   /// The most bytes that are passed to the stream at once.
   private static let pieceBytes = 64 << 10
 
+  /// Creates a transport over a socket.
+  ///
   /// - Parameter connecting: whether the TCP handshake is still in progress.
   init(loop: EventLoop, stream: SocketStream, connecting: Bool) {
     (self.stream, tls) = (stream, stream as? TLSStream)
@@ -161,11 +163,11 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     fail(TransportError(.loopEnded, "the event loop ended"))
   }
 
-  /// A connection is busy if it had this number of events since the last check.
+  /// The number of events since the last check from which a connection counts as busy.
   private static let busyEvents = 16
 
-  /// Called several times a second while the transport is busy. False if it is idle now, without
-  /// buffers.
+  /// Returns whether the transport is still busy, and releases its TLS buffers if not. The loop
+  /// calls it several times a second.
   func staysWarm() -> Bool {
     let isBusy = state != .closed && recentEvents >= Self.busyEvents
     recentEvents = 0
@@ -237,7 +239,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     scheduleRead()
   }
 
-  /// OpenSSL may hold more data, which epoll does not report.
+  /// Schedules another read, because OpenSSL may hold more data, which epoll does not report.
   private func scheduleRead() {
     guard !readIsScheduled else { return }
     readIsScheduled = true

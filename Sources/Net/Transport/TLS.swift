@@ -1,17 +1,18 @@
 import Base
 import COpenSSL
 
-/// Certificates or keys that TLS cannot use.
+/// The error for certificates or keys that TLS cannot use.
 public struct TLSError: Error, Equatable, Sendable, CustomStringConvertible {
   public let description: String
 }
 
-/// A node's certificate and key, and the authority that it trusts, as PEM text.
+/// A node's TLS certificate and private key, and the certificate authority that it trusts, as PEM
+/// text.
 public struct Credentials: Sendable {
   public var certificatePEM: String
   public var privateKeyPEM: String
   public var authorityPEM: String
-  /// Peers with these keys are refused: the SHA-256 of each public key.
+  /// The SHA-256 of each revoked public key. Peers with these keys are refused.
   public var revokedKeys: Set<[UInt8]>
 
   public init(
@@ -27,9 +28,9 @@ public struct Credentials: Sendable {
 
 /// The key in a peer's certificate.
 package struct PeerKey: Equatable, Sendable {
-  /// As in ``Credentials/revokedKeys``.
+  /// The SHA-256 of the public key, as in ``Credentials/revokedKeys``.
   package let digest: [UInt8]
-  /// The end of the certificate.
+  /// The time at which the peer's certificate expires, in milliseconds since 1970.
   package let expiresAtMilliseconds: UInt64
 }
 
@@ -57,8 +58,9 @@ final class TLSSettings: @unchecked Sendable {
   deinit { sfm_tls_context_free(pointer) }
 }
 
-/// TLS 1.3 for many connections. Credentials can be exchanged at any time: open connections
-/// continue, new ones use the new credentials, and peers with revoked keys are disconnected.
+/// The TLS 1.3 settings and credentials that many connections share. Credentials can be exchanged
+/// at any time: open connections continue, new ones use the new credentials, and peers with revoked
+/// keys are disconnected.
 public final class TLSContext: Sendable {
   private let state: Locked<TLSSettings>
   private let isServer: Bool
@@ -88,8 +90,11 @@ public final class TLSContext: Sendable {
     state.withLock { $0 = settings }
   }
 
-  /// - Parameter allowsAnonymousClients: whether clients without a certificate may connect. The
-  ///   permission table then decides what they may call (the KCE's Join).
+  /// Creates the TLS context of a server, which verifies the certificates of its clients.
+  ///
+  /// - Parameter allowsAnonymousClients: whether clients without a certificate may connect. The RPC
+  ///   server's permission table then decides what they may call, such as the method Join, with
+  ///   which a new member gets its certificate from the KCE.
   public static func server(
     _ credentials: Credentials, allowsAnonymousClients: Bool = false
   ) throws(TLSError) -> TLSContext {
@@ -104,7 +109,11 @@ public final class TLSContext: Sendable {
       verify: SFM_TLS_VERIFY_REQUIRED)
   }
 
-  /// A context for peers outside the cluster: TLS 1.2 or later, and certificates without a URI.
+  /// Creates a TLS context for peers outside the cluster, such as a PACS. It allows TLS 1.2 besides
+  /// 1.3. The peer needs a trusted certificate, but not the URI by which the cluster's certificates
+  /// name their member.
+  ///
+  /// - Parameter server: whether the context is for the server's side of connections.
   package static func foreign(
     _ credentials: Credentials, server: Bool
   ) throws(TLSError) -> TLSContext {
@@ -113,8 +122,12 @@ public final class TLSContext: Sendable {
       verify: SFM_TLS_VERIFY_REQUIRED, isForeign: true)
   }
 
-  /// A context for a client that has no certificate yet and wants to get one. It also accepts the
-  /// successor of an authority that has expired.
+  /// Creates the TLS context of a client that has no valid certificate and wants to get one from
+  /// the KCE.
+  ///
+  /// - Parameter authorityPEM: the certificate authority that the client trusts. It may have
+  ///   expired, if the server's chain leads to it through a valid newer authority that it has
+  ///   signed.
   public static func stranger(authorityPEM: String) throws(TLSError) -> TLSContext {
     try TLSContext(
       server: false, credentials: nil, authorityPEM: authorityPEM, verify: SFM_TLS_VERIFY_REQUIRED)
@@ -141,11 +154,13 @@ final class TLSSession {
 /// One TLS connection over a nonblocking socket. Confined to its loop.
 final class TLSStream: SocketStream {
   private let pointer: OpaquePointer
-  // Held because OpenSSL's reference keeps its own context alive, but not this wrapper.
+  // The stream holds the settings, because OpenSSL's reference keeps its own context alive, but not
+  // this wrapper.
   private let settings: TLSSettings
   private let context: TLSContext
   private let session: TLSSession?
-  /// Both are set by ``peer()`` if the peer has a certificate.
+  /// The digest of the peer's key and, below, the expiry of its certificate. ``peer()`` sets both
+  /// if the peer has a certificate.
   private(set) var peerKey: [UInt8] = []
   private(set) var peerExpiresAtMilliseconds: UInt64?
 
@@ -202,7 +217,8 @@ final class TLSStream: SocketStream {
 
   func peerHasName(_ name: String) -> Bool { sfm_tls_peer_has_name(pointer, name) == 1 }
 
-  /// Uses the context's present credentials, not those of the handshake.
+  /// Whether the peer's key is revoked according to the context's present credentials, not those of
+  /// the handshake.
   func peerWasRevoked() -> Bool { context.settings.revokedKeys.contains(peerKey) }
 
   private func outcome(_ value: Int) -> Outcome {

@@ -1,5 +1,6 @@
 /// Why a transport ended, or could not be created.
 package struct TransportError: Error, Equatable, Sendable, CustomStringConvertible {
+  /// The kind of a transport's failure.
   package enum Cause: Sendable {
     /// The address is not known, or nothing accepts connections there.
     case unreachable

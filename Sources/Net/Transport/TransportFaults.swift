@@ -22,7 +22,7 @@ import Glibc
       var identity: [Int] = []
     }
 
-    /// Of this process; nil if nothing is ever delayed.
+    /// The faults of this process; nil if nothing is ever delayed.
     static let ofProcess: TransportFaults? =
       getenv("SFMEDIR_TRANSPORT_FAULTS").map { TransportFaults(path: String(cString: $0)) }
 
@@ -35,8 +35,9 @@ import Glibc
 
     init(path: String) { self.path = path }
 
+    /// Returns the delay of output to a peer, or nil if it is not delayed.
+    ///
     /// - Parameter peer: `address:port`.
-    /// - Returns: nil if nothing is delayed.
     func delay(to peer: String, now: UInt64) -> Delay? {
       let host = peer.lastIndex(of: ":").map { String(peer[..<$0]) } ?? peer
       return state.withLock { state in

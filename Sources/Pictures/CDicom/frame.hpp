@@ -11,7 +11,8 @@
 
 namespace sfmedir {
 
-/// Only thrown inside this target. `sfmedir_dicom_decode` converts it to a status.
+/// An error of a decoder. It is only thrown inside this target; `sfmedir_dicom_decode` converts it
+/// to a status.
 struct Failure {
     SfmedirDicomStatus status;
     std::string text;

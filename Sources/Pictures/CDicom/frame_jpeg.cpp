@@ -37,7 +37,7 @@ class CheckedStream {
     }
 
     std::vector<uint8_t> bytes{0xFF, 0xD8};
-    /// 0 before the frame header.
+    /// The bits of a sample, or 0 before the frame header.
     uint32_t precision = 0;
 
   private:
@@ -106,7 +106,8 @@ class CheckedStream {
         }
     }
 
-    /// Each component is in one scan. This bounds the work, and no sample stays undefined.
+    /// Checks that each component is in one scan. This bounds the work, and no sample stays
+    /// undefined.
     void check_scan_header(size_t at) {
         const uint32_t count = stream_.number(at + 4, 1);
         for (size_t i = 0; i < count; i++) {
@@ -128,7 +129,8 @@ class CheckedStream {
 /// Set if the library has invented pixels for the frame that this thread decodes.
 thread_local bool is_damaged;
 
-/// The library fills damaged parts and only warns, and DCMTK reports warnings only to its log.
+/// Notices the library's warnings. It fills damaged parts and only warns, and DCMTK reports
+/// warnings only to its log.
 class Warnings : public dcmtk::log4cplus::Appender {
   public:
     static void listen() {

@@ -19,9 +19,9 @@ typedef struct {
     jmp_buf back;
     const uint8_t *bytes;
     size_t size;
-    /// The file has no end marker.
+    /// Whether the file has no end marker.
     int ran_out;
-    /// 0 until EXIF data have been read.
+    /// The EXIF orientation, or 0 until EXIF data have been read.
     uint32_t orientation;
     SfmedirImageStatus status;
     SfmedirImageMessage *message;

@@ -18,7 +18,7 @@ typedef struct {
     const uint8_t *next;
     size_t left;
     int has_pixels;
-    /// The file has no more chunks.
+    /// Whether the file has no more chunks.
     int ran_out;
     uint32_t orientation;
     SfmedirImageMessage *message;
@@ -40,7 +40,7 @@ static int is_named(const PngChunk *chunk, const char *name) {
     return memcmp(chunk->name, name, 4) == 0;
 }
 
-/// Returns 0 if the file ends before the chunk does.
+/// Reads the chunk at an offset. Returns 0 if the file ends before the chunk does.
 static int chunk_at(const uint8_t *bytes, size_t size, size_t offset, PngChunk *chunk) {
     if (size - offset < 12) return 0;
     const size_t content_size = big_endian_32(bytes + offset);

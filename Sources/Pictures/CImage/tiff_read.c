@@ -12,11 +12,11 @@ typedef struct {
     uint64_t size;
     uint64_t offset;
     SfmedirImageMessage *message;
-    /// The library has reported an error, or has invented pixels.
+    /// Whether the library has reported an error, or has invented pixels.
     bool is_damaged;
 } TiffSource;
 
-/// Some messages do not go to the handlers of a file.
+/// Turns off libtiff's global messages, which do not go to the handlers of a file.
 __attribute__((constructor)) static void silence_tiff(void) {
     TIFFSetErrorHandler(NULL);
     TIFFSetWarningHandler(NULL);
@@ -42,13 +42,13 @@ static tmsize_t on_write(thandle_t handle, void *from, tmsize_t count) { return 
 static int on_close(thandle_t handle) { return 0; }
 static toff_t on_size(thandle_t handle) { return ((TiffSource *)handle)->size; }
 
-/// The library's texts may quote the file, so they are not passed on.
+/// Notes an error. The library's texts may quote the file, so they are not passed on.
 static int on_error(TIFF *tiff, void *source, const char *part, const char *text, va_list list) {
     ((TiffSource *)source)->is_damaged = true;
     return 1;
 }
 
-/// These decoders fill damaged parts, and only warn.
+/// Notes a warning as damage if it comes from a decoder that fills damaged parts and only warns.
 static int on_warning(TIFF *tiff, void *source, const char *part, const char *text, va_list list) {
     if (part != NULL && (strcmp(part, "JPEGLib") == 0 || strncmp(part, "Fax", 3) == 0))
         ((TiffSource *)source)->is_damaged = true;
@@ -160,7 +160,7 @@ static void copy_row(
         }
 }
 
-/// A strip is a tile with the width of the page.
+/// Reads the strips or tiles of a page. A strip is a tile with the width of the page.
 static bool read_plain(TIFF *tiff, TiffLayout layout, uint8_t *block, size_t size, uint8_t *out) {
     const SfmedirTiffPage page = layout.page;
     const bool is_tiled = TIFFIsTiled(tiff);

@@ -27,7 +27,8 @@ struct AllowList {
   private let original: DicomSummary
   private let values: PatientValues
   private let keys: Pseudonymiser
-  /// A patient can be called Hand or Post.
+  /// The words of the patient's name and id. They are removed even if the vocabulary allows them,
+  /// because a patient can be called Hand or Post.
   private let nameWords: Set<String>
 
   init(for original: DicomSummary, _ values: PatientValues, _ keys: Pseudonymiser) {

@@ -2,20 +2,25 @@ extension DataSet {
   public static let answerDescription = "Similar cases"
   private static let maker = "SFMedIR"
 
-  /// SFMedIR has made this object as the answer to a query, so it must not become a case.
+  /// Whether this DICOM object is a picture of search results that SFMedIR itself has made for a
+  /// PACS. Such an object must not be stored in the archive.
   ///
-  /// A PACS rewrites the file header, and an export may replace UIDs. Either mark is enough.
+  /// The object counts as one if it has SFMedIR's Instance Creator UID, or if it is a secondary
+  /// capture with SFMedIR as its manufacturer. Either is enough, because an export may replace
+  /// UIDs. The file header is not used, because a PACS rewrites it.
   public var isAnswer: Bool {
     // Phantoms have the same manufacturer.
     string(.creatorUID) == DicomUID.implementation
       || (string(.manufacturer) == Self.maker && string(.classUID) == DicomUID.secondaryCapture)
   }
 
-  /// Makes a secondary capture in the study of the query.
+  /// Makes the DICOM object in which SFMedIR sends a picture of search results to a PACS: a
+  /// secondary capture with the patient and the study of the query.
   ///
   /// - Parameters:
-  ///   - pixels: one byte (grey) or three bytes (RGB) for each pixel.
-  ///   - milliseconds: the time since 1970.
+  ///   - query: the attributes of the DICOM object for which similar cases were searched.
+  ///   - pixels: the picture, with one byte (grey) or three bytes (RGB) for each pixel.
+  ///   - milliseconds: the present time since 1970, which gives the date of the series.
   public static func answer(
     to query: DataSet, pixels: [UInt8], width: Int, height: Int, seriesUID: String,
     instanceUID: String, milliseconds: UInt64

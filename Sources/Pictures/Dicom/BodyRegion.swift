@@ -1,14 +1,17 @@
-/// The part of the body that the descriptions of a series name, as far as they leave no doubt.
+/// The coarse region of the body that a series shows according to its descriptions: the head, or
+/// the body below the head.
 public enum BodyRegion: Sendable {
   case head, belowHead
 
-  /// Such scans reach into both regions.
+  /// The words for scans that reach into both regions.
   private static let both: Set = [
     "NECK", "HEADNECK", "NECKCHEST", "CAROTID", "CSPINE", "CERVICAL", "WHOLEBODY", "WHOLE", "WB",
     "HALS",
   ]
 
-  /// Nil if the texts name neither region, or both.
+  /// Decides from the words in the descriptions of a series whether it shows the head or the body
+  /// below the head. Returns nil if the words name neither region, both, or a scan that reaches
+  /// into both, such as one of the neck.
   public init?(describedBy texts: String...) {
     let words = texts.flatMap(Vocabulary.words)
     let isHead = words.contains(where: Vocabulary.head.contains)

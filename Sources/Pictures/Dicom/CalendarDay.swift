@@ -7,7 +7,8 @@ package struct CalendarDay {
 
   package init(number: Int) { self.number = number }
 
-  /// Reads the start of a text: YYYYMMDD, YYYY-MM-DD or YYYY.MM.DD.
+  /// Parses the date at the start of a text: YYYYMMDD, YYYY-MM-DD or YYYY.MM.DD. Returns nil unless
+  /// it is a valid date from 1850 to 2199.
   package init?(_ text: String?) {
     let digits = (text ?? "").utf8.prefix(10).filter { $0 != 0x2D && $0 != 0x2E }.prefix(8)
     let plain = String(decoding: digits, as: UTF8.self)
@@ -20,7 +21,7 @@ package struct CalendarDay {
     guard self.text == plain else { return nil }
   }
 
-  /// YYYYMMDD
+  /// The date in the form YYYYMMDD.
   package var text: String { String(decimal) }
 
   func years(since earlier: CalendarDay) -> Int { (decimal - earlier.decimal) / 10000 }

@@ -1,10 +1,15 @@
-/// Finds comments, application data and trailing bytes in compressed frames.
+/// Finds the bytes of a DICOM file's compressed frames (JPEG, JPEG-LS, JPEG 2000) that no decoder
+/// needs and that could name a patient: comments, application segments, and bytes after the end of
+/// a frame.
 ///
-/// A frame begins with a fragment, and may continue in the next ones at any byte.
+/// DICOM stores compressed frames in pieces, which it calls fragments. A frame begins with a
+/// fragment, and may continue in the next ones at any byte.
 package struct CommentScanner {
-  /// Ascending ranges of the file. Each is inside one fragment, and none is empty.
+  /// The byte ranges of the DICOM file in which its compressed frames have comments, application
+  /// segments or trailing bytes, ascending. No range is empty, and each lies inside one fragment
+  /// (one item of the encapsulated pixel data).
   package private(set) var comments: [Range<Int>] = []
-  /// The content of each Exif segment, from its name on.
+  /// The content of each Exif segment that the scan has found, from the name "Exif" on.
   package private(set) var exifSegments: [ArraySlice<UInt8>] = []
   private var current: ArraySlice<UInt8> = []
   private var following: ArraySlice<ArraySlice<UInt8>>
@@ -30,7 +35,8 @@ package struct CommentScanner {
     }
   }
 
-  /// Also for JPEG-LS, in whose coded data a byte below 0x80 follows each 0xFF.
+  /// Scans a JPEG stream, or one of JPEG-LS, in whose coded data a byte below 0x80 follows each
+  /// 0xFF.
   private mutating func scanJPEG() throws(StaysAtSite) {
     var isInScan = false
     while true {
@@ -84,7 +90,8 @@ package struct CommentScanner {
     }
   }
 
-  /// DICOM forbids the JP2 container, but some devices write it.
+  /// Scans the boxes of a JP2 container up to its code stream. DICOM forbids this container, but
+  /// some devices write it.
   private mutating func scanBoxes() throws(StaysAtSite) {
     while true {
       let length = try number(4)

@@ -4,16 +4,17 @@ extension DicomObject {
   private static let imageFamilies: Set = [
     1, 2, 3, 4, 5, 6, 7, 12, 13, 14, 20, 30, 77, 81, 82, 128, 130,
   ]
-  /// Segmentations, and the images of radiotherapy.
+  /// The storage classes of segmentations, and of the images of radiotherapy.
   private static let imageClasses = ["66.4", "66.7", "66.8", "481.1", "481.23", "481.24"].map {
     DicomUID.storage + $0
   }
-  /// A dose has pixels only if it states a grid.
+  /// The storage class of a radiotherapy dose, which has pixels only if it states a grid.
   private static let dose = DicomUID.storage + "481.2"
-  /// Spectroscopy and stereometric relationships.
+  /// The classes of spectroscopy and stereometric relationships, which have no pixels.
   private static let withoutPixels = ["4.2", "77.1.5.3"].map { DicomUID.storage + $0 }
 
-  /// What is missing from an object that could be parsed. It decodes no pixels.
+  /// A description of what the DICOM object lacks although it could be parsed, or nil if it is
+  /// complete. The check decodes no pixels.
   public var damage: String? {
     guard StoredPixels.exist(in: dataSet) else { return damageWithoutPixels() }
     if hasNoUIDs { return Self.noUIDs }
@@ -49,7 +50,8 @@ extension DicomObject {
     return isImage && !Self.withoutPixels.contains(classUID) ? "the image has no pixels" : nil
   }
 
-  /// The same for a file that is too large for memory. It reads the header of each element.
+  /// Returns a description of what a DICOM file that is too large for memory lacks, or nil if it is
+  /// complete. It reads the header of each element through `read`.
   public static func damage(fileBytes: Int, read: FrameLocator.Read) async throws -> String? {
     let prefix = try await read(0..<min(fileBytes, 1 << 20))
     guard let header = try? DicomObject(prefix: prefix),

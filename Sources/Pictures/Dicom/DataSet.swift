@@ -1,6 +1,7 @@
 internal import CSystem
 
-/// Attributes in the order of their tags: an object, an item, a command or an identifier.
+/// A DICOM data set: attributes in the order of their tags. It is the content of a DICOM file, an
+/// item of a sequence, a network command, or a query or result of C-FIND.
 public struct DataSet: Sendable, Equatable {
   package struct Element: Sendable, Equatable {
     package var tag: DicomTag
@@ -9,7 +10,8 @@ public struct DataSet: Sendable, Equatable {
     package init(tag: DicomTag, value: Value) { (self.tag, self.value) = (tag, value) }
   }
 
-  /// Slices share the memory that was read, and their indices are offsets in it.
+  /// The value of a DICOM attribute. Its slices share the memory that was read, and their indices
+  /// are offsets in that memory.
   package enum Value: Sendable, Equatable {
     case bytes(ArraySlice<UInt8>)
     case items([DataSet])
@@ -17,12 +19,14 @@ public struct DataSet: Sendable, Equatable {
     case fragments([ArraySlice<UInt8>])
   }
 
-  /// Invariant: the tags are strictly ascending.
+  /// The attributes of the data set. Invariant: their tags are strictly ascending.
   package internal(set) var elements: [Element] = []
-  /// The byte order of binary values.
+  /// Whether the data set's binary values are big endian.
   package internal(set) var isBigEndian = false
   var characterSet = TextEncoding.utf8
-  /// The pixel data at which the reading of a prefix has stopped.
+  /// The tag of the pixel data that the file has but this data set lacks, because only the file's
+  /// start was parsed. It is nil if the whole file was parsed, or if parsing did not reach pixel
+  /// data.
   package internal(set) var omittedPixels: DicomTag?
 
   public init() {}
@@ -37,22 +41,23 @@ public struct DataSet: Sendable, Equatable {
     return bytes
   }
 
-  /// The text without padding, or nil if it is absent or empty. Backslashes separate values.
-  /// Text is cut at 1,024 bytes, or at 64 KiB if the tag's type is UT.
+  /// Returns an attribute's text without padding, or nil if it is absent or empty. Backslashes
+  /// separate values. Text is cut at 1,024 bytes, or at 64 KiB if the tag's type is UT.
   public func string(_ tag: DicomTag) -> String? {
     let limit = tag.vr == .ut ? 1 << 16 : 1024
     guard let text = bytes(tag)?.prefix(limit).unpadded, !text.isEmpty else { return nil }
     return characterSet.decode(text, as: tag.vr)
   }
 
-  /// The whole text with its leading spaces, or an empty one.
+  /// Returns an attribute's whole text with its leading spaces, or an empty text if it is absent.
   package func text(_ tag: DicomTag) -> String {
     var bytes = bytes(tag) ?? []
     while bytes.last == 0x20 || bytes.last == 0 { bytes = bytes.dropLast() }
     return characterSet.decode(bytes, as: tag.vr)
   }
 
-  /// The value, with its numbers in little endian.
+  /// Returns the bytes of an attribute's value with its numbers in little endian, or nil if it is
+  /// absent.
   package func littleEndianBytes(_ tag: DicomTag) -> ArraySlice<UInt8>? {
     guard isBigEndian, var bytes = bytes(tag), var width = type(of: tag)?.wordBytes else {
       return bytes(tag)
@@ -65,9 +70,10 @@ public struct DataSet: Sendable, Equatable {
     return bytes
   }
 
-  /// The same values in little endian.
+  /// Returns a copy of the data set with all values in little endian, and without group lengths.
   ///
-  /// - Parameter type: gets each element whose type the file does not state, and its data set.
+  /// - Parameter type: a function that returns the type of each element whose type the file does
+  ///   not state. It gets the element's tag and data set.
   package func littleEndian(type: (DicomTag, DataSet) -> ValueRepresentation = { tag, _ in tag.vr })
     -> DataSet
   {
@@ -87,14 +93,19 @@ public struct DataSet: Sendable, Equatable {
     return result
   }
 
-  /// The first value of a numeric attribute, if it is a whole number of at most 32 bits.
+  /// Returns the first value of a numeric attribute, or nil unless it is a whole number of at most
+  /// 32 bits.
   public func integer(_ tag: DicomTag) -> Int? {
     numbers(tag).first.flatMap { abs($0) < 0x1p32 ? Int(exactly: $0) : nil }
   }
 
-  /// The first values of a numeric attribute, up to one that is not a finite number.
+  /// Returns the first `limit` values of a numeric attribute, or none if it is absent. The list
+  /// ends before the first value that is not a finite number.
   ///
-  /// The type in the file counts, because some writers use another one than the standard.
+  /// The value representation that the file states decides how the bytes are read, because some
+  /// writers use another one than the standard. US, SS, UL and SL are read as binary integers, and
+  /// all others as decimal text. If the file states UN, OB or OW, the representation of `tag`
+  /// applies.
   public func numbers(_ tag: DicomTag, limit: Int = 16) -> [Double] {
     guard let bytes = bytes(tag), let found = type(of: tag) else { return [] }
     let vr = [.un, .ob, .ow].contains(found) ? tag.vr : found
@@ -116,26 +127,27 @@ public struct DataSet: Sendable, Equatable {
     }
   }
 
-  /// The type that the file states: UN if it states none, and nil if the attribute is absent.
+  /// Returns the value representation that the file states for an attribute: UN if it states none,
+  /// and nil if the attribute is absent.
   package func type(of tag: DicomTag) -> ValueRepresentation? {
     let index = position(of: tag)
     return index < elements.count && elements[index].tag == tag ? elements[index].tag.vr : nil
   }
 
-  /// The items of a sequence; empty if it is absent.
+  /// Returns the items of a sequence attribute, or none if it is absent.
   public func items(_ tag: DicomTag) -> [DataSet] {
     guard case .items(let items) = self[tag] else { return [] }
     return items
   }
 
-  /// Sets text in UTF-8, and pads it.
+  /// Sets an attribute to a text in UTF-8, padded to an even length.
   public mutating func set(_ tag: DicomTag, _ text: String) {
     var bytes = Array(text.utf8)
     if bytes.count % 2 == 1 { bytes.append(tag.vr.padding) }
     self[tag] = .bytes(bytes[...])
   }
 
-  /// Sets an attribute of type US, UL or IS.
+  /// Sets an integer attribute of type US, UL or IS.
   public mutating func set(_ tag: DicomTag, _ value: Int) {
     guard tag.vr == .us || tag.vr == .ul else { return set(tag, String(value)) }
     var bytes: [UInt8] = []
@@ -170,7 +182,7 @@ public struct DataSet: Sendable, Equatable {
 }
 
 extension ArraySlice<UInt8> {
-  /// The distance from the start to the first occurrence.
+  /// Returns the distance from the slice's start to the first occurrence of `needle`, or nil.
   package func firstOffset(of needle: [UInt8]) -> Int? {
     withUnsafeBytes { bytes in
       bytes.baseAddress.flatMap { start in
@@ -188,7 +200,7 @@ extension ArraySlice<UInt8> {
   /// Whether the text has only the characters of the types DS and IS.
   var isNumericText: Bool { unpadded.allSatisfy { $0.isDigit || " +-.,eE\\".utf8.contains($0) } }
 
-  /// The number in at most four bytes.
+  /// Returns the unsigned integer that the slice encodes. The slice should have at most four bytes.
   package func unsigned(bigEndian: Bool) -> Int {
     bigEndian ? reduce(0) { $0 << 8 | Int($1) } : reversed().reduce(0) { $0 << 8 | Int($1) }
   }

@@ -1,5 +1,6 @@
 extension DataSet {
-  /// How a copy differs from an original. It contains no values.
+  /// The way in which a copy of a data set differs from its original. It names the attribute, but
+  /// contains no values.
   public enum Difference: Equatable, Sendable, CustomStringConvertible {
     case missing(DicomTag)
     case changed(DicomTag)
@@ -13,10 +14,11 @@ extension DataSet {
     }
   }
 
-  /// The first attribute that a copy has lost or changed; that of the pixels comes first.
+  /// Returns the first attribute of this data set that `copy` has lost or changed, or nil if there
+  /// is none. The pixel data are compared first.
   ///
-  /// An archive may add attributes, fill empty ones, and encode lengths, padding, text and byte
-  /// order anew.
+  /// Changes that another archive may make to a copy do not count: added attributes, empty
+  /// attributes that were filled, and another encoding of lengths, padding, text or byte order.
   public func difference(in copy: DataSet) -> Difference? {
     let content = elements.filter {
       $0.tag.number & 0xFFFF != 0 && $0.tag.number != 0xFFFC_FFFC && $0.tag != .characterSet

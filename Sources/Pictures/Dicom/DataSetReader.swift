@@ -1,10 +1,12 @@
 extension DataSet {
-  /// Reads a data set without a file header.
+  /// Parses a DICOM data set that has no file header.
   ///
   /// - Parameters:
-  ///   - isPrefix: stop without an error at the pixels, at a defect or at the end. Time and
-  ///     memory are then in proportion to the bytes.
-  ///   - inflatedLimit: lowers the limit for the size of a deflated data set.
+  ///   - isPrefix: whether `bytes` may be only the start of the data set. Parsing then stops
+  ///     without an error at the pixel data, at a defect or at the end of the bytes, and takes time
+  ///     and memory in proportion to the bytes.
+  ///   - inflatedLimit: the most bytes to which a deflated data set may expand, if that is below
+  ///     the built-in limit.
   public init(
     _ bytes: ArraySlice<UInt8>, transferSyntax: String, isPrefix: Bool = false,
     inflatedLimit: Int = .max
@@ -37,7 +39,7 @@ struct Encoding {
 
   let isExplicit: Bool
   let isBigEndian: Bool
-  /// The transfer syntax promises compressed frames.
+  /// Whether the transfer syntax promises compressed frames.
   var hasFragments = false
 
   init(_ transferSyntax: String) {
@@ -46,7 +48,7 @@ struct Encoding {
   }
 }
 
-/// Reads each byte once, and copies no values.
+/// The parser of data sets. It reads each byte once, and copies no values.
 struct DataSetReader {
   private static let maximumDepth = 32
 
@@ -54,12 +56,13 @@ struct DataSetReader {
   /// The elements, items and fragments that may still be read. Each takes about 50 bytes.
   private var budget = 1 << 20
   private var depth = 0
-  /// The pixel data end before their length or their delimiter says.
+  /// Whether the pixel data end before their length or their delimiter says.
   private var hasOpenEnd = false
 
   init(_ bytes: ArraySlice<UInt8>) { rest = bytes }
 
-  /// Ignores the group length, which is often wrong or absent.
+  /// Reads the file meta information (group 0002). Ignores its group length, which is often wrong
+  /// or absent.
   mutating func readMeta() throws(DicomError) -> DataSet {
     var meta = DataSet()
     budget = 256
@@ -146,8 +149,8 @@ struct DataSetReader {
     return (tag, isType || implicitLength > rest.count ? shortLength : implicitLength)
   }
 
-  /// Accepts a missing padding byte or delimiter at the end. The caller checks that no pixel is
-  /// missing.
+  /// Reads the pixel data. Accepts a missing padding byte or delimiter at the end; the caller
+  /// checks that no pixel is missing.
   private mutating func readPixels(_ header: Header, _ encoding: Encoding) throws(DicomError)
     -> DataSet.Value
   {

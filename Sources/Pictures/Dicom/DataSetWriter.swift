@@ -1,5 +1,6 @@
 extension DataSet {
-  /// Encodes a data set that was built with `set`. The syntax is little endian and not deflated.
+  /// Encodes a data set that was built with `set`, without a file header. The transfer syntax must
+  /// be little endian and not deflated.
   public func encoded(transferSyntax: String) -> [UInt8] {
     var writer = DataSetWriter(transferSyntax: transferSyntax)
     writer.write(self)

@@ -1,6 +1,6 @@
 internal import CZlib
 
-/// Raw deflate streams (RFC 1951), and gzip files (RFC 1952).
+/// Compresses and expands raw deflate streams (RFC 1951), and expands gzip files (RFC 1952).
 package enum Deflate {
   static let maximumBytes = 128 << 20
 
@@ -12,12 +12,14 @@ package enum Deflate {
     return result.bytes
   }
 
-  /// After a failure, the bytes are the part that could be expanded.
+  /// Expands a raw deflate stream to at most `limit` bytes. After a failure, the result has the
+  /// error and the part that could be expanded.
   package static func expand(_ bytes: ArraySlice<UInt8>, limit: Int) -> Result {
     run(bytes, limit: limit, sfm_inflate_start, inflateEnd) { inflate($0, Z_NO_FLUSH) }
   }
 
-  /// Like `expand`, for a gzip file with one or several members.
+  /// Expands a gzip file with one or several members to at most `limit` bytes. After a failure, the
+  /// result has the error and the part that could be expanded.
   package static func gunzip(_ bytes: ArraySlice<UInt8>, limit: Int) -> Result {
     run(bytes, limit: limit, sfm_gunzip_start, inflateEnd) { stream in
       let status = inflate(stream, Z_NO_FLUSH)
@@ -28,7 +30,7 @@ package enum Deflate {
     }
   }
 
-  /// The CRC-32 of gzip and PNG.
+  /// Returns the CRC-32 that gzip and PNG use.
   package static func checksum(of bytes: [UInt8]) -> Int { Int(crc32_z(0, bytes, bytes.count)) }
 
   package typealias Result = (bytes: [UInt8], failure: DicomError?)

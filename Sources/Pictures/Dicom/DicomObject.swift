@@ -1,20 +1,22 @@
 /// A DICOM file (PS3.10), or a data set without a file header.
 public struct DicomObject: Sendable {
-  /// Group 0002; empty if the file has no header.
+  /// The file meta information (group 0002). It is empty if the file has no header.
   public let meta: DataSet
   public private(set) var dataSet: DataSet
-  /// If the header names the wrong uncompressed syntax or none, this is the one of the content.
+  /// The UID of the object's transfer syntax. If the file header names the wrong uncompressed
+  /// syntax or none, this is the syntax that the content really has.
   public let transferSyntax: String
   /// The offset of the data set in the file. C-STORE sends the bytes from here on.
   public let dataSetOffset: Int
 
-  /// Reads a whole file. Values share its memory.
+  /// Parses a whole DICOM file. The values share its memory.
   /// - Parameter inflatedLimit: lowers the limit for the size of a deflated data set.
   public init(_ file: [UInt8], inflatedLimit: Int = .max) throws(DicomError) {
     try self.init(file, isPrefix: false, inflatedLimit)
   }
 
-  /// Reads the attributes before the pixels, as far as the first bytes of a file hold them intact.
+  /// Parses the DICOM attributes before the pixels, as far as the first bytes of a file hold them
+  /// intact.
   public init(prefix: [UInt8]) throws(DicomError) { try self.init(prefix, isPrefix: true, .max) }
 
   private init(_ file: [UInt8], isPrefix: Bool, _ inflatedLimit: Int) throws(DicomError) {
@@ -30,8 +32,9 @@ public struct DicomObject: Sendable {
       reader.rest, transferSyntax: transferSyntax, isPrefix: isPrefix, inflatedLimit: inflatedLimit)
   }
 
-  /// The length of the start of a file that has all attributes before the pixels, and the header of
-  /// the pixel data. Nil if these bytes do not reach that far, or are deflated.
+  /// Returns the length of a DICOM file's start up to the value of its pixel data: all earlier
+  /// attributes, and the header of the pixel data. Returns nil if `prefix` does not reach that far,
+  /// is malformed or deflated, or has floating-point pixels.
   public static func headerBytes(of prefix: [UInt8]) -> Int? {
     guard let start = try? DicomObject(prefix: Array(prefix.prefix(1024))),
       start.transferSyntax != TransferSyntax.deflated
@@ -42,14 +45,15 @@ public struct DicomObject: Sendable {
     }
   }
 
-  /// The same object, but it states one frame.
+  /// A copy of the object whose attribute Number of Frames is 1. Its pixel data are unchanged.
   package var withOneFrame: DicomObject {
     var copy = self
     copy.dataSet.set(.numberOfFrames, 1)
     return copy
   }
 
-  /// Whether a file has the magic word (PS3.10, section 7.1), or starts with valid elements.
+  /// Whether the bytes begin a DICOM file: they have the magic word (PS3.10, section 7.1), or start
+  /// with valid elements.
   public static func recognizes(_ header: [UInt8]) -> Bool {
     guard let start = start(of: header) else { return false }
     return start > 0 || TransferSyntax.plain.contains(where: EncodingProbe(header[...]).starts)
@@ -63,7 +67,7 @@ public struct DicomObject: Sendable {
     return file.count >= 8 && groups.contains { file.starts(with: $0) } ? 0 : nil
   }
 
-  /// The bytes of a file before its data set: preamble, "DICM" and group 0002.
+  /// Returns the bytes of a DICOM file before its data set: preamble, "DICM" and group 0002.
   public static func header(classUID: String, instanceUID: String, transferSyntax: String)
     -> [UInt8]
   {

@@ -1,8 +1,8 @@
-/// The attributes by which objects are listed and grouped. Absent texts are empty.
+/// The attributes by which DICOM objects are listed and grouped. Absent texts are empty.
 public struct DicomSummary: Sendable, Equatable {
   public var patientID = ""
   public var patientName = ""
-  /// YYYYMMDD
+  /// The patient's birth date as YYYYMMDD, or empty.
   public var birthDate = ""
   public var accession = ""
   public var studyUID = ""
@@ -23,9 +23,11 @@ public struct DicomSummary: Sendable, Equatable {
   public var seriesDescription = ""
   public var plane: ImagePlane?
   public var instanceNumber: UInt32 = 0
-  /// The pixels have lost information in this or an earlier compression.
+  /// Whether the pixels may have lost information in this or an earlier compression.
   public var isLossy = false
-  /// The series may show a face. Also true for tomography that names no other part of the body.
+  /// Whether the DICOM object may show the patient's head, and so a face. That holds if its body
+  /// part or descriptions name the head, or if it declares recognizable visual features. It also
+  /// holds for CT, MR, PET and nuclear medicine unless these texts name a part below the head.
   public var isHead = false
   public var hasPixels = false
 

@@ -14,7 +14,7 @@ public struct DicomTag: Hashable, Comparable, Sendable, CustomStringConvertible 
     self.vr = vr
   }
 
-  /// Eight hexadecimal capitals.
+  /// The tag's number as eight hexadecimal digits, in capitals.
   package var hex: String {
     String(unsafeUninitializedCapacity: 8) { digits in
       for at in 0..<8 {
@@ -27,7 +27,7 @@ public struct DicomTag: Hashable, Comparable, Sendable, CustomStringConvertible 
   public var description: String { "(\(hex.prefix(4)),\(hex.suffix(4)))" }
 
   package var group: UInt16 { UInt16(number >> 16) }
-  /// Pixel data as floats, doubles or integers.
+  /// Whether the tag is that of pixel data, as floats, doubles or integers.
   package var isPixelData: Bool {
     number == 0x7FE0_0008 || number == 0x7FE0_0009 || self == .pixelData
   }
@@ -143,7 +143,7 @@ public enum ValueRepresentation: UInt16, Sendable {
     }
   }
 
-  /// The size of the numbers whose bytes have an order.
+  /// The size of the units whose bytes are swapped between byte orders, or 1 if this type has none.
   package var wordBytes: Int {
     switch self {
     case .at, .ow, .ss, .us: 2
@@ -156,7 +156,7 @@ public enum ValueRepresentation: UInt16, Sendable {
   /// The byte that makes the length of a value even.
   var padding: UInt8 { self == .ui || self == .ob || self == .ow || self == .un ? 0 : 0x20 }
 
-  /// In explicit encodings, the length has four bytes instead of two.
+  /// Whether the length has four bytes instead of two in explicit encodings.
   var hasLongLength: Bool {
     switch self {
     case .ob, .od, .of, .ol, .ov, .ow, .sq, .sv, .uc, .un, .ur, .ut, .uv: true

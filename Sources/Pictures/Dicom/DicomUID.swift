@@ -1,14 +1,15 @@
 import Base
 
-/// Unique identifiers (PS3.5, section 9).
+/// Constants and functions for DICOM's unique identifiers (PS3.5, section 9).
 public enum DicomUID {
-  /// Names SFMedIR in associations and file headers.
+  /// The UID that names SFMedIR in associations and file headers.
   public static let implementation = "2.25.171903474683526049137520868314770926213"
   public static let implementationVersion = "SFMEDIR"
   public static let secondaryCapture = storage + "7"
   static let storage = "1.2.840.10008.5.1.4.1.1."
 
-  /// Accepts at most 64 digits and dots. Real devices write leading zeros, so these pass.
+  /// Whether the text is a UID: groups of digits between dots, at most 64 characters in all. Real
+  /// devices write leading zeros, so these pass.
   public static func isValid(_ uid: String) -> Bool {
     uid.utf8.count <= 64
       && uid.utf8.split(separator: 0x2E, omittingEmptySubsequences: false).allSatisfy {
@@ -19,7 +20,9 @@ public enum DicomUID {
   static let reportFamily = 88
   static let documentFamily = 104
 
-  /// The number that related storage classes share; nil for private classes.
+  /// Returns the number that follows "1.2.840.10008.5.1.4.1.1." in the UID of a storage SOP class.
+  /// Related classes share it, such as 88 for structured reports. Returns nil for a UID without
+  /// this prefix, such as that of a private class.
   package static func storageFamily(of uid: String) -> Int? {
     uid.hasPrefix(storage) ? Int(uid.dropFirst(storage.count).prefix { $0 != "." }) : nil
   }
@@ -42,15 +45,16 @@ public enum TransferSyntax {
   public static let explicitBigEndian = "1.2.840.10008.1.2.2"
   public static let deflated = "1.2.840.10008.1.2.1.99"
   package static let runLength = "1.2.840.10008.1.2.5"
-  /// The syntaxes that compress nothing.
+  /// The UIDs of the transfer syntaxes that compress nothing.
   package static let plain = [explicitLittleEndian, explicitBigEndian, implicitLittleEndian]
 
-  /// Whether the pixel data are samples, not code streams.
+  /// Whether a transfer syntax stores the pixel data as plain samples, and not as compressed
+  /// frames.
   package static func isNative(_ syntax: String) -> Bool {
     plain.contains(syntax) || syntax == deflated
   }
 
-  /// Whether the pixels of this syntax can be decoded.
+  /// Whether SFMedIR can decode the pixels of this transfer syntax.
   package static func isReadable(_ syntax: String) -> Bool {
     isNative(syntax) || FrameCodec(syntax) != nil
   }
@@ -59,7 +63,9 @@ public enum TransferSyntax {
     codec(of: syntax).map { ![57, 70, 80, 90, 92, 110, 201, 202].contains($0) } ?? false
   }
 
-  /// The last number of a syntax of the JPEG and MPEG families.
+  /// Returns the number that follows "1.2.840.10008.1.2.4." in the UID of a transfer syntax. It
+  /// names a compression of the JPEG and MPEG families, such as 50 for baseline JPEG. Returns nil
+  /// for other syntaxes.
   package static func codec(of syntax: String) -> Int? {
     let family = "1.2.840.10008.1.2.4."
     return syntax.hasPrefix(family) ? Int(syntax.dropFirst(family.count)) : nil

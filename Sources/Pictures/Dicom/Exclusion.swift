@@ -26,7 +26,8 @@ public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
     "TMAX", "KTRANS", "TTEST", "SCORE",
   ]
 
-  /// The reason that the attributes of a DICOM object give.
+  /// Finds in a DICOM object's attributes the reason to exclude it from search results. Returns nil
+  /// if there is none.
   package init?(_ object: DicomObject) {
     let summary = object.summary
     let (modality, type) = (summary.modality, object.dataSet.string(.imageType) ?? "")
@@ -59,7 +60,8 @@ public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
     }
   }
 
-  /// The reason that an Image Type or a Frame Type gives.
+  /// Finds in an Image Type or a Frame Type the reason to exclude a picture from search results.
+  /// Returns nil if there is none.
   package init?(imageType: String, modality: String) {
     let words = Vocabulary.words(in: imageType)
     // In a photograph of the eye FA is an angiogram, and so is a ROADMAP of X-rays.
@@ -79,7 +81,8 @@ public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
     }
   }
 
-  /// The reason that the intent code of a NIfTI file gives.
+  /// Finds in the intent code of a NIfTI file the reason to exclude it from search results. Returns
+  /// nil if there is none.
   package init?(intent: Int32) {
     switch intent {
     case 1002, 1003: self = .mask

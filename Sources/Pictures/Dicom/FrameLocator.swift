@@ -1,6 +1,6 @@
 /// Finds single frames in a DICOM file that is too large for memory (PS3.5 8.1 and A.4).
 public struct FrameLocator: Sendable {
-  /// Returns these bytes of the file.
+  /// A function that returns the given range of the file's bytes.
   public typealias Read = (Range<Int>) async throws -> [UInt8]
 
   public static let maximumHeaderBytes = 16 << 20
@@ -16,11 +16,12 @@ public struct FrameLocator: Sendable {
   public let frameCount: Int
   /// The file up to the length of the pixel data.
   private let header: [UInt8]
-  /// The same for one frame, without the attributes that grow with the number of frames.
+  /// The header of a file with one frame, without the attributes that grow with the number of
+  /// frames.
   private var shortHeader: [UInt8] = []
   private let fileBytes: Int
   private let isBigEndian: Bool
-  /// Nil if the frames are not compressed.
+  /// The compression of the frames, or nil if they are not compressed.
   private let codec: FrameCodec?
   private let frameBytes: Int
   /// The offset of the first item of each compressed frame, as far as it is known.
@@ -29,7 +30,8 @@ public struct FrameLocator: Sendable {
 
   private var pixelOffset: Int { header.count + 4 }
 
-  /// Nil if the file has no frames that can be read one by one.
+  /// Reads a DICOM file's header and its table of frame offsets. Returns nil if the file has no
+  /// frames that can be read one by one.
   public init?(fileBytes: Int, read: Read) async throws {
     var prefix = try await read(0..<min(fileBytes, 64 << 10))
     guard let start = try? DicomObject(prefix: prefix),
@@ -69,14 +71,16 @@ public struct FrameLocator: Sendable {
     }
   }
 
-  /// Returns the file with the pixels of this frame only. Nil if the frame is missing or too large.
+  /// Returns the file's unchanged header followed by the pixels of one frame only, or nil if the
+  /// frame is missing or too large.
   ///
   /// Without a table of offsets it reads all compressed frames before this one, once.
   public mutating func excerpt(ofFrame index: Int, read: Read) async throws -> [UInt8]? {
     try await pixels(ofFrame: index, after: header, read)
   }
 
-  /// Like ``excerpt(ofFrame:read:)``, but a valid file of one frame, without functional groups.
+  /// Returns a valid DICOM file that has only this frame and no per-frame functional groups, or nil
+  /// if the frame is missing or too large.
   public mutating func file(ofFrame index: Int, read: Read) async throws -> [UInt8]? {
     if shortHeader.isEmpty {
       guard let object = try? DicomObject(header + [0, 0, 0, 0]) else { return nil }

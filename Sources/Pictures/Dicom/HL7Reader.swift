@@ -1,28 +1,33 @@
 import Base
 
-/// What one order (OBR) of an HL7 v2 result says, or why it or a whole message says nothing
-/// (docs/formats/labels.md).
+/// The report and diagnosis in one order (OBR) of an HL7 v2 result message, or the reason why the
+/// order or a whole message is skipped (docs/formats/labels.md).
 public struct HL7Result: Sendable, Equatable {
-  /// Of the OBR or MSH segment, from 1.
+  /// The line of the result's OBR or MSH segment in the HL7 file, from 1.
   public var line = 0
   public var accession = ""
-  /// Both are empty, or one word each.
+  /// The code of the diagnosis in an HL7 result, such as C71.1. This code and its coding `system`
+  /// are both empty, or one word each.
   public var code = ""
+  /// The coding system of the diagnosis, such as "ICD-10", or empty.
   public var system = ""
-  /// The code in words.
+  /// The text that an HL7 result gives as the meaning of its diagnosis code, or empty.
   public var meaning = ""
   public var isPathology = false
-  /// YYYYMMDD, with hhmmss if the time is known, or empty.
+  /// The date of the result as YYYYMMDD, with hhmmss if the time is known, or empty.
   public var date = ""
   public var text = ""
-  /// The ids of the patient in the message. The study must have one of them.
+  /// The ids that the HL7 message gives for its patient (PID-3). If there are any, the result
+  /// labels a stored study only if that study's patient has one of them.
   public var patientIDs: [String] = []
-  /// An earlier diagnosis is void: that with `code`, or any if it is empty.
+  /// Whether the result makes an earlier diagnosis void: the one with `code`, or any if `code` is
+  /// empty.
   public var withdraws = false
-  /// Not empty: why it changes nothing.
+  /// The reason why this HL7 result is skipped when results are imported as labels, or an empty
+  /// text if it is imported.
   public var skipped = ""
 
-  /// Reads all messages of a file.
+  /// Parses all messages of an HL7 v2 file, and returns their results.
   public static func read(_ file: ArraySlice<UInt8>) throws(HL7Error) -> [HL7Result] {
     try HL7Reader.read(file)
   }
@@ -37,7 +42,7 @@ public struct HL7Error: Error, Equatable, Sendable {
 private struct HL7Reader {
   private typealias Bytes = ArraySlice<UInt8>
 
-  /// Of an order (OBR-25) or an observation (OBX-11).
+  /// The status of an order (OBR-25) or an observation (OBX-11).
   private enum Status {
     case final, corrected, void, unfinished
 
@@ -57,14 +62,14 @@ private struct HL7Reader {
     let status: Status
     /// The code of a void observation; empty if it has none.
     var voidCode: String?
-    /// An observation was corrected, or was sent for the wrong patient.
+    /// Whether an observation was corrected, or was sent for the wrong patient.
     var isCorrected = false
-    /// The order states the time of its report.
+    /// Whether the order states the time of its report.
     let isDated: Bool
     let isCancelled: Bool
   }
 
-  /// Field, component, repetition, escape and subcomponent.
+  /// The delimiters of field, component, repetition, escape and subcomponent.
   private var delimiters = Array("|^~\\&".utf8)
   private var encoding = TextEncoding.utf8
   /// The message, as long as it has no order.
@@ -242,7 +247,8 @@ private struct HL7Reader {
 }
 
 extension String {
-  /// Whether this is one word of at most 32 ASCII characters, such as C71.1.
+  /// Whether the text can be the code of a diagnosis, such as C71.1, or the name of a coding
+  /// system: 1 to 32 ASCII letters, digits or characters of ".-_/:+*!".
   public var isCode: Bool {
     (1...32).contains(utf8.count)
       && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || ".-_/:+*!".contains($0)) }

@@ -1,15 +1,20 @@
-/// The one definition of a patient among the images of an owner (docs/design/studies.md#patients).
+/// The identity of a patient within a site: the Patient ID and the birth date
+/// (docs/design/studies.md#patients).
 ///
 /// The issuer of the id does not count, because a PACS adds it to some copies only. The birth date
 /// separates people who have the same id.
 public struct Patient: Hashable, Sendable {
-  /// Empty if it is missing, or a placeholder. People name a patient by it.
+  /// The Patient ID, by which people name the patient. It is empty if it is missing or a
+  /// placeholder.
   public let id: String
-  /// Equal for the objects of one patient. Without an id, the study stands for the patient. Empty
-  /// if that is missing too.
+  /// The values that identify the patient, and are equal for all that patient's files: the Patient
+  /// ID and the birth date. If the file has no Patient ID, the only value is the UID of its study.
+  /// If that is missing too, the array is empty.
   public let name: [String]
 
-  /// - Parameter birthDate: YYYYMMDD, or empty.
+  /// Creates a patient from the values that a file states.
+  ///
+  /// - Parameter birthDate: the date as YYYYMMDD, or empty.
   public init(id stated: String, birthDate: String = "", study: String = "") {
     id = Self.id(from: stated)
     // Anonymisers write the first day of a century.
@@ -17,7 +22,8 @@ public struct Patient: Hashable, Sendable {
     name = !id.isEmpty ? [id, birth] : study.isEmpty ? [] : [study]
   }
 
-  /// The text without surrounding spaces. Empty if it is a placeholder, such as ANONYMOUS or 0000.
+  /// Returns a Patient ID without surrounding spaces, or an empty text if it is a placeholder, such
+  /// as ANONYMOUS or 0000.
   public static func id(from text: String) -> String {
     var trimmed = text.drop(while: \.isWhitespace)
     while trimmed.last?.isWhitespace == true { trimmed.removeLast() }
@@ -38,13 +44,15 @@ public struct Patient: Hashable, Sendable {
         """))
 }
 
-/// The values that name a patient. No file for another site may contain one.
+/// The names, ids and dates in a DICOM file that could identify its patient. Pseudonymisation
+/// searches for them, because no file for another site may contain one.
 package struct PatientValues: Sendable {
-  /// In capitals. Each is compared with whole words and numbers.
+  /// The values in capitals, each of which is compared with whole words and numbers.
   private var words: Set<String> = []
-  /// Each is searched for at any place, also in binary values.
+  /// The values that are searched for at any place, also in binary values.
   private var needles: Set<[UInt8]> = []
-  /// Dates are searched for only in attributes. Pixels have a text such as 20220222 by chance.
+  /// The true dates. They are searched for only in attributes, because pixels have a text such as
+  /// 20220222 by chance.
   private var days: Set<[UInt8]> = []
 
   private static let ids: [DicomTag] = [
@@ -58,7 +66,7 @@ package struct PatientValues: Sendable {
   /// The dates of study, series, acquisition and content. A true one would reveal the shift of all.
   private static let dates = (0x0020...0x0023).map { DicomTag(0x0008, $0, .da) }
   private static let otherIDs = DicomTag(0x0010, 0x1002, .sq)
-  /// Bounds the time of a search.
+  /// The most values to search for, which bounds the time of a search.
   private static let maximumNeedles = 64
 
   package init(id: String) { add(id) }
@@ -98,7 +106,7 @@ package struct PatientValues: Sendable {
     needles.insert(needle)
   }
 
-  /// Whether a value of an attribute contains one of them.
+  /// Whether the value of an attribute contains one of the patient's values.
   func occur(in bytes: ArraySlice<UInt8>, as vr: ValueRepresentation) -> Bool {
     if occur(in: bytes, shortest: 5) { return true }
     guard [.cs, .ds, .is, .ui, .sh].contains(vr) else { return false }
@@ -113,7 +121,9 @@ package struct PatientValues: Sendable {
     return phrases.contains { " \(found.joined(separator: " ")) ".contains(" \($0) ") }
   }
 
-  /// Whether bytes contain one of them. Pixels have short ones by chance.
+  /// Whether the bytes contain one of the patient's identifying values, such as a name or an id.
+  /// Values with fewer than `shortest` bytes are ignored, because pixels contain such values by
+  /// chance.
   package func occur(in bytes: ArraySlice<UInt8>, shortest: Int = 6) -> Bool {
     needles.contains { $0.count >= shortest && bytes.firstOffset(of: $0) != nil }
   }

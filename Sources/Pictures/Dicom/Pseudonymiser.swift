@@ -1,6 +1,7 @@
 import Base
 
-/// Splits a DICOM file into a file for other sites and a remainder (docs/formats/pseudonym.md).
+/// Splits a DICOM file into a pseudonymised file for other sites, and a remainder with which the
+/// own site rebuilds the original (docs/formats/pseudonym.md).
 public struct Pseudonymiser: Sendable {
   private let secret: SecretBytes
   private let allowed: Set<BurnedInRisk>
@@ -10,8 +11,9 @@ public struct Pseudonymiser: Sendable {
     self.allowed = allowed
   }
 
-  /// The same file and secret always give the same pseudonymised file. So do two files that differ
-  /// only in removed attributes.
+  /// Pseudonymises a DICOM file, or throws the reason why it must stay at its site. The same file
+  /// and secret always give the same pseudonymised file. So do two files that differ only in
+  /// removed attributes.
   public func pseudonymise(_ file: [UInt8]) throws(StaysAtSite) -> Pseudonymised {
     let object: DicomObject
     do { object = try DicomObject(file) } catch { throw .unparsable(error) }
@@ -45,7 +47,11 @@ public struct Pseudonymiser: Sendable {
     return Pseudonymised(file: output, remainder: remainder, summary: summary)
   }
 
-  /// Shifts a date like all dates of this patient. The result is empty if the date is not valid.
+  /// Shifts a date back by 1 to 730 days, as pseudonymisation does with all dates of the patient of
+  /// `original`. The number of days is secret, and fixed for each patient.
+  ///
+  /// - Returns: the date as YYYYMMDD, or an empty text if `date` is invalid or not after 1 January
+  ///   1970.
   public func shifted(date: String, of original: DicomSummary) -> String {
     // A placeholder such as 19000101 or 19700101 would reveal the shift.
     guard let day = CalendarDay(date), day.number > 0 else { return "" }
@@ -92,10 +98,13 @@ public struct Pseudonymiser: Sendable {
   ].map { DataSet([.codeValue: $0.0, .codingScheme: "DCM", .codeMeaning: $0.1]) }
 }
 
+/// A pseudonymised DICOM file, with the remainder that rebuilds its original.
 public struct Pseudonymised: Sendable {
   public let file: [UInt8]
-  /// Identifies the patient. It is large if the original is deflated or has large private values.
+  /// The bytes that the pseudonymised file lacks, with which ``Remainder/apply(_:to:)`` rebuilds
+  /// the original. They identify the patient. They take much space if the original is deflated or
+  /// has large private attributes.
   public let remainder: [UInt8]
-  /// Describes the pseudonymised file.
+  /// The main attributes of the pseudonymised file.
   public let summary: DicomSummary
 }

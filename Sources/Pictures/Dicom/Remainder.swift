@@ -1,16 +1,20 @@
 import Base
 
-/// The difference between an original file and its form for other sites.
+/// Makes and applies remainders: the difference between an original file and its pseudonymised form
+/// for other sites.
 public enum Remainder {
-  /// A range of the original that the other file has at this offset.
+  /// A range of the original file whose bytes the pseudonymised file has too, and their offset
+  /// there.
   package typealias Shared = (range: Range<Int>, offset: Int)
 
   private static let version: UInt8 = 3
   private static let stepBytes = 24
 
-  /// Returns nil if the result would be too large to apply.
+  /// Returns the remainder of a file: the compressed bytes that its pseudonymised form lacks, with
+  /// which ``apply(_:to:)`` rebuilds the original. Returns nil if there are too many of them to be
+  /// expanded again.
   ///
-  /// - Parameter shared: in ascending order.
+  /// - Parameter shared: the ranges of `original` that the pseudonymised file has too, ascending.
   package static func make(of original: [UInt8], shared: [Shared]) -> [UInt8]? {
     let size = shared.reduce(original.count + stepBytes) { $0 + stepBytes - $1.range.count }
     guard size <= Deflate.maximumBytes else { return nil }
@@ -25,7 +29,9 @@ public enum Remainder {
     return [version] + Deflate.compress(steps)
   }
 
-  /// Rebuilds the original. The caller must verify its digest.
+  /// Rebuilds an original file from its pseudonymised form `file` and its remainder (the bytes that
+  /// this form lacks). Returns nil if the remainder is malformed. The caller must verify the
+  /// original's digest.
   public static func apply(_ remainder: [UInt8], to file: [UInt8]) -> [UInt8]? {
     guard let steps = steps(of: remainder) else { return nil }
     var (original, position, copied) = ([UInt8](), 0, 0)
@@ -44,7 +50,9 @@ public enum Remainder {
     return original
   }
 
-  /// The original up to its first shared byte. For DICOM, that is the first pixel.
+  /// Returns the start of an original file from its remainder alone (the bytes that its
+  /// pseudonymised form lacks). The result ends before the first byte that both forms share, which
+  /// for DICOM is the first pixel. Returns nil if the remainder is malformed.
   public static func header(_ remainder: [UInt8]) -> [UInt8]? {
     guard let steps = steps(of: remainder), let own = Int(bigEndian: steps, at: 0), own >= 0 else {
       return nil

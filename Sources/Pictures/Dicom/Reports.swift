@@ -12,7 +12,9 @@ extension DicomObject {
   static let maximumTextBytes = 16 << 10
   private static let keyObjectSelection = DicomUID.storage + "88.59"
 
-  /// Nil for all other objects, such as a selection of key images.
+  /// The content of this DICOM object if it is a rejection note, with which a PACS declares that
+  /// other objects must no longer be used. It is nil for all other objects, such as a selection of
+  /// key images.
   public var rejectionNote: RejectionNote? {
     let reasons: [String: RejectionNote.Reason] = [
       "113001": .quality, "113037": .patientSafety, "113038": .wrongWorklistEntry,
@@ -30,7 +32,8 @@ extension DicomObject {
     return RejectionNote(reason: reason, instanceUIDs: uids)
   }
 
-  /// The first 16 KiB of the text of a structured report.
+  /// The first 16 KiB of the text of a structured report, or nil if the object is no report of
+  /// findings.
   public var reportText: String? {
     let classUID = dataSet.string(.classUID) ?? ""
     // Detections by software, key images and records of doses are no findings.
@@ -43,12 +46,13 @@ extension DicomObject {
     return Self.report(from: text)
   }
 
-  /// The file in an encapsulated PDF.
+  /// The PDF file that the DICOM object encapsulates, or nil if it has none.
   package var pdf: ArraySlice<UInt8>? {
     dataSet.bytes(.document).flatMap { $0.prefix(1024).contains("%PDF-".utf8) ? $0 : nil }
   }
 
-  /// The first 16 KiB of a text, without control characters. Nil if nothing is left.
+  /// Returns the first 16 KiB of a report's text without control characters, or nil if nothing is
+  /// left.
   package static func report(from text: String) -> String? {
     let text = text.printable(limit: maximumTextBytes)
     return text.isEmpty ? nil : text

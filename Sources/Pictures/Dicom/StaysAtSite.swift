@@ -1,4 +1,4 @@
-/// The reason why an object has no pseudonymised form.
+/// The reason why a file has no pseudonymised form, and so never leaves its site.
 public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
   case unparsable(DicomError)
   case noPicture
@@ -28,18 +28,21 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension DicomObject {
+  /// Whether the object is of a kind whose pixels may show text, such as a patient's name.
   public var mayShowText: Bool {
     let summary = summary
     return BurnedInRisk.allCases.contains { $0.applies(to: dataSet, summary) }
   }
 }
 
-/// A kind of object that may show names in its pixels. A rule of the site can allow it.
+/// A kind of DICOM object whose pixels may show text, such as a patient's name. Such an object is
+/// not pseudonymised for other sites, unless a rule of its own site allows that kind.
 public enum BurnedInRisk: String, CaseIterable, Sendable {
   case ultrasound
-  /// Includes screen shots, scanned films, photographs and private classes.
+  /// A secondary capture. That includes screen shots, scanned films, photographs and private
+  /// classes.
   case secondaryCapture = "secondary-capture"
-  /// Includes overlays in unused bits of the pixels.
+  /// A picture with a burned-in annotation. That includes overlays in unused bits of the pixels.
   case annotation = "burned-in-annotation"
 
   func applies(to set: DataSet, _ summary: DicomSummary) -> Bool {
@@ -74,7 +77,8 @@ public enum BurnedInRisk: String, CaseIterable, Sendable {
       DOSEREP DOSEINFO DOSERECORD DOSESHEET DOSESUMM DOSEPAGE DOSEPROT DOSISBERICHT DOSISPROT
       PATIENTPROT PATIENTENPROT PATIENTINFO EXAMSUMM KEYIMAGE SCANNEDDOC PAPERWORK BURNEDIN BURNTIN
       """)
-  /// These also occur in the descriptions of original scans.
+  /// Words that count only for derived pictures, because the descriptions of original scans have
+  /// them too.
   private static let derivedWords = Set(
     Vocabulary.words(
       in: """

@@ -1,5 +1,6 @@
-/// The pixel data of an object and their shape (PS3.3 C.7.6.3), with defaults for attributes that
-/// writers omit. Pictures and pseudonymisation both use it, so they agree on what the pixels are.
+/// The pixel data of a DICOM object and their shape (PS3.3 C.7.6.3), with defaults for attributes
+/// that writers omit. The decoding of pictures and pseudonymisation both use this type, so they
+/// agree on which bytes are the pixels.
 package struct StoredPixels: Sendable {
   /// The photometric interpretations that can be shown.
   package static let interpretations = [
@@ -7,18 +8,20 @@ package struct StoredPixels: Sendable {
     "YBR_RCT",
   ]
 
-  /// Invariant: these four are in 0...65535.
+  /// The height of a frame in pixels. Invariant: it is in 0...65535, as are `columns`,
+  /// `samplesPerPixel` and `bitsAllocated`.
   package let rows: Int
   package let columns: Int
   package let samplesPerPixel: Int
   package let bitsAllocated: Int
-  /// Invariant: in 1..<2^32.
+  /// The number of frames. Invariant: it is in 1..<2^32.
   package let frames: Int
-  /// In capitals, with at most 16 characters.
+  /// The photometric interpretation, in capitals and with at most 16 characters.
   package let photometric: String
   package let element: DataSet.Element
 
-  /// Nil if the object has no pixel data, or if their size is missing or invalid.
+  /// Reads the pixel data of a data set and their shape. Returns nil if it has no pixel data, or if
+  /// their size is missing or invalid.
   package init?(_ set: DataSet) {
     guard let element = set.elements.last(where: \.tag.isPixelData),
       let rows = set.integer(.rows), let columns = set.integer(.columns),
@@ -41,7 +44,7 @@ package struct StoredPixels: Sendable {
     set.elements.contains(where: \.tag.isPixelData)
   }
 
-  /// The samples are floats or doubles.
+  /// Whether the samples are floats or doubles.
   package var isReal: Bool { element.tag != .pixelData }
 
   /// The uncompressed samples of all frames, or nil if the frames are compressed.
@@ -49,23 +52,28 @@ package struct StoredPixels: Sendable {
     if case .bytes(let bytes) = element.value { bytes } else { nil }
   }
 
-  /// The uncompressed samples of a frame. With YBR_FULL_422, two pixels share four samples.
+  /// The number of samples in an uncompressed frame. With YBR_FULL_422, two pixels share four
+  /// samples.
   package var frameSamples: Int {
     rows * columns * (photometric == "YBR_FULL_422" ? 2 : samplesPerPixel)
   }
 
-  /// Frames with one bit for each pixel are packed without gaps.
+  /// The size of all frames without compression. Frames with one bit for each pixel are packed
+  /// without gaps.
   var nativeBytes: Int128 {
     (Int128(frameSamples) * Int128(bitsAllocated) * Int128(frames) + 7) / 8
   }
 
-  /// Whether there are enough bytes or fragments for all frames.
+  /// Whether the DICOM pixel data are long enough for all declared frames. Uncompressed data need
+  /// the bytes of all frames, and compressed data at least one fragment (item) for each frame.
   package var isComplete: Bool {
     if case .fragments(let all) = element.value { return all.count > frames }
     return Int128(native?.count ?? 0) >= nativeBytes
   }
 
-  /// The fragments of each compressed frame (PS3.5 A.4). Frames at the end may be missing.
+  /// Groups the fragments, in which DICOM stores compressed pixel data (PS3.5 A.4), by frame.
+  /// Returns fewer groups than frames if the last frames are missing, and none if the pixel data
+  /// are not compressed.
   package func fragments(_ codec: FrameCodec) -> [[ArraySlice<UInt8>]] {
     guard case .fragments(let all) = element.value else { return [] }
     var found: [[ArraySlice<UInt8>]] = []
@@ -83,7 +91,9 @@ package struct StoredPixels: Sendable {
 }
 
 extension DataSet {
-  /// The unit of rescaled values in capitals. Each spelling of Hounsfield units becomes "HU".
+  /// The DICOM attribute Rescale Type in capitals, or nil if it is absent. It names the unit of the
+  /// pixel values after slope and intercept are applied. Each spelling of Hounsfield units becomes
+  /// "HU".
   package var rescaleType: String? {
     string(.rescaleType).map { $0.uppercased() }.map { unit in
       unit.hasPrefix("HOUN") || Vocabulary.words(in: unit).contains("HU") ? "HU" : unit
@@ -91,12 +101,12 @@ extension DataSet {
   }
 }
 
-/// A compression of single frames that can be decoded.
+/// A compression format of DICOM frames that SFMedIR can decode.
 package enum FrameCodec: Sendable {
   case runLength
   case jpeg
   case jpegLS
-  /// Includes HTJ2K.
+  /// JPEG 2000, including HTJ2K.
   case jpeg2000
 
   package init?(_ transferSyntax: String) {

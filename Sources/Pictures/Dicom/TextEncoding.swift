@@ -5,12 +5,13 @@ import Glibc
 ///
 /// Text that is not valid in them is read as Latin-1, so different texts stay different.
 package struct TextEncoding: Sendable, Equatable {
-  /// iconv's name for the bytes from 0x80 on, before any escape sequence. Nil: UTF-8.
+  /// iconv's name for the bytes from 0x80 on, before any escape sequence, or nil for UTF-8.
   private var upperHalf: String?
 
   static let utf8 = TextEncoding()
 
-  /// By the number in the defined term: the end of the escape sequence, and iconv's name.
+  /// The end of the escape sequence and iconv's name of each character set, by the number in its
+  /// defined term.
   private static let sets: [String: (escape: String, name: String)] = [
     "100": ("-A", "ISO-8859-1"), "101": ("-B", "ISO-8859-2"), "109": ("-C", "ISO-8859-3"),
     "110": ("-D", "ISO-8859-4"), "144": ("-L", "ISO-8859-5"), "127": ("-G", "ISO-8859-6"),
@@ -21,12 +22,16 @@ package struct TextEncoding: Sendable, Equatable {
   private static let kanji = "EUC-JP"
   private static let escape: UInt8 = 0x1B
 
-  /// Loads all converters. A process calls it before it gives up its access to files.
+  /// Loads the iconv converters of all character sets. A process calls it before it gives up its
+  /// access to files.
   package static func load() {
     for name in sets.values.map(\.name) + [kanji] { _ = Converter.text([0x41], in: name) }
   }
 
-  /// - Parameter vr: tells which characters separate values, and so end a code extension.
+  /// Decodes a text.
+  ///
+  /// - Parameter vr: the type of the value. It determines which characters separate values, and so
+  ///   end a code extension.
   func decode(_ bytes: ArraySlice<UInt8>, as vr: ValueRepresentation = .ut) -> String {
     guard bytes.contains(Self.escape) else { return Self.text(bytes, in: upperHalf) }
     let separators = vr == .pn ? "\\^=" : [.lt, .st, .ut].contains(vr) ? "" : "\\"
@@ -73,6 +78,8 @@ package struct TextEncoding: Sendable, Equatable {
 }
 
 extension TextEncoding {
+  /// Creates the encoding that a DICOM data set names.
+  ///
   /// - Parameter terms: the value of Specific Character Set. Its spelling may be wrong.
   init(terms: String) {
     for term in terms.uppercased().split(separator: "\\") where upperHalf == nil {
@@ -82,6 +89,8 @@ extension TextEncoding {
     }
   }
 
+  /// Creates the encoding that an HL7 message names.
+  ///
   /// - Parameter name: the value of MSH-18 in HL7 v2 (table 0211).
   init(hl7 name: String) {
     let names = Self.sets.values.map(\.name)
@@ -98,7 +107,7 @@ private enum Converter {
   /// The addresses of the converters by name; -1 if one is missing.
   private static let converters = Locked<[String: Int]>([:])
 
-  /// Nil if the bytes are not valid.
+  /// Converts bytes from the named character set. Returns nil if they are not valid in it.
   static func text(_ bytes: ArraySlice<UInt8>, in name: String) -> String? {
     var (input, output) = (
       bytes.map(CChar.init(truncatingIfNeeded:)), [CChar](repeating: 0, count: 4 * bytes.count)

@@ -1,6 +1,7 @@
-/// The words of free text that may leave a site.
+/// The words that may remain in the free text of a pseudonymised file, and the splitting of texts
+/// into words.
 package enum Vocabulary {
-  /// Scans of these parts may include the face.
+  /// The words for parts of the body whose scans may include the face.
   static let head = list(
     """
     HEAD BRAIN SKULL FACE FACIAL ORBIT ORBITS EYE EAR NOSE MOUTH TONGUE JAW MAXILLA MANDIBLE TMJ
@@ -29,7 +30,7 @@ package enum Vocabulary {
 
   static let allowed = head.union(belowHead).union(technique)
 
-  /// The runs of letters and digits, in capitals.
+  /// Splits a text into its runs of letters and digits, and returns them in capitals.
   package static func words(in text: String) -> [String] {
     text.uppercased().utf8.split { !$0.isCapital && !$0.isDigit && $0 < 0x80 }
       .map { String(decoding: $0, as: UTF8.self) }

@@ -4,7 +4,10 @@ import Transport
 // MARK: both sides
 
 extension Association {
-  /// - Parameter releasesIfIdle: a timeout between two messages ends with a release, not an abort.
+  /// Waits for the peer's next DIMSE command, at most for `limit` or the association's timeout.
+  ///
+  /// - Parameter releasesIfIdle: whether a timeout between two messages ends the association with a
+  ///   release instead of an abort.
   package func receiveCommand(within limit: Duration? = nil, releasesIfIdle: Bool = false)
     async throws -> Command
   {
@@ -13,7 +16,8 @@ extension Association {
     return command
   }
 
-  /// Passes on the data set of the last command in pieces, if it has one.
+  /// Receives the data set that follows a command, if it has one, and passes it to `take` in
+  /// pieces.
   package func receiveData(
     of command: Command, _ take: (ArraySlice<UInt8>) async throws -> Void
   ) async throws {
@@ -38,7 +42,7 @@ extension Association {
 
   package func send(_ command: Command) async throws { try await submit(.send(command)) }
 
-  /// Sends a piece of the data set of the last command.
+  /// Sends a piece of the data set that belongs to the last command sent.
   package func send(data bytes: [UInt8], isLast: Bool = true) async throws {
     try await submit(.sendData(bytes, isLast: isLast))
   }
@@ -54,10 +58,13 @@ extension Association {
     return request
   }
 
+  /// Accepts the DICOM association that the peer has requested.
+  ///
   /// - Parameters:
-  ///   - providers: the classes for which the requester may act as the provider.
-  ///   - options: the answers to its extended negotiation.
-  ///   - select: returns one of the transfer syntaxes of a class, or nil to refuse it.
+  ///   - providers: the UIDs of the SOP classes for which the peer may act as the provider (SCP).
+  ///   - options: the answers to the peer's extended negotiation, by the UID of their SOP class.
+  ///   - select: a function that gets the UID of a proposed SOP class and its proposed transfer
+  ///     syntaxes. It returns the syntax to use, or nil to refuse the proposal.
   package func accept(
     providers: [String] = [], options: [String: [UInt8]] = [:],
     _ select: @escaping @Sendable (String, [String]) -> String?
@@ -71,9 +78,11 @@ extension Association {
 // MARK: the requesting side
 
 extension Association {
-  /// Opens an association, runs the body, and releases it.
+  /// Opens a DICOM association with the node at `address`, runs `body` with it, and then releases
+  /// it. If `body` throws, the association is aborted.
   ///
-  /// - Parameter tls: the context, and the name that the peer's certificate must have.
+  /// - Parameter tls: the TLS context, and the host name that the peer's certificate must have; nil
+  ///   connects without encryption.
   package static func with<Value>(
     _ request: Negotiation, at address: Address, tls: (context: TLSContext, name: String)? = nil,
     loop: EventLoop, timeout: Duration, _ body: (Association) async throws -> Value
@@ -128,7 +137,8 @@ extension Association {
     _ = try await next()
   }
 
-  /// Sends a request with its data set, and waits like ``finish(_:within:match:)``.
+  /// Sends a DIMSE request with its data set, and waits for its last response. Throws unless that
+  /// reports success; see ``finish(_:within:match:)``.
   @discardableResult
   package func call(
     _ request: Command, _ data: DataSet, within limit: Duration? = nil,
@@ -139,11 +149,13 @@ extension Association {
     return try await finish(request, within: limit, match: match)
   }
 
-  /// Waits for the last response to a request, and throws unless it reports success.
+  /// Receives the responses to a DIMSE request that was sent, and returns the final one. Throws
+  /// unless it reports success, or a warning for a C-STORE.
   ///
   /// - Parameters:
-  ///   - limit: the timeout for each response.
-  ///   - match: gets each result of a C-FIND.
+  ///   - limit: the timeout for each response; nil for the association's timeout.
+  ///   - match: a function that gets the data set of each pending response to a C-FIND or C-MOVE.
+  ///     For a C-FIND, that is one result.
   @discardableResult
   package func finish(
     _ request: Command, within limit: Duration? = nil, match: (DataSet) throws -> Void = { _ in }

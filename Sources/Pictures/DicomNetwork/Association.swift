@@ -29,7 +29,8 @@ package final class Association: TransportOwner, @unchecked Sendable {
   private var link = Link.connecting
   private var waiter: Waiter?
 
-  /// Starts the transport. Loop thread only.
+  /// Creates an association on a transport, and starts the transport. Call it only on the thread of
+  /// the transport's event loop.
   package init(_ transport: ByteTransport, timeout: Duration) {
     self.transport = transport
     self.timeout = timeout
@@ -50,7 +51,7 @@ package final class Association: TransportOwner, @unchecked Sendable {
     loop.execute { [self] in perform(.abort(.cancelled)) }
   }
 
-  /// Also frees the socket at once, without waiting for the peer.
+  /// Aborts the association and closes its socket at once, without waiting for the peer.
   package func drop() {
     abort()
     loop.execute { [self] in transport.close() }
@@ -62,7 +63,7 @@ package final class Association: TransportOwner, @unchecked Sendable {
     _ = try await wait(for: .room, after: event)
   }
 
-  /// Whether the peer has accepted this class in this syntax.
+  /// Whether this SOP class with this transfer syntax was accepted for the association.
   package func accepts(_ syntax: Syntax) async -> Bool {
     await withCheckedContinuation { continuation in
       loop.execute { [self] in continuation.resume(returning: machine.accepts(syntax)) }

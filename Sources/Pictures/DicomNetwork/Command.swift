@@ -21,11 +21,11 @@ package struct Command: Sendable, Equatable {
   private static let responseBit = 0x8000
   private static let noData = 0x0101
 
-  /// Nil for a response, and for an unknown request.
+  /// The operation that the command requests, or nil for a response and for an unknown request.
   package var operation: Operation? { fields.integer(.commandField).flatMap(Operation.init) }
   package var hasData: Bool { fields.integer(.dataSetType) ?? Self.noData != Self.noData }
 
-  /// Nil unless this is a response to the request.
+  /// Returns the status of this command, or nil unless it is a response to `request`.
   package func status(answering request: Command) -> Status? {
     guard fields.integer(.commandField) == request.responseField,
       fields.integer(.answeredID) == request.fields.integer(.messageID)
@@ -59,7 +59,12 @@ package struct Command: Sendable, Equatable {
 }
 
 extension Command {
-  /// Creates a request. Only one is outstanding at a time, so its id need not be unique.
+  /// Creates a DIMSE request for the SOP class of `syntax`.
+  ///
+  /// - Parameters:
+  ///   - id: the Message ID. It need not be unique, because an association has only one outstanding
+  ///     request at a time.
+  ///   - texts: further attributes of the command, such as the Affected SOP Instance UID.
   package init(
     _ operation: Operation, _ syntax: Syntax, id: Int = 1,
     _ texts: KeyValuePairs<DicomTag, String> = [:]

@@ -7,11 +7,11 @@ package struct Negotiation: Sendable, Equatable {
   var contexts: [PresentationContext]
   /// The largest PDU that the sender of this message takes; 0: any.
   var maximumBytes = PDU.announcedBytes
-  /// The classes for which the requester acts as the provider.
+  /// The SOP classes for which the requester of the association acts as the provider (SCP).
   package internal(set) var providedClasses: [String] = []
   /// The provided classes for which the requester also acts as the user.
   var usedClasses: Set<String> = []
-  /// The extended negotiation of each class (PS3.7, section D.3.3.5).
+  /// The bytes of the extended negotiation, by the UID of their SOP class (PS3.7, section D.3.3.5).
   package internal(set) var options: [String: [UInt8]] = [:]
 
   package var proposedClasses: [String] { contexts.map(\.classUID) }
@@ -24,7 +24,8 @@ package struct Negotiation: Sendable, Equatable {
 }
 
 extension Negotiation {
-  /// Proposes one transfer syntax for each class. There are at most 128.
+  /// Creates an association request from one AE title to another. It proposes each given pair of
+  /// SOP class and transfer syntax; there may be at most 128.
   package init(
     from calling: String, to called: String, proposing: [Syntax], providing: [String] = []
   ) {
@@ -50,10 +51,10 @@ package struct Syntax: Sendable, Hashable {
 
 struct PresentationContext: Sendable, Equatable {
   var id: UInt8
-  /// Empty in an acceptance.
+  /// The SOP class. It is empty in an acceptance.
   var classUID = ""
   var transferSyntaxes: [String] = []
-  /// In an acceptance, 0 means accepted.
+  /// The result in an acceptance, where 0 means accepted.
   var result: UInt8 = 0
 }
 
@@ -76,7 +77,8 @@ package struct Rejection: Error, Sendable, Equatable, CustomStringConvertible {
   }
 }
 
-/// Why an association has ended or a request has failed. The texts contain no patient data.
+/// An error that says why an association has ended or a request has failed. The texts contain no
+/// patient data.
 package enum AssociationError: Error, Sendable, Equatable, CustomStringConvertible {
   case released
   case rejected(Rejection)

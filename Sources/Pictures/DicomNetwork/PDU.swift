@@ -19,7 +19,7 @@ enum PDU: Equatable {
   }
 
   static let announcedBytes = 128 << 10
-  /// Enough for a request with 128 contexts of 60 transfer syntaxes each.
+  /// The size limit of a PDU: enough for a request with 128 contexts of 60 transfer syntaxes each.
   static let maximumBytes = 256 << 10
   static let headerBytes = 6
   private static let maximumFragments = 1024

@@ -9,7 +9,7 @@ struct UpperLayer {
     /// The user waits for an indication.
     case next
     case request(Negotiation)
-    /// The function selects a transfer syntax for a class, or refuses the class.
+    /// The user accepts. The function selects a transfer syntax for a class, or refuses the class.
     case accept(
       @Sendable (String, [String]) -> String?, providers: [String] = [],
       options: [String: [UInt8]] = [:])
@@ -45,7 +45,7 @@ struct UpperLayer {
   private var state = State.idle
   private var input: ArraySlice<UInt8> = []
 
-  /// If true, the input holds a whole PDU, and the caller must stop reading.
+  /// Whether the input is so long that it holds a whole PDU. The caller must then stop reading.
   var isFull: Bool { input.count >= PDU.maximumBytes + PDU.headerBytes }
 
   var isBetweenMessages: Bool {
@@ -158,7 +158,7 @@ private struct Messages {
   private var sendingContext: UInt8 = 0
 
   private static let maximumCommandBytes = 16 << 10
-  /// The transport writes so much in one call.
+  /// The size limit of a sent PDU, which is what the transport writes in one call.
   private static let largestSent = 64 << 10
 
   init(_ request: Negotiation, _ answer: Negotiation, peerMaximum: Int) {

@@ -2,13 +2,14 @@ import Base
 internal import CDicom
 import Dicom
 
-/// The attributes of the standard (PS3.6), from DCMTK. The first use reads its files.
+/// The dictionary of DICOM's standard attributes (PS3.6), with their keywords, tags and value
+/// representations. The first use reads it from the files of the library DCMTK.
 public enum DataDictionary {
   /// DCMTK's name for a type that is US or SS, like the pixels.
   private static let likePixels: UInt16 = 0x7873
 
-  /// The attribute with this keyword, or with these eight hexadecimal digits. Nil if the standard
-  /// has none, unless it is private.
+  /// Returns the tag of the attribute with this keyword, or with these eight hexadecimal digits.
+  /// Returns nil if the standard has no such attribute, unless the digits name a private one.
   public static func tag(named name: String) -> DicomTag? {
     let stated = name.utf8.count == 8 && name.first != "+" ? UInt32(name, radix: 16) : nil
     let number = stated ?? max(sfmedir_dicom_tag(name), sfmedir_dicom_tag("RETIRED_" + name))
@@ -19,7 +20,7 @@ public enum DataDictionary {
     return DicomTag(number: number, type)
   }
 
-  /// UN if the attribute is private or unknown.
+  /// Returns the type of an attribute, or UN if it is private or unknown.
   static func type(of tag: DicomTag, in set: DataSet) -> ValueRepresentation {
     guard tag.group % 2 == 0 else { return (0x10...0xFF).contains(tag.number & 0xFFFF) ? .lo : .un }
     let letters = sfmedir_dicom_type(tag.number)
@@ -29,7 +30,8 @@ public enum DataDictionary {
 }
 
 extension DataSet {
-  /// The same values in little endian, with the types that an implicit encoding leaves out.
+  /// A copy of the data set in little endian, with the value representations that an implicit
+  /// encoding leaves out.
   public var explicit: DataSet {
     littleEndian { tag, owner in
       let type = DataDictionary.type(of: tag, in: self)

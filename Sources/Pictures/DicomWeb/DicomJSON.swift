@@ -11,10 +11,13 @@ public struct DicomJSON {
 
   public init(bulkURL: String? = nil) { self.bulkURL = bulkURL }
 
-  /// - Parameter set: in little endian, and with types.
+  /// Converts a data set into a DICOM JSON object.
+  ///
+  /// - Parameter set: a data set in little endian, and with value representations.
   public func object(_ set: DataSet) -> JSONObject { object(set, path: "") }
 
-  /// The value at a path such as "00283010.0.00283006".
+  /// Returns the bytes of the attribute at a path such as "00283010.0.00283006", or nil. A path
+  /// alternates between hexadecimal tags and indices of sequence items.
   public static func bulk(at path: String, in set: DataSet) -> ArraySlice<UInt8>? {
     var (steps, set) = (path.split(separator: ".")[...], set)
     while let number = steps.popFirst().flatMap({ UInt32($0, radix: 16) }) {
@@ -91,7 +94,7 @@ public struct DicomJSON {
     }
   }
 
-  /// Nil if the type has no numbers.
+  /// Decodes binary numbers. Returns nil if the type has no numbers.
   private static func numbers(_ bytes: ArraySlice<UInt8>, _ vr: ValueRepresentation) -> [JSONValue]?
   {
     func each<Number: BitwiseCopyable>(_ value: (Number) -> JSONValue) -> [JSONValue] {

@@ -4,7 +4,9 @@ import Dicom
 public enum DicomXML {
   public static let mediaType = "application/dicom+xml"
 
-  /// - Parameter set: has only sequences, single texts and single integers.
+  /// Returns the XML document of a data set.
+  ///
+  /// - Parameter set: a data set that has only sequences, single texts and single integers.
   public static func document(_ set: DataSet) -> String {
     """
     <?xml version="1.0" encoding="UTF-8"?>
@@ -14,7 +16,7 @@ public enum DicomXML {
     """
   }
 
-  /// The model requires the keyword of each attribute.
+  /// The keywords of the attributes in an answer, because the model requires them.
   private static let keywords: [UInt32: String] = [
     0x0008_1150: "ReferencedSOPClassUID", 0x0008_1155: "ReferencedSOPInstanceUID",
     0x0008_1190: "RetrieveURL",

@@ -1,11 +1,13 @@
 import Dicom
 
-/// The frames of an object, as DICOMweb and other archives take them.
+/// The frames of a DICOM object, in the forms in which DICOMweb and other archives take them.
 public struct Frames: Sendable {
   private let object: DicomObject
   private let stored: StoredPixels
 
-  /// Nil unless the object has all its frames, and they can be told apart.
+  /// Prepares access to the single frames of a DICOM object. Returns nil if it has no valid pixel
+  /// data, if they are too short for all its frames, or if SFMedIR cannot decode its transfer
+  /// syntax.
   public init?(_ object: DicomObject) {
     guard let stored = StoredPixels(object.dataSet), stored.isComplete,
       TransferSyntax.isReadable(object.transferSyntax)
@@ -21,12 +23,13 @@ public struct Frames: Sendable {
     stored.rows * stored.columns * stored.samplesPerPixel * ((stored.bitsAllocated + 7) / 8)
   }
 
-  /// The transfer syntax of ``stored(_:)``.
+  /// The transfer syntax of the frames that ``stored(_:)`` returns.
   public var transferSyntax: String {
     isCompressed ? object.transferSyntax : TransferSyntax.explicitLittleEndian
   }
 
-  /// The code stream of a frame, or its samples in little endian. Nil if it is missing.
+  /// Returns the frame with this index, from 0: its compressed code stream, or its samples in
+  /// little endian. Returns nil if the frame is missing.
   public func stored(_ index: Int) -> [UInt8]? {
     guard (0..<count).contains(index) else { return nil }
     guard let all = object.dataSet.littleEndianBytes(stored.element.tag) else {
@@ -45,9 +48,11 @@ public struct Frames: Sendable {
     return frame
   }
 
-  /// The object in Explicit VR Little Endian.
+  /// Returns the DICOM object as a file in Explicit VR Little Endian, in which `samples` replace
+  /// the compressed pixel data.
   ///
-  /// - Parameter samples: those of all frames, as a reader returns them.
+  /// - Parameter samples: the decompressed samples of all frames, as the decoding process
+  ///   `sfmedir-reader` returns them. Colour pixels have red, green and blue interleaved.
   public func file(withSamples samples: [UInt8]) -> [UInt8] {
     var set = object.dataSet.explicit
     // The tables of offsets.
@@ -67,8 +72,12 @@ public struct Frames: Sendable {
 }
 
 extension DataSet {
-  /// Makes the attributes true for decompressed frames. They stay true for what a client's own
-  /// decoder returns, because a code stream states its subsampling and its colour transform itself.
+  /// Changes Planar Configuration, High Bit and Photometric Interpretation so that they describe
+  /// the frames after decompression. Does nothing unless the transfer syntax `syntax` is a
+  /// compression of frames that SFMedIR can decode.
+  ///
+  /// The new values also hold if a client decodes the frames itself, because a compressed frame
+  /// states its own subsampling and colour transform.
   public mutating func describeFrames(storedIn syntax: String) {
     guard FrameCodec(syntax) != nil else { return }
     if integer(.planarConfiguration) == 1 { set(.planarConfiguration, 0) }

@@ -1,20 +1,23 @@
 import Dicom
 
-/// A key that cannot be matched. The description has no value of the request.
+/// The error that a matching key of a DICOM query is invalid. Its description contains no value of
+/// the request.
 public struct InvalidKey: Error, Equatable, CustomStringConvertible {
   public let description: String
 
   public init(_ tag: DicomTag, _ rule: String) { description = "\(tag) \(rule)" }
 }
 
-/// A condition on one attribute (PS3.4, section C.2.2.2). Only the names of people are compared
-/// without regard to case.
+/// A condition of a DICOM query on one attribute (PS3.4, section C.2.2.2). Only the names of people
+/// are compared without regard to case.
 public struct MatchingKey: Sendable {
-  /// The attribute, after the sequences that contain it.
+  /// The tags of the sequences that contain the attribute, outermost first, and then its own tag.
   public private(set) var path: [DicomTag]
-  /// Alternatives. Empty: every value matches.
+  /// The values that a DICOM query asks for in this attribute; the attribute must match one of
+  /// them. If there are none, every data set matches.
   public private(set) var values: [String]
-  /// The digits at both ends of a range of dates or times. An open end is empty.
+  /// The digits of the first and the last value, if the key matches dates or times. An open end of
+  /// a range is empty. A single date or time also has both ends.
   public private(set) var ends: (first: String, last: String)?
   /// The attribute whose digits follow those of this date.
   private var time: DicomTag?
@@ -25,7 +28,7 @@ public struct MatchingKey: Sendable {
   var isOrdered: Bool { ends.map { $0.first <= $0.last + "~" } ?? true }
 
   private static let numeric: [ValueRepresentation] = [.is, .ds, .us, .ss, .ul, .sl]
-  /// In these, a backslash is a letter.
+  /// The types in which a backslash is a letter, and no separator.
   private static let unsplit: [ValueRepresentation] = [.lt, .st, .ut, .ur]
 
   public init(_ path: [DicomTag], _ texts: [String]) throws(InvalidKey) {
@@ -36,7 +39,7 @@ public struct MatchingKey: Sendable {
     values = all.contains { $0.allSatisfy { $0 == "*" } } ? [] : all
     guard let value = values.first else { return }
     hasWildcard = values.contains { $0.contains { $0 == "*" || $0 == "?" } }
-    // Its number means nothing without its creator.
+    // The number of a private attribute means nothing without its creator.
     guard path.allSatisfy({ $0.group % 2 == 0 }) else { throw InvalidKey(tag, "is private") }
     guard isList || values.count == 1 else { throw InvalidKey(tag, "takes one value") }
     if [.da, .tm, .dt].contains(vr) {
@@ -98,7 +101,9 @@ public struct MatchingKey: Sendable {
     return key
   }
 
-  /// - Parameter set: has the attribute itself.
+  /// Whether a data set meets the condition.
+  ///
+  /// - Parameter set: the data set or item that has the attribute itself.
   func matches(_ set: DataSet) -> Bool {
     if let ends {
       guard let stated = set.string(tag) else { return false }
@@ -128,7 +133,7 @@ public struct MatchingKey: Sendable {
     }
   }
 
-  /// The wildcard * stands for any letters, and ? for one.
+  /// Whether a text matches a pattern, in which * stands for any letters, and ? for one.
   private static func matches(_ text: [Character], _ pattern: [Character]) -> Bool {
     var (at, step) = (0, 0)
     // The place after the last *, and how much of the text that has taken.
@@ -151,9 +156,13 @@ public struct MatchingKey: Sendable {
 }
 
 extension [MatchingKey] {
-  /// Throws if a range is reversed.
+  /// Checks the ranges of dates and times in these conditions of a DICOM query, and returns the
+  /// conditions. Throws if a range ends before it begins.
   ///
-  /// - Parameter joinsTimes: a range of dates and the range of their times form one interval.
+  /// - Parameter joinsTimes: whether to merge a range of dates with the range of the corresponding
+  ///   time attribute, such as Study Date and Study Time, into one interval from the first date and
+  ///   time to the last. The condition on the time then matches everything. Two ranges are merged
+  ///   only if they are open at the same ends.
   public func checked(joinsTimes: Bool) throws(InvalidKey) -> [MatchingKey] {
     var keys = self
     for date in indices where joinsTimes && keys[date].tag.vr == .da {
@@ -174,12 +183,14 @@ extension [MatchingKey] {
     return keys
   }
 
-  /// The keys for the items of a sequence.
+  /// Returns those conditions of a DICOM query whose attributes lie inside the given sequence
+  /// attribute. Their paths lose the sequence's tag, so that they can be matched against its items.
   public func within(_ sequence: DicomTag) -> [MatchingKey] {
     filter { $0.path.count > 1 && $0.path[0] == sequence }.map(\.inner)
   }
 
-  /// All keys in one sequence must match the same item (C.2.2.2.6).
+  /// Whether a data set meets all these matching keys. All keys in one sequence must match the same
+  /// item (PS3.4, C.2.2.2.6).
   public func match(_ set: DataSet) -> Bool {
     let stated = filter { !$0.values.isEmpty }
     return stated.allSatisfy { $0.path.count > 1 || $0.matches(set) }

@@ -1,6 +1,7 @@
 /// A media type with its parameters, or one range of the field Accept (RFC 9110, section 12.5.1).
 public struct MediaType: Sendable, Equatable {
-  /// In lower case, like the names of the parameters.
+  /// The type and subtype, such as "image/jpeg". They are in lower case, like the names of the
+  /// parameters.
   public let name: String
   public private(set) var parameters: [String: String] = [:]
 
@@ -13,7 +14,8 @@ public struct MediaType: Sendable, Equatable {
     }
   }
 
-  /// The ranges that a client accepts, the best first. Without the field it accepts all.
+  /// Parses an HTTP Accept field into the media ranges that the client accepts, the best first.
+  /// Without the field the client accepts all types.
   public static func accepted(by field: String?) -> [MediaType] {
     func quality(_ type: MediaType) -> Double { Double(type.parameters["q"] ?? "1") ?? 0 }
     let ranges = split(field ?? "", at: ",").map { MediaType($0) }
@@ -21,12 +23,15 @@ public struct MediaType: Sendable, Equatable {
     return ranges.filter { quality($0) > 0 }.sorted { quality($0) > quality($1) }
   }
 
-  /// Whether this range includes a type such as "image/jpeg".
+  /// Whether this media range of an HTTP Accept field, such as "image/*", includes a media type
+  /// such as "image/jpeg".
   public func includes(_ type: String) -> Bool {
     name == type || name == "*/*" || name.hasSuffix("/*") && type.hasPrefix(name.dropLast())
   }
 
-  /// The range of the parts, if this range includes multipart/related.
+  /// The media range that a client accepts for the parts of a multipart/related body, from the
+  /// parameter `type` of this range; any type if that parameter is missing. It is nil if this range
+  /// does not include multipart/related.
   public var part: MediaType? {
     guard includes("multipart/related") else { return nil }
     // Some clients put the transfer syntax inside the quotes of the type.

@@ -1,7 +1,7 @@
 import Base
 import Dicom
 
-/// The frame of a multipart/related body (RFC 2387).
+/// Writes the boundaries and part headers of a multipart/related body (RFC 2387).
 public struct MultipartWriter: Sendable {
   private let boundary = Runtime.entropy.bytes(16).hex
 
@@ -11,29 +11,29 @@ public struct MultipartWriter: Sendable {
     "multipart/related; type=\"\(parts)\"; boundary=\(boundary)"
   }
 
-  /// What comes before the bytes of a part.
+  /// Returns the boundary and the header fields that precede the bytes of a part.
   public func start(type: String, location: String, sizeBytes: UInt64?) -> [UInt8] {
     let length = sizeBytes.map { "Content-Length: \($0)\r\n" } ?? ""
     let fields = "Content-Type: \(type)\r\nContent-Location: \(location)\r\n"
     return Array("--\(boundary)\r\n\(fields)\(length)\r\n".utf8)
   }
 
-  /// What comes after the bytes of a part.
+  /// The line break that follows the bytes of a part.
   public var separator: [UInt8] { [13, 10] }
   public var end: [UInt8] { Array("--\(boundary)--\r\n".utf8) }
 }
 
-/// Splits a multipart body while it arrives (RFC 2046, section 5.1). It keeps at most the fields
-/// of one part.
+/// Splits a multipart body into its parts while it arrives (RFC 2046, section 5.1). It passes the
+/// content on in pieces, and buffers at most the header fields of one part.
 public struct MultipartReader: Sendable {
   public enum Event: Equatable, Sendable {
-    /// The type is nil if the part states none.
+    /// A part begins. Its media type is nil if the part states none.
     case start(type: MediaType?)
     case bytes(ArraySlice<UInt8>)
     case end
   }
 
-  /// What is wrong with the body.
+  /// The error that a multipart body is malformed.
   public struct Defect: Error, Equatable {
     public let rule: String
 
@@ -44,12 +44,14 @@ public struct MultipartReader: Sendable {
 
   private let delimiter: [UInt8]
   private var state = State.preamble
-  /// The first delimiter has no line break before it.
+  /// The unparsed bytes. They begin with a line break, because the first delimiter has none before
+  /// it.
   private var rest: ArraySlice<UInt8> = [13, 10]
 
   private static let maximumFieldBytes = 16 << 10
 
-  /// Nil if the boundary is not valid. Some clients exceed the 70 characters of the RFC.
+  /// Creates a reader for a body with this boundary, or returns nil unless the boundary has 1 to
+  /// 256 bytes. Some clients exceed the 70 characters of the RFC.
   public init?(boundary: String) {
     guard (1...256).contains(boundary.utf8.count) else { return nil }
     delimiter = Array("\r\n--\(boundary)".utf8)
@@ -59,7 +61,9 @@ public struct MultipartReader: Sendable {
     if state != .epilogue { rest = rest.isEmpty ? piece[...] : (Array(rest) + piece)[...] }
   }
 
-  /// Nil if it needs more bytes.
+  /// Parses the bytes that were added so far, and returns the next event: the start of a part, a
+  /// piece of its content, or its end. Returns nil if the reader needs more bytes or the multipart
+  /// body has ended.
   public mutating func next() throws(Defect) -> Event? {
     while true {
       switch state {
@@ -94,7 +98,7 @@ public struct MultipartReader: Sendable {
     }
   }
 
-  /// Call it after the last event of the body.
+  /// Throws if the body has ended before its last boundary. Call it after the last event.
   public func finish() throws(Defect) {
     guard state == .epilogue else { throw Defect(rule: "the body ends before its last boundary") }
   }

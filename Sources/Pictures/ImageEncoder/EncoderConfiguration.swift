@@ -1,42 +1,44 @@
 import Base
 
-/// The sizes of a vision transformer, and how it wants its pixels (docs/formats/encoder.md).
+/// The sizes of a vision transformer, and the normalisation of its input (docs/formats/encoder.md).
 public struct EncoderConfiguration: Sendable, Equatable {
-  /// For people, such as "facebook/dinov2-small".
+  /// The encoder's name for people, such as "facebook/dinov2-small".
   public var name: String
-  /// Channels of a token.
+  /// The number of channels of a transformer's token.
   public let width: Int
   public let heads: Int
-  /// Channels inside each multilayer perceptron.
+  /// The number of channels inside each multilayer perceptron of the transformer.
   public let hidden: Int
   public var layers: Int
-  /// Side of a patch in pixels.
+  /// The side of the square patches into which the transformer cuts a picture, in pixels.
   public let patch: Int
-  /// Side of the grid of the stored position embeddings.
+  /// The side of the grid of the stored position embeddings, in patches.
   public let storedGrid: Int
   public let hasLayerScale: Bool
   public let epsilon: Double
-  /// Of red, green and blue, for values from 0 to 1.
+  /// The means of red, green and blue that are subtracted from input values of 0 to 1.
   public let means: [Double]
   public let deviations: [Double]
-  /// How far apart this encoder puts fixed pictures, relative to the standard encoder. The limits
-  /// of likeness are multiplied by it.
+  /// The scale of the distances between this encoder's embeddings: their mean distance for six
+  /// fixed test pictures, relative to that of facebook/dinov2-small. Searches divide distances by
+  /// it, so that the same thresholds of similarity hold for every encoder.
   public var spread = 1.0
 
-  /// Side of the input in pixels.
+  /// The side of the encoder's square input, in pixels.
   public static let side = 224
   public static let inputBytes = 3 * side * side
 
-  /// Patches along a side of the input.
+  /// The number of patches along a side of the input.
   public var grid: Int { Self.side / patch }
-  /// The class token and the patches.
+  /// The number of the transformer's tokens: the class token, and one for each patch.
   public var tokenCount: Int { 1 + grid * grid }
 
   public var multiplyAdds: Int {
     tokenCount * width * (3 * patch * patch + layers * (4 * width + 2 * hidden + 2 * tokenCount))
   }
 
-  /// Reads the keys of the hub's `config.json` and `preprocessor_config.json`, from one object.
+  /// Reads the configuration from one JSON object with the keys of Hugging Face's `config.json` and
+  /// `preprocessor_config.json`.
   package init(_ keys: JSONObject) throws(EncoderError) {
     let reader = Settings(keys: keys)
     guard let type = keys.string("model_type"), ["dinov2", "vit"].contains(type) else {
@@ -90,7 +92,8 @@ public struct EncoderConfiguration: Sendable, Equatable {
     ]
   }
 
-  /// All tensors, under the names that the hub has for DINOv2.
+  /// The names and shapes of all the encoder's tensors. The names are those of DINOv2 on the
+  /// Hugging Face hub.
   package var shapes: [(name: String, shape: [Int])] {
     func layer(_ name: String, _ weight: [Int]) -> [(String, [Int])] {
       [(name + ".weight", weight), (name + ".bias", [weight[0]])]
@@ -134,7 +137,7 @@ private struct Settings {
     }
   }
 
-  /// Nil if the key is absent.
+  /// Reads three numbers, or returns nil if the key is absent.
   func colours(_ key: String, _ range: ClosedRange<Double>) throws(EncoderError) -> [Double]? {
     guard let value = keys[key] else { return nil }
     guard case .array(let values) = value, values.count == 3 else {

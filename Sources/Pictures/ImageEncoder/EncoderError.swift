@@ -1,4 +1,4 @@
-/// Why files cannot be used as an encoder.
+/// An error that says why files cannot be used as an encoder.
 public enum EncoderError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The weights are no safetensors file, or lack a tensor.
   case unreadable(String)
@@ -6,7 +6,7 @@ public enum EncoderError: Error, Equatable, Sendable, CustomStringConvertible {
   case wrongShape(tensor: String, shape: [Int], expected: [Int])
   /// A weight is NaN, infinite or absurdly large.
   case badValue(tensor: String)
-  /// The network answers different pictures alike, or not with finite numbers.
+  /// The network gives the same output for different pictures, or outputs that are not finite.
   case uselessOutput
 
   public var description: String {

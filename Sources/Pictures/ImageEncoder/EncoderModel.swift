@@ -1,29 +1,31 @@
 import Base
 import DeepHash
 
-/// The file of a pretrained encoder, checked (docs/formats/encoder.md). Daemons hold it, and their
-/// readers run it as a ``VisionTransformer``.
+/// The parsed and checked file of a pretrained encoder, the network that computes embeddings
+/// (docs/formats/encoder.md). Daemons hold the file, and their confined `sfmedir-reader` processes
+/// run it as a ``VisionTransformer``.
 public struct EncoderModel: Sendable {
   public let configuration: EncoderConfiguration
-  /// SHA-256 of the file in hexadecimal.
+  /// The encoder's version: the SHA-256 of its file in hexadecimal.
   public let version: String
   public let file: [UInt8]
   let tensors: Safetensors
 
   public static let maximumBytes = 512 << 20
-  /// Trained weights are below 100.
+  /// The largest accepted magnitude of a weight. Trained weights are below 100.
   private static let largestWeight: Float = 10_000
   private static let field = "encoder"
 
-  /// How records name this encoder: the first 8 bytes of its version. Never 0.
+  /// The number by which records name this encoder: the first 8 bytes of its version, but never 0.
   public var id: UInt64 { max(1, UInt64(version.prefix(16), radix: 16) ?? 0) }
 
-  /// Whether the bytes claim to be an encoder.
+  /// Whether the bytes are a safetensors file whose metadata declare an encoder. Its tensors are
+  /// not checked.
   public static func recognizes(_ file: [UInt8]) -> Bool {
     (try? Safetensors(bytes: file))?.metadata[field] != nil
   }
 
-  /// Checks all sizes, shapes and values. Blocks for a moment.
+  /// Parses an encoder's file, and checks all its sizes, shapes and values. Blocks for a moment.
   public init(file: [UInt8]) throws(EncoderError) {
     tensors = try Self.parse(file)
     guard let text = tensors.metadata[Self.field] else {
@@ -37,7 +39,7 @@ public struct EncoderModel: Sendable {
     (self.file, version) = (file, sha256(file).hex)
   }
 
-  /// Reads a file. Blocks.
+  /// Reads and checks the encoder's file at `path`. Blocks on the disk.
   public init(path: String) throws(EncoderError) {
     do {
       try self.init(file: Runtime.disk.read(path, maximumBytes: Self.maximumBytes))
@@ -46,13 +48,15 @@ public struct EncoderModel: Sendable {
     }
   }
 
-  /// Converts a model of the Hugging Face hub with the layout of DINOv2 or of a plain ViT.
+  /// Converts a model of the Hugging Face hub with the layout of DINOv2 or of a plain ViT into an
+  /// encoder's file.
   ///
   /// - Parameters:
-  ///   - settings: `config.json`, and `preprocessor_config.json` if there is one.
-  ///   - weights: `model.safetensors`.
-  ///   - keepsAllLayers: otherwise the last quarter is dropped. These layers specialise in the
-  ///     photographs of the pretraining.
+  ///   - settings: the content of `config.json`, and then that of `preprocessor_config.json` if
+  ///     there is one.
+  ///   - weights: the content of `model.safetensors`.
+  ///   - keepsAllLayers: whether to keep all layers of the transformer. If false, the last quarter
+  ///     is dropped, because these layers specialise in the photographs of the pretraining.
   public init(name: String, settings: [[UInt8]], weights: [UInt8], keepsAllLayers: Bool = false)
     throws(EncoderError)
   {
@@ -73,14 +77,17 @@ public struct EncoderModel: Sendable {
     }
   }
 
-  /// The same network with another ``EncoderConfiguration/spread``, and so another version.
+  /// Returns a copy of this encoder with the same weights, but another scale for the distances
+  /// between its embeddings (``EncoderConfiguration/spread``). The scale is part of the file, so
+  /// the copy has another ``version``.
   public func with(spread: Double) throws(EncoderError) -> EncoderModel {
     var changed = configuration
     changed.spread = spread
     return try EncoderModel(changed, from: tensors) { $0 }
   }
 
-  /// Values are copied unchanged, so all machines write the same file.
+  /// Writes an encoder's file from the tensors of `source`. Values are copied unchanged, so all
+  /// machines write the same file.
   private init(
     _ configuration: EncoderConfiguration, from source: Safetensors, named: (String) -> String
   ) throws(EncoderError) {

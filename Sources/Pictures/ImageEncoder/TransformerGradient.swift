@@ -1,7 +1,8 @@
 import CKernels
 import COpenBLAS
 
-/// The gradient of a ``VisionTransformer`` with respect to its pixels, for attacks.
+/// Computes gradients of a ``VisionTransformer`` with respect to its input pixels. Adversarial
+/// attacks, which test the robustness of the search, need them.
 package struct TransformerGradient: Sendable {
   private let network: VisionTransformer
 
@@ -9,9 +10,13 @@ package struct TransformerGradient: Sendable {
     network = VisionTransformer(model, side: side, hasGradient: true)
   }
 
+  /// Returns the gradient of a function of the transformer's output with respect to the input
+  /// pixels. The result has the shape of `pixels`.
+  ///
   /// - Parameters:
-  ///   - pixels: [3][side][side], from 0 to 1.
-  ///   - objective: receives the tokens, and returns its gradient with respect to them.
+  ///   - pixels: values from 0 to 1, in the shape [3][side][side].
+  ///   - objective: a closure that receives the transformer's output tokens, in the shape [1 +
+  ///     patches][width], and returns the gradient of the function with respect to them.
   package func gradient(
     at pixels: [Float], of objective: ([Float], EncoderConfiguration) -> [Float]
   ) -> [Float] {

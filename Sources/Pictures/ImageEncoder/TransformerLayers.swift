@@ -16,7 +16,9 @@ struct Panels: @unchecked Sendable {
   private let storage: FloatBuffer
   private let (inputs, outputs): (Int, Int)
 
-  /// - Parameter matrix: [outputs][inputs], or if it is transposed [inputs][outputs].
+  /// Arranges a matrix in panels.
+  ///
+  /// - Parameter matrix: the values as [outputs][inputs], or if transposed as [inputs][outputs].
   init(_ matrix: [Float], inputs: Int, isTransposed: Bool = false) {
     (self.inputs, outputs) = (inputs, matrix.count / inputs)
     storage = FloatBuffer(count: sfmedir_panel_floats(inputs, outputs))
@@ -38,12 +40,14 @@ struct Panels: @unchecked Sendable {
 struct Linear: Sendable {
   let weight: Panels
   let bias: [Float]
-  /// Takes gradients of the outputs to those of the inputs. Nil unless gradients are wanted.
+  /// The matrix that maps gradients of the outputs to those of the inputs, if gradients are wanted.
   let transposed: Panels?
 
+  /// Creates a linear layer.
+  ///
   /// - Parameters:
-  ///   - weight: [outputs][inputs].
-  ///   - scales: of the outputs; they are folded into weight and bias.
+  ///   - weight: the matrix as [outputs][inputs].
+  ///   - scales: a factor for each output, which is folded into weight and bias.
   init(weight: [Float], bias: [Float], scales: [Float]? = nil, hasGradient: Bool) {
     let inputs = weight.count / bias.count
     var weight = weight

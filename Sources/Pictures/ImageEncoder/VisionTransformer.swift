@@ -16,10 +16,12 @@ public struct VisionTransformer: Sendable {
   let stem: Linear
   let blocks: [TransformerBlock]
   let norm: LayerNorm
-  /// [token][width]. The first has the class token added.
+  /// The position embeddings as [token][width]. The first has the class token added.
   private let positions: [Float]
 
-  /// - Parameter side: of the input, a multiple of the patch.
+  /// Prepares an encoder's network for square pictures of one size.
+  ///
+  /// - Parameter side: the side of the input in pixels, a multiple of that of a patch.
   public init(_ model: EncoderModel, side: Int = EncoderConfiguration.side) {
     self.init(model, side: side, hasGradient: false)
   }
@@ -38,9 +40,9 @@ public struct VisionTransformer: Sendable {
     positions = Self.positions(of: model, grid: side / configuration.patch)
   }
 
-  /// Returns [1 + patches][width] after the last norm: the class token, then the patches row by
-  /// row.
-  /// - Parameter pixels: [3][side][side], red first.
+  /// Runs the transformer on a picture, and returns its tokens after the last normalisation, in the
+  /// shape [1 + patches][width]: the class token, then the patches row by row.
+  /// - Parameter pixels: 8-bit samples in the shape [3][side][side], red first.
   public func tokens(of pixels: [UInt8]) -> [Float] {
     norm(forward(pixels.map { Float($0) / 255 }, record: nil)).outputs
   }

@@ -4,7 +4,7 @@ struct Color: Sendable, Equatable {
   var green: UInt8
   var blue: UInt8
 
-  /// `0xRRGGBB`.
+  /// Creates a colour from a number of the form `0xRRGGBB`.
   init(_ hexadecimal: UInt32) {
     red = UInt8(hexadecimal >> 16 & 0xFF)
     green = UInt8(hexadecimal >> 8 & 0xFF)

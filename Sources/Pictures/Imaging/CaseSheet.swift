@@ -1,27 +1,38 @@
-/// One picture of a query, up to ten cases, and notes: the summary for a PACS, and `--montage`.
+/// Draws one picture that shows a query, up to ten similar cases, and notes. It is the summary for
+/// a PACS, and the output of `--montage`.
 ///
 /// It is nearly square, like the viewports of a PACS, and can be read on a grey monitor.
 public struct CaseSheet: Sendable {
-  /// A picture with its caption.
+  /// One tile of a ``CaseSheet``, the picture that summarises a search. It shows the picture of the
+  /// query or of one similar case, with a caption.
   public struct Card: Sendable {
     let image: ShownImage?
     let title: String
     let note: String
     let detail: String
-    /// The text above the picture, if it is not that for a PACS: this patient, or another one.
+    /// The text in the coloured band above the card's picture. If it is nil, the band says "THIS
+    /// PATIENT" for the query and "OTHER PATIENT, NOT FOR DIAGNOSIS" for a similar case, because a
+    /// PACS shows the sheet in the study of the query's patient.
     public var band: String?
-    /// The text in the place of a missing picture.
+    /// The text that the card shows in the place of a missing picture.
     public var placeholder = "Hidden: may contain a name"
-    /// The part of the picture that gets a frame.
+    /// The part of the card's picture that is outlined, if any.
     public var region: Region?
 
-    /// - Parameter image: nil if the picture must not be shown.
+    /// Creates the tile that shows one picture with its caption on a ``CaseSheet``.
+    ///
+    /// - Parameters:
+    ///   - image: the picture, or nil if it must not be shown.
+    ///   - title: the first line of the caption.
+    ///   - note: the text at the right of the second line.
+    ///   - detail: the text at the left of the second line. It is shortened to leave room for
+    ///     `note`.
     public init(image: ShownImage?, title: String, note: String, detail: String) {
       (self.image, self.title, self.note, self.detail) = (image, title, note, detail)
     }
   }
 
-  /// A part of a picture, in pixels.
+  /// A rectangular part of a picture, in pixels.
   public struct Region: Sendable {
     var x: Int
     var y: Int
@@ -36,7 +47,8 @@ public struct CaseSheet: Sendable {
     }
   }
 
-  /// The number of cards in a row.
+  /// The number of pictures side by side on a ``CaseSheet``, which shows a query and its similar
+  /// cases in a grid.
   public static let columns = 4
   public static let maximumCases = 10
   public static let pictureSide = 288
@@ -65,7 +77,7 @@ public struct CaseSheet: Sendable {
 
   public var width: Int { canvas.width }
   public var height: Int { canvas.height }
-  /// Red, green and blue of each pixel, row by row.
+  /// The sheet's picture: red, green and blue of each pixel, row by row.
   public var pixels: [UInt8] { canvas.pixels }
   public var pngFile: [UInt8] { PngEncoder.encode(rgb: pixels, width: width, height: height) }
 

@@ -14,7 +14,8 @@ public struct CleanPicture: Sendable {
     "IDAT": .max,
   ]
 
-  /// Nil if the file has another format, or if its parts cannot be told apart.
+  /// Copies a PNG or JPEG file without its texts, Exif data, profiles and thumbnails. Returns nil
+  /// if the file has another format, or if it cannot be split into its PNG chunks or JPEG segments.
   public init?(_ original: [UInt8]) {
     switch ImageFormat.sniffed(from: original) {
     case .png: guard copy(png: original) else { return nil }
@@ -23,7 +24,8 @@ public struct CleanPicture: Sendable {
     }
   }
 
-  /// What makes the original of ``file``. Nil if it is too large.
+  /// Returns the compressed bytes of `original` that the cleaned ``file`` lacks, with which
+  /// ``Remainder/apply(_:to:)`` rebuilds the original. Returns nil if there are too many of them.
   public func remainder(of original: [UInt8]) -> [UInt8]? {
     Remainder.make(of: original, shared: shared)
   }
@@ -67,7 +69,8 @@ public struct CleanPicture: Sendable {
     file.append(Deflate.checksum(of: body), width: 4, bigEndian: true)
   }
 
-  /// Zeros replace the content of segments, and what follows the picture is cut off.
+  /// Copies a JPEG file. Zeros replace the content of its metadata, and what follows the picture is
+  /// cut off.
   private mutating func copy(jpeg original: [UInt8]) -> Bool {
     // Decoders accept a file without the end marker.
     var scanner = CommentScanner([ArraySlice(original + [0xFF, 0xD9])])
@@ -95,7 +98,7 @@ public struct CleanPicture: Sendable {
     UInt8(exif.withUnsafeBufferPointer { image_exif_orientation($0.baseAddress, $0.count) })
   }
 
-  /// A TIFF structure with this one entry.
+  /// Returns a TIFF structure whose only entry is the orientation.
   private static func exif(_ orientation: UInt8) -> [UInt8] {
     [
       0x4D, 0x4D, 0, 42, 0, 0, 0, 8, 0, 1, 1, 0x12, 0, 3, 0, 0, 0, 1, 0, orientation, 0, 0, 0, 0, 0,

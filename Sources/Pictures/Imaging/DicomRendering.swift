@@ -6,7 +6,8 @@ struct DicomRendering: Sendable {
   private let samples: DicomSamples
   private let exclusion: Exclusion?
   private let isCT: Bool
-  /// The class requires Hounsfield units unless the file names another unit.
+  /// Whether the SOP class is one of CT, which requires Hounsfield units unless the file names
+  /// another unit.
   private let hasCTClass: Bool
   private var palette: [LookupTable] = []
   private var modalityTable: LookupTable?
@@ -64,7 +65,7 @@ struct DicomRendering: Sendable {
     return pixels.frame(geometry, exclusion: exclusion, mayBePhotograph: true)
   }
 
-  /// Colour pictures have neither rescale nor window.
+  /// Converts the samples of a colour picture. Such pictures have neither rescale nor window.
   private func colors(_ decoded: DicomSamples.Decoded) -> RasterPixels {
     let (width, height) = (samples.stored.columns, samples.stored.rows)
     let values = StoredValues(decoded.bytes, samples.format)
@@ -100,7 +101,7 @@ struct DicomRendering: Sendable {
     }
   }
 
-  /// PS3.3 C.7.6.3.1.2, in units of 1/65536.
+  /// Converts YBR to RGB in place (PS3.3 C.7.6.3.1.2). The factors are in units of 1/65536.
   static func convertFromYBR(_ samples: inout [UInt16], white: Int) {
     func level(_ sum: Int) -> UInt16 { UInt16(truncatingIfNeeded: min(max(sum >> 16, 0), white)) }
     let middle = (white + 1) / 2
@@ -167,8 +168,8 @@ struct DicomRendering: Sendable {
 
 /// The attributes of one frame. Enhanced files have them in functional groups (PS3.3 C.7.6.16).
 private struct FrameAttributes {
-  /// Pixel Value Transformation, Frame VOI LUT, Pixel Measures, Frame Pixel Data Properties, the
-  /// frame types of MR, CT, X-ray 3D and PET, and Plane Orientation.
+  /// The macros that are searched: Pixel Value Transformation, Frame VOI LUT, Pixel Measures, Frame
+  /// Pixel Data Properties, the frame types of MR, CT, X-ray 3D and PET, and Plane Orientation.
   private static let macros = [
     (0x0028, 0x9145), (0x0028, 0x9132), (0x0028, 0x9110), (0x0028, 0x9443), (0x0018, 0x9226),
     (0x0018, 0x9329), (0x0018, 0x9504), (0x0018, 0x9751), (0x0020, 0x9116),
@@ -180,7 +181,7 @@ private struct FrameAttributes {
     (0x0028, 0x0030), (0x0018, 0x1164), (0x0018, 0x2010), (0x0028, 0x0034),
   ].map { (group: UInt16, element: UInt16) in DicomTag(group, element, .ds) }
 
-  /// The most specific first.
+  /// The data sets that may have an attribute, the most specific first.
   private let sets: [DataSet]
 
   init(_ set: DataSet, frame: Int) {
@@ -193,7 +194,7 @@ private struct FrameAttributes {
     sets.first { $0.bytes(tag)?.isEmpty == false || !$0.items(tag).isEmpty } ?? sets[sets.count - 1]
   }
 
-  /// Nil if the attribute is absent or empty.
+  /// Returns the first value of a rescale attribute, or nil if it is absent or empty.
   func number(_ tag: DicomTag) throws(ImageError) -> Double? {
     let set = holder(of: tag)
     if let value = set.numbers(tag).first { return value }

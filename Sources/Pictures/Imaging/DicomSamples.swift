@@ -12,12 +12,13 @@ struct DicomSamples: Sendable {
   }
 
   private enum Source {
-    /// - Parameter swapsPairs: bytes were written as big endian words.
+    /// Uncompressed samples.
+    /// - Parameter swapsPairs: whether bytes were written as big endian words.
     case native(ArraySlice<UInt8>, isPlanar: Bool, swapsPairs: Bool)
     case compressed([[ArraySlice<UInt8>]], SfmedirDicomCodec)
   }
 
-  /// Each frame costs the start of a decoder, however small it is.
+  /// The most compressed frames of a file. Each costs the start of a decoder, however small it is.
   private static let maximumCompressedFrames = 65_536
 
   let stored: StoredPixels

@@ -4,26 +4,29 @@ import Dicom
 ///
 /// docs/formats/descriptor.md describes how each format becomes a picture.
 public struct Frame: Sendable {
-  /// The size of ``measured``.
+  /// The width of the upright frame with square pixels, as ``measured`` has it.
   public let width: Int
   public let height: Int
-  /// 8 or 16, as in ``measured``.
+  /// The depth of the samples of ``measured``: 8 or 16.
   public let bitsPerSample: Int
-  /// The upright size before the pixels were made square.
+  /// The width of the upright frame before its pixels were made square.
   public let storedWidth: Int
   public let storedHeight: Int
-  /// Nil if the frame is a case. Includes the reason of the whole file.
+  /// The reason why searches must not return this frame, or nil if they may. A reason of the whole
+  /// file counts too.
   public let exclusion: Exclusion?
   public internal(set) var notes = FrameNotes()
-  /// Nil if the values are those of ``shown``.
+  /// A function that computes ``values``, or nil if they are those of ``shown``.
   var measure: (@Sendable () -> ValueImage)?
   var view: StandardView?
   private let place: @Sendable () -> GrayImage
   private let render: @Sendable () -> ShownImage?
   private let windows: @Sendable () -> [GrayImage]?
 
-  /// The frame that searches compare: without the area behind a shutter, a mosaic's middle tile,
-  /// and turned as for a patient who lies on the back. Each access computes it.
+  /// The frame as searches compare it, without differences that say nothing about the anatomy. The
+  /// area that a DICOM display shutter hides is blanked. A Siemens mosaic (a grid of slices) is
+  /// reduced to its middle slice. The picture is turned as for a patient who lies on the back. Each
+  /// access computes the result anew.
   public var standardised: Frame {
     guard let view else { return self }
     return Frame(
@@ -31,23 +34,28 @@ public struct Frame: Sendable {
       shown: { render()?.planes.map(view.apply) }, windows: { windows()?.map(view.apply) })
   }
 
-  /// The grey picture for the networks. For CT it shows Hounsfield units through a fixed curve.
-  /// Each access computes it.
+  /// The frame as the grey picture that the hash network gets. For CT it shows Hounsfield units
+  /// through a fixed curve. Each access computes it.
   public var measured: GrayImage { place() }
 
   /// The picture for people, with the file's window and colours. It has the size of ``measured``.
   /// Each access computes it.
   public var shown: ShownImage { render() ?? ShownImage(measured) }
 
+  /// The frame's pixel values before any window (a range of values shown from black to white)
+  /// applies, such as Hounsfield units for CT. They are for a viewer that applies windows itself.
   /// Each access computes them.
   public var values: ValueImage { measure?() ?? ValueImage(shown) }
 
-  /// The picture for the encoder. CT has three fixed windows as its channels. Other pictures are
-  /// those for people. Each access computes it.
+  /// The frame as the picture from which the encoder computes an embedding. For CT, its three
+  /// channels show three fixed ranges of Hounsfield units; other frames are as people see them.
+  /// Each access computes it.
   public var encoderImage: ShownImage { windows().map(ShownImage.init(planes:)) ?? shown }
 
+  /// Creates a frame from its pictures as they are stored.
+  ///
   /// - Parameters:
-  ///   - measured: as stored, before the geometry applies.
+  ///   - measured: the grey picture as stored, before the geometry applies.
   ///   - shown: the one or three channels as stored, or nil if people see `measured`.
   init(
     measured: GrayImage, _ geometry: Geometry, exclusion: Exclusion?,
@@ -67,14 +75,15 @@ public struct Frame: Sendable {
 
 /// How stored pixels are placed on a screen.
 struct Geometry: Sendable {
-  /// No scanner has pixels that are more oblong. Such a header is wrong, and is ignored.
+  /// The accepted shapes of pixels. No scanner has more oblong ones, so a header that states such a
+  /// shape is ignored.
   private static let shapes = 1.0 / 20...20
-  /// A stretched picture stays within this side. Otherwise its other side shrinks.
+  /// The longest side of a stretched picture. Beyond it, the other side shrinks instead.
   private static let maximumStretchedSide = 4096.0
 
   /// The height of a pixel divided by its width.
   var pixelShape = 1.0
-  /// As in EXIF: 1 to 8.
+  /// The orientation, from 1 to 8 as in EXIF.
   var orientation = 1
 
   var isTurned: Bool { (5...8).contains(orientation) }

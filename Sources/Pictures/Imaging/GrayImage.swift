@@ -1,12 +1,13 @@
 /// A grey picture in memory.
 public struct GrayImage: Sendable, Equatable {
-  /// In pixels, at least 1.
+  /// The picture's width in pixels, at least 1.
   public let width: Int
-  /// In pixels, at least 1.
+  /// The picture's height in pixels, at least 1.
   public let height: Int
-  /// 8 or 16.
+  /// The depth of the samples: 8 or 16.
   public let bitsPerSample: Int
-  /// `width * height` values, row by row from the top. 0 is black, `maximumValue` is white.
+  /// The picture's `width * height` grey values, row by row from the top. 0 is black, and
+  /// `maximumValue` is white.
   public let samples: [UInt16]
 
   public init(width: Int, height: Int, bitsPerSample: Int, samples: [UInt16]) {
@@ -26,7 +27,7 @@ public struct GrayImage: Sendable, Equatable {
   /// The value of white: 255 or 65535.
   public var maximumValue: Int { bitsPerSample == 8 ? 255 : 65_535 }
 
-  /// The picture with 8 bits. 16-bit values are divided by 257 and rounded.
+  /// A copy of the picture with 8 bits per sample. 16-bit values are divided by 257 and rounded.
   public var reducedTo8Bits: GrayImage {
     if bitsPerSample == 8 { return self }
     return GrayImage(
@@ -34,7 +35,8 @@ public struct GrayImage: Sendable, Equatable {
       samples: samples.map { UInt16((Int($0) + 128) / 257) })
   }
 
-  /// The picture, scaled down if a side is longer than `side`.
+  /// Returns the picture scaled down so that no side is longer than `side` pixels. A smaller
+  /// picture stays as it is.
   public func limited(to side: Int) -> GrayImage {
     guard max(width, height) > side else { return self }
     let size = Resampler.fittedSize(width: width, height: height, into: side)
@@ -42,12 +44,12 @@ public struct GrayImage: Sendable, Equatable {
   }
 }
 
-/// The picture that represents a file, and its origin.
+/// One decoded frame of a file, with the file's format and the frame's index.
 public struct DecodedImage: Sendable, Equatable {
   public let format: ImageFormat
-  /// See ``Frame/measured``.
+  /// The frame as the grey picture that the hash network gets; see ``Frame/measured``.
   public let image: GrayImage
   public let frameCount: Int
-  /// Index of the frame in `image`, starting from 0.
+  /// The index of the decoded frame in its file, from 0.
   public let frameIndex: Int
 }

@@ -8,10 +8,10 @@ struct GrayPixels: Sendable {
   var values: StoredValues
   /// Converts stored values to those of the modality.
   var rescale: @Sendable (Double) -> Double = { $0 }
-  /// `rescale` is a table of 16-bit values. Otherwise it is linear.
+  /// Whether `rescale` is a table of 16-bit values. Otherwise it is linear.
   var hasModalityTable = false
   var isHounsfield = false
-  /// The values are the uptake of a tracer in PET.
+  /// Whether the values are the uptake of a tracer in PET.
   var isActivity = false
   /// The file's first window, which is also in `displays`.
   var window: Window?
@@ -19,11 +19,13 @@ struct GrayPixels: Sendable {
   var displays: [@Sendable (Double) -> Double] = []
   /// Stored values that do not belong to the picture.
   var padding: ClosedRange<Double>?
-  /// The smallest value is white.
+  /// Whether the smallest value is white.
   var isInverted = false
-  /// The values have at most 8 bits, so there are no outliers.
+  /// Whether the values have at most 8 bits, so that there are no outliers.
   var isNarrow = false
 
+  /// Makes the frame, and excludes it from searches if it is a mask.
+  ///
   /// - Parameter mayBePhotograph: see ``StoredValues/areLabels(width:mayBePhotograph:)``.
   func frame(_ geometry: Geometry, exclusion: Exclusion?, mayBePhotograph: Bool) -> Frame {
     let isMask =
@@ -120,8 +122,9 @@ struct GrayPixels: Sendable {
       })
   }
 
-  /// 8-bit pictures are scaled from their minimum to their maximum, as in the training pictures of
-  /// the first models. Pictures with more bits may have padding and outliers.
+  /// Returns the values for black and white. 8-bit pictures are scaled from their minimum to their
+  /// maximum, as in the training pictures of the first models. Pictures with more bits may have
+  /// padding and outliers.
   private func range() -> GrayRange {
     if isNarrow {
       let extremes = values.extremes
@@ -135,7 +138,8 @@ struct GrayPixels: Sendable {
     return robust(without: padding) ?? robust(without: nil) ?? GrayRange(black: 0, white: 0)
   }
 
-  /// Skips a window or table that was made for other values, and gives a uniform square.
+  /// Returns the first window or table that suits the range. One that was made for other values
+  /// would give a uniform picture.
   private func display(for range: GrayRange) -> (@Sendable (Double) -> Double)? {
     displays.first { Self.shows(range, $0) }
   }
@@ -152,10 +156,10 @@ struct GrayPixels: Sendable {
 
 /// The scale of CT: air is -1000, and water is 0.
 enum Hounsfield {
-  /// Pixels up to this grey are air.
+  /// The grey up to which pixels are air.
   static let airLevel = GrayRange.level(fraction: fraction(-850))
 
-  /// Lung, soft tissue and bone.
+  /// The windows for lung, soft tissue and bone.
   static let windows = [(-600, 1500), (40, 400), (400, 1800)].map {
     Window(center: $0.0, width: $0.1)
   }

@@ -31,7 +31,8 @@ struct GrayRange: Sendable, Equatable {
       white: entries.last { $0.value <= high + margin }?.value ?? high, fill: fill)
   }
 
-  /// From no activity to twice the 80th percentile of the body, which is all above half the mean.
+  /// Returns the range of a PET picture: from no activity to twice the 80th percentile of the body,
+  /// which is all pixels above half the mean.
   ///
   /// A bladder or a tumour can have twenty times the activity of other tissue, and becomes white.
   static func activity(_ counts: ValueCounts) -> GrayRange? {
@@ -85,7 +86,8 @@ struct GrayRange: Sendable, Equatable {
     return nil
   }
 
-  /// 0 for black and 1 for white. Values outside the range give results below 0 or above 1.
+  /// Maps a value to 0 for black and 1 for white. Values outside the range give results below 0 or
+  /// above 1.
   func fraction(_ value: Double) -> Double {
     let width = white > black ? white - black : 1
     return (value - (black + width / 2)) / width + 0.5
@@ -96,7 +98,7 @@ struct GrayRange: Sendable, Equatable {
     fill?.contains(value) == true ? 0 : Self.level(fraction: fraction(value))
   }
 
-  /// Written so that NaN also becomes 0.
+  /// Converts a fraction from 0 to 1 into a 16-bit grey. NaN becomes 0.
   static func level(fraction: Double) -> UInt16 {
     let scaled = fraction * 65_535 + 0.5
     return scaled >= 65_535 ? 65_535 : scaled > 0 ? UInt16(scaled) : 0

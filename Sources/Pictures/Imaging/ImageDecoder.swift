@@ -1,6 +1,8 @@
-/// Decodes one picture of a file for the networks.
+/// Decodes one frame of a picture file into the grey picture from which the hash network computes a
+/// hash code.
 public enum ImageDecoder {
-  /// See ``PictureFile`` and ``Frame/measured``.
+  /// Decodes one frame of a file into the grey picture that the hash network gets. See
+  /// ``PictureFile`` and ``Frame/measured``.
   /// - Parameter frame: starts at 0. The default is ``PictureFile/middleFrame``.
   public static func decode(
     _ bytes: [UInt8], frame: Int? = nil, limits: ImageLimits = .default

@@ -2,11 +2,12 @@ import Dicom
 
 /// The file formats that can be decoded. A file's content decides its format, never its name.
 ///
-/// To add a format, add a case and its row in ``codec``. Messages that list the formats follow.
+/// To add a format, add a case and its entry in ``codec``. Messages that list the formats then name
+/// the new one too.
 public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
   case png
   case jpeg
-  /// Before TIFF, because the preamble of a DICOM file may be a TIFF header.
+  /// A DICOM file. It is tested before TIFF, because its preamble may be a TIFF header.
   case dicom
   case nifti
   case tiff
@@ -40,7 +41,7 @@ public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
     }
   }
 
-  /// The format of a file, or nil if it is none of them.
+  /// Detects the format of a file from its content. Returns nil if no supported format matches.
   /// - Parameter bytes: the file, or its first 64 KiB.
   public static func sniffed(from bytes: [UInt8]) -> ImageFormat? {
     allCases.first { $0.codec.matches(bytes) }
@@ -49,7 +50,7 @@ public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
   /// The endings of file names of all formats, in lower case, such as "png" and "nii.gz".
   public static let fileEndings = Set(allCases.flatMap(\.codec.fileEndings))
 
-  /// All formats, for messages: "PNG, JPEG, DICOM, NIfTI or TIFF".
+  /// The names of all supported formats as a text for messages: "PNG, JPEG, DICOM, NIfTI or TIFF".
   public static var list: String {
     let names = allCases.map(\.codec.name)
     return names.dropLast().joined(separator: ", ") + " or " + names[names.count - 1]
@@ -58,16 +59,17 @@ public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
 
 /// How a format is recognised and decoded.
 struct ImageCodec: Sendable {
-  /// For messages.
+  /// The format's name in messages.
   let name: String
   /// Lower-case endings of file names. A file that has one but is no image may be damaged.
   let fileEndings: [String]
-  /// Runs in processes that have keys, so it must not call a decoder.
+  /// A function that recognizes the format. It runs in processes that have keys, so it must not
+  /// call a decoder.
   let matches: @Sendable ([UInt8]) -> Bool
   let open: @Sendable ([UInt8], ImageLimits) throws(ImageError) -> any FrameSource
 }
 
-/// Why a file cannot be decoded.
+/// An error that says why a picture file cannot be decoded.
 public enum ImageError: Error, Sendable, Equatable, CustomStringConvertible {
   /// The file has no bytes.
   case empty
@@ -75,7 +77,7 @@ public enum ImageError: Error, Sendable, Equatable, CustomStringConvertible {
   case unrecognisedFormat
   /// The file ends within its picture.
   case truncated
-  /// The content violates its own format.
+  /// The file violates its own format; the text says how.
   case corrupt(String)
   /// The file is valid but uses a feature that is not supported; the text names it.
   case unsupported(String)
@@ -104,15 +106,17 @@ public enum ImageError: Error, Sendable, Equatable, CustomStringConvertible {
   }
 }
 
-/// Limits on what a file may ask for. They are checked before memory is allocated for the picture.
+/// Limits on the dimensions and the decompressed size of a picture file. They are checked before
+/// memory is allocated for the picture.
 public struct ImageLimits: Sendable, Equatable {
-  /// The longest side, in pixels.
+  /// The most pixels along one side of a picture.
   public var maximumSide: Int
-  /// The pixels of one picture or frame.
+  /// The most pixels of one picture or frame.
   public var maximumPixels: Int
-  /// The pixels of all frames of a file.
+  /// The most pixels of all frames of a file together.
   public var maximumTotalPixels: Int
-  /// The size of a deflated DICOM data set, a NIfTI volume or a TIFF page after decompression.
+  /// The largest size of a deflated DICOM data set, a NIfTI volume or a TIFF page after
+  /// decompression.
   public var maximumInflatedBytes: Int
 
   public init(
@@ -129,9 +133,11 @@ public struct ImageLimits: Sendable, Equatable {
     self.maximumInflatedBytes = maximumInflatedBytes
   }
 
-  /// 16,384 pixels a side, 64 megapixels.
+  /// The default limits for decoding: 16,384 pixels a side, and 64 megapixels in a frame.
   public static let `default` = ImageLimits()
 
+  /// Throws if the picture is empty or exceeds the limits.
+  ///
   /// - Parameter pixelBytes: the size of a pixel, if all frames are decompressed at once.
   func check(width: Int, height: Int, frames: Int, pixelBytes: Int = 0) throws(ImageError) {
     guard width > 0, height > 0 else { throw .noPixels }

@@ -2,7 +2,7 @@ import CImage
 
 /// Encodes JPEG files.
 public enum JpegEncoder {
-  /// Encodes a picture with 8 bits.
+  /// Encodes a picture as a JPEG file with 8 bits per sample.
   /// - Parameter quality: 1 to 100, as in libjpeg.
   public static func encode(_ image: ShownImage, quality: Int) -> [UInt8] {
     precondition((1...100).contains(quality), "quality \(quality)")

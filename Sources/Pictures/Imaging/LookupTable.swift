@@ -4,7 +4,7 @@ import Dicom
 /// entry.
 struct LookupTable: Sendable {
   private let first: Int
-  /// At least one.
+  /// The table's values; at least one.
   private let entries: [UInt16]
   /// The largest entry. Some descriptors specify more bits than the entries use.
   let white: UInt16

@@ -1,23 +1,24 @@
 /// Prepares pictures for the hash network in the same way as the training pictures.
 public enum ModelInput {
-  /// Side of the canvas in pixels.
+  /// The side of the canvas in pixels. The canvas is the square into which each picture is fitted.
   public static let canvasSide = 128
   /// Side of the network's input in pixels, if the model does not specify it.
   public static let defaultSide = 64
-  /// Sides that a model may specify.
+  /// The sides of the hash network's input, in pixels, that a model file may specify.
   public static let sides = 32...512
 
-  /// The picture fitted into a square; see ``FittedPicture``.
+  /// Returns the picture fitted into a square with 8 bits and black padding; see ``FittedPicture``.
   public static func canvas(_ image: GrayImage, side: Int = canvasSide) -> GrayImage {
     FittedPicture(image, side: side).canvas
   }
 
-  /// See ``FittedPicture/isNearlyConstant``.
+  /// Whether the picture is almost uniform; see ``FittedPicture/isNearlyConstant``.
   public static func isNearlyConstant(_ image: GrayImage) -> Bool {
     FittedPicture(image).isNearlyConstant
   }
 
-  /// side * side values in 0...1, row by row: the canvas divided by 255.
+  /// Returns the hash network's input for a picture: the picture fitted into a square (its canvas),
+  /// as `side * side` values in 0...1, row by row.
   ///
   /// If the side divides 128, each value is the mean of a block of the 128 x 128 canvas (2 x 2 for
   /// a side of 64). Integers are summed first and divided once, so each value is the correctly

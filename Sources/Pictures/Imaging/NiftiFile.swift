@@ -11,9 +11,9 @@ struct NiftiFile: FrameSource {
   private struct Axis {
     let count: Int
     let spacing: Double
-    /// 0 from right to left, 1 from front to back, 2 from head to feet.
+    /// The direction of the axis: 0 from right to left, 1 from front to back, 2 from head to feet.
     let line: Int
-    /// The index grows against the direction of `line`.
+    /// Whether the index grows against the direction of `line`.
     let isReversed: Bool
     /// The distance of two neighbours, in voxels.
     let stride: Int
@@ -32,7 +32,8 @@ struct NiftiFile: FrameSource {
   var frameSpacing: Double? { through.spacing }
   private(set) var exclusion: Exclusion?
 
-  /// Accepts only single files. A pair of `.hdr` and `.img` has another magic word.
+  /// Whether the bytes begin a single NIfTI file. A pair of `.hdr` and `.img` has another magic
+  /// word.
   static func recognizes(_ file: [UInt8]) -> Bool {
     let start = start(of: file)
     let size = start.prefix(4)

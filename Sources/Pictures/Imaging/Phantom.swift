@@ -14,15 +14,16 @@ public enum PhantomClass: String, Sendable, Equatable, CaseIterable {
   /// A small bright mass in the middle of a horizontal slice through the eyes and the base of the
   /// brain.
   case midlineLesion = "midline-lesion"
-  /// A horizontal slice of high contrast that fills the picture.
+  /// A horizontal slice without a lesion, which has a high contrast and fills the picture.
   case noLesion = "no-lesion"
 }
 
-/// One synthetic slice.
+/// A synthetic brain-like slice with its class.
 public struct PhantomSlice: Sendable, Equatable {
-  /// The raw value of its ``PhantomClass``.
+  /// The class of the synthetic slice: the raw value of its ``PhantomClass``.
   public let classLabel: String
-  /// 16 bits. All values are multiples of 65535/4095, so 12 bits store them exactly.
+  /// The slice's picture, with 16 bits. All values are multiples of 65535/4095, so 12 bits store
+  /// them exactly.
   public let image: GrayImage
 }
 
@@ -34,13 +35,14 @@ public struct PhantomSlice: Sendable, Equatable {
 public enum Phantom {
   public static let defaultSide = 256
 
-  /// The classes alternate: slice `index` has class number `index % 4`.
+  /// Returns the class of the synthetic slice with this index. The classes alternate: it has class
+  /// number `index % 4`.
   public static func phantomClass(index: Int) -> PhantomClass {
     precondition(index >= 0, "slices count from 0: \(index)")
     return PhantomClass.allCases[index % PhantomClass.allCases.count]
   }
 
-  /// The slice with `side` x `side` pixels.
+  /// Generates the synthetic slice of a seed and an index, with `side` x `side` pixels.
   public static func slice(seed: UInt64, index: Int, side: Int = defaultSide) -> PhantomSlice {
     let shown = phantomClass(index: index)
     let values = values12(seed: seed, index: index, side: side)
@@ -50,13 +52,13 @@ public enum Phantom {
       image: GrayImage(width: side, height: side, bitsPerSample: 16, samples: samples))
   }
 
-  /// The slice as an 8-bit grey PNG file.
+  /// Generates the synthetic slice of a seed and an index as an 8-bit grey PNG file.
   public static func pngFile(seed: UInt64, index: Int, side: Int = defaultSide) -> [UInt8] {
     PngEncoder.encode(slice(seed: seed, index: index, side: side).image.reducedTo8Bits)
   }
 
-  /// The slice as a 12-bit MR DICOM file. Its window displays exactly the picture of
-  /// ``slice(seed:index:side:)``. Each slice has its own invented patient.
+  /// Generates a synthetic slice as a 12-bit MR DICOM file. Its window displays exactly the picture
+  /// of ``slice(seed:index:side:)``. Each slice has its own invented patient.
   public static func dicomFile(seed: UInt64, index: Int, side: Int = defaultSide) -> [UInt8] {
     let number = String(seed, radix: 16, uppercase: true)
     var set = DataSet([
@@ -70,15 +72,15 @@ public enum Phantom {
     return set.file()
   }
 
-  /// PNG and DICOM alternate such that every class occurs in both: 0 PNG, 1 DICOM, 2 PNG, 3 DICOM,
-  /// 4 DICOM, 5 PNG, ...
+  /// Returns the file format of the synthetic slice with this index. PNG and DICOM alternate such
+  /// that every class occurs in both: 0 PNG, 1 DICOM, 2 PNG, 3 DICOM, 4 DICOM, 5 PNG, ...
   public static func format(index: Int) -> ImageFormat {
     precondition(index >= 0, "slices count from 0: \(index)")
     return (index + index / PhantomClass.allCases.count) % 2 == 0 ? .png : .dicom
   }
 
-  /// The slice as a file in its ``format(index:)``, with a name such as
-  /// `phantom-0005-ring-lesion.png`.
+  /// Generates a synthetic slice as a file in its
+  /// ``format(index:)``, with a name such as `phantom-0005-ring-lesion.png`.
   public static func file(
     seed: UInt64, index: Int, side: Int = defaultSide
   ) -> (name: String, bytes: [UInt8]) {
@@ -90,7 +92,7 @@ public enum Phantom {
       : (stem + ".dcm", dicomFile(seed: seed, index: index, side: side))
   }
 
-  /// `side * side` values in 0...4095.
+  /// Renders a slice as `side * side` values in 0...4095.
   private static func values12(seed: UInt64, index: Int, side: Int) -> [UInt16] {
     precondition((16...4_096).contains(side), "phantoms are 16 to 4096 pixels a side: \(side)")
     let anatomy = PhantomAnatomy(

@@ -37,7 +37,10 @@ struct PhantomAnatomy {
     var insideSkull: Double
   }
 
-  /// - Parameter height: -1 to 1. The lesion is largest at 0, and ends at 1.
+  /// Draws the random anatomy of a slice from a seed.
+  ///
+  /// - Parameter height: the slice's level, from -1 to 1. The lesion is largest at 0, and ends at
+  ///   1.
   init(shown: PhantomClass, seed: UInt64, height: Double = 0) {
     self.shown = shown
     noise = ValueNoise(seed: SplitMix64.mixed(seed ^ 0x5EED))
@@ -82,7 +85,7 @@ struct PhantomAnatomy {
       scaleX: size * random.uniform(0.97...1.03), scaleY: size)
   }
 
-  /// `side * side` values in 0...4095.
+  /// Renders the slice as `side * side` values in 0...4095.
   func render(side: Int) -> [UInt16] {
     var values: [UInt16] = []
     values.reserveCapacity(side * side)

@@ -13,7 +13,8 @@ public struct PhantomCase: Sendable {
   private let seed: UInt64
   private let attributes: KeyValuePairs<DicomTag, String>
 
-  /// The classes alternate as in ``Phantom``.
+  /// Generates the synthetic case of a seed and an index. The class of its lesion alternates with
+  /// the index, as in ``Phantom``.
   public init(seed: UInt64, index: Int) {
     (shown, self.seed) = (
       Phantom.phantomClass(index: index), SplitMix64.mixed(seed) ^ UInt64(index)
@@ -53,8 +54,8 @@ public struct PhantomCase: Sendable {
     report = "\(finding) No haemorrhage. This is a synthetic case."
   }
 
-  /// A DICOM file with 12 bits.
-  /// - Parameter slice: from 0.
+  /// Generates one slice of the synthetic case as a DICOM file with 12 bits.
+  /// - Parameter slice: the index of the slice, from 0.
   public func file(slice: Int, side: Int = Phantom.defaultSide) -> [UInt8] {
     var set = DataSet([.instanceNumber: "\(slice + 1)"])
     // The single phantom with this seed has another patient, so it must have another study.

@@ -3,7 +3,8 @@ import Dicom
 
 /// The attributes that make a phantom a valid MR image with 12 bits.
 enum PhantomHeader {
-  /// The same seed gives the same UIDs, and the dates are fixed. So a slice always has one file.
+  /// Adds the attributes to a data set. The same seed gives the same UIDs, and the dates are fixed.
+  /// So a slice always has one file.
   static func complete(_ set: inout DataSet, side: Int, seed: UInt64) {
     var random = SplitMix64(seed: seed)
     for tag in [.studyUID, .seriesUID, DicomTag(0x0020, 0x0052, .ui), .instanceUID] {

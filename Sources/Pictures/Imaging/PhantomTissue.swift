@@ -4,7 +4,7 @@ extension PhantomAnatomy {
   /// Brightness of the tissues in a synthetic slice, 0...1, as in a T1-weighted image.
   struct Tissue {
     var scalp: Double
-    /// As a fraction of the head's radius.
+    /// The thickness of the scalp as a fraction of the head's radius.
     var scalpThickness: Double
     var bone: Double
     var marrow: Double

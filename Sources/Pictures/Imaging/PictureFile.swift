@@ -8,7 +8,7 @@ public struct PictureFile: Sendable {
   public let format: ImageFormat
   private let source: any FrameSource
 
-  /// Reads the header, and checks it against the limits.
+  /// Reads the header of a picture file, and checks it against the limits.
   ///
   /// ``ImageError/empty`` and ``ImageError/unrecognisedFormat`` mean that the file has no known
   /// format. After any other error, ``ImageFormat/sniffed(from:)`` names the format: with `.dicom`,
@@ -20,14 +20,17 @@ public struct PictureFile: Sendable {
     source = try format.codec.open(bytes, limits)
   }
 
-  /// Reads a DICOM file that has the pixels of one frame only. Ask for no other frame.
+  /// Reads an excerpt of a multi-frame DICOM file: its header with the pixels of one frame only.
+  /// The caller must decode no other frame of the result.
   public init(excerpt bytes: [UInt8]) throws(ImageError) {
     (format, source) = (.dicom, try DicomFile(bytes, isExcerpt: true))
   }
 
-  /// The samples of DICOM frames: pixel by pixel, little endian, and colour as RGB.
+  /// Decodes frames of a DICOM file, and returns their samples: pixel by pixel, little endian, and
+  /// colour as RGB.
   ///
-  /// - Parameter keepsYBR: colour comes as YBR_FULL if the file states that, or YBR_FULL_422.
+  /// - Parameter keepsYBR: if true, a file that states the colour space YBR_FULL or YBR_FULL_422
+  ///   (luma and chroma) yields YBR_FULL instead of RGB.
   public static func samples(of file: [UInt8], frames: [Int], keepsYBR: Bool) throws(ImageError)
     -> [UInt8]
   {
@@ -50,23 +53,28 @@ public struct PictureFile: Sendable {
     return bytes
   }
 
-  /// The frames of DICOM, the pages of TIFF, or the slices of the first NIfTI volume. At least 1.
+  /// The number of frames, at least 1: those of DICOM, the pages of TIFF, or the slices of the
+  /// first NIfTI volume.
   public var frameCount: Int { source.frameCount }
 
-  /// The distance of neighbouring frames in millimetres. Nil unless the header states it.
+  /// The distance between neighbouring frames in millimetres, or nil unless the header states it.
   public var frameSpacing: Double? { source.frameSpacing }
 
-  /// The reason that the header gives. If it is nil, single frames may still have one.
+  /// The reason why searches must not return any picture of this file, as far as the file's header
+  /// shows one. If it is nil, single frames may still be excluded; see ``Frame/exclusion``.
   public var exclusion: Exclusion? { source.exclusion }
 
-  /// The frame that stands for the file: the middle of the first volume that is a case.
+  /// The index of the frame that represents the file, from 0: its middle frame. If the file has
+  /// several volumes (stacks of slices), it is the first of the first four volumes' middle frames
+  /// that is not excluded from searches, or else the middle of the first volume.
   public var middleFrame: Int {
     guard let middles = geometry?.middles else { return frameCount / 2 }
     guard middles.count > 1, exclusion == nil else { return middles[0] }
     return middles.prefix(4).first { (try? frame($0).exclusion == nil) == true } ?? middles[0]
   }
 
-  /// The volumes of an enhanced DICOM object. Other files have their frames in order.
+  /// The spatial order of the frames of an enhanced multi-frame DICOM file, and their division into
+  /// volumes (stacks of slices). It is nil for other files, whose frames are in order.
   public var geometry: SeriesGeometry? {
     guard frameCount > 1, case let places = source.places, places.count == frameCount else {
       return nil
@@ -74,16 +82,20 @@ public struct PictureFile: Sendable {
     return SeriesGeometry(frames: places)
   }
 
-  /// - Parameter index: starts at 0.
+  /// Decodes one frame of the file.
+  ///
+  /// - Parameter index: the index of the frame, from 0.
   public func frame(_ index: Int) throws(ImageError) -> Frame {
     guard (0..<frameCount).contains(index) else { throw .noSuchFrame(index) }
     return try source.frame(index)
   }
 
-  /// Calls `each` for the wanted frames in ascending order, and decodes no frame twice.
+  /// Decodes the wanted frames and calls `each` for them in ascending order. No frame is decoded
+  /// twice.
   ///
-  /// - Returns: for DICOM, a keyed digest of the size and the samples of all frames. It is the
-  ///   same in all lossless transfer syntaxes. Nil for other formats.
+  /// - Returns: for DICOM, a digest under `digestKey` of the size and the samples of all frames,
+  ///   not only the wanted ones. It is the same in all lossless transfer syntaxes. Nil for other
+  ///   formats.
   public func read(frames wanted: [Int], digestKey: [UInt8] = [], each: (Int, Frame) -> Void)
     throws(ImageError) -> [UInt8]?
   {
@@ -102,7 +114,7 @@ protocol FrameSource: Sendable {
   var exclusion: Exclusion? { get }
   var frameSpacing: Double? { get }
   var places: [SlicePlace] { get }
-  /// The caller has checked the index.
+  /// Decodes a frame. The caller has checked the index.
   func frame(_ index: Int) throws(ImageError) -> Frame
 }
 

@@ -2,7 +2,7 @@ import CImage
 
 /// Encodes PNG files. With the same version of zlib, the same pixels give the same bytes.
 public enum PngEncoder {
-  /// Encodes a grey picture with its own depth, 8 or 16 bits.
+  /// Encodes a grey picture as a PNG file with the picture's own depth, 8 or 16 bits.
   public static func encode(_ image: GrayImage) -> [UInt8] {
     let width = UInt32(image.width)
     let height = UInt32(image.height)
@@ -17,7 +17,8 @@ public enum PngEncoder {
     }
   }
 
-  /// Encodes an 8-bit RGB picture. `pixels` has `3 * width * height` values, row by row.
+  /// Encodes an 8-bit RGB picture as a PNG file. `pixels` has `3 * width * height` values, row by
+  /// row.
   public static func encode(rgb pixels: [UInt8], width: Int, height: Int) -> [UInt8] {
     precondition(
       width > 0 && height > 0 && pixels.count == 3 * width * height,

@@ -20,7 +20,7 @@ struct RasterFile: FrameSource {
     try message.check(status, width: header.width, height: header.height)
   }
 
-  /// Most frames are never shown, so the colours are decoded only then.
+  /// Decodes the luma. Most frames are never shown, so the colours are decoded only on demand.
   func frame(_ index: Int) throws(ImageError) -> Frame {
     let (luma, orientation) = try decode(channels: 1)
     return luma.frame(Geometry(orientation: orientation)) {

@@ -4,7 +4,7 @@ import Dicom
 struct RasterPixels: Sendable {
   var width: Int
   var height: Int
-  /// 8 or 16.
+  /// The depth of the samples: 8 or 16.
   var bits: Int
   /// One sample for each pixel, or red, green and blue.
   var samples: [UInt16]

@@ -29,7 +29,9 @@ package enum Resampler {
     }
   }
 
-  /// The filter that fits a line of a picture into a side, with its padding: [side][count].
+  /// Returns the scaling of one line of a picture as a matrix of the shape [side][count]. It maps
+  /// `count` samples to `fitted` ones, which are centred among `side` outputs with zeros as
+  /// padding.
   package static func matrix(from count: Int, to fitted: Int, centredIn side: Int) -> [Float] {
     let filter = filter(from: count, to: fitted)
     var matrix = [Float](repeating: 0, count: side * count)
@@ -77,7 +79,8 @@ package enum Resampler {
     }
   }
 
-  /// The size of a picture fitted into a box with its aspect ratio. Each side is at least 1.
+  /// Returns the size of a picture that is fitted into a square of `side` pixels with its aspect
+  /// ratio. Each side is at least 1.
   package static func fittedSize(
     width: Int, height: Int, into side: Int
   ) -> (width: Int, height: Int) {

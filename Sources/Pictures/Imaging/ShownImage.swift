@@ -1,13 +1,13 @@
 /// A picture for people: grey or colour, with square pixels.
 public struct ShownImage: Sendable, Equatable {
-  /// In pixels, at least 1.
+  /// The picture's width in pixels, at least 1.
   public let width: Int
   public let height: Int
-  /// 1 for grey, 3 for red, green and blue.
+  /// The number of channels: 1 for grey, 3 for red, green and blue.
   public let channels: Int
-  /// 8 or 16.
+  /// The depth of the samples: 8 or 16.
   public let bitsPerSample: Int
-  /// The channels of each pixel, row by row from the top.
+  /// The picture's values: the channels of each pixel, row by row from the top.
   public let samples: [UInt16]
 
   public init(width: Int, height: Int, channels: Int, bitsPerSample: Int, samples: [UInt16]) {
@@ -24,7 +24,7 @@ public struct ShownImage: Sendable, Equatable {
 
   public init(_ gray: GrayImage) { self.init(planes: [gray]) }
 
-  /// Joins one or three pictures of the same size and depth.
+  /// Creates a picture whose channels are one or three grey pictures of the same size and depth.
   package init(planes: [GrayImage]) {
     let first = planes[0]
     var samples = first.samples
@@ -39,7 +39,7 @@ public struct ShownImage: Sendable, Equatable {
       bitsPerSample: first.bitsPerSample, samples: samples)
   }
 
-  /// One grey picture for each channel.
+  /// The channels of the picture, each as a grey picture.
   package var planes: [GrayImage] {
     if channels == 1 { return [gray] }
     return (0..<3).map { channel in plane((0..<width * height).map { samples[3 * $0 + channel] }) }
@@ -52,21 +52,23 @@ public struct ShownImage: Sendable, Equatable {
       : samples.map { UInt8(truncatingIfNeeded: (UInt32($0) + 128) / 257) }
   }
 
-  /// The ITU-R BT.601 luma.
+  /// The picture in grey: its luma according to ITU-R BT.601.
   public var gray: GrayImage { plane(channels == 1 ? samples : Self.luma(of: samples)) }
 
-  /// The picture scaled down to fit into a square. A smaller picture stays as it is.
+  /// Returns the picture scaled down to fit into a square of `side` pixels. A smaller picture stays
+  /// as it is.
   public func limited(to side: Int) -> ShownImage {
     max(width, height) <= side ? self : ShownImage(planes: planes.map { $0.limited(to: side) })
   }
 
-  /// [3][side][side]: each channel as in ``FittedPicture``. A grey picture gives three equal ones.
+  /// Returns the picture fitted into a square as in ``FittedPicture``, as 8-bit samples in the
+  /// shape [3][side][side]. A grey picture gives three equal channels.
   public func fitted(side: Int) -> [UInt8] {
     let bytes = planes.flatMap { FittedPicture($0, side: side).canvas.samples.map { UInt8($0) } }
     return channels == 3 ? bytes : bytes + bytes + bytes
   }
 
-  /// The weights sum to 65,536, so grey pixels keep their value.
+  /// Returns the luma of RGB samples. The weights sum to 65,536, so grey pixels keep their value.
   static func luma(of rgb: [UInt16]) -> [UInt16] {
     rgb.withUnsafeBufferPointer { rgb in
       (0..<rgb.count / 3).map { at in

@@ -2,7 +2,7 @@ import Dicom
 
 /// The part of a picture that its display shutter leaves visible (PS3.3 C.7.6.11).
 struct Shutter: Sendable {
-  /// Coordinates count stored pixels from 1.
+  /// A visible area. Its coordinates count stored pixels from 1.
   private enum Shape {
     case rectangle(left: Double, right: Double, top: Double, bottom: Double)
     case circle(x: Double, y: Double, radius: Double)
@@ -34,7 +34,7 @@ struct Shutter: Sendable {
 
   private static let maximumCorners = 64
 
-  /// Fails if the object has no usable shutter.
+  /// Reads an object's shutter. Returns nil if it has no usable one.
   init?(_ set: DataSet) {
     guard let names = set.string(DicomTag(0x0018, 0x1600, .cs)) else { return nil }
     func numbers(_ elements: UInt16...) -> [Double] {

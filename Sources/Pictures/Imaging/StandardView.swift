@@ -5,10 +5,10 @@ import Dicom
 struct StandardView: Sendable {
   private let shutter: Shutter?
   private let mosaic: Mosaic?
-  /// As in EXIF: 1 to 8.
+  /// The orientation, from 1 to 8 as in EXIF.
   private let orientation: Int
 
-  /// Fails if the picture needs no change.
+  /// Reads the changes that a frame needs. Returns nil if it needs none.
   init?(_ set: DataSet, frame: Int) {
     shutter = Shutter(set)
     mosaic = Mosaic(set)

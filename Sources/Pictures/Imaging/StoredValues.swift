@@ -3,7 +3,7 @@ import CImage
 /// The type of the samples in a file.
 struct SampleFormat: Sendable {
   var kind: SfmedirSampleKind
-  /// 1, 2, 4 or 8; at least 4 for real numbers.
+  /// The size of a sample: 1, 2, 4 or 8; at least 4 for real numbers.
   var bytes: Int
 
   /// Reverses the byte order of each sample.
@@ -21,10 +21,11 @@ struct SampleFormat: Sendable {
 enum StoredValues: Sendable {
   /// Integers of up to 16 bits. Each value is its code plus `first`.
   case codes([UInt16], first: Int)
-  /// Exact up to 24 bits. They may be infinite or NaN.
+  /// Floating-point numbers, which hold integers exactly up to 24 bits. They may be infinite or
+  /// NaN.
   case reals([Float])
 
-  /// - Parameter bytes: little endian.
+  /// Reads samples of the given format from bytes in little endian.
   init(_ bytes: [UInt8], _ format: SampleFormat) {
     func all<Sample: BitwiseCopyable, Value>(_ convert: (Sample) -> Value) -> [Value] {
       let size = MemoryLayout<Sample>.size
@@ -121,7 +122,7 @@ enum StoredValues: Sendable {
     }
     // Noise and dithering have about as many borders as pixels outside the background.
     let foreground = count - (areas.values.max() ?? 0)
-    // So has the mask of a small nodule or of vessels.
+    // The mask of a small nodule or of vessels has as many borders too.
     let isPlain = areas.count == 2 || small && !mayBePhotograph
     return areas.count > 1 && (isPlain || 2 * borders <= foreground) && 8 * borders <= count
   }

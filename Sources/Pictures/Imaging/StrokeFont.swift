@@ -22,7 +22,7 @@ enum StrokeFont {
   static let letterSpacing = 3.4
   static let spaceWidth = 3.2
 
-  /// Returns the question mark for characters outside printable ASCII.
+  /// Returns the glyph of a character, or the question mark outside printable ASCII.
   static func glyph(_ character: Character) -> Glyph {
     glyphs[character] ?? glyphs["?"]!
   }
@@ -128,7 +128,7 @@ enum StrokeFontOutlines {
     ("z", 6.6, "0,4.5 6.6,4.5 0,14 6.6,14"),
   ]
 
-  /// All digits have the same width, so that columns of numbers are aligned.
+  /// The outlines of the digits. All have the same width, so that columns of numbers are aligned.
   private static let digits: [(Character, Double, String)] = [
     ("0", 8.2, "@4.1,7,4.1,7,0,360"),
     ("1", 8.2, "1.2,2.9 4.8,0 4.8,14"),

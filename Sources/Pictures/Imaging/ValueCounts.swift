@@ -11,6 +11,8 @@ struct ValueCounts {
   /// Largest number of pixels that are counted. Of larger pictures some pixels are skipped.
   private static let maximumSamples = 1 << 16
 
+  /// Counts the values of a picture's pixels.
+  ///
   /// - Parameter value: the value of a pixel, or nil if it does not belong to the picture.
   init(pixels: Int, value: (Int) -> Double?) {
     let step = Self.step(pixels: pixels)
@@ -55,7 +57,8 @@ struct ValueCounts {
 
   private init(entries: [Entry]) { self.entries = entries }
 
-  /// An odd step visits all columns if the width is even.
+  /// Returns the distance between counted pixels. It is odd, so that it visits all columns if the
+  /// width is even.
   private static func step(pixels: Int) -> Int { pixels / maximumSamples | 1 }
 
   /// The counts after a conversion of all values.
@@ -64,7 +67,7 @@ struct ValueCounts {
     return ValueCounts(entries: Self.merged(converted.filter { $0.value.isFinite }))
   }
 
-  /// Without the pixels with the smallest and the largest values: at each end one in `parts`
+  /// Returns the entries without the smallest and the largest values: at each end one in `parts`
   /// pixels.
   func trimmed(oneIn parts: Int) -> ArraySlice<Entry> {
     let cut = entries.reduce(0) { $0 + $1.count } / parts

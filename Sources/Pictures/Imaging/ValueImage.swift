@@ -1,13 +1,16 @@
-/// The values of a frame, for a viewer that applies windows itself. It is upright, and its pixels
-/// may be oblong.
+/// The pixel values of a frame, such as Hounsfield units, for a viewer that itself chooses the
+/// range of values to show from black to white (the window). The frame is upright, but its pixels
+/// need not be square.
 public struct ValueImage: Sendable {
-  /// value = sample * slope + intercept. Stored integers of up to 16 bits stay exact.
+  /// The frame's samples. The measured value of a pixel is sample * `slope` + `intercept`. Stored
+  /// integers of up to 16 bits stay exact.
   public internal(set) var image: ShownImage
   public internal(set) var slope = 1.0
   public internal(set) var intercept = 0.0
-  /// That of the file, or one that suits the values.
+  /// The range of values that a viewer shows first: the file's own window, or one that suits the
+  /// values.
   public internal(set) var window: (center: Double, width: Double)
-  /// The smallest value is white.
+  /// Whether the smallest value is shown as white.
   public internal(set) var isInverted = false
   public internal(set) var isHounsfield = false
 
@@ -18,21 +21,28 @@ public struct ValueImage: Sendable {
   }
 }
 
-/// What a viewer writes around a frame.
+/// The facts that a viewer shows around a frame: the directions in the patient, the size of a pixel
+/// and the frame time.
 public struct FrameNotes: Sendable, Equatable {
-  /// The directions in the patient towards the right and the lower edge, such as "L" and "PF"
-  /// (PS3.3 C.7.6.1.1.1). Empty if they are not known.
+  /// The direction in the patient towards the frame's right edge, such as "L" (PS3.3 C.7.6.1.1.1).
+  /// Empty if it is not known.
   public internal(set) var right = ""
+  /// The direction in the patient towards the frame's lower edge, such as "PF". Empty if it is not
+  /// known.
   public internal(set) var down = ""
   /// The time between the frames of a film; 0 if it is not known.
   public internal(set) var frameMilliseconds = 0.0
-  /// The size of a stored pixel; 0 if it is not known.
+  /// The width of a stored pixel; 0 if it is not known.
   public internal(set) var pixelWidthMillimetres = 0.0
   public internal(set) var pixelHeightMillimetres = 0.0
-  /// Whether that size is one of a projection without a calibration (PS3.3 10.7.1).
+  /// Whether the pixel size is that of a projection, such as a radiograph, without a calibration.
+  /// Lengths that are measured in the frame are then larger than in the patient (DICOM PS3.3
+  /// 10.7.1).
   public internal(set) var isMagnified = false
 
-  /// - Parameter cosines: of one direction with the patient's x, y and z axes.
+  /// Returns the letters that name a direction in the patient.
+  ///
+  /// - Parameter cosines: the cosines of the direction with the patient's x, y and z axes.
   static func letters(_ cosines: ArraySlice<Double>) -> String {
     // A second letter marks a tilt of more than 15 degrees.
     zip(cosines, [("L", "R"), ("P", "A"), ("H", "F")]).filter { abs($0.0) > 0.26 }

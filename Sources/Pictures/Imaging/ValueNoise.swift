@@ -26,7 +26,8 @@ struct ValueNoise {
     (value(x, y) * 4 + value(x * 2 + 17, y * 2 + 31) * 2 + value(x * 4 + 53, y * 4 + 71)) / 7
   }
 
-  /// Approximately normal with mean 0 and variance 1, independent for each pixel.
+  /// Returns noise that is approximately normal with mean 0 and variance 1, and independent for
+  /// each pixel.
   func grain(_ x: Int, _ y: Int, channel: UInt64) -> Double {
     var bits = SplitMix64(seed: seed ^ channel &* 0xA24B_AED4_963E_E407)
     let stream = bits.next() ^ UInt64(bitPattern: Int64(x)) << 32 ^ UInt64(bitPattern: Int64(y))
@@ -40,7 +41,8 @@ struct ValueNoise {
   private static func eased(_ t: Double) -> Double { t * t * (3 - 2 * t) }
 }
 
-/// 0 up to `from`, 1 from `to` on, smooth in between. `from` may be larger than `to`.
+/// Returns 0 up to `from`, 1 from `to` on, and a smooth step in between. `from` may be larger than
+/// `to`.
 func smoothStep(_ from: Double, _ to: Double, _ x: Double) -> Double {
   let t = min(max((x - from) / (to - from), 0), 1)
   return t * t * (3 - 2 * t)

@@ -2,10 +2,10 @@ import Base
 import ImageEncoder
 import Similarity
 
-/// Why an inference server cannot be used.
+/// An error that says why an inference server cannot be used.
 public enum InferenceError: Error, Equatable, Sendable, CustomStringConvertible {
   case unreachable(String)
-  /// The answer is no embedding, or the model takes no picture.
+  /// The inference server's answer is no embedding, or its model takes no picture as input.
   case unusable(String)
   case modelChanged
 
@@ -59,7 +59,8 @@ struct InferenceInput: Sendable {
     ]
   }
 
-  /// - Parameter pixels: [3][side][side].
+  /// Returns the JSON body of a request for a picture, whose samples have the shape
+  /// [3][side][side].
   func request(_ pixels: [UInt8], output: String) -> [UInt8] {
     let area = side * side
     precondition(pixels.count == 3 * area, "\(pixels.count) values for a side of \(side)")

@@ -2,13 +2,14 @@ import Base
 import HTTPClient
 import Similarity
 
-/// A model on a server that speaks the Open Inference Protocol, version 2, over HTTP
-/// (docs/formats/encoder.md#an-inference-server). All calls block.
+/// An encoder that computes embeddings on an inference server, which speaks the Open Inference
+/// Protocol, version 2, over HTTP (docs/formats/encoder.md#an-inference-server). All calls block.
 ///
-/// Its file has the embedding of a synthetic picture. So a daemon notices another model, also under
-/// the same name and version.
+/// A JSON file describes the encoder, and records its embedding of a synthetic picture. So a daemon
+/// notices if the server runs another model, even under the same name and version.
 public struct ServedEncoder: Sendable {
-  /// Sends a GET request, or with a body a POST request.
+  /// A function that sends an HTTP request within a time limit: GET without a body, and POST with
+  /// one.
   public typealias Transport =
     @Sendable (_ url: String, _ body: [UInt8]?, _ seconds: Int) throws -> (
       status: Int, body: [UInt8]
@@ -16,7 +17,8 @@ public struct ServedEncoder: Sendable {
 
   public let file: [UInt8]
   public let name: String
-  /// SHA-256 of the file's field `model` in hexadecimal. The server's address can change.
+  /// The encoder's version: the SHA-256, in hexadecimal, of the field `model` of the JSON file that
+  /// describes the encoder. It does not cover the server's address, which may change.
   public let version: String
   public let spread: Double
   private let url: String
@@ -25,23 +27,25 @@ public struct ServedEncoder: Sendable {
   private let probe: (input: [UInt8], embedding: Embedding)
   private let transport: Transport
 
-  /// The side of the pictures that the model takes.
+  /// The side in pixels of the square pictures that the model takes.
   public var side: Int { input.side }
 
   private static let maximumReplyBytes = 32 << 20
-  /// Other processors and half precision move an embedding by less, relative to the spread.
+  /// The largest accepted change of the test picture's embedding, relative to the spread. Other
+  /// processors and half precision move it by less.
   private static let tolerance = 0.002
 
   public static func isURL(_ text: String) -> Bool {
     text.hasPrefix("http://") || text.hasPrefix("https://")
   }
 
-  /// A safetensors file has zero bytes in its first eight.
+  /// Whether a file describes an encoder on an inference server. Such a file is JSON, whereas a
+  /// safetensors file has zero bytes in its first eight.
   public static func recognizes(_ file: [UInt8]) -> Bool {
     file.first == UInt8(ascii: "{") && !file.prefix(8).contains(0)
   }
 
-  /// Needs no server.
+  /// Reads the description of a served encoder from its file, without calling the server.
   public init(file: [UInt8], transport: @escaping Transport = Self.http) throws(InferenceError) {
     guard file.count < 1 << 16, let all = JSONObject(parsing: file), let url = all.string("url"),
       case .object(let model) = all["model"], let name = model.string("name"),
@@ -60,7 +64,8 @@ public struct ServedEncoder: Sendable {
     probe = (EncoderCalibration.input(0, side: self.input.side), embedding)
   }
 
-  /// Asks the server about its model, and runs it on synthetic pictures.
+  /// Describes the model at a URL of an inference server: asks the server about it, and runs it on
+  /// synthetic pictures.
   public init(url given: String, transport: @escaping Transport = Self.http) throws(InferenceError)
   {
     let (url, name) = try Self.checked(given)
@@ -91,7 +96,9 @@ public struct ServedEncoder: Sendable {
     }
   }
 
-  /// - Parameter pixels: [3][side][side].
+  /// Has the inference server run its model on a picture, and waits at most `seconds`.
+  ///
+  /// - Parameter pixels: 8-bit samples in the shape [3][side][side].
   public func encode(_ pixels: [UInt8], seconds: Int) throws(InferenceError) -> EncodedPicture {
     let body = input.request(pixels, output: output.name)
     let answer = try InferenceOutput(
@@ -100,7 +107,9 @@ public struct ServedEncoder: Sendable {
     return answer.picture
   }
 
-  /// Throws unless the server still has the model of the file.
+  /// Checks that the inference server still runs the same model: has it embed a synthetic picture,
+  /// and compares the result with the embedding in the encoder's file. Throws `modelChanged` if
+  /// they differ by more than a small tolerance. Waits at most `seconds`.
   public func verify(seconds: Int) throws(InferenceError) {
     let distance = try encode(probe.input, seconds: seconds).embedding.distance(to: probe.embedding)
     guard Double(distance) <= max(1e-4, Self.tolerance * spread) else { throw .modelChanged }
@@ -127,7 +136,8 @@ public struct ServedEncoder: Sendable {
     return object
   }
 
-  /// Pictures go to the named server only: through no proxy, and after no redirect.
+  /// The default way to send requests to an inference server. Pictures go to the named server only:
+  /// through no proxy, and after no redirect.
   public static let http: Transport = { [client = HTTPClient()] url, body, seconds in
     var request = HTTPClient.Request(body == nil ? "GET" : "POST", url)
     request.fields = ["Content-Type: application/json", "Expect:"]

@@ -4,7 +4,8 @@ import Imaging
 import Messages
 import Similarity
 
-/// The work of `sfmedir-reader`: decodes files and runs the networks. Daemons never call it.
+/// The code of the confined process `sfmedir-reader`, which decodes files and runs the hash network
+/// and the encoder for a daemon. Daemons never call it in their own process.
 package struct PictureReader {
   private var model: HashModel?
   private var encoder: VisionTransformer?
@@ -13,7 +14,7 @@ package struct PictureReader {
   static let maximumIndexed = 64
   static let canvasBytes = ModelInput.canvasSide * ModelInput.canvasSide
 
-  /// Evenly spread frames.
+  /// Returns the indices of evenly spread frames.
   static func indexed(of count: Int) -> [Int] {
     let chosen = min(count, maximumIndexed)
     return (0..<chosen).map { (2 * $0 + 1) * count / (2 * chosen) }
@@ -28,12 +29,14 @@ package struct PictureReader {
     return Set(geometry.keySlices(count...count) + [file.middleFrame]).sorted()
   }
 
-  /// Answers requests until the daemon closes the socket.
+  /// Answers the daemon's requests in the reader's process, until the daemon closes the socket.
   ///
   /// - Parameters:
-  ///   - failure: why the process is not confined. It reads no request then.
-  ///   - textOfPDF: only the reader's program links the library for it.
-  ///   - unpack: does a job, and returns whether it has succeeded. The same holds for its library.
+  ///   - failure: why the process is not confined, or nil. With a failure it reads no request.
+  ///   - textOfPDF: a function that extracts the text of a PDF. It is passed in because only the
+  ///     reader's program links its library.
+  ///   - unpack: a function that does a job of unpacking, and returns whether it has succeeded. It
+  ///     is passed in for the same reason.
   package static func serve(
     on descriptor: Int32, failure: String?, textOfPDF: @escaping (ArraySlice<UInt8>) -> String,
     unpack: (UnpackChannel) throws -> Bool
@@ -54,7 +57,7 @@ package struct PictureReader {
     }
   }
 
-  /// Does a job in this process, for tests and simulations.
+  /// Runs a reader's job on a file in this process, without confinement, for tests and simulations.
   package static func read(_ file: [UInt8], _ job: ReadJob) throws -> Reading {
     guard job.encoder != nil || ImageFormat.sniffed(from: file) != nil else {
       return Reading(ofUnknown: file)

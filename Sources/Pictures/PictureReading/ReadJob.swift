@@ -2,7 +2,8 @@ import ImageEncoder
 import Messages
 import Similarity
 
-/// What a daemon wants to know about a file.
+/// A daemon's request to a confined reader: which frames of a file to decode, and what to compute
+/// from them.
 public struct ReadJob: Sendable {
   private(set) var request: ReaderRequest
   let model: HashModel?
@@ -10,10 +11,17 @@ public struct ReadJob: Sendable {
   /// The size of the samples that it asks for.
   private var sampleBytes = 0
 
+  /// Creates a job in which a confined reader decodes some frames of a file.
+  ///
   /// - Parameters:
-  ///   - frames: for the choices that list frames.
-  ///   - previewSide: 0 asks for no preview.
-  ///   - encoderSide: 0 asks for no input of an encoder.
+  ///   - choice: the frames to decode: the middle one, those to index for searches, or listed ones.
+  ///   - frames: the indices of the frames from 0, if `choice` is `listed` or `samples`.
+  ///   - model: the network that computes each frame's hash code and descriptor, or nil for none.
+  ///   - previewSide: the longest side of a preview in pixels, or 0 for no preview.
+  ///   - encoderSide: the side of the encoder's input in pixels, or 0 if no such input is wanted.
+  ///   - encodesAsShown: whether the encoder's input is laid out as people see the frame, so that a
+  ///     drawn box fits it. Otherwise it is the frame as searches compare it.
+  ///   - withValues: whether the preview has the file's pixel values, without a display window.
   public init(
     _ choice: FrameChoice, frames: [UInt32] = [], model: HashModel? = nil, previewSide: Int = 0,
     encoderSide: Int = 0, encodesAsShown: Bool = false, withValues: Bool = false
@@ -25,7 +33,8 @@ public struct ReadJob: Sendable {
       withValues: withValues, encodesAsShown: encodesAsShown)
   }
 
-  /// Asks for the decompressed samples of DICOM frames, which have this size together.
+  /// Creates a job that returns the decompressed samples of DICOM frames. `sizeBytes` is the size
+  /// of all these samples together.
   public init(samplesOf frames: [UInt32], sizeBytes: Int, keepsYBR: Bool = false) {
     self.init(.samples, frames: frames)
     request.keepsYbr = keepsYBR
@@ -46,7 +55,7 @@ public struct ReadJob: Sendable {
     return job
   }
 
-  /// The processor time of its networks for one frame, at most about.
+  /// A rough upper bound of the processor time that the job's networks need for one frame.
   var networkSeconds: Double {
     Double(encoder?.configuration.multiplyAdds ?? 0) / 1e9 + (model?.passSeconds ?? 0)
   }
@@ -65,7 +74,8 @@ public struct ReadJob: Sendable {
       * Int(request.previewSide)
   }
 
-  /// The same job, with the site's key for the pixel digest.
+  /// Returns a copy of the job in which the reader computes ``Reading/pixelDigest``, the digest of
+  /// a DICOM file's pixels, under `key`. The owner passes a secret key of its site.
   public func keyed(by key: [UInt8]) -> ReadJob {
     var job = self
     job.request.digestKey = key

@@ -9,28 +9,32 @@ import Processes
 import RPC
 import Similarity
 
-/// The confined processes that decode a daemon's files and run its networks
-/// (docs/design/reader.md).
+/// The readers of a daemon: confined processes that decode its files, and run the hash network and
+/// the encoder (docs/design/reader.md).
 ///
-/// A file starts in the quick lane. If it needs more time, its reader pauses until the slow lane
-/// has a place. So expensive files wait only for each other.
+/// Each file starts in a queue for quick files, the quick lane. If it needs more time, its reader
+/// pauses until a second queue, the slow lane, has a place. So expensive files wait only for each
+/// other.
 public final class ReaderPool: Sendable {
-  /// In seconds.
+  /// The time limits of the confined readers, in seconds.
   public struct Limits: Sendable {
-    /// The processor time of a file in the quick lane.
+    /// The seconds of processor time after which a file counts as expensive. Its reader then pauses
+    /// until the queue for slow files has a place.
     public var quick = 0.2
-    /// The processor time of a small file. A larger one gets a second more for each 256 KiB.
+    /// The most seconds of processor time for decoding a file of less than 256 KiB. A larger file
+    /// gets a second more for each 256 KiB.
     public var small = 10.0
-    /// The wall time of a reader that gets no processor time.
+    /// The seconds of wall time after which a reader that gets no processor time is ended.
     public var stalled = 30.0
-    /// The wall time for which a file waits for a running reader, before a further one starts.
+    /// The seconds of wall time for which a file waits for a busy reader process to become free,
+    /// before the pool uses a further process.
     public var reuse = 0.1
 
     public init() {}
   }
 
-  /// Readers for the encoder are large, so they are few and decode no files. Those in the
-  /// background do both.
+  /// The work of a reader. Readers for the encoder are large, so they are few and decode no files.
+  /// Those in the background do both.
   enum Duty {
     case files, encoder, background
   }
@@ -39,7 +43,7 @@ public final class ReaderPool: Sendable {
   final class Reader: @unchecked Sendable {
     let queue = BlockingQueue()
     let duty: Duty
-    /// Only the task that has taken the reader uses it.
+    /// The process once it has started. Only the task that has taken the reader uses it.
     var process: ReaderProcess?
 
     init(_ duty: Duty) { self.duty = duty }
@@ -52,7 +56,7 @@ public final class ReaderPool: Sendable {
   /// The end of a reader without a reply.
   private struct Loss: Error {
     let cause: String
-    /// False if the file cannot have caused it, as after a kill by an operator.
+    /// Whether the file may have caused the end. That is not so after a kill by an operator.
     let isCrash: Bool
   }
 
@@ -62,7 +66,8 @@ public final class ReaderPool: Sendable {
 
   public static let programName = "sfmedir-reader"
   public static var installedProgram: String { "\(ChildProcess.programFolder)/\(programName)" }
-  /// Bounds what a reader sees after a file has taken it over.
+  /// The most files that one reader gets. It bounds what a reader sees after a file has taken it
+  /// over.
   static let filesPerReader = 1000
   private static let maximumVerdicts = 10_000
 
@@ -71,13 +76,14 @@ public final class ReaderPool: Sendable {
   private let limits: Limits
   private let quickPlaces: Int
   private let quickLane: AdmissionGate
-  /// Admits enough files to keep all processors busy.
+  /// The gate that admits enough files to keep all processors busy.
   private let usualReaders: AdmissionGate
   private let slowLane: AdmissionGate
   private let encoderLane: AdmissionGate
   private let logger: Logger
   private let idle = Locked<[Reader]>([])
-  /// By the size of the file, which saves hashing other files, and by the digest of file and job.
+  /// The remembered failures of files: by the size of the file, which saves hashing other files,
+  /// and then by the digest of file and job.
   private let verdicts = Locked<[Int: [[UInt8]: Unreadable]]>([:])
   private let events = Locked<[Event: UInt64]>([:])
 
@@ -107,7 +113,8 @@ public final class ReaderPool: Sendable {
     }
   }
 
-  /// Starts readers, so that the first files do not wait. A failure is reported with those files.
+  /// Starts `count` readers and loads their networks, so that the first files do not wait. A
+  /// failure is reported later, with those files.
   public func prepare(_ count: Int, with model: HashModel, encoder: EncoderModel? = nil) async {
     guard host == nil else { return }
     for duty in repeatElement(Duty.files, count: count) + (encoder == nil ? [] : [.encoder]) {
@@ -120,9 +127,11 @@ public final class ReaderPool: Sendable {
     }
   }
 
-  /// Throws only if the machine fails. A fault of the file is the reading's `failure`.
+  /// Runs a job on a file in a confined reader. A fault of the file is returned as the reading's
+  /// `failure`; this throws only if the machine fails or is overloaded.
   ///
-  /// - Parameter inBackground: uses a reader of low priority, outside the lanes.
+  /// - Parameter inBackground: whether to use a reader process of low priority. The job then takes
+  ///   no place in the queues in which other files wait for a reader.
   public func read(
     _ file: [UInt8], _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {
@@ -168,8 +177,8 @@ public final class ReaderPool: Sendable {
     return Reading(verdict)
   }
 
-  /// Runs the encoder on a picture's ``Reading/Picture/encoderInput``. Nil if its outputs are not
-  /// usable.
+  /// Runs the encoder on a picture's ``Reading/Picture/encoderInput`` in a confined reader. Returns
+  /// nil if its outputs are not usable.
   public func encode(
     _ input: [UInt8], with encoder: EncoderModel, for caller: Identity?, inBackground: Bool = false
   ) async throws -> EncodedPicture? {
@@ -223,7 +232,8 @@ public final class ReaderPool: Sendable {
     return reading
   }
 
-  /// Returns nil after `limits.reuse`. The start of a reader costs as much as 20 small files.
+  /// Waits until one of the usual readers is free, or returns nil after `limits.reuse`. The start
+  /// of a reader costs as much as 20 small files.
   private func waitForUsualReader() async throws -> AdmissionPass? {
     try await withThrowingTaskGroup(of: AdmissionPass?.self) { [self] group in
       defer { group.cancelAll() }
@@ -265,8 +275,8 @@ public final class ReaderPool: Sendable {
     }
   }
 
-  /// Less than half of the time that clients wait for a file of this size. The networks' time is
-  /// added, because a file does not choose them.
+  /// Returns the processor time that a job may take: less than half of the time that clients wait
+  /// for a file of this size. The networks' time is added, because a file does not choose them.
   private func allowedSeconds(_ file: [UInt8], _ job: ReadJob) -> Double {
     let networks = job.networkSeconds * Double(job.maximumFrames)
     return limits.small + Double(file.count >> 18) + 2 * networks
@@ -282,7 +292,7 @@ public final class ReaderPool: Sendable {
   }
 }
 
-/// The threads of a simulated machine, which also do the work of its readers.
+/// The threads of a simulated machine, which also run the jobs of its confined readers.
 package protocol ReaderHost: Threads {
   func read(_ file: [UInt8], _ job: ReadJob) throws -> Reading
 }

@@ -11,7 +11,7 @@ final class ReaderProcess: @unchecked Sendable {
   /// Why a reader must be ended.
   enum Fault: Error {
     case tooSlow
-    /// It gets almost no processor time.
+    /// The reader gets almost no processor time.
     case stalled
   }
 
@@ -29,10 +29,10 @@ final class ReaderProcess: @unchecked Sendable {
   private var allowedSeconds = 0.0
   private let stallSeconds: Double
 
-  /// For the start, and for each model.
+  /// The processor time for the start, and for loading each model.
   private static let setUpSeconds = 60.0
 
-  /// Returns when the reader is confined. It ends with the calling thread.
+  /// Starts a reader, and returns when it is confined. The reader ends with the calling thread.
   init(program: String, stallSeconds: Double) throws {
     self.stallSeconds = stallSeconds
     do { (child, descriptor) = try ChildProcess.confined(program) } catch {
@@ -69,7 +69,7 @@ final class ReaderProcess: @unchecked Sendable {
     return end
   }
 
-  /// A process cannot get its priority back.
+  /// Lowers the reader's priority. A process cannot get its priority back.
   func lowerPriority(toNice nice: Int32) {
     setpriority(__priority_which_t(PRIO_PROCESS.rawValue), id_t(child.pid), nice)
   }
@@ -101,7 +101,7 @@ final class ReaderProcess: @unchecked Sendable {
     try socket.send(job.request, bulk: file)
   }
 
-  /// Returns false if the reply has not begun within this processor time.
+  /// Waits for the reply to begin. Returns false if it has not begun within this processor time.
   func waitForReply(seconds: Double) throws -> Bool {
     while !socket.isReadable {
       try checkLimits()

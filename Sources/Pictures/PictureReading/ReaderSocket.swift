@@ -12,12 +12,14 @@ struct ReaderSocket {
   }
 
   let descriptor: Int32
-  /// Runs when a transfer is incomplete, also after a timeout of the socket. An error ends it.
+  /// A function that runs while a transfer is incomplete, also after a timeout of the socket. An
+  /// error ends the transfer.
   var whileWaiting: () throws -> Void = {}
 
-  /// More than 64 canvases with their outputs.
+  /// The size limit of a message: more than 64 canvases with their outputs.
   private static let maximumMessageBytes = 2 << 20
-  /// A smaller bulk is copied behind its message, so that the other process wakes only once.
+  /// The size below which a bulk is copied behind its message, so that the other process wakes only
+  /// once.
   private static let joinedBytes = 64 << 10
 
   func send(_ message: some WireMessage, bulk: [UInt8] = []) throws {

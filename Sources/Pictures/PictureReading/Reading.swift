@@ -4,44 +4,52 @@ import Messages
 import RPC
 import Similarity
 
-/// What a reader has found in a file. All values are checked, because the file may have taken over
-/// the reader.
+/// The result of a confined reader's job on a file. All values are checked, because the file may
+/// have taken over the reader.
 public struct Reading: Sendable {
+  /// One decoded frame of a file, with what the job has computed from it.
   public struct Picture: Sendable {
     public fileprivate(set) var frame: UInt32
-    /// With square pixels.
+    /// The size of the picture after its pixels were made square.
     public let size: (width: Int, height: Int)
     public let storedSize: (width: UInt32, height: UInt32)
     public let bitsPerSample: UInt8
     public let exclusion: Exclusion?
-    /// Missing if the job has no model, and for an excluded frame of the choice `indexed`.
+    /// The picture's hash code and descriptor. It is nil if the ``ReadJob`` has no hash network. It
+    /// is also nil for a frame that is excluded from searches, if the job decodes the frames to
+    /// index (`FrameChoice.indexed`).
     public fileprivate(set) var description: PictureDescription?
-    /// Empty unless the job has asked for it.
+    /// The picture as the encoder's input, in the shape [3][side][side]. Empty unless the job has
+    /// asked for it.
     public fileprivate(set) var encoderInput: [UInt8] = []
   }
 
   /// The frames that could be decoded, in ascending order.
   public private(set) var pictures: [Picture] = []
-  /// Invariant: not nil if there are no pictures.
+  /// The reason why the file or one of its frames cannot be decoded, or nil. Invariant: it is not
+  /// nil if the job has asked for pictures and ``pictures`` is empty.
   public private(set) var failure: Unreadable?
-  /// 0 if it is not known.
+  /// The number of frames in the file, or 0 if it is not known.
   public private(set) var frameCount: UInt32 = 0
-  /// Nil unless the header says that the file is no case.
+  /// The reason in the file's header why searches must not return its pictures, or nil.
   public private(set) var exclusion: Exclusion?
-  /// Nil unless all frames of a DICOM object were decoded.
+  /// A digest of the pixels of all frames, under the key that was given to ``ReadJob/keyed(by:)``.
+  /// It is nil unless all frames of a DICOM file were decoded.
   public private(set) var pixelDigest: [UInt8]?
   public private(set) var preview: ShownImage?
-  /// Of the preview. Its numbers are finite.
+  /// What a viewer needs to display the preview: its window, rescale, directions and size. Its
+  /// numbers are finite.
   public private(set) var display = FrameDisplay()
-  /// 0 if it is not known.
+  /// The distance between neighbouring frames, or 0 if it is not known.
   public private(set) var frameSpacingMicrometres: UInt32 = 0
-  /// The file is cut off, violates its format, or crashes the decoder.
+  /// Whether the file is cut off, violates its format, or crashes the decoder.
   public private(set) var isDamaged = false
-  /// The text of a PDF in a DICOM file.
+  /// The text of the PDF that a DICOM file encapsulates, if it has one.
   public private(set) var documentText: String?
-  /// The only result of a job for samples.
+  /// The decompressed samples of the requested DICOM frames. They are the only result of a job for
+  /// samples, and empty for other jobs.
   public private(set) var samples: [UInt8] = []
-  /// The only result of a job for the encoder.
+  /// The encoder's output, which is the only result of a job for the encoder.
   private(set) var tokens: [Float] = []
 
   public init(_ failure: Unreadable) { (self.failure, isDamaged) = (failure, failure == .crashed) }
@@ -52,9 +60,10 @@ public struct Reading: Sendable {
       ? .damaged("\(ImageError.empty)") : .noPicture("\(ImageError.unrecognisedFormat)")
   }
 
-  /// Does a job frame by frame, for a file that is too large for a reader.
+  /// Runs a job frame by frame and merges the results, for a file that is too large for a reader.
   ///
-  /// - Parameter read: gets a frame and the job for its excerpt.
+  /// - Parameter read: a function that gets the index of a frame, and runs the given job on an
+  ///   excerpt of the file with that frame.
   public init(
     of job: ReadJob, frameCount count: Int, read: (Int, ReadJob) async throws -> Reading
   ) async throws {
@@ -77,7 +86,7 @@ public struct Reading: Sendable {
     if pictures.isEmpty, failure == nil { failure = .crashed }
   }
 
-  /// The first picture. Throws if the file has none.
+  /// The first decoded picture of the file. Throws the reading's failure if there is none.
   public var picture: Picture {
     get throws(Unreadable) {
       guard let first = pictures.first else { throw failure ?? .crashed }
@@ -126,7 +135,7 @@ public struct Reading: Sendable {
 }
 
 extension FrameDisplay {
-  /// Without the parts that no viewer can use.
+  /// A copy without the parts that no viewer can use.
   fileprivate var checked: FrameDisplay {
     var result = self
     let numbers = [slope, intercept, windowCenter, windowWidth].map(Double.init(bitPattern:))
@@ -141,7 +150,7 @@ extension FrameDisplay {
   }
 }
 
-/// The verdict on a file whose pictures cannot be read. Another attempt would end in the same way.
+/// The error that a file's pictures cannot be read. Another attempt would end in the same way.
 public enum Unreadable: Error, Equatable, Sendable, CustomStringConvertible {
   case noPicture(String)
   /// The decoder has refused the file.
@@ -167,7 +176,7 @@ extension Unreadable: RPCErrorConvertible {
 }
 
 extension ReaderReply {
-  /// Short and printable, for messages and logs.
+  /// The reply's failure as a short and printable text, for messages and logs.
   var failureText: String {
     String(
       decoding: failure.utf8.prefix(200).map { (32..<127).contains($0) ? $0 : 63 }, as: UTF8.self)

@@ -20,7 +20,8 @@ enum CodeQuota {
   private static let certainFrom: Int8 = 30
   private static let uncertainBits = 2
   private static let places = 20
-  /// Stored pictures are of one kind if their e, divided by the spread, is below this.
+  /// The limit below which stored pictures are of one kind: their embeddings' distance, divided by
+  /// the spread.
   private static let sameKindBelow = 3 * Likeness.nothingAlikeFrom
 
   /// Whether the network is certain about three quarters of the pictures, and tells classes apart.
@@ -47,7 +48,8 @@ enum CodeQuota {
       ? kind : []
   }
 
-  /// The n-th result gets the code of the n-th nearest of the kind by descriptors.
+  /// Returns the first results. The n-th one has the code of the n-th nearest picture of the kind
+  /// by descriptors.
   /// - Parameter sorted: pictures, the nearest first. They include the kind.
   static func first(of sorted: [Match], like kind: [Match], _ unit: ResultUnit) -> [Match] {
     var rest = sorted.filter { !$0.isPostponed }

@@ -2,9 +2,11 @@ import Glibc
 
 /// The content-based descriptor of a picture: 64 signed bytes (docs/formats/descriptor.md).
 public struct Descriptor: Sendable, Equatable {
-  /// Bytes for the thumbnail; see ``ThumbnailMap``.
+  /// The number of a descriptor's bytes that describe the picture's appearance. They come from its
+  /// thumbnail; see ``ThumbnailMap``.
   public static let appearanceBytes = 48
-  /// Bytes from the outputs of the hash network.
+  /// The number of a descriptor's bytes that describe the picture's content. They come from the
+  /// outputs of the hash network.
   public static let contentBytes = 16
   public static let byteCount = appearanceBytes + contentBytes
 
@@ -14,12 +16,13 @@ public struct Descriptor: Sendable, Equatable {
   /// millions of descriptors would need as many allocations.
   private let parts: (Part, Part, Part, Part)
 
-  /// Values from -127 to 127, starting with the appearance.
+  /// The descriptor's 64 values from -127 to 127: first the appearance, then the content.
   public var values: [Int8] { withValues { Array($0) } }
 
   private init(parts: (Part, Part, Part, Part)) { self.parts = parts }
 
-  /// Nil unless there are 64 values, and none of them is -128.
+  /// Creates a descriptor from its values. Returns nil unless there are 64, and none of them is
+  /// -128.
   public init?(_ values: [Int8]) {
     guard values.count == Self.byteCount, let parts = values.withUnsafeBytes(Self.parts) else {
       return nil
@@ -27,11 +30,12 @@ public struct Descriptor: Sendable, Equatable {
     self.parts = parts
   }
 
-  /// The content part, from the outputs of the hash network before sign: 48 tanh f for the first 16
-  /// outputs, rounded half to even. Missing outputs give 0.
+  /// Computes the last 16 values of a descriptor, which describe the picture's content, from the
+  /// real-valued outputs of the hash network. Each of the first 16 outputs f gives 48 * tanh(f),
+  /// rounded half to even. Missing outputs give 0.
   ///
-  /// All networks of a code space are trained with the same codewords, so their descriptors can be
-  /// compared.
+  /// All networks of a code space are trained with the same target codes, so their descriptors can
+  /// be compared.
   public static func content(ofOutputs outputs: [Float]) -> [Int8] {
     (0..<contentBytes).map { at in
       // A damaged network may return NaN.
@@ -50,7 +54,8 @@ public struct Descriptor: Sendable, Equatable {
     self = descriptor
   }
 
-  /// Reads the first 64 bytes of a decrypted descriptor. Nil if there are fewer, or if one is 0x80.
+  /// Creates a descriptor from the first 64 decrypted bytes. Returns nil if there are fewer, or if
+  /// one is 0x80.
   public init?(bytes: [UInt8]) {
     guard bytes.count >= Self.byteCount, let parts = bytes.withUnsafeBytes(Self.parts) else {
       return nil
@@ -73,16 +78,16 @@ public struct Descriptor: Sendable, Equatable {
 
   public static func == (left: Descriptor, right: Descriptor) -> Bool { left.parts == right.parts }
 
-  /// The same appearance, with 0 as content.
+  /// A copy of the descriptor whose content part is 0, so that only the appearance counts.
   public var withoutContent: Descriptor {
     Descriptor(parts: (parts.0, parts.1, parts.2, Part()))
   }
 
-  /// The bytes to encrypt.
+  /// The descriptor's 64 values as unsigned bytes, as they are encrypted.
   public var bytes: [UInt8] { values.map { UInt8(bitPattern: $0) } }
 
-  /// The distance between two pictures: a + min(b, 2a), where a is the squared Euclidean distance
-  /// of the appearance and b that of the content.
+  /// Returns the distance between two pictures: a + min(b, 2a), where a is the squared Euclidean
+  /// distance of the appearance and b that of the content.
   ///
   /// The content distinguishes similar pictures with different diagnoses. It can at most triple the
   /// distance, so a modified copy of a picture stays close even if the network misclassifies it.

@@ -1,12 +1,16 @@
-/// A query picture: its appearance in several views, and its content.
+/// The descriptor of a query picture, with its appearance in several views: slightly rotated,
+/// scaled, shifted or mirrored.
 public struct DescriptorQuery: Sendable {
-  /// [view][48]. The first view is the unchanged picture.
+  /// The appearance in each view, as [view][48]. The first view is the unchanged picture.
   let views: [Int8]
   let content: [Int8]
 
   var viewCount: Int { views.count / Descriptor.appearanceBytes }
 
-  /// The unchanged view and the mirrored one. All others are near the first.
+  /// The first 48 descriptor values, which describe the appearance, of the unchanged query picture
+  /// and of its mirror image. A query that was made from a single descriptor has only the former.
+  /// The query's rotated, scaled and shifted variants are left out, because they are near the
+  /// unchanged picture.
   package var distantViews: [ArraySlice<Int8>] {
     let size = Descriptor.appearanceBytes
     return [views.prefix(size)] + (viewCount > 1 ? [views.suffix(size)] : [])
@@ -26,14 +30,17 @@ public struct DescriptorQuery: Sendable {
     return chosen.flatMap { $0.values.prefix(size) }
   }
 
-  /// The descriptor of the unchanged picture.
+  /// The descriptor of the query's picture without rotation, scaling or shift.
   public var descriptor: Descriptor {
     Descriptor(appearance: views[..<Descriptor.appearanceBytes], content: content)
   }
 
+  /// Creates a query from a picture. It computes the appearance part of the descriptor for the
+  /// picture itself, and for slightly rotated, scaled, shifted and mirrored variants (views).
+  ///
   /// - Parameters:
-  ///   - canvas: 128 x 128 values from 0 to 1.
-  ///   - content: the content part of the descriptor.
+  ///   - canvas: the picture as 128 x 128 values from 0 to 1.
+  ///   - content: the descriptor's last 16 values, from ``Descriptor/content(ofOutputs:)``.
   public init(canvas: [Float], content: [Int8]) {
     let map = ThumbnailMap.format
     self.content = content
@@ -54,14 +61,17 @@ public struct DescriptorQuery: Sendable {
     self.views = views
   }
 
-  /// Creates a query with all views of the picture.
+  /// Creates a query from a described picture, with its rotated, scaled, shifted and mirrored
+  /// views.
   public init(_ description: PictureDescription) {
     self.init(
       canvas: description.canvas.fractions,
       content: Array(description.descriptor.values[Descriptor.appearanceBytes...]))
   }
 
-  /// The distance of the view that fits best.
+  /// Returns the distance between the query and a stored descriptor: the least
+  /// ``Descriptor/distance(to:)`` over the query picture and its rotated, scaled, shifted and
+  /// mirrored variants.
   public func distance(to other: Descriptor) -> Int {
     (0..<viewCount).reduce(.max) { least, view in
       let first = view * Descriptor.appearanceBytes
@@ -71,7 +81,8 @@ public struct DescriptorQuery: Sendable {
     }
   }
 
-  /// Creates a query with one view, for a picture of which only the descriptor is known.
+  /// Creates a query without rotated or shifted views, for a picture of which only the descriptor
+  /// is known.
   public init(_ descriptor: Descriptor) { self.init(descriptor, otherViews: []) }
 
   package init(_ descriptor: Descriptor, otherViews: [Descriptor]) {

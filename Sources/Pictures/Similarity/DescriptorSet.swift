@@ -1,23 +1,25 @@
 import Base
 import CKernels
 
-/// Descriptors and embeddings in memory, arranged for a fast linear ``Search``.
+/// The descriptors and embeddings of stored pictures in memory, arranged for a fast linear
+/// ``Search``.
 ///
-/// This is a value. A search uses a copy while ``DescriptorTable`` changes the original; the change
-/// copies only one chunk.
+/// The set is a value, and keeps its pictures in chunks. A search uses a copy while
+/// ``DescriptorTable`` changes the original; the change copies only the chunk that it affects.
 public struct DescriptorSet: Sendable {
-  /// A picture of a stored object.
+  /// A picture of a stored object, with its descriptor, its patient and its embedding.
   public struct Entry: Sendable, Equatable {
     public var object: ObjectID
-    /// The number of the file in its object.
+    /// The number of the picture's file in its object.
     public var file: UInt16
     /// Index of the frame in the file, starting from 0.
     public var frame: UInt32
     public var descriptor: Descriptor
-    /// Equal for all pictures of a patient.
+    /// A number that stands for the picture's patient, and is equal for all that patient's
+    /// pictures.
     public var patient: UInt64
     public var place: SeriesPlace
-    /// Nil unless it is a key slice that the encoder has seen.
+    /// The picture's embedding, or nil unless it is a key slice that the encoder has processed.
     public var embedding: Embedding?
 
     public init(
@@ -35,7 +37,8 @@ public struct DescriptorSet: Sendable {
   }
 
   struct Chunk: Sendable {
-    /// [block][pair of values][descriptor][2], the layout of `sfmedir_descriptor_distances`.
+    /// The descriptors as [block][pair of values][descriptor][2], the layout of
+    /// `sfmedir_descriptor_distances`.
     var values = [Int8](repeating: 0, count: entryCount * Descriptor.byteCount)
     var objects: [ObjectID] = []
     var files: [UInt16] = []
@@ -111,6 +114,8 @@ public struct DescriptorSet: Sendable {
       places.removeLast()
     }
 
+    /// Writes the distance from the query to each descriptor of the chunk.
+    ///
     /// - Parameter distances: memory for ``entryCount`` values.
     func distances(to query: DescriptorQuery, into distances: UnsafeMutablePointer<UInt32>) {
       let blocks = (objects.count + Self.block - 1) / Self.block
@@ -120,7 +125,7 @@ public struct DescriptorSet: Sendable {
   }
 
   var chunks: [Chunk] = []
-  /// Number of pictures.
+  /// The number of pictures in the set.
   public internal(set) var count = 0
 
   var embeddedCount: Int { chunks.reduce(0) { $0 + $1.embeddings.count } }

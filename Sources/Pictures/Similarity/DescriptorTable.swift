@@ -4,14 +4,14 @@ import Base
 public struct DescriptorTable: Sendable {
   public typealias Entry = DescriptorSet.Entry
 
-  /// The pictures for a search.
+  /// All pictures of the table, in the form that a search takes.
   public private(set) var pictures = DescriptorSet()
   /// The first position of each object. `nexts` contains the next position of the same object.
   private var firsts: [ObjectID: UInt32] = [:]
   private var nexts: [UInt32] = []
   private static let none = UInt32.max
 
-  /// Limits the memory to about 20 GiB.
+  /// The most pictures in the table, which limits its memory to about 20 GiB.
   public static let maximumCount = 1 << 27
 
   public init() {}
@@ -20,7 +20,7 @@ public struct DescriptorTable: Sendable {
 
   public func contains(_ object: ObjectID) -> Bool { firsts[object] != nil }
 
-  /// The pictures of an object, in no order.
+  /// Returns the pictures of an object, in no particular order.
   public func entries(of object: ObjectID) -> [Entry] {
     guard let first = firsts[object] else { return [] }
     return sequence(first: first) { nexts[Int($0)] == Self.none ? nil : nexts[Int($0)] }.map {
@@ -28,7 +28,7 @@ public struct DescriptorTable: Sendable {
     }
   }
 
-  /// Adds a picture. If the pictures of an object change, remove the object first.
+  /// Adds a picture to the table. If the pictures of an object change, remove the object first.
   public mutating func insert(_ entry: Entry) {
     precondition(pictures.count < Self.maximumCount, "\(pictures.count) pictures")
     let position = UInt32(pictures.count)

@@ -7,19 +7,21 @@ struct Distances {
     case descriptors
     case fused
     case embeddedByDescriptors
-    /// Of a series that has key slices, only copies of the query.
+    /// The pictures without an embedding. Of a series that has key slices, only copies of the query
+    /// count.
     case withoutEmbedding
   }
 
-  /// p up to ``largest``, or ``excluded``.
+  /// The distance p of each descriptor, up to ``largest``, or ``excluded``.
   let descriptors: [UInt32]
-  /// e, or infinity if the picture is excluded or has no embedding. Empty without an encoder.
+  /// The distance e of each embedding, or infinity if the picture is excluded or has none. Empty
+  /// without an encoder.
   let embeddings: [Float]
   let scope: SearchScope
   let spread: Float
-  /// 1, or 0 if the encoder ranks alone.
+  /// The weight of the descriptors: 1, or 0 if the encoder ranks alone.
   var descriptorWeight: Float
-  /// Nil if all pictures have an embedding.
+  /// The series that have an embedded picture, or nil if all pictures have an embedding.
   var embeddedSeries: SeriesSet?
   private let owner: (Int) -> Owner
 

@@ -1,8 +1,8 @@
 import CKernels
 import ImageEncoder
 
-/// What a pretrained encoder sees in a picture: 768 signed bytes, of which only the direction
-/// counts (docs/formats/encoder.md).
+/// The vector that a pretrained encoder computes for a picture: 768 signed bytes, of which only the
+/// direction counts (docs/formats/encoder.md).
 public struct Embedding: Sendable, Equatable {
   public static let count = Int(SFMEDIR_EMBEDDING_VALUES)
 
@@ -10,7 +10,7 @@ public struct Embedding: Sendable, Equatable {
   /// The reciprocal of the length of ``values``.
   let scale: Float
 
-  /// Nil unless there are 768 bytes, and not all are 0.
+  /// Creates an embedding from its bytes. Returns nil unless there are 768, and not all are 0.
   public init?(bytes: [UInt8]) {
     self.init(values: bytes.withUnsafeBytes { Array($0.bindMemory(to: Int8.self)) })
   }
@@ -27,10 +27,10 @@ public struct Embedding: Sendable, Equatable {
 
   public var bytes: [UInt8] { values.withUnsafeBytes(Array.init) }
 
-  /// The values, scaled to length 1.
+  /// The embedding as a vector of length 1.
   public var unit: [Float] { values.map { Float($0) * scale } }
 
-  /// The same for many: [embedding][768].
+  /// Returns many embeddings as vectors of length 1, in the shape [embedding][768].
   static func units(of embeddings: [Embedding]) -> [Float] {
     [Float](unsafeUninitializedCapacity: max(1, embeddings.count * count)) { rows, written in
       for embedding in embeddings {
@@ -43,7 +43,7 @@ public struct Embedding: Sendable, Equatable {
     }
   }
 
-  /// e = 2 - 2 cos, from 0 to 4.
+  /// Returns the distance e between two embeddings: 2 - 2 times their cosine, from 0 to 4.
   public func distance(to other: Embedding) -> Float {
     var product: Int32 = 0
     sfmedir_embedding_products(values, 1, other.values, &product)
@@ -54,25 +54,31 @@ public struct Embedding: Sendable, Equatable {
 /// The output of the encoder for one picture.
 public struct EncodedPicture: Sendable {
   public let embedding: Embedding
-  /// The class token and the mean of the patches, each of length 1 / sqrt 2: [2 width].
+  /// The floating-point vector from which the embedding's 768 bytes are computed. It joins two
+  /// outputs of the vision transformer, each scaled to the length 1 / sqrt 2: the class token and
+  /// the mean of the patch tokens. Without a class token it is only that mean, with the length 1.
   package let vector: [Float]
   /// Patches along a side.
   let grid: Int
   private let width: Int
-  /// [1 + patches][width]
+  /// The tokens, in the shape [1 + patches][width].
   private let tokens: [Float]
-  /// The mean of the patch tokens.
+  /// The mean of the encoder's output tokens for the picture's patches.
   package let mean: [Float]
 
-  /// Whether its parts can be told apart.
+  /// Whether the encoder has given an output for each of several patches (small squares) of the
+  /// picture, so that regions of the picture can be compared.
   public var hasPatches: Bool { grid > 1 }
 
   public init?(tokens: [Float], _ configuration: EncoderConfiguration) {
     self.init(tokens: tokens, width: configuration.width)
   }
 
-  /// Nil unless the tokens have the sizes of a square picture, and are finite.
-  /// - Parameter hasClassToken: otherwise the embedding is the mean of the patches.
+  /// Computes the embedding from the output tokens of a vision transformer: one vector of `width`
+  /// values for each patch of the picture. Returns nil unless the patches form a square grid, all
+  /// values are below 1e8 in magnitude, and the embedding is not all zeros.
+  /// - Parameter hasClassToken: whether a class token, which stands for the whole picture, comes
+  ///   before the patches. Without one, the embedding is the mean of the patches.
   public init?(tokens given: [Float], width: Int, hasClassToken: Bool = true) {
     let tokens = hasClassToken ? given : repeatElement(0, count: width) + given
     let grid = Int(Double(max(0, tokens.count / width - 1)).squareRoot())
@@ -128,15 +134,17 @@ extension [Float] {
     return map { $0 / length }
   }
 
-  /// Pads with zeros, or adds the surplus to the first values with fixed random signs. That keeps
-  /// distances nearly as they are (a count sketch; Charikar et al., 2002).
+  /// Returns this vector, brought to `size` values. A shorter vector is padded with zeros. In a
+  /// longer one, each further value is added to the value at its index modulo `size`, with a fixed
+  /// pseudo-random sign. That keeps distances nearly as they are (a count sketch; Charikar et al.,
+  /// 2002).
   package func folded(to size: Int) -> [Float] {
     var folded = [Float](repeating: 0, count: size)
     for (at, value) in enumerated() { folded[at % size] += Self.sign(at, size) * value }
     return folded
   }
 
-  /// The transpose of ``folded(to:)``.
+  /// Expands a folded vector to `size` values, by the transpose of the linear map ``folded(to:)``.
   package func unfolded(to size: Int) -> [Float] {
     (0..<size).map { Self.sign($0, count) * self[$0 % count] }
   }

@@ -2,7 +2,7 @@ import CKernels
 
 /// The embeddings of the entries of one chunk, without gaps, because most slices have none.
 struct EmbeddingRows: Sendable {
-  /// [row][768]
+  /// The embeddings, in the shape [row][768].
   private var values: [Int8] = []
   private var scales: [Float] = []
   /// Invariant: `entries[rows[entry]] == entry` for each entry that has a row.

@@ -2,19 +2,22 @@ import Glibc
 import ImageEncoder
 import Imaging
 
-/// Measures an encoder on synthetic pictures. So the limits of likeness fit encoders that put
-/// pictures closer together or further apart than the standard one.
+/// Measures an encoder's spread: the mean distance between its embeddings of synthetic pictures,
+/// relative to that of the standard encoder, facebook/dinov2-small. Distances between embeddings
+/// are divided by the spread, so that the limits of ``Likeness`` fit other encoders too.
 public enum EncoderCalibration {
   public static let pictures = 0..<6
-  /// The mean distance of the pictures for facebook/dinov2-small.
+  /// The mean distance between the test pictures' embeddings for facebook/dinov2-small.
   private static let standardDistance = 0.084
 
-  /// Returns [3][side][side].
+  /// Returns a synthetic test picture as an encoder's input: 8-bit samples in the shape
+  /// [3][side][side].
   public static func input(_ index: Int, side: Int) -> [UInt8] {
     ShownImage(Phantom.slice(seed: 1, index: index, side: 128).image).fitted(side: side)
   }
 
-  /// The mean distance of the pictures' embeddings, relative to the standard encoder.
+  /// Returns an encoder's spread: the mean distance between its embeddings of the test pictures,
+  /// relative to that of the standard encoder. Throws if they are nearly equal.
   public static func spread(of embeddings: [Embedding]) throws(EncoderError) -> Double {
     let sum = embeddings.reduce(0) { sum, one in
       embeddings.reduce(sum) { $0 + Double(one.distance(to: $1)) }
@@ -27,7 +30,8 @@ public enum EncoderCalibration {
 }
 
 extension EncoderModel {
-  /// The same network with its measured spread.
+  /// Returns the same encoder with its spread, the scale of its distances, measured on synthetic
+  /// pictures.
   public func calibrated() throws(EncoderError) -> EncoderModel {
     let network = VisionTransformer(self)
     let embeddings = try EncoderCalibration.pictures.map { index throws(EncoderError) in

@@ -1,8 +1,9 @@
 import COpenBLAS
 
-/// Relevance feedback: a ridge regression to 1 for the query and the liked examples, and to 0 for
-/// the others (docs/design/search.md#examples).
+/// Reorders results by relevance feedback: a ridge regression to 1 for the query and the examples
+/// that a person likes, and to 0 for the other examples (docs/design/search.md#examples).
 public struct Feedback {
+  /// A picture that a person has marked as relevant or as irrelevant for a query.
   public struct Example: Sendable {
     let descriptor: Descriptor
     public let embedding: Embedding?
@@ -15,20 +16,23 @@ public struct Feedback {
     }
   }
 
-  /// The first is the query. If that has no embedding, descriptors are compared.
+  /// The query, followed by the examples. If the query has no embedding, descriptors are compared.
   let examples: [Example]
 
   public static let maximumExamples = 50
   private static let ridge = 0.3
-  /// Gives a certain code half the length of an embedding, so that its class counts too.
+  /// The weight that gives a certain code half the length of an embedding, so that its class counts
+  /// too.
   private static let contentWeight: Float = 0.5 / 192
 
-  /// The examples whose neighbours are candidates too. Each costs a scan.
+  /// Returns the last four of the examples that a person has marked as relevant. A search adds the
+  /// stored pictures near these examples to its candidates, which costs a scan of all pictures for
+  /// each example.
   public static func scanned(among examples: [Example]) -> [Example] {
     examples.filter(\.isLiked).suffix(4)
   }
 
-  /// A higher score is better.
+  /// Returns a score for each candidate. A higher score is better.
   func scores(of candidates: [DescriptorSet.Entry]) -> [Float] {
     let main = examples[0].embedding == nil ? Descriptor.byteCount : Embedding.count
     let size = main + Descriptor.contentBytes

@@ -3,7 +3,7 @@ import DeepHash
 import Glibc
 import Imaging
 
-/// Why a file cannot be used as the hash model.
+/// An error that says why a file cannot be used as the hash model.
 public enum HashModelError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The file does not exist, is not a regular file, is too large, or cannot be read.
   case unreadable(path: String, reason: String)
@@ -26,18 +26,19 @@ public struct PictureDescription: Sendable {
   public let descriptor: Descriptor
   /// Whether the picture is almost uniform. Such pictures all look alike.
   public let isNearlyConstant: Bool
-  /// The canvas from which the other values were computed.
+  /// The picture fitted into a square of 128 pixels, from which its code and descriptor were
+  /// computed.
   public let canvas: GrayImage
 }
 
 /// The network that computes the hash code and the content part of the descriptor.
 public struct HashModel: Sendable {
-  /// SHA-256 of the model file in hexadecimal.
+  /// The model's version: the SHA-256 of its file in hexadecimal.
   public let version: String
-  /// Codes and descriptors of one code space can be compared, even if different networks made them.
-  /// A model without a code space gets one of its own.
+  /// The name of the model's code space. Codes and descriptors of one code space can be compared,
+  /// even if different networks made them. A model without a code space gets one of its own.
   public let codeSpace: String
-  /// The model file, for the readers.
+  /// The bytes of the model file, which the daemon sends to its confined readers.
   package let file: [UInt8]
   /// The processor time of the network for one picture on this machine, roughly.
   package let passSeconds: Double
@@ -47,21 +48,24 @@ public struct HashModel: Sendable {
 
   static let maximumFileBytes = 1 << 30
 
-  /// Length of the codes: 8, 16, 32 or 64.
+  /// The length of the model's hash codes: 8, 16, 32 or 64.
   public var codeBits: Int { network.configuration.bits }
 
-  /// Whether a picture's canvas gets the same code and descriptor as the picture itself.
+  /// Whether the model's input can be computed from the picture's standard square of 128 pixels,
+  /// its canvas. The canvas then gets the same code and descriptor as the picture itself.
   public var readsCanvas: Bool { ModelInput.canvasSide % side == 0 }
 
-  /// How a stored code names this model.
+  /// The number by which a stored code names this model: the first 8 bytes of its version.
   public var id: UInt64 { UInt64(version.prefix(16), radix: 16) ?? 0 }
 
-  /// Reads a safetensors file. Blocks the calling thread.
+  /// Reads and checks the hash model in a safetensors file. Blocks the calling thread.
   public init(path: String) throws(HashModelError) {
     try self.init(safetensors: try Self.read(path), name: path)
   }
 
-  /// - Parameter name: name of the file in error messages.
+  /// Loads the hash model from the bytes of a safetensors file, and checks that it suits searches.
+  ///
+  /// - Parameter name: the name of the file in error messages.
   public init(safetensors bytes: [UInt8], name: String) throws(HashModelError) {
     do throws(NetworkError) {
       network = try HashNetwork(safetensors: bytes)
@@ -98,7 +102,8 @@ public struct HashModel: Sendable {
     codeSpace = metadata[ModelField.codeSpace] ?? "model-\(version.prefix(16))"
   }
 
-  /// Computes code and descriptor. This runs the network, so do not call it on an event loop.
+  /// Computes a picture's hash code and descriptor. This runs the network, so do not call it on an
+  /// event loop.
   public func description(of image: GrayImage) -> PictureDescription {
     let fitted = FittedPicture(image)
     return description(
@@ -106,7 +111,8 @@ public struct HashModel: Sendable {
       isNearlyConstant: fitted.isNearlyConstant)
   }
 
-  /// Computes the same from a canvas and the network's outputs for it.
+  /// Computes a picture's hash code and descriptor from its fitted square and the network's outputs
+  /// for it.
   package func description(canvas: GrayImage, outputs: [Float], isNearlyConstant: Bool)
     -> PictureDescription
   {
@@ -120,13 +126,14 @@ public struct HashModel: Sendable {
       isNearlyConstant: isNearlyConstant, canvas: canvas)
   }
 
-  /// Computes the same, and the query for a search.
+  /// Computes a picture's hash code and descriptor, and the query that searches for it.
   public func query(for image: GrayImage) -> (PictureDescription, DescriptorQuery) {
     let description = description(of: image)
     return (description, DescriptorQuery(description))
   }
 
-  /// The outputs of the network before sign: [l].
+  /// Runs the hash network on a picture, and returns one output for each bit of the code, before
+  /// sign. `canvas` is the picture fitted into the standard square.
   package func outputs(of image: GrayImage, canvas: GrayImage) -> [Float] {
     // The default canvas is already fitted. A side that does not divide it needs its own canvas.
     let source = readsCanvas ? canvas : image

@@ -7,9 +7,12 @@ public enum Likeness: Sendable, CaseIterable {
   case alike
   case hardlyAlike
 
+  /// Classifies the similarity of two pictures by their distances.
+  ///
   /// - Parameters:
-  ///   - distance: between two descriptors.
-  ///   - embeddings: the distance of their embeddings, divided by the encoder's spread.
+  ///   - distance: the distance between their descriptors.
+  ///   - embeddings: the distance between their embeddings, divided by the scale of the encoder's
+  ///     distances (``EncoderCalibration/spread(of:)``), or nil to judge by descriptors alone.
   public init(distance: Int, embeddings: Float? = nil) {
     let (value, limits) = Self.measure(distance, embeddings)
     if distance < Self.sameDescriptorBelow, embeddings ?? 0 < Self.sameEmbeddingBelow {
@@ -19,15 +22,17 @@ public enum Likeness: Sendable, CaseIterable {
     }
   }
 
-  /// 100 for equal pictures, 0 from the median distance of different kinds on. Rounded down.
+  /// Returns the similarity as a percentage, rounded down: 100 for equal pictures, and 0 from the
+  /// median distance of different kinds on.
   static func percent(distance: Int, embeddings: Float? = nil) -> Int {
     let (value, limits) = measure(distance, embeddings)
     return max(0, Int(100 * (1 - value / limits.unrelated) + 0.001))
   }
 
-  /// If the nearest embedding is this far, nothing like the query is stored.
+  /// The distance of the nearest embedding from which on nothing like the query is stored.
   static let nothingAlikeFrom: Float = 0.08
-  /// A picture that was only encoded again is below both.
+  /// The distance of descriptors below which two pictures may be the same. A picture that was only
+  /// encoded again is below this limit and below ``sameEmbeddingBelow``.
   private static let sameDescriptorBelow = 20
   public static let sameEmbeddingBelow: Float = 0.01
 

@@ -1,30 +1,38 @@
 import Base
 
-/// A result of a search.
+/// A stored picture that a search has found, with its distances from the query.
 public struct Match: Sendable, Comparable {
   public let object: ObjectID
   public var file: UInt16 = 0
   public var frame: UInt32
   public let patient: UInt64
   public let series: UInt32
-  /// p, the distance of the descriptors.
+  /// The distance between the descriptors of this picture and of the query; see
+  /// ``DescriptorQuery/distance(to:)``. Formulas call it p.
   public let descriptorDistance: Int
-  /// e, divided by the encoder's spread. Nil if embeddings were not compared.
+  /// The distance between the embeddings of this picture and of the query, divided by the scale of
+  /// the encoder's distances (``EncoderCalibration/spread(of:)``). Formulas call it e. It is nil if
+  /// embeddings were not compared.
   public internal(set) var embeddingDistance: Float?
-  /// What the results are sorted by. Its scale depends on the search.
+  /// The value by which search results are sorted, the smallest first. Depending on the search, it
+  /// comes from descriptors, embeddings, both, or relevance feedback, so values of different
+  /// searches cannot be compared.
   public internal(set) var distance: Float
-  /// The scope has put it behind all others.
+  /// Whether the scope has put the picture behind all others.
   var isPostponed = false
   /// The hash network's class, if the picture has an embedding.
   var code: CodeQuota.Code?
-  /// Whether the picture is much nearer than the other patients, as a changed copy is.
+  /// Whether the picture is much nearer to the query than those of the other patients, as a changed
+  /// copy of the query is.
   public internal(set) var standsOut = false
 
-  /// Keep the product above 0 if one factor is 0, so that the other one still counts.
+  /// The offsets keep the fused distance above 0 if one factor is 0, so that the other still
+  /// counts.
   static var embeddingOffset: Float { 1e-5 }
   static var descriptorOffset: Float { 20 }
 
-  /// (e + 1e-5) sqrt(p + 20)
+  /// Combines the distance e of two embeddings and the distance p of two descriptors into one: (e +
+  /// 1e-5) sqrt(p + 20).
   @inline(__always) package static func fused(_ embedding: Float, _ descriptor: Float)
     -> Float
   {
@@ -35,15 +43,17 @@ public struct Match: Sendable, Comparable {
     Likeness(distance: descriptorDistance, embeddings: embeddingDistance)
   }
 
-  /// It is the query's picture, perhaps with another window, which only the encoder notices.
+  /// Whether this picture's descriptor is so near to the query's that both count as the same
+  /// picture. The embeddings are ignored, so the two may still differ in brightness and contrast
+  /// (their display window), which only the encoder notices.
   public var isCopy: Bool { Likeness(distance: descriptorDistance) == .samePicture }
 
-  /// Whether the picture probably shows another part of the body.
+  /// Whether the picture probably shows another part of the body than the query.
   public var isOfAnotherKind: Bool {
     isPostponed || embeddingDistance ?? 0 >= 2 * Likeness.nothingAlikeFrom
   }
 
-  /// 0 to 100.
+  /// The similarity between the picture and the query, from 0 to 100.
   public var percent: Int {
     Likeness.percent(distance: descriptorDistance, embeddings: embeddingDistance)
   }

@@ -1,16 +1,19 @@
 import Glibc
 
-/// The patch tokens of a picture in 8 x 8 cells, for the comparison of findings
-/// (docs/formats/encoder.md).
+/// A compact description of each cell of an 8 x 8 grid over a picture, by which regions of pictures
+/// are compared (docs/formats/encoder.md).
 ///
-/// A cell has the length and 256 signs of its difference from the whole picture. Signs need no
-/// fitted basis, so they work with every encoder.
+/// The encoder gives a vector (a token) for each small patch of the picture. For each cell, the
+/// mean vector of the whole picture is subtracted from that of the cell, and the difference is
+/// brought to 256 values. The cell stores 33 bytes: one for the Euclidean length of these values,
+/// and one bit for the sign of each. This reduction is not learned from data, so it works with
+/// every encoder.
 public struct PatchCells: Sendable, Equatable {
   static let side = 8
   static let signs = 256
   static let cellBytes = 1 + signs / 8
   public static let byteCount = side * side * cellBytes
-  /// A length is 2^((byte - 128) / 16).
+  /// The scale of a cell's first byte: its length is 2^((byte - 128) / 16).
   static let stepsPerDoubling: Float = 16
 
   public let bytes: [UInt8]

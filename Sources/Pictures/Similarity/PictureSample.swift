@@ -1,7 +1,7 @@
 /// A few thousand embedded pictures that are compared with one another, to calibrate the guard and
 /// to validate heads.
 struct PictureSample {
-  /// From one picture to all pictures.
+  /// The distances from one picture to all pictures.
   struct Distances {
     let descriptors: [Float]
     let embeddings: [Float]
@@ -10,7 +10,7 @@ struct PictureSample {
 
   private let patients: [UInt64]
   private let descriptors: [Descriptor]
-  /// [picture][768], of length 1.
+  /// The embeddings with the length 1, in the shape [picture][768].
   private let rows: [Float]
 
   init(_ pictures: [(embedding: Embedding, descriptor: Descriptor, patient: UInt64)]) {

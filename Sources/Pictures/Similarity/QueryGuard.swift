@@ -8,13 +8,16 @@ import Glibc
 enum QueryGuard {
   private static let results = 10
   private static let references = 64
-  /// With fewer patients nearly all are among the results, and there is nothing to calibrate with.
+  /// The fewest patients that the guard needs. With fewer, nearly all are among the results, and
+  /// there is nothing to calibrate with.
   private static let fewestPatients = 20
   /// The limit, in standard deviations above the mean of the stored pictures.
   private static let deviations: Float = 2.5
-  /// If stored pictures agree perfectly, a query still needs some room.
+  /// The lowest limit. If stored pictures agree perfectly, a query still needs some room.
   private static let leastLimit: Float = 0.2
 
+  /// Whether the query seems to be manipulated.
+  ///
   /// - Parameters:
   ///   - matches: the pictures of the sample, with their final distances from the query.
   static func objects(to matches: [Match], in sample: PictureSample, isFused: Bool) -> Bool {

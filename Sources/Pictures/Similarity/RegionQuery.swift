@@ -4,7 +4,7 @@ import Glibc
 public struct RegionQuery: Sendable {
   public typealias Size = (width: Int, height: Int)
 
-  /// In pixels of the picture.
+  /// A rectangle in a picture, in pixels.
   public struct Area: Sendable {
     public let (x, y, width, height): (Int, Int, Int, Int)
 
@@ -15,7 +15,7 @@ public struct RegionQuery: Sendable {
       self.height = height
     }
 
-    /// Whether it is not empty, and lies inside a picture of this size.
+    /// Whether the rectangle is not empty, and lies inside a picture of this size.
     public func fits(_ size: Size) -> Bool {
       (0..<size.width).contains(x) && (0..<size.height).contains(y) && width > 0 && height > 0
         && width <= size.width - x && height <= size.height - y
@@ -45,12 +45,17 @@ public struct RegionQuery: Sendable {
   /// The region as its stored cells would describe it.
   private var direction: [Float] = []
 
-  /// Whether looks can be compared, and not only the place and size of marked findings.
+  /// Whether the encoder has given an output for each patch (small square) of the query picture, so
+  /// that the appearance of regions can be compared. Otherwise the query's region can be compared
+  /// only by place and size, with boxes that people have drawn.
   public var hasPatches: Bool { !products.isEmpty }
 
-  /// The number of pictures, the nearest as a whole, whose regions are compared.
+  /// The number of pictures whose regions a search compares. They are the nearest ones as whole
+  /// pictures.
   public static let candidates = 1000
-  /// A marked finding at this distance has another look, and is several times larger or smaller.
+  /// The least result of ``distance(to:of:in:)`` at which a box that a person has drawn counts as
+  /// unrelated to the query's region. Such a box looks different, and is several times larger or
+  /// smaller.
   public static let unrelatedFrom: Float = 3.5
   /// The number of best cells whose mean is the score. A single cell often matches by chance.
   private static let matchedCells = 3
@@ -60,7 +65,8 @@ public struct RegionQuery: Sendable {
   /// The distance of a finding's look if its cells are missing: half of that of unrelated ones.
   private static let unknownLook: Float = 1
 
-  /// The area must fit the size.
+  /// Creates a query for a rectangle of a picture, given the picture's size and the encoder's
+  /// output for it. The rectangle must lie inside the picture.
   public init(_ area: Area, of size: Size, in picture: EncodedPicture?) {
     precondition(area.fits(size), "\(area) is not inside \(size)")
     bounds = Bounds(area, of: size)
@@ -73,7 +79,8 @@ public struct RegionQuery: Sendable {
     }
   }
 
-  /// The distance from a box that a person has drawn: by look, place and size.
+  /// Returns the distance between the query's region and a box that a person has drawn on another
+  /// picture, by appearance, place and size.
   public func distance(to area: Area, of size: Size, in cells: PatchCells?) -> Float {
     let other = Bounds(area, of: size)
     let geometry = [(bounds.across, other.across), (bounds.down, other.down)].map { own, marked in
@@ -87,8 +94,9 @@ public struct RegionQuery: Sendable {
     return geometry.reduce(2 - 2 * zip(look, direction).map(*).reduce(0, +), +)
   }
 
-  /// Orders candidates by their best cells at any place, and to a lesser degree by the whole
-  /// picture. It must have patches.
+  /// Sorts pictures by how well they contain the query's region, the best first. A picture's score
+  /// comes from the three cells of its 8 x 8 grid that match the region best, wherever they are,
+  /// and with half that weight from its distance as a whole picture. ``hasPatches`` must be true.
   public func sorted(_ candidates: [(match: Match, cells: PatchCells)]) -> [Match] {
     func standardized(_ values: [Float]) -> [Float] {
       let mean = values.reduce(0, +) / Float(max(1, values.count))
@@ -103,7 +111,9 @@ public struct RegionQuery: Sendable {
       .map { candidates[$0].match }
   }
 
-  /// A box of the region's size around the cell that matches best. It must have patches.
+  /// Returns the box in another picture that matches the query's region best. The box has about the
+  /// region's relative size, and lies around the best-matching cell of the picture's 8 x 8 grid.
+  /// `size` is that picture's size in pixels. ``hasPatches`` must be true.
   public func bestPart(of cells: PatchCells, in size: Size) -> Area {
     let scores = scores(cells)
     let best = scores.indices.max { scores[$0] < scores[$1] } ?? 0

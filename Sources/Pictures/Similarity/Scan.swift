@@ -2,7 +2,7 @@
 struct Scan {
   private let set: DescriptorSet
   private(set) var distances: Distances
-  /// The least e in the scope, divided by the spread.
+  /// The least distance of an embedding in the scope, divided by the spread.
   let nearestEmbedding: Float
 
   init(

@@ -1,15 +1,18 @@
 /// Ranks stored pictures by their descriptors and embeddings (docs/design/search.md).
 public struct Search: Sendable {
-  /// Which network decides the ranking.
+  /// The choice of the network that decides a ranking: the hash network, the encoder, or both.
   public enum Weighting: Sendable {
     case both
-    /// Labels have shown that the hash network knows the classes.
+    /// The descriptors decide the ranking, because labels have shown that the hash network knows
+    /// the classes.
     case descriptors
-    /// The site has chosen its own encoder. The descriptors would dilute what that knows.
+    /// The embeddings decide the ranking, because the site has chosen its own encoder. The
+    /// descriptors would dilute what that encoder knows.
     case embeddings
   }
 
-  /// The query's side of the encoder.
+  /// The query's embedding, with the scale of the encoder's distances (its spread), and the choice
+  /// whether embeddings, descriptors or both decide the ranking.
   public struct Encoded: Sendable {
     public let embedding: Embedding
     let spread: Float
@@ -26,14 +29,18 @@ public struct Search: Sendable {
     }
   }
 
+  /// The ranked pictures of a search, and how they were ranked.
   public struct Result: Sendable {
-    /// The best picture of each unit, the nearest first.
+    /// The best picture of each patient, series or picture that was found, the nearest first.
     public var matches: [Match]
-    /// False if the ranking is that of the descriptors.
+    /// Whether embeddings took part in the ranking. Otherwise it is that of the descriptors.
     public var usesEmbeddings = false
-    /// The guard has objected, so the ranking is that of the descriptors.
+    /// Whether the query picture seems to have been altered to mislead the encoder. The results are
+    /// then ranked by descriptors alone.
     public var mayBeManipulated = false
-    /// e of the nearest embedded picture, divided by the encoder's spread.
+    /// The distance from the query's embedding to the nearest stored one, divided by the scale of
+    /// the encoder's distances (``EncoderCalibration/spread(of:)``). It is nil if embeddings were
+    /// not compared.
     public var nearestEmbedding: Float?
     public var hasNothingAlike = false
   }
@@ -42,9 +49,9 @@ public struct Search: Sendable {
   private let query: DescriptorQuery
   private let scope: SearchScope
 
-  /// The guard and the examples see this many of the nearest pictures of each ranking.
+  /// The number of the nearest pictures of each ranking that the guard and the examples see.
   static let shortlist = 1024
-  /// The guard needs this many patients in each shortlist.
+  /// The number of patients that the guard needs in each shortlist.
   static let shortlistUnits = 32
 
   public init(
@@ -55,10 +62,12 @@ public struct Search: Sendable {
     self.scope = scope
   }
 
-  /// Scans all pictures, so do not call it on an event loop.
+  /// Returns up to `limit` pictures that are nearest to the query, and at most one of each patient
+  /// or series if `unit` says so. Scans all pictures, so do not call it on an event loop.
   /// - Parameters:
-  ///   - encoded: nil ranks by descriptors alone.
-  ///   - isGuarded: false is for a query that the guard has seen already.
+  ///   - encoded: the query's embedding, or nil to rank by descriptors alone.
+  ///   - isGuarded: whether to test if the query picture was altered to mislead the encoder. Pass
+  ///     false if an earlier search has tested this query.
   public func nearest(
     _ limit: Int, oneFor unit: ResultUnit, encoded: Encoded? = nil, isGuarded: Bool = true
   ) -> Result {
@@ -104,8 +113,13 @@ public struct Search: Sendable {
     return result
   }
 
-  /// Orders the pictures near the query and near its liked examples by a ``Feedback``.
-  /// - Parameter encoded: nil compares descriptors. Otherwise all examples need an embedding.
+  /// Ranks stored pictures by relevance ``Feedback``, from examples that a person has marked as
+  /// relevant or irrelevant. The candidates are the pictures near the query and near the last four
+  /// relevant examples. The result may have several pictures of one patient or series.
+  /// - Parameters:
+  ///   - units: the number of patients, series or pictures, as `unit` says, that the caller wants.
+  ///   - encoded: the query's embedding, or nil to compare descriptors. With an embedding, all
+  ///     examples need one too.
   public func refined(
     by examples: [Feedback.Example], units: Int, of unit: ResultUnit, encoded: Encoded?
   ) -> [Match] {
@@ -131,14 +145,15 @@ public struct Search: Sendable {
     }.sorted()
   }
 
-  /// A changed copy stands out from the second or the tenth patient (a ratio test; Lowe, 2004).
+  /// Returns the distance below which a picture counts as a changed copy: it stands out from the
+  /// second or the tenth patient (a ratio test; Lowe, 2004).
   private static func copyLimit(_ distances: [Float], in sample: PictureSample) -> Float {
     let nearest = sample.nearest(10, by: distances).map { distances[$0] }
     return nearest.count < 10 ? 0 : min(nearest[2], max(0.85 * nearest[1], 0.65 * nearest[9]))
   }
 
-  /// The encoder finds copies that the descriptors miss, so the two nearest patients stay first. An
-  /// attack on the encoder can choose no other patient.
+  /// Ranks by descriptors. The encoder finds copies that the descriptors miss, so the two nearest
+  /// patients stay first. An attack on the encoder can choose no other patient.
   private static func rankByDescriptors(_ matches: inout [Match], in sample: PictureSample) {
     let fused = matches.map { $0.isPostponed ? .infinity : $0.distance }
     let nearest = sample.nearest(3, by: fused)
@@ -152,7 +167,8 @@ public struct Search: Sendable {
     }
   }
 
-  /// A picture without an embedding gets the rank that its descriptor has among the embedded ones.
+  /// Merges two rankings. A picture without an embedding gets the rank that its descriptor has
+  /// among the embedded ones.
   private static func merged(_ others: [Match], into embedded: [Match]) -> [Match] {
     if others.isEmpty { return embedded.sorted() }
     let distances = embedded.map(\.distance).sorted()

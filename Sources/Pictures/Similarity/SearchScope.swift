@@ -1,8 +1,12 @@
-/// What the catalogue says about a picture. It chooses the meaning of all numbers.
+/// The properties of a picture by which a search filters, as numbers: its series, its anatomical
+/// plane (such as axial), and flags such as its region of the body. The catalogue assigns all these
+/// numbers.
 public struct SeriesPlace: Sendable, Equatable {
   public var series: UInt32
   public var plane: UInt8
-  /// Bits that may speak against the picture in a search.
+  /// Flags for properties of the picture, which the catalogue assigns: that it has no modality,
+  /// shows the head, or shows the body below the head. A ``SearchScope`` can rank pictures with
+  /// certain flags last.
   public var traits: UInt8
 
   public init(series: UInt32 = 0, plane: UInt8 = 0, traits: UInt8 = 0) {
@@ -10,7 +14,7 @@ public struct SeriesPlace: Sendable, Equatable {
   }
 }
 
-/// Numbers of series, with one bit for each number up to the largest.
+/// A set of series, by their numbers. It stores one bit for each number up to the largest.
 public struct SeriesSet: Sendable {
   private var words: [UInt64] = []
 
@@ -20,7 +24,7 @@ public struct SeriesSet: Sendable {
     insert(1 << UInt64(series % 64), asWord: Int(series / 64))
   }
 
-  /// Adds the numbers from 64 times `word` on that have a bit.
+  /// Adds up to 64 series at once: each set bit k of `bits` adds the number 64 * `word` + k.
   package mutating func insert(_ bits: UInt64, asWord word: Int) {
     if word >= words.count { words += repeatElement(0, count: word + 1 - words.count) }
     words[word] |= bits
@@ -48,7 +52,8 @@ public struct SeriesSet: Sendable {
     return common
   }
 
-  /// The lowest bit of each byte comes first.
+  /// The set as bytes with one bit for each number of a series. The lowest bit of each byte comes
+  /// first.
   package var bitmap: [UInt8] { words.map(\.littleEndian).withUnsafeBytes(Array.init) }
 
   public func contains(_ series: UInt32) -> Bool {
@@ -57,21 +62,26 @@ public struct SeriesSet: Sendable {
   }
 }
 
-/// The pictures that a search compares.
+/// The filter that decides which stored pictures a search compares.
 public struct SearchScope: Sendable {
   package let series: SeriesSet?
-  /// A bit for each plane.
+  /// The anatomical planes, such as axial, whose pictures the search compares. Bit n is set if
+  /// pictures whose ``SeriesPlace/plane`` is n are admitted.
   package let planes: UInt64
 
   private let doubted: UInt8
-  /// Left out, because they are those of a stored query.
+  /// The patient whose pictures the search leaves out, because the query is one of them.
   public var omittedPatient: UInt64?
+  /// The series whose pictures the search leaves out, because the query is one of them.
   public var omittedSeries: UInt32?
-  /// Without an embedding, a doubted picture must be this near to count.
+  /// The descriptors' distance from which on a doubted picture without an embedding comes last.
   private static let doubtedFrom: UInt32 = 30_000
 
-  /// Nil admits all series, or all planes.
-  /// - Parameter doubted: pictures with one of these traits come last if they are hardly alike.
+  /// Creates a filter that lets a search compare only the pictures of the given series and
+  /// anatomical planes. Nil admits all series, or all planes.
+  /// - Parameter doubted: a mask of the flags in ``SeriesPlace/traits``, such as that for another
+  ///   region of the body. A picture with one of these flags comes last if it is far from the
+  ///   query.
   public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, doubted: UInt8 = 0) {
     self.series = series
     self.planes = planes?.reduce(0) { $0 | 1 << UInt64($1) } ?? .max
@@ -97,16 +107,19 @@ public struct SearchScope: Sendable {
   }
 }
 
-/// What each result of a search stands for. The result is the best picture of it.
+/// What each result of a search stands for: a picture, a series or a patient. The result is the
+/// best picture of that unit.
 public enum ResultUnit: Sendable {
   case picture, series, patient
 
-  /// The patient or the series of a picture.
+  /// Returns the number of a picture's patient if the unit is `patient`, and otherwise that of its
+  /// series.
   public func name(of picture: Match) -> UInt64 {
     self == .patient ? picture.patient : UInt64(picture.series)
   }
 
-  /// The first picture of each unit, in the same order.
+  /// Returns the first picture of each patient or series, in the same order; at most `limit`. The
+  /// unit `picture` keeps every picture.
   public func first(_ limit: Int, of pictures: [Match]) -> [Match] {
     var seen: Set<UInt64> = []
     var first: [Match] = []

@@ -16,9 +16,9 @@ extension GrayImage {
   }
 }
 
-/// A picture as 16 x 16 values without brightness and contrast: mean 0, length 1.
+/// Reduces a picture to 16 x 16 values without brightness and contrast: mean 0, length 1.
 public enum Thumbnail {
-  /// Side of the canvas in pixels.
+  /// The side in pixels of the square picture from which a thumbnail is computed.
   public static let canvasSide = 128
   package static let side = 16
   public static let count = side * side
@@ -26,6 +26,8 @@ public enum Thumbnail {
   /// The side at which the views of a query are resampled. A larger one finds no more copies.
   static let viewSide = 32
 
+  /// Computes the 256 values of a picture's thumbnail.
+  ///
   /// - Parameter canvas: 128 x 128 or 32 x 32 values from 0 to 1, row by row.
   /// - Returns: the means of 16 x 16 blocks minus their mean, divided by their length + 1e-6.
   public static func values(of canvas: [Float]) -> [Float] {
@@ -36,7 +38,7 @@ public enum Thumbnail {
     return means.map { Float($0 / length) }
   }
 
-  /// The means of the blocks of a square.
+  /// Reduces a square picture to `side` x `side` values, each the mean of a block of pixels.
   package static func reduced(_ square: [Float], to side: Int) -> [Double] {
     let whole = Int(Double(square.count).squareRoot())
     precondition(
@@ -92,10 +94,10 @@ public enum Thumbnail {
 package struct QueryView: Sendable {
   package var degrees = 0.0
   package var scale = 1.0
-  /// In pixels of the canvas.
+  /// The shift of the picture to the right, in pixels of its square of 128.
   package var right = 0.0
   package var down = 0.0
-  /// Otherwise the surroundings of a shrunk picture are black.
+  /// Whether the edges are repeated around a shrunk picture. Otherwise its surroundings are black.
   var repeatsEdges = false
   var isMirrored = false
 
@@ -103,7 +105,8 @@ package struct QueryView: Sendable {
     (self.degrees, self.scale, self.right, self.down) = (degrees, scale, right, down)
   }
 
-  /// The matrix for `sfmedir_affine_view`, from new to old coordinates.
+  /// The change as the 2 x 3 affine matrix that `sfmedir_affine_view` takes, from new to old
+  /// coordinates.
   package var map: [Float] {
     let angle = degrees * .pi / 180
     let (cosine, sine) = (cos(angle) / scale, sin(angle) / scale)
@@ -114,7 +117,7 @@ package struct QueryView: Sendable {
     ]
   }
 
-  /// The first view is the unchanged picture.
+  /// All views of a query. The first is the unchanged picture.
   static let all: [QueryView] =
     [QueryView()]
     + [-4, 4, -8, 8].map { QueryView(degrees: $0) }
@@ -129,7 +132,7 @@ package struct QueryView: Sendable {
     + [0.92, 1.09].map { QueryView(scale: $0, down: 4) } + [QueryView(scale: 1.09, down: -4)]
     + forCroppedCopies + [mirrored]
 
-  /// It is slightly enlarged, so that a mirror image is never the same picture.
+  /// The mirrored view. It is slightly enlarged, so that a mirror image is never the same picture.
   private static let mirrored: QueryView = {
     var view = QueryView(scale: 1.03)
     view.isMirrored = true

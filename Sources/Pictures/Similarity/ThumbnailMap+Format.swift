@@ -1,8 +1,8 @@
 import CThumbnailMap
 
 extension ThumbnailMap {
-  /// The map for all stored descriptors. It is a constant of the format, because descriptors of
-  /// different maps cannot be compared.
+  /// The map from thumbnails to the appearance part of all stored descriptors. It is a constant of
+  /// the format, because descriptors of different maps cannot be compared.
   ///
   /// `sfmedir-lab model fit-map` creates it.
   public static let format: ThumbnailMap = {
@@ -13,8 +13,8 @@ extension ThumbnailMap {
     return map
   }()
 
-  /// Mean, step and one scale per dimension as little-endian 32-bit floating-point numbers, then
-  /// the matrix as signed bytes in units of these scales.
+  /// The map as the bytes of its file: mean, step and one scale per dimension as little-endian
+  /// 32-bit floating-point numbers, then the matrix as signed bytes in units of these scales.
   public var encoded: [UInt8] {
     let scales = (0..<dimensions).map { dimension in
       stride(from: dimension, to: matrix.count, by: dimensions).reduce(Float.leastNormalMagnitude) {
@@ -29,7 +29,7 @@ extension ThumbnailMap {
       }
   }
 
-  /// Nil if the bytes have a wrong length, or if a number is not finite.
+  /// Decodes a map. Returns nil if the bytes have a wrong length, or if a number is not finite.
   init?(encoded bytes: [UInt8]) {
     let dimensions = Descriptor.appearanceBytes
     let numbers = Thumbnail.count + 1 + dimensions

@@ -4,9 +4,9 @@ import Glibc
 /// A linear map from a thumbnail to a few numbers. They differ between pictures, but change little
 /// if a picture is rotated, shifted or brightened slightly.
 public struct ThumbnailMap: Sendable, Equatable {
-  /// Mean of the thumbnails in the fit: [256].
+  /// The mean of the thumbnails from which the map was fitted: 256 values.
   public let mean: [Float]
-  /// [256][dimensions]
+  /// The matrix that projects a centred thumbnail, in the shape [256][dimensions].
   public let matrix: [Float]
   /// Quantization step for the bytes of a descriptor.
   public let step: Float
@@ -19,7 +19,8 @@ public struct ThumbnailMap: Sendable, Equatable {
     (self.mean, self.matrix, self.step, self.dimensions) = (mean, matrix, step, dimensions)
   }
 
-  /// (thumbnail - mean) times the matrix: [dimensions].
+  /// Projects a thumbnail: returns (thumbnail - mean) times the matrix, which has `dimensions`
+  /// values.
   public func projected(_ thumbnail: [Float]) -> [Float] {
     precondition(thumbnail.count == Thumbnail.count, "a thumbnail of \(thumbnail.count) values")
     var sums = [Double](repeating: 0, count: dimensions)
@@ -32,25 +33,29 @@ public struct ThumbnailMap: Sendable, Equatable {
     return sums.map { Float($0) }
   }
 
-  /// Quantizes a projection, rounded half to even, to values from -127 to 127.
+  /// Converts the result of ``projected(_:)`` to bytes of a descriptor: divides each value by
+  /// ``step``, rounds half to even, and clamps it to -127...127.
   public func quantized(_ projection: [Float]) -> [Int8] {
     projection.map { Int8(min(max(($0 / step).rounded(.toNearestOrEven), -127), 127)) }
   }
 }
 
 extension ThumbnailMap {
-  /// A fitted map and its statistics.
+  /// A thumbnail map that was fitted to pictures, with the statistics of the fit.
   public struct Fit: Sendable {
     public var map: ThumbnailMap
-    /// Variance between pictures divided by the variance between copies of a picture, the largest
-    /// first.
+    /// The eigenvalues of the fit, the largest first. Each is the variance between pictures along
+    /// one dimension, divided by the variance between copies of a picture.
     public var eigenvalues: [Float]
-    /// Scatter within the copies of a picture, and covariance of the pictures' means: [256][256].
+    /// The covariance of the thumbnails of a picture's modified copies, averaged over all pictures,
+    /// in the shape [256][256]. Its diagonal includes a ridge term for regularisation.
     public var within: [Double]
+    /// The covariance of the pictures' thumbnails, each averaged over the modified copies of its
+    /// picture, in the shape [256][256].
     public var between: [Double]
   }
 
-  /// Why a map cannot be fitted.
+  /// An error that says why a thumbnail map cannot be fitted.
   public enum FitError: Error, Sendable, Equatable, CustomStringConvertible {
     case tooFewPictures(Int)
     case notSolved(code: Int)
@@ -66,7 +71,8 @@ extension ThumbnailMap {
 
   private static let ridge = 0.1
 
-  /// Linear discriminant analysis in which each picture is a class.
+  /// Fits a thumbnail map by a linear discriminant analysis in which each picture, with its
+  /// modified copies, is a class.
   ///
   /// Solves S_b w = lambda S_w w with w^T S_w w = 1 and returns the vectors with the largest lambda
   /// first. The largest entry of each w is positive.
@@ -131,7 +137,7 @@ extension ThumbnailMap {
       rows, count, rows, count, 1, &sum, count)
   }
 
-  /// - Returns: the largest eigenvalues in descending order, and their vectors: [256][dimensions].
+  /// Returns the largest eigenvalues in descending order, and their vectors as [256][dimensions].
   private static func largest(
     _ dimensions: Int, between: [Double], within: [Double]
   ) throws(FitError) -> ([Float], [Float]) {

@@ -110,7 +110,8 @@ struct Keys: ParsableCommand {
   }
 }
 
-/// Reports an error on standard error and ends the program with its exit status.
+/// Runs `body`. If it throws, reports the error on standard error and ends the program with the
+/// error's exit status.
 func reporting<Result>(_ body: () throws -> Result) throws -> Result {
   do {
     return try body()

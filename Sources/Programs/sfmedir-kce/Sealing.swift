@@ -3,7 +3,7 @@ import Base
 import DaemonSupport
 import KeyControl
 
-/// Opens a key store whose seal key is split.
+/// The options that give the officers' shares, to open a key store whose seal key is split.
 struct ShareOptions: ParsableArguments {
   @Option(
     name: .long,
@@ -12,7 +12,7 @@ struct ShareOptions: ParsableArguments {
   var share: [String] = []
 }
 
-/// Splits a new seal key.
+/// The options that split a new seal key into shares.
 struct SplitOptions: ParsableArguments {
   @Option(name: .long, help: "Split the new seal key among this many officers.")
   var shares: Int?

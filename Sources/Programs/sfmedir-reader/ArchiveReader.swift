@@ -7,16 +7,16 @@ import PictureReading
 final class ArchiveReader {
   private let channel: UnpackChannel
   private let archive = archive_read_new()
-  /// libarchive uses these bytes until it asks for the next ones.
+  /// The current piece of input. libarchive uses these bytes until it asks for the next ones.
   private let input = UnsafeMutableRawBufferPointer.allocate(
     byteCount: UnpackChannel.pieceBytes, alignment: 16)
   private var hasDamagedEntry = false
   private var position: Int64 = 0
   private var output = [UInt8](repeating: 0, count: UnpackChannel.pieceBytes)
 
-  /// Returns whether the input was read to its proper end.
+  /// Unpacks or decompresses the input of a job, and returns whether it was read to its proper end.
   ///
-  /// - Parameter locale: libarchive converts paths to its character set.
+  /// libarchive converts paths to the character set of `locale`.
   static func unpack(_ channel: UnpackChannel, locale: locale_t?) throws -> Bool {
     let former = uselocale(locale)
     defer { uselocale(former) }
@@ -101,7 +101,8 @@ final class ArchiveReader {
     }
   }
 
-  /// Returns the number of bytes; nil if they or their checksum are wrong.
+  /// Copies the current entry to the channel, and returns its number of bytes. Returns nil if the
+  /// bytes or their checksum are wrong.
   private func copyContent() throws -> Int? {
     var total = 0
     while true {

@@ -17,7 +17,7 @@ struct Reader: ParsableCommand {
       """,
     version: Build.version)
 
-  /// The largest picture needs about half of it.
+  /// The limit of the process's address space. The largest picture needs about half of it.
   private static let memoryBytes: UInt64 = 4 << 30
 
   func run() throws {
@@ -26,7 +26,7 @@ struct Reader: ParsableCommand {
     sfm_sandbox_keep_freed_memory()
     sfmedir_pdf_prepare()
     let locale = newlocale(1 << LC_CTYPE, "C.UTF-8", nil)
-    // These two only add to the others, and containers may forbid them.
+    // These two protections are optional, because containers may forbid them.
     _ = (sfm_sandbox_raise_oom_score(), sfm_sandbox_limit_files(nil, nil))
     let missing = [
       ("parent-death signal", sfm_sandbox_follow_parent()),

@@ -8,24 +8,26 @@ import SQLite
 import Similarity
 import Words
 
-/// The descriptors and the catalogue of all files that a user can open. Changes from the masters
-/// fill both.
+/// The index of a user's daemon: the descriptors and the catalogue of all files that it can open.
+/// Changes from the masters fill both.
 ///
-/// It has a thread of its own, because its engine blocks. An index in memory must be discarded
-/// after an error. One in a database throws `IndexDatabaseFailed` and stays usable.
+/// The actor has a thread of its own, because its calls to SQLite or PostgreSQL block. An index in
+/// memory must be discarded after an error. An index in PostgreSQL throws `IndexDatabaseFailed` and
+/// stays usable.
 package actor CatalogueIndex {
   /// The model of the queries, and the encoder whose embeddings the index keeps, or 0.
   private let coding: Coding
   private let lists: WordLists
-  /// Nil if the index is in memory.
+  /// The index's tables in PostgreSQL, or nil if the index is embedded in this process.
   package nonisolated let tables: SharedTables?
-  /// Nil unless the index is embedded, and is saved.
+  /// The folder in which an embedded index is saved, or nil if it is not saved.
   private let folder: IndexFolder?
   package nonisolated let damage = IndexDamage()
   private let queue = BlockingQueue()
   private var opened: SQLCatalogue?
   private var progress = IndexProgress()
-  /// Limits the memory, because a malicious master could send any number of records.
+  /// The most unreadable records in the index. This limits the memory, because a malicious master
+  /// could send any number of records.
   private static let maximumUnreadable = 1_000_000
 
   package nonisolated var unownedExecutor: UnownedSerialExecutor {
@@ -57,15 +59,19 @@ package actor CatalogueIndex {
 
   // MARK: Changes
 
-  /// Reads how far the database is. Other daemons may have moved it on.
+  /// Returns the index's counts of files, and its position in the masters' stream of changes. If
+  /// the index is in PostgreSQL, both are read from there first, because other daemons may have
+  /// applied further changes.
   package func refresh() throws -> IndexProgress {
     if let shared = try engine as? PostgreSQLEngine { progress = try shared.load() }
     return progress
   }
 
-  /// Applying a message twice has no effect. In a database it is one transaction.
+  /// Applies a message of the masters' stream of changes to the index. Applying a message twice has
+  /// no effect. In a database, a message is one transaction.
   ///
-  /// - Returns: nil if the database has changed since ``refresh()``. Nothing was applied then.
+  /// - Returns: the new progress, or nil if another daemon has changed the database since
+  ///   ``refresh()``. Nothing was applied then.
   package func apply(_ message: ObjectChanges, keys: KeyRing, watch: ReplayWatch = ReplayWatch())
     throws -> IndexProgress?
   {
@@ -154,7 +160,10 @@ package actor CatalogueIndex {
     try progress.labels.set(labels, of: id, isNew: old == nil, in: engine)
   }
 
-  /// - Parameter labels: gets those from which heads learn, by the number of their file.
+  /// Adds a record's object and pictures to the index. Returns its row for the table `records`, or
+  /// nil if the record is left out.
+  ///
+  /// - Parameter labels: receives the labels from which heads learn, by the number of their file.
   private func insert(_ opened: OpenedRecord, digest: Int64, labels: inout [UInt16: [Label]]) throws
     -> RecordEntry?
   {
@@ -205,7 +214,8 @@ package actor CatalogueIndex {
     return entry
   }
 
-  /// The known versions of the objects in a message, for the index that replaces this one.
+  /// Returns the encoded row versions that this index knows for each object in a message. The index
+  /// that replaces this one uses them to detect rows that masters send in an older version.
   package func versions(ofObjectsIn message: ObjectChanges) throws -> [ObjectID: [UInt8]] {
     try message.changes.compactMap { ObjectID($0.objectID) }.reduce(into: [:]) {
       $0[$1] = try engine.entry(of: $1)?.versions
@@ -218,12 +228,17 @@ package actor CatalogueIndex {
     return catalogue
   }
 
-  /// Does the work now that the next read would do first.
+  /// Updates the summaries of all series whose objects have changed. The next read would otherwise
+  /// do this first.
   package func commit() throws { _ = try committed() }
 
   // MARK: Checkpoints
 
-  /// Replaces the index by the checkpoint in its folder. Returns nil if there is none.
+  /// Replaces the index with the copy (the checkpoint) that was saved in its folder. Throws if that
+  /// copy is damaged, or has records of another site whose grant has ended.
+  ///
+  /// - Returns: the saved counts, and the position in the masters' changes that was given to
+  ///   ``save(at:keys:purges:)``; or nil if there is no checkpoint.
   package func load(keys: KeyRing) throws -> (progress: IndexProgress, mark: ObjectChanges)? {
     guard let saved = try folder?.read(schema: IndexSchema.name(coding, lists), keys: keys) else {
       return nil
@@ -238,11 +253,13 @@ package actor CatalogueIndex {
     return (progress, mark)
   }
 
-  /// Writes a checkpoint. The caller must apply no change until this returns.
+  /// Saves an encrypted copy of the index (a checkpoint) to its folder. Does nothing if the index
+  /// is in PostgreSQL or has no folder. The caller must apply no change until this returns.
   ///
   /// - Parameters:
-  ///   - mark: ``load(keys:)`` returns it.
-  ///   - purges: the catalogue must keep no word of a deleted row.
+  ///   - mark: the position in the masters' changes, which ``load(keys:)`` returns later.
+  ///   - keys: the keys that seal the checkpoint.
+  ///   - purges: whether to remove the words of deleted rows from the text index first.
   package func save(at mark: ObjectChanges, keys: KeyRing, purges: Bool = false) async throws {
     guard let folder, let engine = try committed().engine as? EmbeddedEngine else { return }
     if purges { try engine.texts.forgetDeletedTerms() }
@@ -252,7 +269,8 @@ package actor CatalogueIndex {
     try folder.write(manifest, with: files, schema: IndexSchema.name(coding, lists), keys: keys)
   }
 
-  /// Writes the segments anew that have lost pictures. Other calls go on between them.
+  /// Rewrites the index's files of pictures (segments) that still hold removed pictures. Other
+  /// calls can run between two segments. Does nothing if the index is in PostgreSQL.
   package func compact() async throws {
     guard let store = try (engine as? EmbeddedEngine)?.store else { return }
     for number in store.segmentsWithRemovals {
@@ -264,7 +282,7 @@ package actor CatalogueIndex {
 
   // MARK: Reads
 
-  /// The pictures of the series that meet the condition.
+  /// Returns the pictures that a search may compare: those of the series that meet the condition.
   package func pictures(meeting condition: Condition) throws -> SearchedPictures {
     let series = condition.admitsAll ? nil : try committed().engine.numbers(meeting: condition)
     return SearchedPictures(
@@ -273,20 +291,27 @@ package actor CatalogueIndex {
         series: series, planes: condition.planes, doubted: condition.doubted.rawValue))
   }
 
-  /// The pictures of an object that searches find.
+  /// Returns the descriptors and embeddings of an object's searchable pictures.
   package func pictures(of id: ObjectID) throws -> [DescriptorSet.Entry] {
     try engine.pictures(of: id)
   }
 
-  /// The first boxes in each of these series.
+  /// Returns the boxes that people have drawn in each of these series, up to a limit for each
+  /// series.
   package func findings(inSeries numbers: [UInt32]) throws -> [[MarkedFinding]] {
     try numbers.map(catalogue.findings)
   }
 
+  /// A version stamp for each label key from which a head can be fitted, such as `diagnosis`. A
+  /// stamp changes when labels with its key change, and the key's head must then be fitted again.
   package var labelStamps: [String: LabelLedger.Stamp] { progress.labels.stamps }
 
-  /// The key slices that have a label of this key, from objects in the order of their random ids.
-  /// Stops when there are enough for a head.
+  /// Returns the examples from which a head for a label key is fitted: the pictures that have an
+  /// embedding and such a label. Objects are read in the order of their random ids, until
+  /// `Head.maximumPictures` is reached.
+  ///
+  /// - Returns: the version of the key's labels, the pictures, and the label value of each class;
+  ///   or nil if ``labelStamps`` lacks the key.
   package func labelledPictures(of key: String) throws -> (
     stamp: LabelLedger.Stamp, pictures: [LabelledPicture], values: [String]
   )? {
@@ -324,24 +349,30 @@ package actor CatalogueIndex {
     return (stamp, zip(order, pictures).sorted { $0.0 < $1.0 }.map(\.1), values)
   }
 
-  /// The latest studies come first, and series without a date last.
-  /// - Parameter position: that of the last row of the previous page, or 0.
+  /// Returns a page of the series that meet the condition. The latest studies come first, and
+  /// series without a date last.
+  ///
+  /// - Parameter position: the position of the last row of the previous page, or 0 for the first
+  ///   page.
   package func series(meeting condition: Condition, after position: Int64 = 0, limit: Int) throws
     -> [SeriesRow]
   {
     try committed().series(meeting: condition, after: position, limit: limit)
   }
 
+  /// Returns how many of the series that meet the condition have each modality, plane, body part,
+  /// sex, site and label. Only the latest series and the most frequent values are counted.
   package func counts(meeting condition: Condition) throws -> FilterCounts {
     try committed().counts(meeting: condition)
   }
 
-  /// Admits only the series of these patients, studies and series.
+  /// Returns a condition that also requires a series to belong to one of these patients, studies
+  /// and series.
   package func narrowed(_ condition: Condition, to subjects: [Subject]) throws -> Condition {
     condition.narrowed(toAny: try Set(subjects).map(committed().facet))
   }
 
-  /// In the order of their first instance numbers.
+  /// Returns the ids of a series' objects, in the order of their first instance numbers.
   package func objects(ofSeries number: UInt32) throws -> [ObjectID] {
     try catalogue.objects(ofSeries: number)
   }
@@ -350,14 +381,21 @@ package actor CatalogueIndex {
     try ids.map(catalogue.object)
   }
 
-  /// Finds only the files that records name, and prefers those of the own site.
+  /// Returns the catalogue's file for each id, or nil for an unknown id. The catalogue knows only
+  /// the file ids that records list. If several sites have an id, the own site's file is preferred.
   package func files(_ ids: [FileID]) throws -> [CatalogueFile?] { try ids.map(catalogue.file) }
 
+  /// Returns some ids of the own site's patients, studies, series or files that begin with the
+  /// prefix. This is slow, and is meant for an outage of the masters.
   package func ownIDs(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
     try catalogue.ownIDs(startingWith: prefix)
   }
 
-  /// - Parameter text: the searched words, whose clauses the entries quote.
+  /// Returns the series of each file and the file's place in it, or nil if the catalogue no longer
+  /// has the file.
+  ///
+  /// - Parameter text: the words of a text search, or an empty string. The description of each
+  ///   series then quotes the parts of its texts, such as its report, in which these words occur.
   package func slices(of files: [CatalogueFile], quoting text: String = "") throws
     -> [CatalogueSlice?]
   {
@@ -367,8 +405,11 @@ package actor CatalogueIndex {
     return try files.map { try committed().slice(of: $0, quoting: query) }
   }
 
-  /// Whether the index has a withholding of this object or its study. If its own record is
-  /// damaged, any newer row that it has seen counts as one.
+  /// Returns whether the index knows that a fetched object must be withheld from use, for example
+  /// because its patient has objected. That is so if the index has marked this object as withheld,
+  /// or an undamaged object of the same study. If the index's own record of the object is damaged,
+  /// the result is also true if the fetched object has a row in an older version than the index has
+  /// seen.
   package func contradictsConsent(of view: CaseView) throws -> Bool {
     if let known = try engine.entry(of: view.id) {
       if known.flags.contains(.withheld) { return true }

@@ -3,14 +3,16 @@ import Dicom
 import ImagePipeline
 import Messages
 
-/// What the catalogue keeps of a record: a row of the table `objects`. Its labels have no report.
+/// An object as the catalogue keeps it in its SQL table `objects`: the metadata that its files
+/// share, the order and the known ids of these files, and its labels except the texts of reports.
 package struct CatalogueObject: Sendable {
   package let id: ObjectID
   let isOwn: Bool
   let layout: ObjectLayout
-  /// The entry of a file without an id, and without labels of its own.
+  /// The description that all files of the object share, in the form of one entry of a list of
+  /// files. It has no file id and no labels of single files.
   package private(set) var common: FileEntry
-  /// The labels that files have themselves, by their ids.
+  /// The labels that are set on single files, by file id.
   private(set) var fileLabels: [[UInt8]: [Label]] = [:]
   /// The labels of patient and study that a narrower level overrides.
   private(set) var overridden: [Label] = []
@@ -29,7 +31,7 @@ package struct CatalogueObject: Sendable {
     }
   }
 
-  /// Takes the masters' word for a record that does not open.
+  /// Creates the object for a record that does not open, from the masters' unverified fields.
   init(_ id: ObjectID, unopened record: ObjectRecord, _ problem: PipelineError) {
     let count = min(Int(record.fileCount), ObjectLimits.files)
     let hidden = record.files.filter { $0.isGone || $0.removedAtMilliseconds > 0 }.map(\.number)
@@ -43,7 +45,8 @@ package struct CatalogueObject: Sendable {
 
   // MARK: Files
 
-  /// Whether names, sizes, digests and UIDs of its files are only in the shadows.
+  /// Whether the catalogue lacks the names, sizes, digests and UIDs of the object's files. An
+  /// object with several files has them only in its shadows.
   package var isPartial: Bool { layout.instanceNumbers.count > 1 }
 
   package var visibleFiles: Int { layout.visibleCount }
@@ -52,12 +55,14 @@ package struct CatalogueObject: Sendable {
 
   package func isVisible(_ number: UInt32) -> Bool { layout.isVisible(number) }
 
-  /// Returns nil unless the record names the file, and it is not removed.
+  /// Returns the file with this number in the object, or nil if the file is removed or the object's
+  /// record does not list the file's id.
   package func namedFile(_ number: UInt32) -> CatalogueFile? {
     layout.id(of: number) == nil ? nil : file(number)
   }
 
-  /// The entry has no id unless the record names the file.
+  /// Returns the file with this number in the object, as the catalogue describes it. The
+  /// description has a file id only if the object's record lists one for that file.
   package func file(_ number: UInt32) -> CatalogueFile {
     var entry = common
     entry.fileID = layout.id(of: number) ?? []
@@ -66,7 +71,9 @@ package struct CatalogueObject: Sendable {
     return CatalogueFile(object: id, number: number, entry: entry, isPartial: isPartial)
   }
 
-  /// Joins a description from the masters with the rows as the catalogue has accepted them.
+  /// Returns the full description of one of the object's files. It combines the metadata in
+  /// `fetched`, which come from the masters, with the labels, consent and collection that the
+  /// catalogue has for the object.
   package func entry(describedBy fetched: FileEntry) -> FileEntry {
     var entry = common
     entry.fileID = fetched.fileID
@@ -99,7 +106,7 @@ package struct CatalogueObject: Sendable {
 
   static let columns = "objects.id, own, places, files, entry, labels"
 
-  /// Returns nil if the database is damaged.
+  /// Reads an object from a row with `columns`. Returns nil if the database is damaged.
   init?(_ row: any SQLRow) {
     guard let id = ObjectID(row.blob(0)),
       let layout = ObjectLayout(places: row.blob(2), files: row.blob(3)),
@@ -125,7 +132,7 @@ package struct CatalogueObject: Sendable {
 
 /// The files of an object, and where they lie in the patient.
 struct ObjectLayout: Sendable {
-  /// Without the common metadata.
+  /// The instance numbers and places of the files, without the common metadata.
   private let summary: ObjectSummary
   /// The files that the record names, and without ids the removed ones. Invariant: each number
   /// occurs once, and has an instance number.
@@ -185,14 +192,14 @@ extension CaseView {
     return record.files.filter { ids.contains($0.fileID) && !hidden.contains($0.number) }
   }
 
-  /// The first reports that apply to its files, or an empty text.
+  /// The first four reports that apply to the object's files, or an empty text.
   var reports: String {
     let own = labelledFiles.map { FileID($0.fileID) }
     let labels = ((own.count < visibleFiles ? [nil] : []) + own).flatMap(labels(of:))
     return labels.values(of: Label.report).prefix(4).joined(separator: "\n\n")
   }
 
-  /// As much of the record as `replayedRow(since:)` needs.
+  /// The versions of the record's rows, with as much of the record as `replayedRow(since:)` needs.
   var versions: ObjectRecord {
     ObjectRecord(
       files: labelledFiles.map { ObjectFile(number: $0.number, fileID: $0.fileID) },

@@ -2,22 +2,26 @@ import Base
 import ImagePipeline
 import Messages
 
-/// A series in a list.
+/// One series in a page that the catalogue returns, with its number and its position in the list.
 package struct SeriesRow: Sendable {
   package let number: UInt32
-  /// Its place in the order of all series, above 0.
+  /// The sort key of the series among all series, which is above 0. The next page starts after it.
   package let position: Int64
   package var entry: SeriesEntry
-  /// The central file, if no record names it. `entry` then has the nearest named one.
+  /// The middle file of the series, which represents it in lists, if the masters' record does not
+  /// list that file's id; otherwise nil. If it is not nil, `entry` describes the nearest file with
+  /// a known id as the series' central file instead.
   package var unnamedCentral: CatalogueFile?
 }
 
-/// A file with its place in an object.
+/// A file in the catalogue: its description for lists of files, the id of its object, and its
+/// number in that object.
 package struct CatalogueFile: Sendable {
   package let object: ObjectID
   package let number: UInt32
   package var entry: FileEntry
-  /// Whether the entry lacks name, size, digest and instance UID.
+  /// Whether the catalogue's description of the file lacks its name, size, digest and instance UID.
+  /// That is so for an object with several files, which has these values only in its shadows.
   package var isPartial: Bool
 
   package init(object: ObjectID, number: UInt32, entry: FileEntry, isPartial: Bool) {
@@ -28,21 +32,22 @@ package struct CatalogueFile: Sendable {
   }
 }
 
-/// A box that a person has drawn and labelled.
+/// A box that a person has drawn and labelled on a frame of a stored file.
 package struct MarkedFinding: Sendable {
   package let file: CatalogueFile
   package let label: Label
   package let box: PictureRegion
-  /// From 0.
+  /// The index of the frame on which the box is drawn, counted from 0.
   package let frame: UInt32
 }
 
-/// The place of a file in its series.
+/// The series of a file, and the file's place among the slices of that series.
 package struct CatalogueSlice: Sendable {
   package let seriesNumber: UInt32
-  /// Without its central file.
+  /// The catalogue's description of the file's series. Its field `central`, which otherwise
+  /// describes the middle file of the series, is not set.
   package let series: SeriesEntry
-  /// The number of slices in the files before it.
+  /// The number of slices in the files that come before this file in its series.
   package let slicesBefore: UInt64
 }
 
@@ -60,8 +65,8 @@ struct SeriesTerms {
   var facets: Set = [Facet(.consented)]
   /// A line that describes the examination, and then the values of labels.
   private(set) var texts: [String]
-  /// What a viewer's search with wildcards can name, in lower case. The first line is
-  /// ``SeriesTexts/names``.
+  /// The names and descriptions that a viewer's search with wildcards can match, in lower case. The
+  /// first line is ``SeriesTexts/names``.
   let names: String
   private(set) var collections: Set<String> = []
   /// The labels that apply to some file, each pair once. Only these match filters.

@@ -6,21 +6,24 @@ import RPC
 import Similarity
 import Words
 
-/// A valid filter, in a form that does not depend on the engine of the catalogue.
+/// A validated filter for series, in a form that both the catalogue in memory and the one in
+/// PostgreSQL can evaluate.
 package struct Condition: Sendable {
-  /// A series must have a facet of each group.
+  /// The groups of alternative facets. A series must have one facet of each group.
   private(set) var groups: [[Facet]] = []
-  /// For a ``WordQuery``. Invariant: it is empty, or has a word.
+  /// The searched words, for a ``WordQuery``. Invariant: the text is empty, or has a word.
   private(set) var text = ""
-  /// Further words, which may be names or beginnings. The same invariant holds.
+  /// Further searched words, which may be names or beginnings of words. Invariant: the text is
+  /// empty, or has a word.
   private(set) var find = ""
-  /// In lower case. Each must be a part of the names of a series.
+  /// Texts in lower case, each of which must be a part of the names of a series.
   private(set) var fragments: [String] = []
-  /// Study dates as YYYYMMDD. Nil also admits series without a date.
+  /// The admitted study dates as YYYYMMDD, or nil to admit all series, even those without a date.
   private(set) var dates: ClosedRange<UInt32>?
-  /// A series can have slices in several planes, so a ranking checks each. Nil admits all.
+  /// The admitted planes, or nil for all. A series can have slices in several planes, so a ranking
+  /// checks each slice.
   private(set) var planes: Set<UInt8>?
-  /// A ranking puts pictures with one of these traits last, unless their likeness speaks for them.
+  /// The traits for which a ranking puts a picture last, unless it is alike enough.
   private(set) var doubted: Traits = []
 
   static let lastDate: UInt32 = 99_999_999
@@ -28,9 +31,12 @@ package struct Condition: Sendable {
   private static let maximumWords = 64
   private static let maximumAge: UInt32 = 149
 
-  /// Throws INVALID_ARGUMENT with the reason `UnusableFilter`.
+  /// Validates a filter and converts it to a condition. Throws INVALID_ARGUMENT with the reason
+  /// `UnusableFilter` if it is invalid.
+  ///
   /// - Parameters:
-  ///   - filter: its ids need an index; see ``CatalogueIndex/narrowed(_:to:)``.
+  ///   - filter: the filter of a request. Its ids are ignored; add them with
+  ///     ``CatalogueIndex/narrowed(_:to:)``.
   ///   - site: admits only the series of this site.
   package init(_ filter: SeriesFilter, site: String? = nil) throws(RPCError) {
     func require(_ holds: Bool, _ rule: String) throws(RPCError) {
@@ -80,13 +86,15 @@ package struct Condition: Sendable {
     }
   }
 
-  /// Doubts the pictures that name another region of the body than the query does.
+  /// Makes a search rank a picture last if its DICOM attributes state another region of the body
+  /// than those of the query, and it is far from the query. The two regions are the head and
+  /// everything below it. Does nothing if the query states no region.
   package mutating func prefer(regionOf query: DicomAttributes) {
     let own = Traits(query).intersection([.head, .belowHead])
     if !own.isEmpty { doubted.formUnion(own == .head ? .belowHead : .head) }
   }
 
-  /// Admits only this series of this site.
+  /// Returns a condition that also requires this Series Instance UID and this site.
   package func narrowed(toSeries uid: String, at site: String) -> Condition {
     var condition = self
     condition.groups += [[Facet(.name, uid)], [Facet(.site, site)]]
@@ -95,13 +103,13 @@ package struct Condition: Sendable {
 
   package func narrowed(toSite site: String) -> Condition { narrowed(toAny: [Facet(.site, site)]) }
 
-  /// Admits only the series with this label.
+  /// Returns a condition that also requires a series to have this label.
   package func narrowed(to label: Label) -> Condition { narrowed(toAny: [Facet(label)]) }
 
-  /// Admits only the series in which a person has drawn a box.
+  /// A copy of this condition that admits only series in which a person has drawn a box.
   package var withFindings: Condition { narrowed(toAny: [Facet(.finding)]) }
 
-  /// Admits only the series with one of these facets.
+  /// Returns a condition that also requires one of these facets.
   func narrowed(toAny facets: [Facet]) -> Condition {
     var condition = self
     condition.groups.append(facets.isEmpty ? [Facet(.nothing)] : facets)
@@ -112,12 +120,12 @@ package struct Condition: Sendable {
 
   var admitsAll: Bool { groups.isEmpty && !hasWords && fragments.isEmpty && dates == nil }
 
-  /// 0 if the plane is unknown.
+  /// Returns the number of a plane, from 1, or 0 if the plane is unknown.
   static func number(ofPlane name: String) -> UInt8 {
     UInt8(ImagePlane.allCases.firstIndex { $0.rawValue == name.lowercased() }.map { $0 + 1 } ?? 0)
   }
 
-  /// Whole decades keep the number of alternatives small.
+  /// Returns the facets for a range of ages. Whole decades keep the number of alternatives small.
   private static func facets(ofAges ages: ClosedRange<UInt32>) -> [Facet] {
     ages.compactMap { age in
       let first = age / 10 * 10

@@ -10,7 +10,8 @@ struct Facet: Hashable, Sendable {
   enum Kind: String, Sendable {
     case everything, nothing, modality, plane, bodyPart, sex, age, ageDecade, site, collection
     case patient, name, labelKey, label, consented, searchable, finding
-    /// A patient, a study or a series. Another site can claim any id, so the two kinds differ.
+    /// The id of a patient, a study or a series. Another site can claim any id, so own and foreign
+    /// ids are different kinds.
     case ownID, foreignID
   }
 
@@ -34,7 +35,7 @@ struct Facet: Hashable, Sendable {
       ? Facet(.labelKey, label.key) : Facet(.label, "\(label.key)=\(label.value)")
   }
 
-  /// The facets that a file gives its series, besides its labels and its consent.
+  /// Returns the facets that a file gives its series, besides its labels and its consent.
   static func all(of file: FileEntry) -> [Facet] {
     let metadata = file.metadata ?? FileMetadata()
     let dicom = metadata.dicom ?? DicomAttributes()
@@ -58,7 +59,7 @@ struct Facet: Hashable, Sendable {
   }
 }
 
-/// Properties of a file that can speak against it as a result.
+/// Properties of a file for which a ranking may put it last.
 struct Traits: OptionSet, Sendable {
   let rawValue: UInt8
 

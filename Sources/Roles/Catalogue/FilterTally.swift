@@ -8,23 +8,25 @@ struct FilterTally {
     let filter: String
     /// The key of a label, or empty.
     let key: String
-    /// In lower case, as filters compare it.
+    /// The value in lower case, as filters compare it.
     let text: String
   }
 
   private var series: UInt64 = 0
   private var counts: [Value: (written: String, series: UInt64)] = [:]
 
-  /// The latest series that are counted. It bounds the time for which searches wait.
+  /// The most series that are counted, the latest first. This bounds the time for which searches
+  /// wait.
   static let maximumSeries = 50_000
   private static let (maximumValues, maximumKeys) = (12, 8)
-  /// These name one case, or only describe its diagnosis.
+  /// The label keys that are not counted, because they name one case or only describe its
+  /// diagnosis.
   private static let omittedKeys = [
     Label.patient, Label.study, Label.report, Label.system, Label.source, Label.date, Label.words,
     Label.withdrawn,
   ]
 
-  /// The values of a series, as the filter that has all of them.
+  /// Returns the values of a series, as a filter that has all of them.
   static func values(of central: FileEntry, labels: [Label]) -> SeriesFilter {
     let dicom = central.metadata?.dicom ?? DicomAttributes()
     let short = labels.filter { !omittedKeys.contains($0.key) && $0.value.utf8.count <= 64 }

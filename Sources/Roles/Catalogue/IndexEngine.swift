@@ -15,31 +15,37 @@ protocol IndexEngine: AnyObject {
   var words: WordReader { get }
   /// Makes a series findable under its position.
   func index(_ position: Int64, _ texts: () throws -> SeriesTexts) throws
-  /// - Parameter texts: those that the series was indexed with.
+  /// Removes the series at a position from the search by filters and words.
+  ///
+  /// - Parameter texts: the texts that the series was indexed with.
   func unindex(_ position: Int64, _ texts: () throws -> SeriesTexts) throws
-  /// A query for the column `place`: the positions of the first matching series, ascending.
+  /// Returns an SQL query whose column `place` has the ascending positions of the first matching
+  /// series.
   func matching(_ condition: Condition, in positions: ClosedRange<Int64>, limit: Int) throws -> (
     sql: String, values: [DatabaseValue]
   )
   func numbers(meeting condition: Condition) throws -> SeriesSet
 
-  /// Returns false if there is no room.
+  /// Adds the pictures of one object. Returns false if there is no room.
   func insert(_ pictures: [DescriptorSet.Entry]) throws -> Bool
+  /// Removes the pictures of an object.
+  ///
   /// - Parameter isKnown: false if the catalogue does not have the object.
   func removePictures(of object: ObjectID, isKnown: Bool) throws
   func pictures(of object: ObjectID) throws -> [DescriptorSet.Entry]
-  /// Any task may call it later.
+  /// The source of the pictures that a search compares. Any task may call it later.
   var candidates: CandidateSource { get }
 }
 
-/// What filters and words can find of a series.
+/// The texts by which filters and words find a series.
 struct SeriesTexts {
-  /// Tokens, separated by spaces.
+  /// The tokens of the series' facets, separated by spaces.
   var facets = ""
   /// The Patient ID and the accession number, and at the own site the patient's name.
   var names = ""
   var descriptions: [String] = []
-  /// Equal for the series of a study that have the same reports. Empty without a report.
+  /// A name that is equal for the series of a study that have the same reports, or empty without a
+  /// report.
   var reportsName = ""
   var reports: () throws -> [String] = { [] }
 }
@@ -47,7 +53,7 @@ struct SeriesTexts {
 /// Returns the pictures that a search must compare.
 typealias CandidateSource = @Sendable (CandidateQuery) async throws -> DescriptorSet
 
-/// It is valid only inside the function that receives it.
+/// One row of an SQL result. It is valid only inside the function that receives it.
 protocol SQLRow {
   func integer(_ column: Int32) -> Int64
   func text(_ column: Int32) -> String
@@ -80,21 +86,23 @@ extension IndexEngine {
     return Int64(bigEndian: sha256(bytes), at: 0) ?? 0
   }
 
-  /// A token begins with a digit, so that the beginning of a term never finds it.
+  /// Returns the token that stands for a facet in the text index. It begins with a digit, so that a
+  /// search for the beginning of a term never finds it.
   func token(_ facet: Facet) -> String {
     String(UInt64(bitPattern: hash([facet.kind.rawValue, facet.value]) | .min), radix: 36)
   }
 }
 
-/// The place of a series in all lists. Its upper 32 bits fall with the date, and the lower ones
-/// with the number.
+/// The sort key of a series in all lists. Its upper 32 bits fall as the date rises, and its lower
+/// 32 bits fall as the number of the series rises.
 enum SeriesPosition {
   static func all(on date: UInt32) -> ClosedRange<Int64> {
     let first = Int64(Condition.lastDate + 1 - date) << 32
     return first...first + Int64(UInt32.max)
   }
 
-  /// Nil if there are none.
+  /// Returns the positions after `position` in the condition's range of dates, or nil if there are
+  /// none.
   static func all(meeting condition: Condition, after position: Int64) -> ClosedRange<Int64>? {
     let dates = condition.dates ?? 0...Condition.lastDate
     let (first, last) = (all(on: dates.upperBound).lowerBound, all(on: dates.lowerBound).upperBound)

@@ -5,43 +5,54 @@ import Keys
 import Messages
 import SQLite
 
-/// What an index has, and how far it has followed the masters.
+/// The state of an index: the counts of its files, and its position in the masters' stream of
+/// changes.
 package struct IndexProgress: Codable, Sendable {
+  /// The numbers of files, pictures and records in an index, by their state.
   package struct Counts: Codable, Sendable {
-    /// Files that a search can find.
+    /// The number of indexed files that a similarity search can find.
     package var searchable = 0
-    /// Files without a descriptor that can be decrypted.
+    /// The number of indexed files that a similarity search cannot find, because they have no
+    /// descriptor that can be decrypted.
     package var others = 0
-    /// Those of the others that have no picture, such as reports.
+    /// The number of indexed files that have no picture, such as reports. They also count in
+    /// `others`.
     package var withoutPictures = 0
-    /// Pictures whose descriptors cannot be decrypted, and the records with such a part.
+    /// The number of pictures whose descriptors cannot be decrypted.
     package var unreadablePictures: UInt64 = 0
+    /// The number of records that do not open, or that have a picture that cannot be decrypted.
     package var unreadableRecords = 0
-    /// The records that cannot be opened wholly, by their site.
+    /// The number of records that cannot be opened completely, by the name of their site.
     package var unopened: [String: Int] = [:]
-    /// Files with the codes of another model than the index's.
+    /// The number of searchable files whose hash codes come from another model than the index uses.
     package var toRecode = 0
-    /// Files that wait for the index's encoder.
+    /// The number of searchable files that still lack the embeddings of the encoder that the index
+    /// uses.
     package var toEmbed = 0
-    /// Whether files were left out, because too many of them cannot be decrypted.
+    /// Whether the index has left records out, because it has reached its limit for records that
+    /// cannot be decrypted.
     package var isFull = false
-    /// The objects of withheld patients.
+    /// The number of indexed objects that are withheld from use, because the patient has objected
+    /// to the use of the data, or because a damaged row leaves that open.
     package var withheld = 0
 
     package init() {}
   }
 
   package internal(set) var counts = Counts()
-  /// The number of files according to the masters.
+  /// The number of stored files that the masters have stated in their last message to the index.
   package private(set) var storedFiles: UInt64 = 0
-  /// Whether the present listing has ended, and whether any has.
+  /// Whether the index is completely filled. To fill an index, the masters list all objects, and
+  /// they may later start such a listing again. The value is true if the latest listing has arrived
+  /// to its end.
   package private(set) var isComplete = false
+  /// Whether the index has ever received a listing of all objects from the masters to its end.
   package private(set) var wasComplete = false
   /// The number of the present listing.
   private(set) var listing: Int64 = 0
   var lastSeries: UInt32 = 0
   var labels = LabelLedger()
-  /// Keys that records of this listing have needed in vain.
+  /// The keys that records of this listing have needed, but that the daemon did not have.
   private var missing: Set<MissingKey> = []
   /// The collections of other sites that this listing has opened, by site.
   private var granted: [String: Set<String>] = [:]
@@ -49,6 +60,7 @@ package struct IndexProgress: Codable, Sendable {
 
   package init() {}
 
+  /// The position in the masters' stream of changes from which the index continues.
   package var position: ChangePosition {
     (try? ChangePosition(decoding: encodedPosition)) ?? ChangePosition()
   }
@@ -59,10 +71,12 @@ package struct IndexProgress: Codable, Sendable {
     let version: UInt32
   }
 
-  /// Whether a record has needed a key that this daemon did not have.
+  /// Whether a record could not be decrypted because this daemon lacked its key, since the masters
+  /// last began to list all objects for the index.
   package var lacksKeys: Bool { !missing.isEmpty }
 
-  /// Whether one of the missing keys has arrived, so that a new listing would open more.
+  /// Returns whether `keys` has a key that was missing when a record was indexed. If so, filling
+  /// the index again from the masters would decrypt more records.
   package func wouldOpenMore(with keys: KeyRing) -> Bool {
     missing.contains {
       keys.key(.image(CollectionName(site: $0.site, name: $0.collection)), version: $0.version)
@@ -91,7 +105,7 @@ package struct IndexProgress: Codable, Sendable {
     }
   }
 
-  /// Returns whether the message ends a listing.
+  /// Advances the position by a message, and returns whether the message ends a listing.
   mutating func follow(_ message: ObjectChanges) -> Bool {
     let next = message.position ?? ChangePosition()
     if message.startsAgain {
@@ -104,7 +118,7 @@ package struct IndexProgress: Codable, Sendable {
   }
 }
 
-/// What one record adds to the counts: a row of the table `records`.
+/// The part of the index's counts that comes from one record: a row of the table `records`.
 struct RecordEntry {
   struct Flags: OptionSet {
     let rawValue: Int64
@@ -117,25 +131,27 @@ struct RecordEntry {
     static let toRecode = Flags(rawValue: 32)
   }
 
-  /// Of the record. An unchanged one is not indexed again.
+  /// The digest of the record. An unchanged record is not indexed again.
   var digest: Int64
   /// The last listing that had the record.
   var listing: Int64
-  /// The visible files.
+  /// The number of visible files.
   var files: Int
   var flags: Flags = []
-  /// Pictures that cannot be decrypted.
+  /// The number of pictures that cannot be decrypted.
   var failures = 0
-  /// Only for an unopened record.
+  /// The site of a record that does not open, and otherwise empty.
   var site = ""
-  /// The hash of its study if the patient has objected, or 0.
+  /// The hash of the record's study if the patient has objected, or 0.
   var withheldStudy: Int64 = 0
   /// The versions of the rows of the last record of this object that has opened wholly, encoded.
   var versions: [UInt8] = []
 
   var isReadable: Bool { failures == 0 && !flags.contains(.unopened) }
 
-  /// - Parameter sign: 1 or -1.
+  /// Adds the entry to the counts, or subtracts it.
+  ///
+  /// - Parameter sign: 1 to add, -1 to subtract.
   func add(to counts: inout IndexProgress.Counts, _ sign: Int) {
     if flags.contains(.searchable) {
       counts.searchable += sign * files

@@ -4,14 +4,17 @@ import Words
 
 /// The tables that both engines have.
 enum IndexSchema {
-  /// Changes with the tables and their contents, so that another version fills its own index.
+  /// The version of the tables and their contents. Raise it when they change, so that each version
+  /// fills its own index.
   private static let format = 8
 
-  /// Differs for indexes that the same records would fill differently.
+  /// Returns a name that differs for indexes that the same records would fill differently.
   static func name(_ coding: Coding, _ lists: WordLists) -> String {
     "\(format) \(coding.model) \(coding.encoder) \(lists.digest.hex)"
   }
 
+  /// Returns the SQL that creates the tables in one dialect.
+  ///
   /// - Parameter words: what OBJECT_ROW and NO_ROW stand for, and types that differ from SQLite's.
   static func text(replacing words: KeyValuePairs<String, String>) -> String {
     words.reduce(template) { $0.replacing($1.key, with: $1.value) }

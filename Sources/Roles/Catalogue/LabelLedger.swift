@@ -3,26 +3,31 @@ import ImagePipeline
 import Messages
 import SQLite
 
-/// The labels from which heads are fitted: those of embedded objects whose patient is not withheld.
-/// The table `labels` has their classes.
+/// Tracks changes of the labels from which heads are fitted. These are the labels of files that
+/// have an embedding and are not withheld from use, as they are after a patient's objection. The
+/// SQL table `labels` has each such file's class for each label key.
 package struct LabelLedger: Codable, Sendable {
-  /// Identifies the state of one key.
+  /// The version of the labels with one key. A head must be fitted again when the stamp of its key
+  /// changes.
   package struct Stamp: Codable, Equatable, Sendable {
-    /// Changes with each label.
+    /// A number that changes whenever a label with this key is set, changed or removed.
     package var revision: UInt64 = 0
-    /// Changes when a file no longer has the key, so that a head must forget it.
+    /// A number that changes whenever a file loses its label with this key. A head that was fitted
+    /// before must then be discarded.
     package var withdrawals: UInt64 = 0
   }
 
   private(set) var stamps: [String: Stamp] = [:]
   /// The number of objects with each key.
   private var objects: [String: Int] = [:]
-  /// It starts at random, so that the stamps of two indexes differ.
+  /// The counter from which stamps are taken. It starts at random, so that the stamps of two
+  /// indexes differ.
   private var clock = UInt64.random(in: 0..<1 << 62, using: &Runtime.random)
 
-  /// Each key costs a fit. The diagnosis has a place beyond these.
+  /// The most keys that are tracked, because each costs a fit. The diagnosis is tracked even beyond
+  /// this limit.
   private static let maximumKeys = 16
-  /// These name or describe, but are no classes.
+  /// The label keys that name or describe a case, and so give no classes.
   private static let ignored: Set = [
     Label.patient, Label.study, Label.report, Label.system, Label.source, Label.date, Label.words,
     Label.withdrawn,
@@ -30,7 +35,7 @@ package struct LabelLedger: Codable, Sendable {
 
   /// Replaces all labels of an object. A file with several values of a key has no class for it.
   ///
-  /// - Parameter labels: by the number of each file with an embedding.
+  /// - Parameter labels: the labels of each file with an embedding, by the number of the file.
   mutating func set(
     _ labels: [UInt16: [Label]], of object: ObjectID, isNew: Bool, in engine: any IndexEngine
   ) throws {

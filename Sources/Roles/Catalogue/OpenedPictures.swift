@@ -3,12 +3,14 @@ import ImagePipeline
 import Messages
 import Similarity
 
-/// The pictures for one search.
+/// The indexed pictures that one similarity search may compare: a function that fetches candidates
+/// from the index, and the filter that restricts them.
 package struct SearchedPictures: Sendable {
   let source: CandidateSource
   package var scope: SearchScope
 
-  /// Fetches what is needed to rank `count` units.
+  /// Fetches the candidates that are needed to rank the `count` nearest patients, series or
+  /// pictures, and returns a search over them.
   package func search(
     for query: DescriptorQuery, _ encoded: Search.Encoded?, count: Int, of unit: ResultUnit,
     examples: [Feedback.Example] = []
@@ -24,10 +26,11 @@ struct OpenedPictures {
   private(set) var entries: [DescriptorSet.Entry] = []
   private(set) var failures = 0
 
-  /// The masters' limit for a record (docs/formats/replicated-log.md).
+  /// The most pictures of a record, which is the masters' limit (docs/formats/replicated-log.md).
   private static let maximumCount = 64
 
-  /// The content of a descriptor of another code space cannot be compared, so it becomes zeros.
+  /// Decrypts the descriptors and embeddings of a record. The content part of a descriptor of
+  /// another code space cannot be compared, so it becomes zeros.
   ///
   /// - Parameter patient: a secret hash of site and id, so that no site can hide the pictures of
   ///   another one behind its own.

@@ -3,13 +3,14 @@ import ImagePipeline
 import Keys
 import Messages
 
-/// A record from the masters, opened as far as possible.
+/// An object's record from the masters, decrypted as far as the daemon's keys allow.
 package struct OpenedRecord {
-  /// Absent if the record does not open.
+  /// The opened record, or nil if it does not open.
   let view: CaseView?
   package let object: CatalogueObject
   let pictureCount: Int
-  /// The number of files according to the masters, if researchers get none of them.
+  /// The number of files according to the masters if the researchers' index leaves the record out,
+  /// and otherwise nil.
   let leftOutFiles: Int?
 
   package init(_ record: ObjectRecord, id: ObjectID, keys: KeyRing) {
@@ -28,12 +29,18 @@ package struct OpenedRecord {
   }
 }
 
-/// Learns of rows that masters send in an older version than before.
+/// What an index needs to report a replay, in which masters send a row in an older version than
+/// they did before: a callback, and the row versions that the index's predecessor knew.
 package struct ReplayWatch: Sendable {
   let formerVersions: [ObjectID: [UInt8]]
   let report: @Sendable (RowName, _ isAccepted: Bool) -> Void
 
-  /// - Parameter formerVersions: from the index that a new listing replaces.
+  /// Creates a watch for replays: rows that masters send in an older version than they did before.
+  ///
+  /// - Parameters:
+  ///   - formerVersions: the encoded row versions of each object, from the old index that the new
+  ///     one replaces; see ``CatalogueIndex/versions(ofObjectsIn:)``.
+  ///   - report: gets the name of a replayed row, and whether the index accepts its older version.
   package init(
     formerVersions: [ObjectID: [UInt8]] = [:],
     report: @escaping @Sendable (RowName, _ isAccepted: Bool) -> Void = { _, _ in }

@@ -5,7 +5,8 @@ import Messages
 import SQLite
 import Words
 
-/// What is known about the stored files, with a row for each series (docs/design/catalogue.md).
+/// The catalogue in SQL tables, with a row for each object and each series
+/// (docs/design/catalogue.md).
 ///
 /// Calls may block, and one thread makes all of them. After an error it must be discarded.
 final class SQLCatalogue {
@@ -15,9 +16,11 @@ final class SQLCatalogue {
   /// The studies that have gained or lost a report.
   private var changedStudies: Set<Int64> = []
 
-  /// These limits bound the work for one change, and the size of an entry.
+  /// The most variants of objects and the most reports that a series' row considers. They bound the
+  /// work for one change, and the size of an entry.
   private static let (maximumVariants, maximumReports) = (10_000, 8)
-  /// Further series of a study have only the reports of their own files.
+  /// The number of a study's series that share its reports. Further series have only the reports of
+  /// their own files.
   private static let seriesWithReports = 256
 
   init(_ engine: any IndexEngine) { self.engine = engine }
@@ -78,7 +81,8 @@ final class SQLCatalogue {
     engine.hash([view.record.site, view.lineage.study.description])
   }
 
-  /// Adds the series if it is new, and moves it if it has another study.
+  /// Returns the number of a series. Adds the series if it is new, and moves it if it has another
+  /// study.
   private func number(ofSeries name: Int64, in study: Int64, lastSeries: inout UInt32) throws
     -> Int64
   {
@@ -110,7 +114,7 @@ final class SQLCatalogue {
     return engine.hash(facets + labels + [common.withheld.description])
   }
 
-  /// The ids of the named files, in lists for one statement each.
+  /// Returns the ids of the named files, in lists for one statement each.
   private static func lists(of layout: ObjectLayout?) -> [[DatabaseValue]] {
     let ids = layout?.named.map { DatabaseValue.blob($0.fileID) } ?? []
     return stride(from: 0, to: ids.count, by: 32).map { Array(ids[$0...].prefix(32)) }
@@ -120,7 +124,7 @@ final class SQLCatalogue {
     values.map { _ in place }.joined(separator: ", ")
   }
 
-  /// Does nothing if the object is not in the catalogue.
+  /// Removes an object, if it is in the catalogue.
   func remove(_ id: ObjectID) throws {
     let found = try engine.first(
       "SELECT series, report, rowid FROM objects WHERE id = ?", [.blob(id.bytes)]
@@ -136,7 +140,8 @@ final class SQLCatalogue {
     if found.report != 0 { try count(report: found.report, by: -1) }
   }
 
-  /// A report belongs to all series of its study, as long as one object has it.
+  /// Changes the number of objects that have a report. The report belongs to all series of its
+  /// study as long as one object has it.
   private func count(report: Int64, by step: Int64) throws {
     try engine.run(
       "UPDATE reports SET files = files + ? WHERE hash = ?", [.integer(step), .integer(report)])
@@ -177,7 +182,8 @@ final class SQLCatalogue {
     ) { $0.integer(0) }
   }
 
-  /// The hashes of the reports of a series: first those of its own files, then those of its study.
+  /// Returns the hashes of a series' reports: first those of its own files, then those of its
+  /// study.
   private func reports(ofSeries number: Int64, own: [Int64]) throws -> [String] {
     let others = try engine.all(
       """
@@ -279,8 +285,10 @@ final class SQLCatalogue {
 
   // MARK: Reads
 
-  /// The latest studies come first, and series without a date last.
-  /// - Parameter position: that of the last row of the previous page, or 0.
+  /// Returns a page of the series that meet the condition. The latest studies come first, and
+  /// series without a date last.
+  ///
+  /// - Parameter position: the position of the last row of the previous page, or 0.
   func series(meeting condition: Condition, after position: Int64, limit: Int) throws -> [SeriesRow]
   {
     guard let range = SeriesPosition.all(meeting: condition, after: position) else { return [] }
@@ -316,7 +324,7 @@ final class SQLCatalogue {
     return tally.result
   }
 
-  /// In the order of their first instance numbers.
+  /// Returns the ids of a series' objects, in the order of their first instance numbers.
   func objects(ofSeries number: UInt32) throws -> [ObjectID] {
     try engine.all(
       "SELECT id FROM objects WHERE series = ? ORDER BY instance, id", [.integer(Int64(number))]
@@ -335,7 +343,7 @@ final class SQLCatalogue {
     try object("WHERE id = ?", .blob(id.bytes))
   }
 
-  /// Finds only the files that records name, and prefers one of the own site.
+  /// Returns a file if a record names its id, and prefers a file of the own site.
   func file(_ id: FileID) throws -> CatalogueFile? {
     let object = try object(
       "JOIN named ON object = objects.rowid WHERE named.id = ? ORDER BY own DESC LIMIT 1",
@@ -356,7 +364,8 @@ final class SQLCatalogue {
     return CatalogueSlice(seriesNumber: UInt32(found.series), series: series, slicesBefore: before)
   }
 
-  /// Some ids of the own site. This reads all rows, so it is only for an outage of the masters.
+  /// Returns some ids of the own site with this prefix. This reads all rows, so it is only for an
+  /// outage of the masters.
   func ownIDs(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
     if Subject(prefix.first)?.level == .file {
       return try engine.all(
@@ -375,7 +384,8 @@ final class SQLCatalogue {
       prefix.matches)
   }
 
-  /// The facet of a patient, study or series: that of the own site if it has any.
+  /// Returns the facet of a patient, study or series: that of the own site if the own site has this
+  /// id.
   func facet(of subject: Subject) throws -> Facet {
     let own = Facet(.ownID, subject.bytes.hex)
     let (sql, values) = try engine.matching(

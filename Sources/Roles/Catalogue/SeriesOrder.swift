@@ -4,14 +4,14 @@ import Dicom
 /// The files of a series in anatomical order, as the catalogue stores it.
 struct SeriesOrder {
   struct File {
-    /// The row of its object.
+    /// The row of the file's object.
     let row: Int64
-    /// The number in its object.
+    /// The number of the file in its object.
     let number: UInt32
-    /// The frames that searches can find.
+    /// The number of frames that searches can find.
     let slices: UInt32
     let place: SlicePlace
-    /// Whether the catalogue knows its id.
+    /// Whether the catalogue knows the file's id.
     let isNamed: Bool
   }
 
@@ -56,7 +56,7 @@ struct SeriesOrder {
     return bytes
   }
 
-  /// The number of slices before a file; nil if the series does not have that file.
+  /// Returns the number of slices before a file, or nil if the series does not have that file.
   func slices(before number: UInt32, inRow row: Int64) -> UInt64? {
     var sum: UInt64 = 0
     for run in runs {

@@ -3,21 +3,23 @@ import Base
 /// The order in which spooled objects go to the owner.
 struct Backlog {
   static let concurrency = 4
-  /// Bounds the work under the lock, and what a failure repeats.
+  /// The most objects in one stream. This bounds the work under the lock, and what a failure
+  /// repeats.
   private static let streamFiles = 2048
 
-  /// A series waits for its end only up to this size, so that it cannot fill the spool.
+  /// The most bytes in one stream. A series waits for its end only up to this size, so that it
+  /// cannot fill the spool.
   private let streamBytes: Int
 
   /// The refused copies of each instance.
   private(set) var refused: [String: [SpoolEntry]] = [:]
-  /// What they take of the quota, by calling title.
+  /// The bytes of the quota that refused objects take, by calling title.
   private(set) var refusedBytes: [String: UInt64] = [:]
   private var waiting: ArraySlice<SpoolEntry> = []
   private(set) var running: [SpoolEntry] = []
   /// The number of waiting and running copies of each instance.
   private var copies: [String: Int] = [:]
-  /// The series that may get more objects, with the time of the last one and what waits.
+  /// The series that may get more objects, with the last arrival and the files and bytes that wait.
   private var arriving: [String: (last: Instant, files: Int, bytes: Int)] = [:]
 
   init(spoolBytes: UInt64) { streamBytes = Int(min(256 << 20, spoolBytes / 8)) }
@@ -25,7 +27,7 @@ struct Backlog {
   var count: Int { waiting.count + running.count }
   var oldestSeconds: UInt64 { (running + waiting.prefix(1)).map(\.ageSeconds).max() ?? 0 }
 
-  /// The oldest objects that are not refused.
+  /// Returns the oldest objects that are not refused.
   func pending(_ count: Int) -> [SpoolEntry] {
     Array((running + waiting.prefix(count)).sorted { $0.number < $1.number }.prefix(count))
   }
@@ -50,14 +52,15 @@ struct Backlog {
     arriving[series] = (now, before.files + 1, before.bytes + Int(entry.sizeBytes))
   }
 
-  /// Returns whether other series are still held back.
+  /// Stops holding back the series without an object since `time`. Returns whether other series are
+  /// still held back.
   mutating func endSeries(quietSince time: Instant) -> Bool {
     arriving = arriving.filter { $0.value.last > time }
     return !arriving.isEmpty
   }
 
-  /// Starts the oldest object that overtakes no copy of itself, with others of its series. A note
-  /// overtakes nothing.
+  /// Starts the oldest object that overtakes no copy of its instance, with others of its series,
+  /// and returns them. A key object note overtakes no object.
   mutating func next() -> [SpoolEntry] {
     var held = Set(running.compactMap(\.series))
     guard held.count + running.count(where: { $0.series == nil }) < Self.concurrency else {
@@ -117,7 +120,8 @@ struct Backlog {
     return taken
   }
 
-  /// Removes refused objects; all if no number is given. Leaves those with a pending copy.
+  /// Removes and returns these refused objects, or all if no number is given. Objects with a
+  /// pending copy stay.
   mutating func takeRefused(_ numbers: Set<UInt64>) -> [SpoolEntry] {
     let taken = refused.values.joined().filter {
       (numbers.isEmpty || numbers.contains($0.number)) && !isPending($0.instance)

@@ -6,7 +6,7 @@ import RPC
 
 /// Finds the instances of one day in a PACS, and asks it to send the missing ones.
 ///
-/// A PACS may cut any list, with or without a status that says so.
+/// A PACS may truncate ("cut") any list, with or without a status that says so.
 struct CatchUp {
   let context: GatewayContext
   let forwarder: Forwarder
@@ -16,10 +16,11 @@ struct CatchUp {
   private struct Series {
     let study: String
     let uid: String
-    /// The number of its instances, and the length at which the PACS cuts lists, if they are known.
+    /// The number of the series' instances, and the length at which the PACS cuts lists, if they
+    /// are known.
     let count: Int?
     let limit: Int?
-    /// The instances that have arrived in an attempt that has failed.
+    /// The number of instances that have arrived during a failed attempt.
     var fetched: UInt32 = 0
   }
 
@@ -52,7 +53,7 @@ struct CatchUp {
         let list = try await Matches(of: .seriesUID, keys, over: peer)
         let isCut = list.isCut(of: match.integer(.relatedSeries), limit: day.limit)
         if isCut { try await report(fetchAll(study, series: nil, listed: [], peer)) }
-        // Answers are never stored, so they would be missing every time.
+        // Summary pictures are never stored, so they would be missing every time.
         for (uid, match) in list.found.sorted(by: { $0.key < $1.key })
         where match.string(.seriesDescription) != DataSet.answerDescription {
           waiting.append(
@@ -67,7 +68,7 @@ struct CatchUp {
     try await fetch(waiting, &lanes, report)
   }
 
-  /// Leaves half of the spool to new studies.
+  /// Waits while more than half of the spool is used, so that new studies have room.
   private func waitForSpool() async throws {
     while !request.compare, context.spool.usedBytes > context.spool.quotaBytes / 2,
       !forwarder.isIdle
@@ -78,7 +79,8 @@ struct CatchUp {
 
   /// Fetches each series over an association of its own.
   ///
-  /// - Parameter lanes: becomes 1 after a failure, because a PACS may allow only one move.
+  /// - Parameter lanes: the number of concurrent moves. It becomes 1 after a failure, because a
+  ///   PACS may allow only one move.
   private func fetch(
     _ all: [Series], _ lanes: inout Int, _ report: (SyncedInstances) async throws -> Void
   ) async throws {
@@ -125,7 +127,9 @@ struct CatchUp {
     return results
   }
 
-  /// - Parameter count: the number of its instances, if the PACS states it.
+  /// Lists the instances of one series, and moves the missing ones.
+  ///
+  /// - Parameter count: the number of the series' instances, if the PACS states it.
   private func fetch(
     _ study: String, _ series: String, _ count: Int?, _ limit: Int?, _ peer: Association,
     _ report: (SyncedInstances) async throws -> Void
@@ -172,7 +176,8 @@ struct CatchUp {
     return result
   }
 
-  /// Returns the number of instances that the PACS has sent.
+  /// Asks the PACS to send instances, and returns how many it has sent. A failure status becomes
+  /// the problem of the result.
   private func move(
     _ instances: [String], _ study: String, _ series: String?, _ peer: Association,
     noting result: inout SyncedInstances
@@ -197,10 +202,12 @@ struct CatchUp {
 }
 
 extension Association {
-  /// A PACS may read from slow storage, and need not report its progress.
+  /// The time limit of a C-MOVE. A PACS may read from slow storage, and need not report its
+  /// progress.
   private static let moveTimeout = Duration.seconds(600)
 
-  /// Moves instances, or without any the series, or without that the study. Returns their number.
+  /// Sends a C-MOVE for the instances; for the series if there are none; or for the study if
+  /// `series` is nil too. Returns the number of moved instances.
   @discardableResult
   func move(
     _ instances: [String], study: String, series: String?, to title: String, id: Int = 1

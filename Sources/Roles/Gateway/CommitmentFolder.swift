@@ -1,11 +1,12 @@
 import Base
 import Dicom
 
-/// A file for each open request for storage commitment. All methods block on the disk.
+/// A folder with a file for each open request for storage commitment. All methods block on the
+/// disk.
 struct CommitmentFolder: Sendable {
-  /// The name of a file.
+  /// The parts of a request's file name.
   struct Entry: Hashable {
-    /// In milliseconds since 1970.
+    /// The time of the request, in milliseconds since 1970.
     var arrival = Runtime.clock.wallMilliseconds()
     let title: String
     var salt = Runtime.entropy.bytes(8).hex
@@ -26,14 +27,15 @@ struct CommitmentFolder: Sendable {
     self.disk = disk
   }
 
-  /// Returns when the request is durable.
+  /// Writes a request, and returns when it is durable.
   func add(_ request: DataSet, as entry: Entry) throws {
     try disk.write(request.encoded(transferSyntax: Self.syntax), to: "\(folder)/\(entry.name)")
   }
 
   func remove(_ entry: Entry) throws { try disk.removeDurably("\(folder)/\(entry.name)") }
 
-  /// Deletes what a crash has left. A damaged request is returned as an empty one.
+  /// Returns the open requests, and deletes what a crash has left. A damaged request is returned as
+  /// an empty one.
   func recover() throws -> [(Entry, DataSet)] {
     try disk.listDirectory(folder).sorted().compactMap { name in
       let parts = name.split(separator: "_").map(String.init)

@@ -18,7 +18,8 @@ final class Commitments: Sendable {
   private struct Request {
     let transaction: String
     let references: [Reference]
-    /// After a power failure, the owner may start later than the gateway.
+    /// Whether the report waits for an unreachable owner. After a power failure, the owner may
+    /// start later than the gateway.
     var waitsForOwner = false
 
     init?(_ set: DataSet) {
@@ -50,7 +51,7 @@ final class Commitments: Sendable {
   private let load = Locked<[CommitmentFolder.Entry: Int]>([:])
 
   static let maximumRequestBytes = 4 << 20
-  /// For each PACS.
+  /// The limit on the cost of the open requests of each PACS.
   private static let maximumLoad = 100_000
   private static let requestCost = 200
   private static let reportSeconds = 24 * 3600
@@ -154,7 +155,8 @@ final class Commitments: Sendable {
       "reported commitment", "\(committed) of \(references.count) committed, to \(archive.title)")
   }
 
-  /// The PACS may delete what is committed. On a single server, only the buckets outlast its disk.
+  /// Waits until the buckets have all that was stored before this call. The PACS may delete what is
+  /// committed, and on a single server only the buckets outlast the disk.
   ///
   /// - Returns: whether it had to wait.
   private func waitForBuckets() async throws -> Bool {

@@ -2,7 +2,7 @@ import RPC
 
 /// Decides which objects of one batch are sent again, and which are refused.
 struct Delivery {
-  /// An object is refused after so many failures that no outage explains.
+  /// The number of failures after which an object is refused, if no outage explains them.
   private static let maximumFailures = 8
 
   private var pending: [SpoolEntry]
@@ -25,7 +25,7 @@ struct Delivery {
   ///
   /// - Parameters:
   ///   - suspects: the number of objects that may have caused the error. Shorter streams then find
-  ///     the one, so that it does not take its series with it.
+  ///     that object, so that the rest of its series is not refused.
   ///   - siteWorks: other objects were stored meanwhile.
   mutating func refuses(
     _ entry: SpoolEntry, after error: RPCError, suspects: Int, siteWorks: Bool

@@ -18,7 +18,8 @@ final class Forwarder: Sendable {
   /// Whether a task waits for the end of a series. It changes only under the lock of `backlog`.
   private let isWatching = Locked(false)
 
-  /// By default, the owner takes no more.
+  /// The size from which an object counts as large. By default, the owner holds no larger file in
+  /// memory.
   private static let largeBytes: UInt64 = 256 << 20
 
   init(_ context: GatewayContext) {
@@ -32,13 +33,13 @@ final class Forwarder: Sendable {
     backlog.withLock { $0.isPending(SpoolEntry.key(instanceUID)) }
   }
 
-  /// Whether a copy is pending or refused.
+  /// Whether the spool has a pending or refused copy of the instance.
   func isSpooled(_ instanceUID: String) -> Bool {
     let key = SpoolEntry.key(instanceUID)
     return backlog.withLock { $0.isPending(key) || $0.refused[key] != nil }
   }
 
-  /// Throws if the object may well be refused, and would then take the room of other senders.
+  /// Throws if the object is likely to be refused, and would then take the room of other senders.
   func checkRoom(for sizeBytes: UInt64, from title: String) throws {
     let (refused, quota) = (backlog.withLock { $0.refusedBytes }, context.spool.quotaBytes)
     let total = refused.values.reduce(sizeBytes, +)
@@ -52,7 +53,7 @@ final class Forwarder: Sendable {
     }
   }
 
-  /// - Parameter series: the UID of its series, if it is known.
+  /// Queues spooled objects, each with the UID of its series if that is known.
   func add(_ entries: [(entry: SpoolEntry, series: String?)]) {
     let needsWatch = backlog.withLock { backlog in
       var hasSeries = false
@@ -68,8 +69,8 @@ final class Forwarder: Sendable {
     startMore()
   }
 
-  /// Nothing in DICOM marks the end of a series, and some senders open an association for each
-  /// object.
+  /// Releases each series after a pause without a new object. Nothing in DICOM marks the end of a
+  /// series, and some senders open an association for each object.
   private func watchSeries() async throws {
     var isNeeded = true
     while isNeeded {
@@ -144,7 +145,7 @@ final class Forwarder: Sendable {
   private func startMore() {
     backlog.withLock { backlog in
       while case let batch = backlog.next(), !batch.isEmpty {
-        // It fails only if it is cancelled, and then the objects stay in the spool.
+        // The task fails only if it is cancelled, and then the objects stay in the spool.
         let task = context.spawn { try? await self.forward(batch) }
         tasks.withLock { for entry in batch { $0[entry.number] = task } }
       }
@@ -189,7 +190,8 @@ final class Forwarder: Sendable {
     }
   }
 
-  /// Returns the answers by the numbers of their objects, and why the others have none.
+  /// Sends the objects in one stream. Returns the answers by the numbers of their objects, and why
+  /// the others have none.
   private func send(_ entries: [SpoolEntry]) async -> ([UInt64: StoreReply], RPCError?) {
     let replies = Locked<[UInt64: StoreReply]>([:])
     var streamError: RPCError?

@@ -4,7 +4,7 @@ import Logging
 import Messages
 import RPC
 
-/// What the parts of the gateway share.
+/// The settings, spool, counters and tasks that the parts of the gateway share.
 final class GatewayContext: Sendable {
   struct Counters {
     var received: UInt64 = 0
@@ -22,20 +22,20 @@ final class GatewayContext: Sendable {
   let loop: EventLoop
   let logger: Logger
   let backoff: Backoff
-  /// After this time without another object, a series is stored.
+  /// The time without another object after which a series is stored.
   let seriesPause: Duration
   let tls: (server: TLSContext, client: TLSContext)?
   /// The number of admitted callers.
   let associations = Locked(0)
   let counters = Locked(Counters())
-  /// Why the last object could not be spooled; nil if it could.
+  /// The reason why the last object could not be spooled, or nil if it could.
   let spoolProblem = Locked<String?>(nil)
   private let audit: any AuditTrail
-  /// Nil after the stop.
+  /// The running tasks, or nil after ``stop()``.
   private let tasks = Locked<[UInt64: Task<Void, Never>]?>([:])
   private let warnings = Locked<[String: TokenBucket]>([:])
 
-  /// Blocks on the disk.
+  /// Reads the certificates, and opens the spool. Blocks on the disk.
   init(
     _ settings: GatewaySettings, folder: String, disk: any Disk = Runtime.disk, site: any Site,
     audit: any AuditTrail, loop: EventLoop, logger: Logger,
@@ -90,7 +90,8 @@ final class GatewayContext: Sendable {
     return isAllowed
   }
 
-  /// The audit itself reports and counts the entries that it cannot write.
+  /// Writes an entry to the audit journal. Errors are ignored, because the audit itself reports and
+  /// counts the entries that it cannot write.
   func record(
     _ action: String, _ detail: String, of member: Identity? = nil, outcome: StatusCode = .ok
   ) async {
@@ -128,7 +129,7 @@ enum SOPClass {
     "4.45.1",
   ].map { standard + "5.1." + $0 }
 
-  /// Private classes count as storage classes.
+  /// Whether the UID is that of a storage class. All private classes count as such.
   static func isStorage(_ uid: String) -> Bool {
     uid.hasPrefix(standard + "5.1.4.1.1.") || !uid.hasPrefix(standard) || others.contains(uid)
   }

@@ -4,7 +4,8 @@ import Messages
 import RPC
 
 extension NodeDaemon {
-  /// Reads the configuration file of a gateway.
+  /// Creates the daemon of a DICOM gateway from the configuration file at `path`. Throws if the
+  /// file cannot be read or has an invalid setting.
   package static func gateway(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let common = try CommonConfiguration(file)

@@ -8,7 +8,8 @@ import Messages
 import Monitoring
 import RPC
 
-/// The DICOM node of a site. It has no keys, and hands all objects to the site's daemons.
+/// The gateway of a site: the DICOM node that receives objects and queries from a PACS. It has no
+/// keys, and hands all objects to the site's owner and user daemons.
 package final class GatewayService: NodeService {
   let services: Services
   let reception: Reception
@@ -60,8 +61,11 @@ package final class GatewayService: NodeService {
     await context.stop()
   }
 
+  /// Takes the KCE's latest bulletin, which lists the revoked certificates. A DICOM peer whose
+  /// certificate is revoked can then no longer query or retrieve files through the gateway.
   package func follow(_ bulletin: Bulletin) { services.readers?.follow(bulletin) }
 
+  /// Reads the gateway's TLS certificates for DICOM again. A failure is logged.
   package func reload() async {
     guard let files = context.settings.tls, let tls = context.tls else { return }
     do {
@@ -73,7 +77,9 @@ package final class GatewayService: NodeService {
     }
   }
 
-  /// Without keys, the gateway cannot tell which objects belong to erased files.
+  /// Answers a request to purge erased files, but deletes nothing: without keys, the gateway cannot
+  /// tell which DICOM objects in its spool on disk are copies of such files. Returns a remark for
+  /// the operator if the spool is not empty.
   package func purge(through logIndex: UInt64) async throws -> [String] {
     let status = status
     guard status.spoolBytes > 0 else { return [] }
@@ -178,6 +184,7 @@ package final class GatewayService: NodeService {
     }
   }
 
+  /// Runs the body with the PACS of this title, or with the first one, and converts its errors.
   /// UNAVAILABLE and FAILED_PRECONDITION mean that other objects would fail too.
   private func withArchive(
     _ title: String, _ call: CallContext, _ body: (Archive) async throws -> Void

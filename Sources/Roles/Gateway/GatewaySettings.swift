@@ -3,19 +3,20 @@ import DaemonSupport
 import DicomNetwork
 import RPC
 
-/// The DICOM settings in `pacs.toml`.
+/// The gateway's DICOM settings from `pacs.toml`: its application entity (AE) titles and ports, the
+/// limits of its spool of received objects, and the peers that may call it.
 package struct GatewaySettings: Sendable {
   enum Purpose: String, CaseIterable { case research, teaching }
 
   let title: String
   let similarTitle: String
-  /// Nil: SIMILAR is off.
+  /// The purpose of searches that are sent to the title SIMILAR, or nil if that title is off.
   let purpose: Purpose?
   let listen: Address?
   let tls: TLSFiles?
   let maximumAssociations: Int
   let timeout: Duration
-  /// A study that is sent as a query is complete after this time without a new object.
+  /// The time without a new object after which a study that is sent as a query is complete.
   var quietTime = Duration.seconds(2)
   let commitmentWait: Duration
   let quotaBytes: UInt64
@@ -51,7 +52,8 @@ package struct GatewaySettings: Sendable {
     }
   }
 
-  /// Checks the certificates, and returns a summary. Blocks on the disk.
+  /// Checks that the gateway's TLS certificates for DICOM can be loaded, and returns a one-line
+  /// summary of its application entity (AE) titles. Blocks on the disk.
   package func check() throws -> String {
     _ = try tls.map { try TLSContext.foreign($0.read(), server: true) }
     return "title \(title); \(similarTitle) is " + (purpose.map { "for \($0)" } ?? "off")
@@ -59,7 +61,8 @@ package struct GatewaySettings: Sendable {
 
   func archive(titled title: String) -> Archive? { archives.first { $0.title == title } }
 
-  /// The entries that may admit this title. Only its own entry admits the title of a PACS.
+  /// Returns the entries that may admit this title. The title of a PACS is admitted only by its own
+  /// entry.
   func callers(titled title: String) -> [Caller] {
     archive(titled: title).map { [$0.caller] }
       ?? senders.filter { $0.title == title || $0.title == Caller.anyTitle }
@@ -75,7 +78,7 @@ struct Caller: Sendable {
   static let anyTitle = "*"
 
   let title: String
-  /// If set, the peer must use TLS with a certificate for this name.
+  /// The name for which the peer must have a TLS certificate, or nil if it needs none.
   let tlsName: String?
   private var networks: [Network] = []
 
@@ -122,7 +125,7 @@ struct TLSFiles: Sendable {
     authority = try table.absolutePath("authority_file")
   }
 
-  /// Blocks on the disk.
+  /// Reads the certificate, its key and the authority. Blocks on the disk.
   func read() throws -> Credentials {
     func text(_ path: String) throws -> String {
       let bytes =

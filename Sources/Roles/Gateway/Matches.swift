@@ -3,10 +3,10 @@ import DicomNetwork
 
 /// The answer to one C-FIND.
 struct Matches {
-  /// By their UIDs.
+  /// The matches, by their UIDs.
   private(set) var found: [String: DataSet] = [:]
   private(set) var count = 0
-  /// Those without a usable UID.
+  /// The number of matches without a usable UID.
   private(set) var unusable = 0
   /// The status with which the PACS has given up.
   private(set) var failure: Status?
@@ -29,7 +29,7 @@ struct Matches {
           unusable += 1
           return
         }
-        // A match may be large.
+        // Keep only a few short attributes, because a match may be large.
         var short = DataSet()
         for tag in Self.kept { short.set(tag, String(match.string(tag)?.prefix(64) ?? "")) }
         found[uid] = short
@@ -37,7 +37,8 @@ struct Matches {
     } catch AssociationError.status(let status) { failure = status }
   }
 
-  /// Whether there may be more. Archives choose round numbers as their limits.
+  /// Whether the PACS may have more matches than it has sent. A round number is suspect, because
+  /// archives choose such numbers as their limits.
   ///
   /// - Parameters:
   ///   - stated: the number that the PACS has named one level above.
@@ -55,9 +56,9 @@ struct StudiesOfDay {
   private(set) var studies: [String: DataSet] = [:]
   /// The length at which the PACS has cut a list.
   private(set) var limit: Int?
-  /// The PACS may have more.
+  /// Whether the PACS may have more studies than were found.
   private(set) var isCut = false
-  /// A shorter list is complete.
+  /// The length of the longest list so far. A shorter list is complete.
   private var longest = 2
   private var queries = 0
 
@@ -68,7 +69,7 @@ struct StudiesOfDay {
 
   mutating func find(over peer: Association) async throws {
     try await find(in: Self.wholeDay, over: peer)
-    // No range of times has a study without a time.
+    // A query for a range of times never finds a study without a time.
     guard let limit else { return }
     if studies.count <= limit || studies.values.contains(where: { Self.second(of: $0) == nil }) {
       isCut = true
@@ -86,7 +87,8 @@ struct StudiesOfDay {
     let list = try await Matches(of: .studyUID, keys, over: peer)
     queries += 1
     if list.unusable > 0 { isCut = true }
-    // A PACS may refuse a long list at once. If it refuses a short time too, the cause is another.
+    // A PACS may refuse a long list at once. If it also refuses a short range of time, it has
+    // another reason.
     if let failure = list.failure, list.count == 0, seconds.count < 300 {
       throw AssociationError.status(failure)
     }

@@ -36,10 +36,10 @@ final class Reception: Sendable {
   private static let requestTimeout = Duration.seconds(10)
 
   private var context: GatewayContext { services.context }
-  /// The ports in use; that with TLS is the last.
+  /// The ports in use. The port with TLS is the last.
   var portNumbers: [UInt16] { ports.withLock { $0.map(\.listener.port) } }
 
-  /// The lookup of host names may block.
+  /// Opens the ports. The lookup of host names may block.
   init(_ services: Services) throws {
     self.services = services
     let settings = context.settings
@@ -117,7 +117,8 @@ final class Reception: Sendable {
     if objects > 0 { await context.record("received objects", "\(objects) \(caller)") }
   }
 
-  /// Nil unless the peer asks for Query/Retrieve, and has the right to read.
+  /// Returns the provider of Query/Retrieve, or nil unless the peer asks for that service and has
+  /// the right to read.
   private func provider(for request: Negotiation, _ host: String) async -> QueryProvider? {
     guard let readers = services.readers, request.calledTitle == context.settings.title,
       request.proposedClasses.contains(where: { QueryModel($0) != nil })

@@ -20,7 +20,7 @@ final class Refill: Sendable {
 
   private let context: GatewayContext
   private let copies = Locked<[Key: Copy]>([:])
-  /// A comparison of values holds both objects in memory.
+  /// Lets one comparison of values run at a time, because it holds both objects in memory.
   private let comparing = AdmissionGate(name: "comparisons", places: 1, bytes: 1, queueLimit: 256)
 
   /// The message id of these moves. It identifies a copy that arrives after its call has ended.
@@ -29,14 +29,15 @@ final class Refill: Sendable {
 
   init(_ context: GatewayContext) { self.context = context }
 
-  /// The transfer syntaxes in which the objects were sent that this PACS is about to return.
+  /// Returns the transfer syntaxes of the sent objects that this PACS is about to return.
   func awaitedSyntaxes(from title: String) -> [String] {
     copies.withLock { $0 }.compactMap { key, copy in
       if key.title == title, case .awaited(let syntax) = copy { syntax } else { nil }
     }.sorted(by: >)
   }
 
-  /// Takes a received object if it is such a copy.
+  /// Takes a received object if it is the copy of an object that was sent to this PACS, and returns
+  /// whether it is.
   func claims(_ draft: Spool.Draft, _ command: Command, from title: String) -> Bool {
     let key = Key(title: title, instanceUID: command.fields.string(.affectedInstance) ?? "")
     let isAwaited = copies.withLock {
@@ -125,7 +126,8 @@ final class Refill: Sendable {
 }
 
 extension DicomObject {
-  /// Its own syntax, and those to which the gateway can convert it. Each PACS takes the last one.
+  /// The object's own syntax, and those to which the gateway can convert it. The last one of an
+  /// uncompressed object is accepted by every PACS.
   var syntaxes: [Syntax] {
     let (explicit, implicit) = (
       TransferSyntax.explicitLittleEndian, TransferSyntax.implicitLittleEndian

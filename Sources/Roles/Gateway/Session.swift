@@ -28,14 +28,14 @@ struct Session: Sendable {
   let association: Association
   let request: Negotiation
   let host: String
-  /// Nil unless the peer may read.
+  /// The provider of Query/Retrieve, or nil unless the peer may read.
   let provider: QueryProvider?
 
   private var context: GatewayContext { services.context }
   private var title: String { request.callingTitle }
   private var isQuery: Bool { request.calledTitle == context.settings.similarTitle }
 
-  /// Returns the number of acknowledged objects.
+  /// Serves requests until the association ends. Returns the number of acknowledged objects.
   func run() async -> Int {
     var objects = 0
     defer { services.queries.release(association) }
@@ -73,7 +73,8 @@ struct Session: Sendable {
     let awaited = services.refill.awaitedSyntaxes(from: title)
     let preferred = awaited.isEmpty ? [] : awaited + TransferSyntax.plain
     if let syntax = preferred.first(where: syntaxes.contains) { return syntax }
-    // Senders name the syntax of their file first. Many offer the retired one without using it.
+    // Senders name the syntax of their file first. Many offer the retired big endian without using
+    // it.
     func rank(_ syntax: String) -> Int {
       guard TransferSyntax.isReadable(syntax) else { return 3 }
       return TransferSyntax.mayBeLossy(syntax)
@@ -82,7 +83,7 @@ struct Session: Sendable {
     return syntaxes.min { rank($0) < rank($1) }
   }
 
-  /// Returns whether an object was acknowledged.
+  /// Serves one request. Returns whether an object was acknowledged.
   private func serve(_ command: Command) async throws -> Bool {
     let classUID = command.syntax.classUID
     if command.operation == .store, SOPClass.isStorage(classUID), command.hasData {
@@ -155,11 +156,12 @@ struct Session: Sendable {
     return draft
   }
 
-  /// Blocks on the disk.
+  /// Checks a received object, and queues it as a query or for the owner. Blocks on the disk.
   private func commit(_ draft: Spool.Draft, _ command: Command, _ uid: String) throws -> Status {
     let object = try? isQuery ? draft.content.header() : draft.content.header(bytes: 16 << 10)
     let header = object?.dataSet
-    // The PACS forwards our answers too. A refusal would stay in its queue as an error.
+    // The PACS also forwards the gateway's summary pictures. A refusal would stay in its queue as
+    // an error.
     if header?.isAnswer == true { return .success }
     if isQuery {
       guard let object, let header, header.string(.studyUID) != nil else {
@@ -171,7 +173,8 @@ struct Session: Sendable {
       services.queries.add(
         try draft.commit(.query, title: title, instanceUID: uid), object, over: association)
     } else if !services.refill.claims(draft, command, from: title) {
-      // The PACS would ask for a commitment under one name, and the object would have another.
+      // If the UIDs differ, the PACS would ask for a commitment under one UID, and the object would
+      // have another.
       guard header?.string(.instanceUID) ?? uid == uid,
         header?.string(.classUID) ?? command.syntax.classUID == command.syntax.classUID
       else {

@@ -24,11 +24,12 @@ final class SimilarQueries: Sendable {
   private struct State {
     /// Studies that are not complete.
     var open: [Key: (pictures: [Picture], lastArrival: Instant)] = [:]
-    /// The calling title of each object that is on its way.
+    /// The calling title of each object that is being received.
     var arriving: [String] = []
     /// The studies that each open association has sent.
     var senders: [ObjectIdentifier: Set<Key>] = [:]
-    /// False while the spool is read, so that no study is answered in parts.
+    /// Whether studies may be answered. It is false while the spool is read, so that no study is
+    /// answered in parts.
     var isStarted = false
     var studies = 0
     var objects = 0
@@ -41,10 +42,11 @@ final class SimilarQueries: Sendable {
   private let answering = AdmissionGate(name: "answers", places: 4, bytes: 1, queueLimit: 4096)
 
   private static let maximumStudies = 256
-  /// Some senders keep their association open after a study.
+  /// The longest wait for an association that is still open. Some senders keep theirs open after a
+  /// study.
   private static let longestPause = Duration.seconds(30)
   private static let maximumAttempts = 8
-  /// The gateway stops retrying a query after this time.
+  /// The time after which the gateway stops retrying a query.
   private static let patienceSeconds: UInt64 = 3600
 
   init(_ context: GatewayContext) { self.context = context }
@@ -53,7 +55,8 @@ final class SimilarQueries: Sendable {
 
   var hasRoom: Bool { state.withLock { $0.studies < Self.maximumStudies } }
 
-  /// No study of this caller becomes complete meanwhile, however long a large object takes.
+  /// Receives an object with `body`. No study of this caller becomes complete meanwhile, however
+  /// long a large object takes.
   func receiving(from title: String, _ body: () async throws -> Status) async throws -> Status {
     state.withLock { $0.arriving.append(title) }
     defer {
@@ -64,7 +67,7 @@ final class SimilarQueries: Sendable {
     return try await body()
   }
 
-  /// The association has ended, so its studies need not wait for it.
+  /// Notes that the association has ended, so that its studies need not wait for it.
   func release(_ association: Association) {
     state.withLock { $0.senders[ObjectIdentifier(association)] = nil }
   }
@@ -81,7 +84,7 @@ final class SimilarQueries: Sendable {
       if isNew { state.studies += 1 }
       return isNew
     }
-    // It fails only if the daemon stops, and then the objects stay in the spool.
+    // The task fails only if the daemon stops, and then the objects stay in the spool.
     if isNew { context.spawn { try? await self.serve(key) } }
   }
 
@@ -127,7 +130,8 @@ final class SimilarQueries: Sendable {
     }
   }
 
-  /// The middle slices of the best series, then those of the next ones. Outer slices show little.
+  /// Returns the objects to try as the query: the middle slices of the best series, then those of
+  /// the next ones. Outer slices show little.
   private static func candidates(among pictures: [Picture]) -> [SpoolEntry] {
     QueryCandidate.ranked(pictures.map(\.candidate)).prefix(maximumAttempts).map {
       pictures[$0].entry

@@ -3,7 +3,7 @@ import Enrollment
 import Messages
 import RPC
 
-/// All that the gateway may ask of its site.
+/// The calls that the gateway may make to the daemons of its site.
 protocol Site: Sendable {
   /// Sends objects of one calling title in one stream. An object gets its answer when the masters
   /// have committed it, or when the owner drops or refuses it.
@@ -13,9 +13,10 @@ protocol Site: Sendable {
   ) async throws
 
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
-  /// All that was stored so long ago survives the loss of the server that runs the slaves.
+  /// Returns how far the buckets lag. All that was stored longer ago survives the loss of the
+  /// server that runs the slaves.
   func bucketLag() async throws -> Duration
-  /// Returns the DICOM file of the answer.
+  /// Searches for similar cases, and returns the summary picture as a DICOM file.
   func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8]
 }
 
@@ -94,6 +95,6 @@ struct SiteDaemons: Site {
 }
 
 extension RPCError {
-  /// The object itself is refused, so a retry cannot succeed.
+  /// Whether the object itself is refused, so that a retry cannot succeed.
   var refusesObject: Bool { code == .invalidArgument || reason == .fileTooLarge }
 }

@@ -8,7 +8,7 @@ import Glibc
 final class Spool: Sendable {
   let quotaBytes: UInt64
   private let folder: String
-  /// Deletes the drafts that were given up.
+  /// The queue that deletes abandoned drafts.
   let removals = BlockingQueue()
   private let disk: any Disk
   private let lock: any DiskLock
@@ -16,7 +16,8 @@ final class Spool: Sendable {
   private let used = Locked<UInt64>(0)
   private let lastNumber = Locked<UInt64>(0)
 
-  /// Charged for each file, so that the quota also bounds the number of tiny objects.
+  /// The bytes that each file is charged besides its size, so that the quota also bounds the number
+  /// of tiny objects.
   static let overheadBytes: UInt64 = 32 << 10
   private static let draftEnding = ".part"
   private static let refusalEnding = ".refused"
@@ -117,7 +118,7 @@ final class Spool: Sendable {
   final class Draft: @unchecked Sendable {
     private(set) var content: SpoolFile
     private let spool: Spool
-    /// Nil after the commit.
+    /// The temporary name of the file, or nil after the commit.
     private var name: String?
     private var chargedBytes: UInt64 = 0
 
@@ -150,7 +151,7 @@ final class Spool: Sendable {
       content.sizeBytes += UInt64(bytes.count)
     }
 
-    /// Returns when content and name are durable.
+    /// Gives the file its final name, and returns when content and name are durable.
     func commit(_ kind: SpoolEntry.Kind, title: String, instanceUID: String) throws -> SpoolEntry {
       guard let draftName = name else { preconditionFailure("committed twice") }
       try content.file.synchronizeData()
@@ -171,26 +172,27 @@ final class Spool: Sendable {
 struct SpoolEntry: Sendable, Equatable {
   enum Kind: String {
     case object
-    /// It may reject earlier objects, so these must be stored first.
+    /// A key object note. It may reject earlier objects, so these must be stored first.
     case note
     case query
   }
 
-  /// Unique and rising: about the time of arrival, in milliseconds since 1970.
+  /// A unique and rising number, which is about the time of arrival in milliseconds since 1970.
   let number: UInt64
   let kind: Kind
   /// The calling title.
   let title: String
-  /// See ``key(_:)``.
+  /// The hash of the instance UID, from ``key(_:)``.
   let instance: String
   var sizeBytes: UInt64 = 0
   var refusal: String?
-  /// Objects with the same Series Instance UID share a stream. The file's name does not have it.
+  /// The Series Instance UID, which the file's name does not have. Objects of one series share a
+  /// stream.
   var series: String?
 
   var ageSeconds: UInt64 { (max(Runtime.clock.wallMilliseconds(), number) - number) / 1000 }
 
-  /// A hash stands for the UID, because file names appear in the log.
+  /// Returns the hash that stands for an instance UID, because file names appear in the log.
   static func key(_ instanceUID: String) -> String {
     Array(sha256(Array(instanceUID.utf8)).prefix(16)).hex
   }

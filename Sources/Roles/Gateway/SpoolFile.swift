@@ -9,7 +9,7 @@ struct SpoolFile: Sendable {
 
   static let pieceBytes = 256 << 10
 
-  /// The attributes in the first bytes. Blocks on the disk.
+  /// Parses the attributes in the first bytes. Blocks on the disk.
   func header(bytes: Int = 1 << 20) throws -> DicomObject {
     try DicomObject(prefix: file.read(at: 0, count: min(bytes, Int(sizeBytes))))
   }

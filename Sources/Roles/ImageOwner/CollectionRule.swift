@@ -3,7 +3,8 @@ import ImagePipeline
 import Keys
 import Messages
 
-/// Sends new files that meet all its conditions to a collection.
+/// A rule of the owner's configuration that puts new files into a collection if they have its
+/// label, modality and body part. A condition that is nil matches every file.
 public struct CollectionRule: Sendable {
   private let label: Label?
   private let modality: String?
@@ -12,6 +13,11 @@ public struct CollectionRule: Sendable {
   fileprivate let allowsBurntInText: Bool
   fileprivate let allowsFaces: Bool
 
+  /// Creates a rule that puts matching files into `collection`.
+  ///
+  /// A file matches if it has the label `label` with `value`, the modality and the body part, as
+  /// far as these are not nil. The two flags allow sharing files whose pixels may show text, or
+  /// from which a face may be rebuilt.
   public init(
     label: String? = nil, value: String = "", modality: String? = nil, bodyPart: String? = nil,
     collection: String, allowsBurntInText: Bool = false, allowsFaces: Bool = false
@@ -32,14 +38,15 @@ public struct CollectionRule: Sendable {
 }
 
 extension [CollectionRule] {
-  /// The first rule that matches decides.
+  /// Returns the collection of the first rule that matches the file, or else the default
+  /// collection.
   func collection(for file: FileMetadata) -> String {
     first { $0.matches(file) }?.collection ?? CollectionName.defaultName
   }
 
-  /// Why the file must not be in the collection; nil if it may.
+  /// Returns why the file must not be in the collection, or nil if it may.
   ///
-  /// - Parameter collection: as rows state it.
+  /// - Parameter collection: its name as rows state it, which is empty for the default collection.
   func objection(to file: FileMetadata, in collection: String) -> String? {
     if collection.isEmpty { return nil }
     if !file.staysAtSite.isEmpty { return file.staysAtSite }

@@ -1,24 +1,30 @@
 import Base
 import Messages
 
-/// The operator's approval of one campaign for a pooled head (docs/design/federation.md, 7.3).
+/// The operator's approval that this site takes part in one campaign in which several sites fit a
+/// head together (docs/design/federation.md, 7.3).
 ///
-/// Two sums that differ by a picture reveal its embedding. So the owner answers only the approved
-/// question, and never gives two different sums. This also holds if the participant's key is
+/// The site contributes sums of its embeddings. Two sums that differ by one picture reveal that
+/// picture's embedding. So the owner computes sums only for the approved campaign and selection of
+/// pictures, and never gives two different sums. This also holds if the participant's key is
 /// stolen.
 public struct HeadApproval: Sendable {
   private let code: String
-  /// The file with the digest of the sums that were given.
+  /// The path of the file with the digest of the sums that the owner has given.
   private let path: String
 
-  /// Returns nil unless `code` has 64 hexadecimal digits.
+  /// Creates the operator's approval of a campaign that fits a head, from the setting
+  /// `approved_head`. Returns nil unless `code`, which comes from ``code(of:)``, has 64 hexadecimal
+  /// digits. ``spend(on:)`` records in `stateDirectory` that the approval is used.
   public init?(code: String, stateDirectory: String) {
     guard let bytes = [UInt8](hex: code), bytes.count == 32 else { return nil }
     self.code = bytes.hex
     path = "\(stateDirectory)/head-\(bytes.hex)"
   }
 
-  /// The SHA-256 of the fields that name the campaign and select its pictures.
+  /// Returns the code with which an operator approves a campaign's request for sums of this site's
+  /// embeddings, from which a head is fitted. It is the hexadecimal SHA-256 of the request's fields
+  /// that name the campaign and select the pictures.
   public static func code(of question: HeadQuestion) -> String {
     var terms = question
     terms.wantsMoments = false
@@ -28,7 +34,8 @@ public struct HeadApproval: Sendable {
 
   func covers(_ question: HeadQuestion) -> Bool { code == Self.code(of: question) }
 
-  /// Records durably that these sums are given. Returns false if others were given before. Blocks.
+  /// Uses up the approval: records on disk that the owner gives these sums of embeddings to the
+  /// campaign. Returns false if it has given different sums before. Blocks on the disk.
   package func spend(on sums: [UInt8]) throws(DiskError) -> Bool {
     let digest = sha256(sums)
     if try Runtime.disk.contains(path) {

@@ -10,11 +10,11 @@ import Similarity
 /// The stored pictures with which a site takes part in a campaign for a head
 /// (docs/design/heads.md).
 struct HeadExamples: Sendable {
-  /// Invariant: each class has none, or those of enough patients.
+  /// The chosen pictures. Invariant: each class has no pictures, or pictures of enough patients.
   private(set) var pictures: [LabelledPicture] = []
   private(set) var report = HeadAnswer()
 
-  /// Reads the owner's records. Withheld patients are left out.
+  /// Collects the labelled pictures from the owner's records. Withheld patients are left out.
   init(for head: HeadQuestion, at owner: ImageOwner) async throws {
     guard let encoder = owner.models.encoder, encoder.version.hasPrefix(head.encoder) else {
       report.obstacle =
@@ -50,6 +50,7 @@ struct HeadExamples: Sendable {
     applyMinimums(of: head)
   }
 
+  /// Drops the classes with too few patients, and limits the pictures of each patient in a class.
   /// The sum of a class with few patients, or mostly of one, would reveal their embeddings.
   private mutating func applyMinimums(of head: HeadQuestion) {
     let limits = Dictionary(grouping: pictures, by: \.label).mapValues { pictures in

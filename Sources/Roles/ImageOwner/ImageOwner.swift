@@ -8,8 +8,8 @@ import PictureReading
 import RPC
 import Similarity
 
-/// The medical image owner (MO): receives files from its hospital, encrypts them, and sends them to
-/// the masters.
+/// The image owner (MO, medical image owner): the role that receives files from its hospital,
+/// encrypts them, and sends them to the masters. It also labels, shares and removes stored files.
 public final class ImageOwner: Sendable {
   let identity: Identity
   let models: ModelSet
@@ -35,19 +35,20 @@ public final class ImageOwner: Sendable {
   let unpacker: Unpacker
   /// Limits the calls that hold many rows in memory.
   private let changes = AdmissionGate(name: "changes", places: 8, bytes: 1, queueLimit: 256)
-  /// Questions about a pooled head take turns, because each holds thousands of embeddings.
+  /// Lets one question about a pooled head run at a time, because each holds thousands of
+  /// embeddings.
   let headQuestions = AdmissionGate(name: "sums for heads", places: 1, bytes: 1, queueLimit: 4)
   let readers: ReaderPool
-  /// Signalled when there may be objects to embed or slices to describe.
+  /// Wakes the re-coding worker when there may be objects to embed or slices to describe.
   let newObjects = Wakeup()
-  /// Signalled when officers may have erased files.
+  /// Wakes the rewriting worker when officers may have erased files.
   let erasures = Wakeup()
   let furtherSlices = FurtherSlices()
-  /// According to the masters' last count.
+  /// The files that wait for codes or embeddings, according to the masters' last count.
   let backlog = Locked(Backlog())
-  /// How often this process has sent new pictures for each object.
+  /// The number of times that this process has sent new codes or embeddings for each object.
   let recodings = Locked<[ObjectID?: UInt8]>([:])
-  /// The objects that re-coding does not try again.
+  /// The ids of objects that cannot be decoded. Re-coding does not try them again.
   let unreadable = Locked<Set<[UInt8]>>([])
   private let knownNaming = Locked<SiteNaming?>(nil)
   private let status: NodeStatus
@@ -95,15 +96,19 @@ public final class ImageOwner: Sendable {
       masters: MasterReads(leader: master, any: anyMaster, link: link), keys: keys)
   }
 
-  /// Metadata for the log message at the start of the daemon.
+  /// The facts about this owner that the daemon logs at its start, as metadata of that log message.
   public var facts: Logger.Metadata { status.facts }
 
-  /// The server must use them.
+  /// The interceptors that the owner's RPC server must install. They refuse callers of other sites,
+  /// and raise an alarm about damaged data.
   public var interceptors: [any ServerInterceptor] { [SiteGate(identity), damage] }
 
-  /// Rewraps rows under closed keys and re-codes objects in the background.
+  /// Starts the owner's background workers. They watch the link to the masters, seal rows under the
+  /// current keys after a key rotation, rewrite objects to drop erased files and to merge small
+  /// objects, and compute missing hash codes and embeddings.
   ///
-  /// - Parameter runsJobs: returns false while another owner of the site does that.
+  /// - Parameter runsJobs: returns false while another owner of the site does this work on the
+  ///   stored data.
   public func start(on workers: Workers, runsJobs: @escaping @Sendable () -> Bool = { true }) {
     damage.start(on: workers)
     link.start(on: workers, every: .seconds(2)) { [master] timeout, _ in
@@ -115,6 +120,7 @@ public final class ImageOwner: Sendable {
     startRecoding(on: workers, if: runsJobs)
   }
 
+  /// Adds the handlers of all methods of the image owner's service to an RPC router.
   public func register(on router: inout Router) {
     router.streaming(ImageOwnerMethods.store) { [self] in
       try await link.require($0.context)
@@ -173,7 +179,8 @@ public final class ImageOwner: Sendable {
     }
   }
 
-  /// Runs work on many rows, which would delay an event loop.
+  /// Runs a call that works on many rows, within the limit for such calls and outside the event
+  /// loops, which it would delay.
   private func admitted<Value: Sendable>(
     _ context: CallContext, _ body: @Sendable () async throws -> Value
   ) async throws -> Value {
@@ -206,7 +213,8 @@ public final class ImageOwner: Sendable {
     return page
   }
 
-  /// The id secret is never rotated, so its keys are derived once.
+  /// Derives the site's ids and tokens. The id secret is never rotated, so its keys are derived
+  /// only once.
   var naming: SiteNaming {
     get throws {
       if let known = knownNaming.withLock({ $0 }) { return known }
@@ -216,7 +224,7 @@ public final class ImageOwner: Sendable {
     }
   }
 
-  /// Seals all rows and codes under closed keys anew, and returns their number.
+  /// Moves all rows and codes from closed keys to the current ones, and returns their number.
   func rewrap() async throws -> Int {
     let rewrapping = Rewrapping(owner: self)
     let codes: Int

@@ -1,39 +1,44 @@
 import Glibc
 
-/// Limits on the work of an owner's daemon.
+/// The limits on memory, concurrency and removals in the daemon of an image owner.
 public struct ImageOwnerLimits: Sendable {
-  /// Size of the largest file that is held in memory, in bytes.
+  /// The size of the largest uploaded file that is held in memory, in bytes. Larger files are
+  /// spooled.
   public var wholeFileBytes = 256 << 20
-  /// Where the encrypted copies of larger files wait.
+  /// The folder in which uploaded files above `wholeFileBytes` wait, encrypted, until they are
+  /// stored.
   public var spoolFolder = "/var/tmp"
-  /// Number of processors. The places for uploads and readers follow from it.
+  /// The number of processors to use. The limits on concurrent uploads and on confined readers are
+  /// derived from it.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
-  /// Number of uploads that may wait. Further uploads are refused.
+  /// The number of uploaded files that may wait for memory and a processor. Further files are
+  /// refused.
   public var queueLimit = 256
-  /// Number of files that a gateway, or a person through the web server, may remove or replace in
-  /// a day.
+  /// The number of files that a gateway, or a person through the web server, may remove or replace
+  /// in a day.
   public var removalsPerDay = 2000
-  /// Number of files that re-coding may fetch from the masters in a second.
+  /// The highest rate at which the background job computes new hash codes for stored objects after
+  /// a change of the model, in objects per second.
   public var recodePerSecond = 50
 
-  /// Files wait this long for the next one of their series.
+  /// The time for which files wait for the next file of their series before they are stored.
   var seriesPause = Duration.seconds(2)
 
-  /// The small objects of a series are merged when it has got none for this long.
+  /// The time without a new object after which the small objects of a series are merged.
   var quietTime = Duration.seconds(600)
 
   public init() {}
 
-  /// Number of uploads in progress. While some are encrypted, others are transferred.
-  /// The minimum leaves places beside a gateway and an uploader that each send four bombs.
+  /// The number of uploads in progress. While some are encrypted, others are transferred. The
+  /// minimum leaves room even if a gateway and an uploader each send four decompression bombs.
   var filesInWork: Int { max(16, workers * 4) }
 
-  /// Limit for files that arrive or are prepared. Decoded pictures are in the readers.
+  /// The memory for files that arrive or are prepared. Decoded pictures are in the readers.
   var memoryBytes: Int { max(1 << 30, Self.memoryBytes(ofFile: wholeFileBytes)) }
 
-  /// Limit for the files that wait for their object, and for its encrypted form.
+  /// The memory for files that wait to be grouped into an object, and for the encrypted object.
   var waitingBytes: Int { max(768 << 20, 3 * wholeFileBytes) }
 
-  /// Memory for the file, its pseudonymised form and its encrypted form during an upload.
+  /// Returns the memory that an upload needs for a file and its pseudonymised and encrypted forms.
   static func memoryBytes(ofFile sizeBytes: Int) -> Int { 3 * sizeBytes + (1 << 20) }
 }

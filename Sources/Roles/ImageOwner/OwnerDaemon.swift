@@ -8,7 +8,8 @@ import PictureReading
 import RPC
 
 extension NodeDaemon {
-  /// Reads the configuration file of an image owner.
+  /// Creates the daemon of an image owner from the configuration file at `path`. Throws if the file
+  /// cannot be read or has an invalid setting.
   package static func imageOwner(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let settings = try CommonConfiguration(file)

@@ -7,7 +7,7 @@ final class UploadActivity: Sendable {
 
   init(clock: any Clock = Runtime.clock) { self.clock = clock }
 
-  /// An upload lasts until its token is released.
+  /// Represents one upload, which lasts until the token is released.
   final class Token: Sendable {
     private let activity: UploadActivity
 
@@ -33,7 +33,7 @@ final class UploadActivity: Sendable {
     return clock.monotonicNanoseconds() >= lastEnd + duration.wholeNanoseconds
   }
 
-  /// Changes whenever an upload ends.
+  /// The monotonic time in nanoseconds at which the last upload ended, or nil before the first.
   var lastEnd: UInt64? { state.withLock { $0.lastEnd } }
 
   func waitUntilQuiet(for duration: Duration, atMost limit: Duration = .seconds(60)) async throws {

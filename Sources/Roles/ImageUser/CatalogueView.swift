@@ -11,12 +11,13 @@ struct CatalogueView: Sendable {
   let index: CatalogueIndex
   let access: CaseAccess
 
-  /// The ids that one request may have.
+  /// The most ids that one request may have.
   static let maximumNamed = 1000
-  /// Rows that are read at once. Queries wait for the catalogue meanwhile.
+  /// The number of rows that are read at once. Queries wait for the catalogue during such a read.
   static let pageRows = 200
 
-  /// Omits the bytes that are no id.
+  /// Converts the ids of a request to subjects, and omits invalid ids. Throws if there are too
+  /// many.
   static func subjects(_ ids: [[UInt8]]) throws(RPCError) -> [Subject] {
     guard ids.count <= maximumNamed else {
       throw RPCError(.invalidArgument, "at most \(maximumNamed) ids can be named")
@@ -26,7 +27,7 @@ struct CatalogueView: Sendable {
 
   // MARK: Files
 
-  /// Returns nil if the file is not stored, or if the call may not see it.
+  /// Returns a file with its description, or nil if it is not stored or the call may not see it.
   func file(_ id: FileID) async throws -> CatalogueFile? {
     var file = try await index.files([id])[0]
     // Another site could claim the id of an own file that no record names.
@@ -45,14 +46,14 @@ struct CatalogueView: Sendable {
           file?.isPartial = false
         }
       } catch  where file != nil || error is PipelineError {
-        // The catalogue's entry must do.
+        // Use the catalogue's entry if the description cannot be fetched.
       }
     }
     return file.flatMap { access.admits($0.entry) ? $0 : nil }
   }
 
-  /// The entries of the files that the call may see, without their descriptions, and the ids about
-  /// which nothing can be said now.
+  /// Returns the entries of the files that the call may see, without their descriptions, and the
+  /// ids of files that cannot be read now.
   func entries(_ ids: [FileID]) async throws -> (stored: [FileEntry], unreadable: [[UInt8]]) {
     var entries: [FileEntry] = []
     var unreadable: [[UInt8]] = []
@@ -80,7 +81,7 @@ struct CatalogueView: Sendable {
 
   // MARK: Series
 
-  /// A page of the catalogue, with the true central files.
+  /// Returns a page of the catalogue, in which each series has its true central file.
   func series(meeting condition: Condition, after position: Int64 = 0, limit: Int) async throws
     -> [SeriesRow]
   {
@@ -88,8 +89,8 @@ struct CatalogueView: Sendable {
     return await access.user.centralFiles.completed(rows, access)
   }
 
-  /// Passes on the objects of a series. If one is written anew meanwhile, its successor follows, so
-  /// a file may come twice.
+  /// Calls `take` for each object of a series. If an object is written anew meanwhile, its
+  /// successor follows, so a file may come twice.
   ///
   /// - Parameter take: returns the number of files that it has found.
   func forEachObject(ofSeries number: UInt32, _ take: (CatalogueObject) async throws -> Int)
@@ -114,9 +115,10 @@ struct CatalogueView: Sendable {
     }
   }
 
-  /// In anatomical order, without their reports. During an outage only the cached ones.
+  /// Returns the files of a series in anatomical order, without their reports. During an outage it
+  /// returns only the cached ones.
   ///
-  /// - Parameter isBrief: the files will hardly be opened, so the cache does not get them.
+  /// - Parameter isBrief: the files are unlikely to be opened, so the cache does not get them.
   func files(ofSeries number: UInt32, isBrief: Bool = true) async throws -> [FileEntry] {
     var files: [FileEntry] = []
     var seen: Set<[UInt8]> = []
@@ -144,7 +146,8 @@ struct CatalogueView: Sendable {
     return entries
   }
 
-  /// Passes on the series of an id, the latest first. A named file comes as the central one.
+  /// Calls `take` for each series of a subject, the latest first. If the subject is a file, the
+  /// entry has that file as its central one.
   func forEachSeries(
     of subject: Subject, _ take: (SeriesEntry, _ number: UInt32) async throws -> Void
   ) async throws {
@@ -183,8 +186,8 @@ struct CatalogueView: Sendable {
     return try await index.narrowed(condition, to: subjects.compactMap { $0 })
   }
 
-  /// The file that stands for an id of any level: the central one of the largest series of the
-  /// latest study that has pictures.
+  /// Returns the file that stands for an id of any level: the central file of the largest series of
+  /// the latest study that has pictures.
   static func file(standingFor id: [UInt8], _ access: CaseAccess) async throws -> FileID {
     guard id.count == FileID.byteCount else {
       throw RPCError(.invalidArgument, "an id has 16 bytes, but \(id.count) were given")
@@ -208,8 +211,8 @@ struct CatalogueView: Sendable {
 }
 
 extension CatalogueView {
-  /// The catalogue with all changes that the call must know, or as it was before an outage.
-  /// Throws `CatalogueBehind`.
+  /// Creates a view of the catalogue with all changes that the call must know or, during an outage,
+  /// as it was before. Throws `CatalogueBehind` if the catalogue cannot catch up.
   init(current access: CaseAccess) async throws {
     do { self.init(index: try await Self.current(access), access: access) } catch let error
       as RPCError where error.reason == .mastersUnreachable

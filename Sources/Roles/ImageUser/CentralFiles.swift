@@ -17,16 +17,18 @@ struct CentralFiles: Sendable {
     }
   }
 
-  /// Objects never change, so an entry stays true.
+  /// The file ids that the masters have given. Objects never change, so an entry stays true.
   private let ids = Locked<[Place: FileID]>([:])
-  /// A list of many pages must not wait for each of them.
+  /// The end of the pause after a timeout, so that a list of many pages does not wait for each
+  /// page.
   private let pausedUntil = Locked(Instant.now)
 
   private static let maximumIDs = 500_000
   private static let callsAtOnce = 8
   private static let pauseAfterTimeout = Duration.seconds(60)
 
-  /// A row keeps its nearest named file if the masters do not answer in time.
+  /// Returns the rows with their true central files. A row keeps its nearest named file if the
+  /// masters do not answer in time.
   func completed(_ rows: [SeriesRow], _ access: CaseAccess) async -> [SeriesRow] {
     let places = rows.compactMap(\.unnamedCentral).filter { access.admits($0.entry) }.map(
       Place.init)

@@ -35,7 +35,8 @@ struct FrameService {
     try await call.send(bulk: frame.bytes)
   }
 
-  /// Refuses withheld patients.
+  /// Renders a frame of a stored file, or takes its thumbnail from the cache. Refuses withheld
+  /// patients.
   private func stored(_ subject: [UInt8], _ request: GetFrameRequest, _ context: CallContext)
     async throws -> Frame
   {
@@ -64,7 +65,7 @@ struct FrameService {
     let (file, frames) = try await user.openFrames.open(id, access)
     defer { file.memory?.leave() }
     let frame = try await render(request, context) { job in
-      // Only the whole file tells its middle frame.
+      // The middle frame can be found only in the whole file.
       guard let frames, request.frameNumber > 0 else {
         return try await user.readers.read(file.content, job, for: context.caller)
       }
@@ -152,7 +153,8 @@ private struct Frame: Sendable {
 }
 
 extension Frame {
-  /// For the cache: the length of the header in four bytes, the header and the picture.
+  /// The frame as the cache keeps it: the length of the header in four bytes, the header and the
+  /// picture.
   var encoded: [UInt8] {
     var all: [UInt8] = []
     all.append(bigEndian: UInt32(header.encodedByteCount))

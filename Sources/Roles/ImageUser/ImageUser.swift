@@ -10,9 +10,10 @@ import RPC
 import Similarity
 import Words
 
-/// The medical image user (MU): finds files similar to a query picture, and decrypts them.
+/// The image user (MU, medical image user): the role that finds stored files similar to a query
+/// picture, and decrypts them for its site.
 ///
-/// Decrypted files are never written to disk, and queries only sealed.
+/// It never writes decrypted files to disk, and it seals the queries that it keeps there.
 public final class ImageUser: Sendable {
   let identity: Identity
   let models: ModelSet
@@ -22,7 +23,7 @@ public final class ImageUser: Sendable {
   let limits: ImageUserLimits
   /// The keys of the labels that summary pictures show besides a coded diagnosis.
   let summaryLabels: Set<String>
-  /// The origin of the site's web server, which summary pictures name. Nil if it has none.
+  /// The origin of the site's web server, which summary pictures name, or nil if the site has none.
   let pageURL: String?
   let logger: Logger
   let readers: ReaderPool
@@ -37,9 +38,10 @@ public final class ImageUser: Sendable {
   /// Limits the decompressed pixels of DICOM files.
   let conversions: AdmissionGate
   let index: IndexKeeper
-  /// The index that knows the objections, if this is the view for researchers.
+  /// The main view's index, which knows the objections, if this is the view for researchers;
+  /// otherwise nil.
   let mainIndex: IndexKeeper?
-  /// Nil if this is the view for researchers itself.
+  /// The view for researchers, or nil if this is that view itself.
   let research: ResearchView?
   private let keyControl: Channel?
   private let alarms: RecordAlarms
@@ -53,19 +55,22 @@ public final class ImageUser: Sendable {
   let readAhead = ReadAhead()
   let sightings: Sightings
   let openFrames = OpenFrames()
-  /// The index has the changes up to this revision of the cache.
+  /// The revision of the cache up to which the index has all changes.
   private let indexedRevision = Locked<UInt64>(0)
   let queries: KeptQueries
   let lists: CaseLists
   private let settings: SettingRows
-  /// The server must use them.
+  /// The interceptors that the user's RPC server must install. They refuse callers of other sites,
+  /// and raise an alarm about damaged data.
   public let interceptors: [any ServerInterceptor]
   private let status: NodeStatus
   let listing: FileListing
   let centralFiles = CentralFiles()
 
-  /// - Parameter indexPath: folder that keeps the sealed index over restarts. Nil keeps it only in
-  ///   memory.
+  /// Creates the main view of a user's daemon.
+  ///
+  /// - Parameter indexPath: the folder that keeps the sealed index over restarts. If it is nil, the
+  ///   index is only in memory.
   init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
@@ -127,7 +132,8 @@ public final class ImageUser: Sendable {
       logger: logger)
   }
 
-  /// Shares connections and budgets with the main view, and nothing that it has decrypted.
+  /// Creates the view for researchers. It shares connections and budgets with the main view, but
+  /// nothing that the main view has decrypted.
   init(_ view: ResearchView, of main: ImageUser) {
     identity = main.identity
     models = main.models
@@ -171,14 +177,16 @@ public final class ImageUser: Sendable {
   /// The view that opens only pseudonymised files.
   var pseudonymised: ImageUser { research?.user(besides: self) ?? self }
 
-  /// The view that answers a call. Each method that returns cases must use it.
+  /// Returns the view that answers a call: the pseudonymised one for a researcher. Each method that
+  /// returns cases must use it.
   func view(for context: CallContext) -> ImageUser {
     guard context.identity.isResearcher else { return self }
     research?.noteResearcher()
     return pseudonymised
   }
 
-  /// Reads the index from disk, and keeps it and the heads up to date between queries.
+  /// Starts the user's background workers. They read the index from disk, keep the index, the heads
+  /// and the cache up to date between queries, raise alarms, and delete expired queries.
   public func start(on workers: Workers) {
     workers.start(Worker("index", every: .seconds(5), wakeOn: cache.doubts)) { [self] in
       openFrames.removeExpired()
@@ -236,7 +244,7 @@ public final class ImageUser: Sendable {
     return snapshot
   }
 
-  /// Returns whether the update has succeeded.
+  /// Advances `indexedRevision` if the update has succeeded, and returns whether it has.
   private func note(_ snapshot: IndexKeeper.Snapshot, at revision: UInt64) -> Bool {
     guard snapshot.isComplete, snapshot.problem.isEmpty else { return false }
     indexedRevision.withLock { $0 = max($0, revision) }
@@ -267,7 +275,8 @@ public final class ImageUser: Sendable {
     return try await listing.complete(request, context)
   }
 
-  /// Opens lists and settings, which no object's record has.
+  /// Opens all lists and settings to detect damage. The index does not see these rows, because no
+  /// object's record has them.
   func openValueRows() async throws {
     for rows in valueRows { _ = try await rows.all(.background(seconds: 30)) }
   }
@@ -276,7 +285,14 @@ public final class ImageUser: Sendable {
     try await alarms.raise(unopened: index.unopenedText(of: site)) { await index.awaitsKeys() }
   }
 
-  /// Removes erased files and retired keys from the index, the cache, the lists and the queries.
+  /// Removes the traces of erased files and retired keys from this daemon: from its index, its
+  /// cache, and people's saved lists of cases. After an erasure it also deletes all query files
+  /// that it has kept from earlier searches.
+  ///
+  /// - Parameter logIndex: the position of an erasure in the masters' log, or 0 for a purge without
+  ///   an erasure.
+  /// - Returns: remarks for the operator about bytes that may be left.
+  /// - Throws: `CatalogueBehind` if the index is not up to date.
   public func purge(through logIndex: UInt64) async throws -> [String] {
     try await research?.purge(isErasure: logIndex > 0)
     let remarks = try await index.purge(isErasure: logIndex > 0)
@@ -295,7 +311,8 @@ public final class ImageUser: Sendable {
     return remarks.map { "\(identity.node): \($0)" }
   }
 
-  /// See ``HeadKeeper``. During the initial fill there are no heads.
+  /// Returns the heads and their statuses from the ``HeadKeeper``. During the initial fill there
+  /// are none.
   func heads(of snapshot: IndexKeeper.Snapshot, waits: Bool = false) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
@@ -328,9 +345,10 @@ public final class ImageUser: Sendable {
     while let changes = try await call.receiveMessage() { try await take(changes) }
   }
 
-  /// Metadata for the log message at the start of the daemon.
+  /// The facts about this user that the daemon logs at its start, as metadata of that log message.
   public var facts: Logger.Metadata { status.facts }
 
+  /// Adds the handlers of all methods of the image user's service to an RPC router.
   public func register(on router: inout Router) {
     ListService(user: self).register(on: &router)
     router.streaming(ImageUserMethods.keepQuery) { [self] in try await keepQuery($0) }

@@ -13,7 +13,8 @@ struct InstanceService {
   private let access: CaseAccess
 
   private static let maximumFrames = 1000
-  /// For fewer files, reading all descriptions of their object costs more than it saves.
+  /// The fewest files for which all descriptions of their object are read. For fewer files, that
+  /// costs more than it saves.
   private static let fewestFromObject = 8
 
   init(user: ImageUser, context: CallContext, use: CaseAccess.Use = .exact) {
@@ -72,7 +73,8 @@ struct InstanceService {
     }
   }
 
-  /// Omits the files that cannot be opened. Throws `NotEnoughShadows`.
+  /// Returns the descriptions of an object's visible files, except those that cannot be opened.
+  /// Throws `NotEnoughShadows`.
   private func files(of object: ObjectID) async throws -> [CaseFile] {
     var files: [CaseFile] = []
     for record in try await access.reader.records(of: object) {
@@ -103,7 +105,8 @@ struct InstanceService {
     try await call.send(bulk: Array(header))
   }
 
-  /// Returns nil if the file is gone or withheld, or if its record does not open.
+  /// Fetches a file's description. Returns nil if the file is gone or withheld, or if its record
+  /// does not open.
   private func described(_ id: FileID) async throws -> CaseFile? {
     do {
       return try await access.fetch(id, withContent: false)
@@ -149,7 +152,7 @@ struct InstanceService {
     }
   }
 
-  /// The file in Explicit VR Little Endian, and the pass for its memory.
+  /// Returns the file in Explicit VR Little Endian, and the pass for its memory.
   func uncompressed(_ opened: CaseFile) async throws -> ([UInt8], AdmissionPass?) {
     guard case .whole(let file) = opened.content else {
       throw Self.refusal("the file is too large")

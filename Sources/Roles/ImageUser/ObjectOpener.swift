@@ -4,16 +4,17 @@ import Keys
 import Messages
 import RPC
 
-/// Opens each changed object of the site, and a steady sample of the others
+/// Opens each changed object of the site, and a steady sample of the others, to detect damage
 /// (docs/design/archive.md#health).
 actor ObjectOpener {
-  /// What has arrived of one object.
+  /// The parts of one object that have arrived.
   private struct Opening {
     let id: [UInt8]
     let isReplacement: Bool
     var view: CaseView?
     var lastFile: OpenedFile?
-    /// Of a replacement: the bytes of the last file until it is complete, and the complete files.
+    /// The bytes of a replacement's last file until it is complete. `wholeFiles` counts the
+    /// complete files.
     var content: [UInt8] = []
     var wholeFiles = 0
     var failure: (any Error)?
@@ -21,9 +22,10 @@ actor ObjectOpener {
 
   private static let batch = 32
   private static let maximumWaiting = 500_000
-  /// A listing names all objects, so it fills the queue only up to here.
+  /// The longest queue that a listing may cause, because a listing names all objects.
   private static let maximumListed = 2000
-  /// Bounds the work during a large change. Beyond it only one file of each object is opened.
+  /// The largest budget of bytes, which bounds the work during a large change. When the budget is
+  /// spent, only one file of each object is opened.
   private static let burstBytes = 16 << 20
   private static let bytesPerSecond = 256 << 10
   private static let maximumFileBytes = 512 << 20
@@ -33,10 +35,10 @@ actor ObjectOpener {
   private let master: ServiceClient
   private let damage: DamageAlarm
 
-  /// Invariant: both have the same ids.
+  /// The objects to open. Invariant: `queue` and `waiting` have the same ids.
   private var queue: ArraySlice<ObjectID> = []
   private var waiting: Set<ObjectID> = []
-  /// Objects that have met an outage. They must not delay the others.
+  /// The objects that could not be read because of an outage. They must not delay the others.
   private var postponed: Set<ObjectID> = []
   /// New objects that have replaced others. All their bytes are opened while the old ones exist.
   private var replacements: Set<ObjectID> = []
@@ -100,7 +102,8 @@ actor ObjectOpener {
     if let outage = try await open([]) { throw outage }
   }
 
-  /// Returns the error of an object that cannot be read now. Throws if the call fails.
+  /// Fetches and opens the objects. Returns the error of an object that cannot be read now, if any.
+  /// Throws if the call fails.
   private func open(_ ids: [ObjectID]) async throws -> (any Error)? {
     postponed.formUnion(ids)
     refillBudget()

@@ -2,21 +2,24 @@ import Base
 import Messages
 import RPC
 
-/// The alarms about what a stolen master or owner has done to rows. Only a user's daemon reads all
-/// records of its site, so only it can tell.
+/// Raises the alarms about rows that a stolen master or owner has replayed or damaged. Only a
+/// user's daemon reads all records of its site, so only it can detect this.
 final class RecordAlarms: Sendable {
   private let audit: (any AuditTrail)?
   /// A text about the first replay since the last alarm.
   private let replay = Locked<String?>(nil)
   private let wasSound = Locked(true)
-  /// How often the alarm about unopened records has waited for keys.
+  /// The number of times that the alarm about unopened records has waited for keys.
   private let deferrals = Locked(0)
 
-  /// About an hour. A thief could invent a key version while the KCE is away.
+  /// The most deferrals of an alarm, which take about an hour. Without a limit, a thief could
+  /// invent a key version while the KCE is unreachable.
   static let maximumDeferrals = 720
 
   init(audit: (any AuditTrail)?) { self.audit = audit }
 
+  /// Notes for the next alarm that a master has sent an older version of a row.
+  ///
   /// - Parameter isAccepted: the daemon uses the older version from now on.
   func noteReplay(of row: RowName, isAccepted: Bool) {
     let outcome =

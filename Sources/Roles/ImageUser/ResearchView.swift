@@ -20,7 +20,8 @@ final class ResearchView: Sendable {
     self.sources = sources
   }
 
-  /// Nil with a database. The index is made during a call, which must not wait for the disk.
+  /// The folder of the saved index, or nil with a database. Otherwise the index would remove that
+  /// folder during the call that creates it, which must not wait for the disk.
   var path: String? { database == nil ? folder : nil }
 
   func user(besides main: ImageUser) -> ImageUser {
@@ -33,7 +34,8 @@ final class ResearchView: Sendable {
 
   func noteResearcher() { hasResearchers.withLock { $0 = true } }
 
-  /// Nil until a researcher has called. A reader's pseudonymised export needs no second index.
+  /// The view, or nil until a researcher has called. A reader's pseudonymised export needs no
+  /// second index.
   var active: ImageUser? { hasResearchers.withLock { $0 } ? made.withLock { $0 } : nil }
 
   /// Starts an update of the index, without waiting for a long one.
@@ -43,7 +45,8 @@ final class ResearchView: Sendable {
     _ = await user.heads(of: user.index.current(timeout: .milliseconds(200)))
   }
 
-  /// Call it before the purge of the main index, which drops an unused schema and ends the log.
+  /// Purges the researchers' index, or deletes its folder if it is not in use. Call this before the
+  /// purge of the main index, which drops an unused schema and ends the database's log.
   func purge(isErasure: Bool) async throws {
     let user = active
     if let folder, user == nil || database != nil {

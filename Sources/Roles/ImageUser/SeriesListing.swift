@@ -19,7 +19,7 @@ struct SeriesListing {
   private var files: UInt64 = 0
   private var omittedFiles: UInt64 = 0
 
-  /// With one more item, a message still fits into a frame.
+  /// The size at which a message is sent. With one more item, it still fits into an RPC frame.
   private static let maximumReplyBytes = 256 << 10
   private static let maximumFeatures = 256
 
@@ -79,6 +79,8 @@ struct SeriesListing {
     if request.withCounts { reply.counts = try await index.counts(meeting: condition) }
   }
 
+  /// Lists the series of these subjects.
+  ///
   /// - Parameter site: admits only the series of this site.
   private mutating func add(_ subjects: [Subject], at site: String?) async throws {
     let view = view
@@ -109,7 +111,8 @@ struct SeriesListing {
     for file in found { try await add(.file(file), naming: file) }
   }
 
-  /// Takes nothing but ids from the catalogue.
+  /// Lists a series with its pseudonymised files. Only ids come from the catalogue, which has
+  /// names.
   private mutating func add(pseudonymised number: UInt32, central: [UInt8]?) async throws {
     let access = CaseAccess(
       user: view.access.user.pseudonymised, context: call.context, showsWithheld: false)

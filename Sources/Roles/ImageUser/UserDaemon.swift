@@ -10,7 +10,8 @@ import RPC
 import Words
 
 extension NodeDaemon {
-  /// Reads the configuration file of an image user.
+  /// Creates the daemon of an image user from the configuration file at `path`. Throws if the file
+  /// cannot be read or has an invalid setting.
   package static func imageUser(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let settings = try CommonConfiguration(file)

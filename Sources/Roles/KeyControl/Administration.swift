@@ -4,7 +4,7 @@ import Keys
 import Messages
 import RPC
 
-/// How a new seal key is split among officers.
+/// Describes how a new seal key, which encrypts the key store, is split into shares for officers.
 public struct SealSplit: Sendable {
   public static let maximumShares = SealShare.maximumCount
 
@@ -13,9 +13,14 @@ public struct SealSplit: Sendable {
   let folder: String
   let isUnattended: Bool
 
+  /// Describes a split into `shares` shares, any `needed` of which yield the seal key.
+  ///
+  /// Precondition: 2 <= `needed` <= `shares` <= ``maximumShares``.
+  ///
   /// - Parameters:
-  ///   - folder: gets the files share-1, share-2, ...
-  ///   - isUnattended: also write the whole key, so that the daemon starts without officers.
+  ///   - folder: The folder that gets the files share-1, share-2, ...
+  ///   - isUnattended: Whether the whole key is kept too, so that the daemon starts without
+  ///     officers.
   public init(shares: Int, needed: Int, folder: String, isUnattended: Bool) {
     precondition(
       needed >= 2 && needed <= shares && shares <= Self.maximumShares,
@@ -42,7 +47,8 @@ public struct SealSplit: Sendable {
 /// What the holders of the seal key do on the machine of the key control entity. The parameter
 /// `shares` has the paths of officers' shares; without any, the configured seal key is used.
 extension KeyControlConfiguration {
-  /// The seal key's file, and that of the new key during a reseal. Nil if a command gives the key.
+  /// The paths of the seal key's file, and of the new key's file during a reseal. The value is nil
+  /// if a command gives the key.
   var sealKeyFiles: (present: String, next: String)? {
     if case .file(let path) = sealKey { (path, path + ".new") } else { nil }
   }
@@ -75,7 +81,7 @@ extension KeyControlConfiguration {
     return try openStore(key)
   }
 
-  /// Throws if the store belongs to another cluster.
+  /// Opens the key store with this seal key. Throws if the store belongs to another cluster.
   func openStore(_ key: SealKey) throws(KeyStoreError) -> KeyStore {
     let store = try KeyStore(path: storePath, sealKey: key)
     let cluster = store.contents.state.cluster
@@ -85,7 +91,8 @@ extension KeyControlConfiguration {
     return store
   }
 
-  /// Keeps a second process from writing the store: two writers would lose each other's changes.
+  /// Locks the state directory, which keeps a second process from writing the store: two writers
+  /// would lose each other's changes.
   func lockState() throws(KeyStoreError) -> any DiskLock {
     let lock: (any DiskLock)?
     do throws(DiskError) { lock = try Runtime.disk.lock("\(common.stateDirectory)/lock") } catch {
@@ -101,7 +108,9 @@ extension KeyControlConfiguration {
     return try body()
   }
 
-  /// Checks as much of the key store as possible without officers, and returns a remark.
+  /// Checks that the key store opens, as far as that is possible without officers' shares. Returns
+  /// a remark for the operator if the store is sealed or this is a new standby, and otherwise an
+  /// empty text.
   public func check() throws -> String {
     if common.keyControl != nil, !Runtime.disk.exists(storePath) { return "a new standby" }
     guard let key = try storedSealKey() else {
@@ -111,6 +120,8 @@ extension KeyControlConfiguration {
     return ""
   }
 
+  /// Opens the key store, and lists its keys and certificate authorities without their values.
+  /// `shares` has the paths of officers' shares; without any, the configured seal key is used.
   public func keys(shares: [String]) throws -> [KeySummary] {
     try openStore(shares: shares).contents.summary(at: Runtime.clock.wallMilliseconds())
   }
@@ -128,10 +139,11 @@ extension KeyControlConfiguration {
     return key
   }
 
-  /// Makes the seal key, the recovery sheet, the authority and the first keys.
+  /// Creates the key store of a new cluster, with the seal key that encrypts it, the recovery
+  /// sheet, the certificate authority and the first keys.
   ///
-  /// Overwrites nothing: an existing key store is an error, and an existing seal key is used if
-  /// the daemon is to start without officers.
+  /// Overwrites nothing: an existing key store is an error. An existing seal key is used, unless
+  /// `split` says that the daemon starts only with officers' shares of that key.
   public func initialize(split: SealSplit? = nil, sheet: String? = nil) throws {
     do throws(DiskError) { try Runtime.disk.createDirectories(common.stateDirectory) } catch {
       throw KeyStoreError.file(error)
@@ -153,12 +165,16 @@ extension KeyControlConfiguration {
     }
   }
 
-  /// Seals the store with a new key. The daemon must be stopped.
+  /// Encrypts the key store under a new key, its seal key. The daemon must be stopped. If `split`
+  /// (shares of the key for officers) or `sheet` (the path of a new recovery sheet) is given, a KCE
+  /// that is no standby also gets a new recovery key.
   ///
   /// The new key is durable before the store needs it, so a crash leaves a store that opens.
   ///
-  /// - Parameter old: the settings that give the present key, if these do not.
-  /// - Returns: false for a standby, which keeps the recovery key of the primary.
+  /// - Parameters:
+  ///   - shares: The paths of officers' shares of the present seal key, if they are needed.
+  ///   - old: The settings that give the present seal key, if these settings do not.
+  /// - Returns: False for a standby, which keeps the recovery key of the primary KCE.
   @discardableResult
   public func reseal(shares: [String], split: SealSplit?, old: Self? = nil, sheet: String? = nil)
     throws -> Bool
@@ -200,13 +216,16 @@ extension KeyControlConfiguration {
     try Runtime.disk.synchronizeDirectory(files.present.parentFolder)
   }
 
-  /// Makes the file of the seal key, unless it exists or a command gives the key.
+  /// Writes a new random seal key, which encrypts the key store, to the configured file. Does
+  /// nothing if that file exists, or if the configuration takes the key from the output of a
+  /// program.
   package func makeSealKeyIfMissing() throws {
     guard let path = sealKeyFiles?.present, !Runtime.disk.exists(path) else { return }
     try SealKey().write(to: path)
   }
 
-  /// Asks the running daemon to become the primary, and waits until it is.
+  /// Asks the running standby KCE on this machine to become the primary, and waits until it is.
+  /// Throws UNAVAILABLE after 30 s.
   ///
   /// An empty file is the request, and the daemon writes its answer into it. A starting daemon
   /// deletes the file, so its absence proves nothing.
@@ -226,9 +245,9 @@ extension KeyControlConfiguration {
         + " the masters; see the runbook kce-sealed")
   }
 
-  /// Gives a share to the waiting daemon.
+  /// Sends an officer's share of the seal key to the daemon that waits to open its key store.
   ///
-  /// - Returns: how many different shares it has and needs; nil if it is unsealed now.
+  /// - Returns: How many different shares the daemon has and needs, or nil if it is unsealed now.
   public func unseal(share path: String) async throws -> (given: Int, needed: Int)? {
     let (identifier, needed) = try header()
     return try await Unsealing(stateDirectory: common.stateDirectory).send(
@@ -236,10 +255,12 @@ extension KeyControlConfiguration {
     ).map { ($0, needed) }
   }
 
-  /// Makes a one-time token and writes the join file for a new member. Removes the token if the
-  /// file cannot be written.
+  /// Makes a one-time token with which a new member enrols, and writes it to a join file at `path`,
+  /// together with the authority's certificate. Removes the token if the file cannot be written.
+  /// Returns the new member's identity.
   ///
-  /// - Parameter replaces: revoke the name's present key when the token is used.
+  /// - Parameter replaces: Whether a member of that name may exist already. Its present key is then
+  ///   revoked when the token is used.
   public func makeJoinFile(
     _ request: CreateTokenRequest, replaces: Bool = false, shares: [String] = [], path: String
   ) throws -> Identity {

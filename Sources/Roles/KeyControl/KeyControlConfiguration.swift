@@ -8,12 +8,14 @@ import RPC
 /// The settings of `sfmedir-kce`. cluster/config/kce.toml describes them.
 public struct KeyControlConfiguration: Sendable, Equatable {
   public var common: CommonConfiguration
-  /// Need not exist if the seal key is split.
+  /// The file or command that gives the seal key, which encrypts the key store. The file need not
+  /// exist if the key is split into officers' shares.
   public var sealKey: SealKeySource
   public var policy: TrustPolicy
-  /// The code spaces of the cluster. Masters refuse codes of other spaces.
+  /// The names of the cluster's code spaces. Masters refuse hash codes of other spaces.
   public var codeSpaces: [String]
-  /// The settings that a standby's file lacks. It has those of the primary, also once promoted.
+  /// The names of the settings that a standby's file lacks. For these the standby uses the
+  /// primary's values, also after its promotion.
   private var inherited: Set<String> = []
 
   public init(
@@ -30,7 +32,10 @@ public struct KeyControlConfiguration: Sendable, Equatable {
     try self.init(ConfigurationFile(path: path))
   }
 
-  /// - Parameter credentials: if they have a seal key, it is used instead of the configured file.
+  /// Reads the settings of the key control entity from its configuration file.
+  ///
+  /// - Parameter credentials: The daemon's systemd credentials. If they have a seal key, it is used
+  ///   instead of the configured file.
   public init(
     _ file: ConfigurationFile, credentials: ServiceCredentials = ServiceCredentials()
   ) throws(ConfigurationError) {
@@ -51,7 +56,7 @@ public struct KeyControlConfiguration: Sendable, Equatable {
     try file.finish()
   }
 
-  /// The settings in effect.
+  /// Returns the settings in effect: these, with the inherited ones taken from the key store.
   func inheriting(from state: KeyStoreState) -> Self {
     var own = self
     if inherited.contains("certificate_days") {
@@ -75,7 +80,7 @@ public struct KeyControlConfiguration: Sendable, Equatable {
   /// The file that asks the running standby to become the primary, and then has its answer.
   var promotionPath: String { "\(common.stateDirectory)/promote" }
 
-  /// Where `init` writes the recovery sheet by default.
+  /// The path to which `sfmedir-kce init` writes the recovery sheet by default.
   public var sheetPath: String { "\(common.stateDirectory)/recovery-sheet.txt" }
   public var storePath: String { "\(common.stateDirectory)/key-store" }
 

@@ -7,7 +7,8 @@ import RPC
 
 /// The daemon of the key control entity.
 public enum KeyControlDaemon {
-  /// Opens the key store, waiting for officers' shares if necessary, and serves.
+  /// Starts the key control entity: opens the key store, waiting for officers' shares of the seal
+  /// key if necessary, and begins to serve calls.
   ///
   /// The server's certificate is issued again at each start, at each reload and before it expires.
   public static func start(
@@ -19,7 +20,8 @@ public enum KeyControlDaemon {
     if common.keyControl != nil, try !Runtime.disk.contains(configuration.storePath) {
       try await copyStore(configuration, context)
     }
-    // The key from joining would fetch all keys for a thief of this disk, without the seal key.
+    // Delete the private key from joining. With it a thief of this disk could fetch all keys
+    // without the seal key.
     try Runtime.disk.removeTree(common.stateDirectory + "/identity")
     // A request from before the start is no longer awaited by anybody.
     try Runtime.disk.removeTree(configuration.promotionPath)
@@ -122,7 +124,8 @@ private struct OwnCertificate: CertificateSource {
 
   func renew() async throws -> NodeIdentity { try load() }
 
-  /// After a long downtime the first certificate needs a new authority.
+  /// Makes a new authority if the present one has expired. After a long downtime the first
+  /// certificate needs that.
   func replaceExpiredAuthority() async throws {
     let now = clock.wallMilliseconds()
     guard try store.contents.authority(at: now).certificate.expiresAtMilliseconds <= now else {

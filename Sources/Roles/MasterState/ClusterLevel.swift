@@ -5,13 +5,17 @@ import SQLite
 /// The cluster's level says which commands and formats the masters may use. It lets two versions
 /// run together during an upgrade (docs/design/membership.md).
 package enum ClusterLevel {
+  /// The cluster level at which a new cluster starts. The level says which kinds of log entries and
+  /// which formats the masters may use.
   package static let first: UInt32 = 1
-  /// The highest level that this version supports.
+  /// The highest cluster level that this version of the program supports. The level says which
+  /// kinds of log entries and which formats the masters may use.
   package static let highest: UInt32 = 1
 }
 
 extension LogCommand {
-  /// The level that introduced the command.
+  /// The cluster level (see ``ClusterLevel``) that introduced this kind of command in the
+  /// replicated log. Masters refuse the command while the cluster is at a lower level.
   package var level: UInt32 {
     switch command {
     case nil, .beginUpload, .commitUpload, .abortUpload, .commitRows, .shadowsCollected,
@@ -24,6 +28,8 @@ extension LogCommand {
 }
 
 extension StateMachine {
+  /// Returns the cluster's present level, which says which kinds of log entries the masters may
+  /// use; see ``ClusterLevel``.
   package func level() throws(DatabaseError) -> UInt32 {
     max(ClusterLevel.first, UInt32(clamping: try database.meta("level")))
   }
@@ -38,7 +44,8 @@ extension StateMachine {
     try database.setMeta("level", Int64(max(raise.level, try level())))
   }
 
-  /// Stops a master that is too old. It would skip commands that the others apply.
+  /// Throws if this version of the program does not support the cluster level. That stops a master
+  /// that is too old, which would otherwise skip commands that the others apply.
   func requireSupport(of level: UInt32) throws(DatabaseError) {
     guard level > highestLevel else { return }
     throw DatabaseError(

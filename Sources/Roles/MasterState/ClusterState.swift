@@ -8,8 +8,9 @@ import RPC
 import Raft
 import SQLite
 
-/// The state machine and its search index, on a thread of their own.
+/// A master's replicated state and its index of hash codes. Both run on a thread of their own.
 package actor ClusterState: ReplicatedStateMachine {
+  /// An object that a search has found, with the Hamming distance of its nearest hash code.
   package struct Hit: Sendable {
     package var id: ObjectID
     package var distance: Int
@@ -20,17 +21,18 @@ package actor ClusterState: ReplicatedStateMachine {
   private let open: @Sendable (_ path: String) throws -> StateMachine
   private var machine: StateMachine
   private let audit: (any AuditTrail)?
-  /// Erasures that are applied and not audited yet.
+  /// The audit events of erasures that are applied, and not yet written to the audit journal.
   private var erasures: [AuditEvent] = []
-  /// The state's hashes at the last indices that are multiples of ``markInterval``.
+  /// The state's hashes at the latest log indices that are multiples of ``markInterval``.
   private var recentMarks: [StateMark] = []
 
   private static let markInterval: UInt64 = 64
   private static let maximumMarks = 128
-  /// Signalled when objects have changed, and when grants may have.
+  /// A signal for the calls that wait for changes. It fires when objects have changed, and when
+  /// grants may have changed.
   package nonisolated let news = Broadcast()
   private var index = SearchIndex()
-  /// Changes when another state is installed, which ends the filling of the old index.
+  /// Counts the installed snapshots. A new value ends the filling of the old search index.
   private var indexGeneration = 0
   private var indexFailure: (any Error)?
   private var waitingForIndex: [CheckedContinuation<Void, Never>] = []
@@ -41,8 +43,10 @@ package actor ClusterState: ReplicatedStateMachine {
   }
   package nonisolated var taskExecutor: (any TaskExecutor)? { queue }
 
-  /// - Parameter indexedAtOnce: Objects that are read in one step to fill the index. Everything
-  ///   else waits during a step, and an object has up to 32 codes.
+  /// Opens the state in the SQLite file at `path`, and creates the file if it is missing.
+  ///
+  /// - Parameter indexedAtOnce: The number of objects that are read in one step to fill the search
+  ///   index. Everything else waits during a step, and an object has up to 32 codes.
   package init(
     path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 64,
     highestLevel: UInt32 = ClusterLevel.highest, audit: (any AuditTrail)? = nil
@@ -55,10 +59,10 @@ package actor ClusterState: ReplicatedStateMachine {
 
   // MARK: Search index
 
-  /// Reads the codes of all objects into the index. Only searches wait for it; after an error they
-  /// fail until the next attempt.
+  /// Reads the hash codes of all objects into the search index. Only searches wait for this; after
+  /// an error they fail until the next attempt.
   ///
-  /// - Returns: False if another state was installed, which fills its own index.
+  /// - Returns: False if a snapshot was installed meanwhile. The new state fills its own index.
   @discardableResult
   package nonisolated func fillIndex() async throws -> Bool {
     let generation = await indexGeneration
@@ -98,17 +102,22 @@ package actor ClusterState: ReplicatedStateMachine {
     waitingForIndex = []
   }
 
+  /// Whether the search index is completely filled, so that a search need not wait.
   package var canSearch: Bool { index.isWhole }
 
   package func appliedIndex() throws -> UInt64 { try machine.appliedIndex() }
 
+  /// Returns the position of the last applied log entry, and the voters at that position.
   package func base() throws -> LogBase { try machine.base() }
 
-  /// Sets the membership of a state that has none yet to the one at the start of its log.
+  /// Stores the membership (the list of voters) from the start of the log, unless the state has one
+  /// already.
   package func adopt(_ membership: Membership) throws {
     if try machine.base().membership.voters.isEmpty { try machine.keep(membership) }
   }
 
+  /// Applies committed log entries, whose indices start at `first`. Returns one outcome for each
+  /// entry, or nil for an entry without a command.
   package func apply(_ entries: [Entry], first: Index) throws -> [LogOutcome?] {
     var outcomes: [LogOutcome?] = []
     // Record hashes at fixed indices, so that two masters can compare them.
@@ -129,14 +138,19 @@ package actor ClusterState: ReplicatedStateMachine {
     return outcomes
   }
 
-  /// Every master audits each erasure, whoever has proposed it. After a crash before the commit,
-  /// the entry is applied and audited again.
+  /// Writes the applied erasures to the audit journal, and then commits the applied entries to the
+  /// state's file.
+  ///
+  /// Every master audits each erasure, no matter which master has proposed it. After a crash before
+  /// the commit, the entry is applied and audited again.
   package func commit() async throws {
     // A failing audit journal has its own alert, and must not stop the log.
     for event in exchange(&erasures, with: []) { try? await audit?.record(event) }
     try machine.commit()
   }
 
+  /// Returns the hashes of the state after every 64th log entry, for up to 128 recent such entries.
+  /// Two masters compare them to check that their states agree.
   package func marks() -> [StateMark] { recentMarks }
 
   private func applyPart(_ entries: [Entry], first: Index) throws -> [LogOutcome?] {
@@ -164,6 +178,7 @@ package actor ClusterState: ReplicatedStateMachine {
     }
   }
 
+  /// Returns the number of the object's last upload attempt (its epoch), or 0 if there was none.
   package func lastEpoch(of id: [UInt8]) throws -> UInt32 {
     try machine.uploadTable.lastEpoch(of: id)
   }
@@ -173,20 +188,22 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.uploadTable.pendingUploads()
   }
 
+  /// Returns the names of up to `limit` unused shadows that the slave has yet to delete.
   package func garbage(on slave: String, limit: Int) throws -> [[UInt8]] {
     try machine.placementTable.garbage(on: slave, limit: limit)
   }
 
   package func counts() throws -> StateCounts { try machine.counts() }
 
-  /// Runs a short query. It must not change the state.
+  /// Runs a short query on the state's thread, and returns its result. The query must not change
+  /// the state.
   package func read<Value: Sendable>(_ query: @Sendable (StateMachine) throws -> Value) rethrows
     -> Value
   {
     try machine.database.reading { try query(machine) }
   }
 
-  /// Notes that enough slaves have the blocks with these keys.
+  /// Records that enough slaves have stored the journal blocks with these keys.
   package func markSent(_ keys: [[UInt8]]) throws {
     // If the transaction is lost, the blocks are sent again.
     try machine.database.reading { try machine.blockTable.markSent(keys) }
@@ -194,10 +211,12 @@ package actor ClusterState: ReplicatedStateMachine {
 
   // MARK: Changes for readers
 
-  /// Returns the first page for a reader at this position. `startsAgain` is true if the reader must
-  /// discard its copy.
+  /// Returns the first page of the objects that have changed after `position`, for a client that
+  /// keeps a copy of the records, such as a user's daemon. `startsAgain` is true if the client must
+  /// discard its copy; the pages then list all objects.
   ///
-  /// Throws UNAVAILABLE if this master may be behind the reader.
+  /// Pass true for `mayBeBehind` if this master may lag behind the leader. The call then throws
+  /// UNAVAILABLE if the client has seen changes that this master has not applied yet.
   package func changes(
     after position: ChangePosition, mayBeBehind: Bool
   ) throws -> (page: ChangePage, startsAgain: Bool) {
@@ -218,8 +237,9 @@ package actor ClusterState: ReplicatedStateMachine {
     return (try changes(at: .objects(after: [], since: last)), true)
   }
 
-  /// Throws UNAVAILABLE if the changes after the cursor are no longer kept because the reader was
-  /// too slow.
+  /// Returns the page of changed objects at the cursor, for a client that keeps a copy of the
+  /// records. Throws UNAVAILABLE if the changes after the cursor are no longer kept, because the
+  /// client was too slow.
   package func changes(at cursor: ChangeCursor) throws -> ChangePage {
     guard let page = try machine.changeLog.changePage(at: cursor) else {
       throw RPCError(
@@ -230,8 +250,15 @@ package actor ClusterState: ReplicatedStateMachine {
 
   // MARK: Restored copies
 
+  /// Returns how far this state has come: its generation, which each restore raises, its last
+  /// applied log entry, and its last change of an object. Slaves store this mark, so that masters
+  /// can detect later that they run on an outdated copy of the state.
   package func mark() throws -> MasterMark { try machine.mark() }
+  /// Returns whether this state may be an outdated copy, judged by the mark of the masters'
+  /// progress that a slave has stored. That is so if the mark is ahead of this state, or comes from
+  /// a state that has applied different log entries.
   package func lacks(_ mark: MasterMark) throws -> Bool { try machine.lacks(mark) }
+  /// Returns the signed list of the cluster's keys, or nil if none is stored yet.
   package func inventory() throws -> SignedInventory? { try machine.keyTable.inventory() }
 
   // MARK: Repair
@@ -246,11 +273,14 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.placementTable.shadow(named: name, on: slave)
   }
 
-  /// Returns the names that the state does not have on this slave.
+  /// Returns those of a slave's shadow names that the state does not know: they are neither placed,
+  /// nor being moved, nor waiting for deletion on that slave.
   package func unknown(_ names: [[UInt8]], on slave: String) throws -> [[UInt8]] {
     try names.filter { try !machine.placementTable.knows($0, on: slave) }
   }
 
+  /// Returns the places of an object's shadows that are no longer used, and not deleted yet. Only
+  /// shadows of the upload attempt with the number `epoch` count.
   package func garbage(of id: [UInt8], epoch: UInt32) throws -> [ObjectSharing.Place] {
     try machine.placementTable.garbage(of: id, epoch: epoch)
   }
@@ -262,6 +292,7 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.placementTable.shadowCount(on: slave)
   }
 
+  /// Returns the threshold and the places of the shadows for each of these objects that is stored.
   package func sharings(of ids: [[UInt8]]) throws -> [ObjectSharing] {
     try ids.compactMap { try machine.placementTable.sharing(of: $0) }
   }
@@ -270,21 +301,25 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.objectTable.ids(after: id, limit: limit)
   }
 
-  /// The slaves on which objects have shadows, whether or not they are voters.
+  /// Returns the names of all slaves on which shadows are placed, whether or not these slaves are
+  /// still in the cluster.
   package func holders() throws -> [String] { try machine.placementTable.holders() }
 
+  /// Returns the operators' decisions about draining and lost slaves, by the name of the slave.
   package func decisions() throws -> [String: SlaveDecision] { try machine.slaveTable.decisions() }
   package func roster() throws -> SlaveRoster { try machine.slaveTable.roster() }
   package func level() throws -> UInt32 { try machine.level() }
   package func sites() throws -> [SiteUsage] { try machine.siteTable.sites() }
 
+  /// Makes all applied entries durable, and returns the log index of the last one.
   package func checkpoint() throws -> Index {
     let index = try machine.appliedIndex()
     try machine.checkpoint()
     return index
   }
 
-  /// Makes a checkpoint after which no file of the state has bytes of deleted rows.
+  /// Makes all applied entries durable, and removes the bytes of deleted rows from the state's
+  /// files. Returns the log index of the last applied entry.
   package func purge() throws -> Index {
     let index = try checkpoint()
     // Cached pages are not wiped. A change would copy them to the write-ahead log again.
@@ -296,17 +331,20 @@ package actor ClusterState: ReplicatedStateMachine {
 
   // MARK: Snapshots
 
-  /// Makes a last change and closes the file for good. The change is in no log.
+  /// Makes a last change to the state, makes it durable, and closes the file for good. The change
+  /// bypasses the replicated log.
   package func finish(_ change: @Sendable (StateMachine) throws(DatabaseError) -> Void) throws {
     try change(machine)
     try machine.checkpoint()
     close()
   }
 
-  /// Closes the file. All later reads fail. A running snapshot has its own connection.
+  /// Closes the state's file, so that all later reads fail. A snapshot that is being written
+  /// continues, because it has its own connection.
   package func close() { machine.database.close() }
 
-  /// Reads through a separate connection, which sees a consistent state while entries are applied.
+  /// Writes a snapshot of the state to the file `target`, and returns its position in the log. It
+  /// reads through a separate connection, which sees a consistent state while entries are applied.
   package nonisolated func writeSnapshot(to target: String) async throws -> LogBase {
     let (path, open) = (path, open)
     try await commit()
@@ -317,6 +355,8 @@ package actor ClusterState: ReplicatedStateMachine {
     }
   }
 
+  /// Replaces the state by the snapshot in `file`, and starts to fill the search index again.
+  /// Throws if the snapshot is not at the log position of `base`.
   package func install(_ file: String, base: LogBase) async throws {
     try replaceState(with: file, base: base)
     try await commit()
@@ -353,7 +393,8 @@ package actor ClusterState: ReplicatedStateMachine {
     Task(executorPreference: queue) { [weak self] in _ = try? await self?.fillIndex() }
   }
 
-  /// A snapshot cannot be verified. So a master reports the files that it loses by one.
+  /// Prepares an audit event that names the files which this state has and the snapshot lacks. A
+  /// master cannot verify a snapshot, so it reports what it loses by installing one.
   private func noteFiles(missingIn snapshot: String) throws {
     guard audit != nil else { return }
     try machine.commit()
@@ -377,8 +418,9 @@ package actor ClusterState: ReplicatedStateMachine {
         isAlarm: gone.contains(where: \.isVisible), isLoss: true))
   }
 
-  /// Returns the nearest objects over all given codes, ordered by distance, then by id. After a
-  /// start it waits until the index is filled.
+  /// Returns the `count` objects whose hash codes are nearest to any of `codes`, ordered by Hamming
+  /// distance, then by id. It searches only the collections for which `isOpen` is true. After a
+  /// start it waits until the search index is filled.
   package func search(
     _ codes: [MaskedCode], count: Int, in isOpen: @Sendable (CollectionName) -> Bool
   )

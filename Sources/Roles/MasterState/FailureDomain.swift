@@ -4,15 +4,17 @@ public struct SlaveLocation: Sendable, Hashable {
   public var rack: String
   public var zone: String
 
-  /// A slave without a rack is a rack of its own; a rack without a zone is a zone of its own.
+  /// Creates the location of a slave. A slave without a rack is a rack of its own; a rack without a
+  /// zone is a zone of its own.
   public init(host: String, rack: String? = nil, zone: String? = nil) {
     self.host = host
     self.rack = rack ?? host
     self.zone = zone ?? self.rack
   }
 
-  /// The name of the slave's domain. It includes the outer domains: racks of the same name in two
-  /// zones are two racks, and hosts of the same name in two racks are two hosts.
+  /// Returns the name of the slave's host, rack or zone. The name includes the outer domains: racks
+  /// of the same name in two zones are two racks, and hosts of the same name in two racks are two
+  /// hosts.
   package func domain(_ level: FailureDomain) -> String {
     switch level {
     case .host: zone + "/" + rack + "/" + host
@@ -22,11 +24,11 @@ public struct SlaveLocation: Sendable, Hashable {
   }
 }
 
-/// A group of slaves that may fail together.
+/// A kind of group of slaves that may fail together: a host, a rack or a zone.
 public enum FailureDomain: String, Sendable, CaseIterable {
   case host, rack, zone
 
-  /// The levels over which shadows spread, most important first.
+  /// The kinds of failure domains over which an object's shadows are spread, most important first.
   package var spreadingOrder: [FailureDomain] {
     switch self {
     case .host: [.host, .zone, .rack]
@@ -35,7 +37,8 @@ public enum FailureDomain: String, Sendable, CaseIterable {
     }
   }
 
-  /// The most shadows that one domain gets when `count` shadows spread as evenly as possible.
+  /// Returns the largest number of shadows that one host, rack or zone gets if `count` shadows are
+  /// spread as evenly as possible over slaves at these locations.
   package func largestShare(of count: Int, among locations: [SlaveLocation]) -> Int {
     let sizes = Dictionary(grouping: locations) { $0.domain(self) }.values.map(\.count)
     var share = 0
@@ -43,7 +46,7 @@ public enum FailureDomain: String, Sendable, CaseIterable {
     return share
   }
 
-  /// The most of these locations that are in one domain.
+  /// Returns the largest number of these locations that share one host, rack or zone.
   package func mostTogether(_ locations: [SlaveLocation]) -> Int {
     Dictionary(grouping: locations) { $0.domain(self) }.values.map(\.count).max() ?? 0
   }

@@ -4,13 +4,15 @@ import Messages
 import RPC
 import SQLite
 
-/// The caller of a method that returns records.
+/// The kind of caller that reads records. It determines which objects and which sealed parts the
+/// caller gets.
 package enum Audience: Sendable {
-  /// Sees all objects of its site and no others, whatever is granted.
+  /// An owner's daemon. It sees all objects of its site and no others, whatever is granted.
   case owner(site: String)
-  /// Sees the files of its site and of granted collections, unless they are removed.
+  /// A user's daemon. It sees the files of its site and of granted collections, unless they are
+  /// removed.
   case user(site: String, CollectionAccess)
-  /// Sees all objects, and nothing that is sealed.
+  /// Any other caller, such as an operator. It sees all objects, but none of their sealed parts.
   case person
 
   package init(_ caller: Identity, grants: [Grant]) {
@@ -22,6 +24,7 @@ package enum Audience: Sendable {
       }
   }
 
+  /// Returns whether this caller may learn that the object exists.
   package func sees(_ entry: ObjectEntry) -> Bool {
     switch self {
     case .owner(let site): entry.site == site
@@ -43,21 +46,25 @@ package enum Audience: Sendable {
   }
 }
 
-/// Makes the records of all answers: it attaches the rows, and leaves out what the caller must not
-/// get.
+/// Builds the records that a master returns to one caller: it attaches the rows, and leaves out
+/// what the caller must not get.
 package struct RecordReader: StateTable {
   package let database: Database
   let audience: Audience
 
-  /// Returns nil also if the caller must not learn that the object exists.
+  /// Returns the ``ObjectEntry`` of an object (its site, series and numbers of files), or nil if
+  /// the object is not stored or the caller must not learn that it exists.
   package func entry(_ id: [UInt8]) throws -> ObjectEntry? {
     try objectTable.entry(id).flatMap { audience.sees($0) ? $0 : nil }
   }
 
-  /// The record with its usual files: the middle one, and those that have a picture or labels, or
-  /// are removed or gone. Its pictures lack their features.
+  /// Returns the record of an object, or nil if the object is not stored or the caller must not
+  /// learn that it exists.
   ///
-  /// - Parameter isAdded: selects further files by their numbers.
+  /// The record lists only some files: the middle one of those that are not removed, and those that
+  /// have a picture or labels, or are removed or erased. Its pictures lack their features.
+  ///
+  /// - Parameter isAdded: Selects further files by their numbers.
   package func record(
     _ id: [UInt8], withPictures: Bool = true,
     adding isAdded: (UInt32) -> Bool = { _ in false }
@@ -65,7 +72,9 @@ package struct RecordReader: StateTable {
     try entry(id).map { try record(of: $0, withPictures: withPictures, adding: isAdded) }
   }
 
-  /// The record of an object that a search by codes has found.
+  /// Returns the record of an object that a search by hash codes has found, or nil if the caller
+  /// does not see it. If the object has at least `search.idsOnlyFromFiles` files and that limit is
+  /// not 0, the record names only the nearest picture and its file.
   package func record(_ id: [UInt8], foundBy search: SearchCodesRequest) throws -> ObjectRecord? {
     guard let entry = try entry(id) else { return nil }
     guard search.idsOnlyFromFiles > 0, entry.keptFiles >= search.idsOnlyFromFiles else {
@@ -110,7 +119,11 @@ package struct RecordReader: StateTable {
     return record
   }
 
-  /// The first part of the sample of an object of the caller's site, also if it is removed.
+  /// Returns the first message of the reply to `SampleObjects` for one object. With that call a
+  /// site checks that it can still decrypt its objects. The message has the record, and its rows
+  /// with both sealed parts: the one for the own site and the one for other sites.
+  ///
+  /// Removed objects are included. Returns nil unless the object belongs to the caller's site.
   package func sample(of id: [UInt8]) throws -> ObjectSample? {
     guard let entry = try objectTable.entry(id), entry.site == audience.site else { return nil }
     let stored = try objectTable.wholeRecord(of: entry)
@@ -121,9 +134,9 @@ package struct RecordReader: StateTable {
     return ObjectSample(objectID: id, record: record, recordDigest: digest)
   }
 
-  /// The record without files and pictures.
+  /// Returns the record of an object with its rows, but without files and pictures.
   ///
-  /// - Parameter object: saves a read if the caller has it.
+  /// - Parameter object: The stored object, if the caller has it. That saves a read.
   package func bareRecord(of entry: ObjectEntry, _ object: StoredObject? = nil) throws
     -> ObjectRecord
   {
@@ -136,7 +149,9 @@ package struct RecordReader: StateTable {
     return record
   }
 
-  /// A file with all that opens it, except the description in the shadows.
+  /// Prepares one file of an object for a reply: adds its encrypted size, its row of labels, and
+  /// its salt, which is an input to the file's keys. The result lacks the file's sealed
+  /// description, which must be read from the shadows.
   package func requested(_ file: ObjectFile, of object: StoredObject, _ entry: ObjectEntry) throws
     -> RequestedFile
   {
@@ -146,7 +161,8 @@ package struct RecordReader: StateTable {
     return RequestedFile(object: object, file: shown, labels: try labels(of: file, in: entry))
   }
 
-  /// The selected files of an object, in the order of their numbers.
+  /// Returns the files of an object that the caller may get and that `isSelected` accepts, in the
+  /// order of their numbers.
   package func requestedFiles(of id: [UInt8], where isSelected: (ObjectFile) -> Bool) throws
     -> [RequestedFile]
   {
@@ -158,15 +174,18 @@ package struct RecordReader: StateTable {
     }
   }
 
-  /// The objects that an id of any kind covers at any site.
+  /// Returns the ids of the objects, at any site, that belong to a patient, study, series, file or
+  /// object with this id.
   package func objectIDs(coveredBy id: [UInt8]) throws -> [[UInt8]] {
     try siteTable.sites().flatMap { try nameTable(of: $0.site).matches(of: id) }.map(\.objectID)
   }
 
-  /// The copy that an id means. The caller's own site comes first, and then the oldest copy, so a
-  /// site cannot take over the id of another site's file.
+  /// Returns the stored copy of the file with this id and the entry of its object, or nil if the
+  /// caller sees none. The caller's own site comes first, and then the oldest copy, so a site
+  /// cannot take over the id of another site's file.
   ///
-  /// - Parameter objectID: if not empty, only this object counts, and an owner gets a removed file.
+  /// - Parameter objectID: If not empty, only this object is searched, and an owner also gets a
+  ///   removed file.
   package func copy(of id: [UInt8], in objectID: [UInt8]) throws -> (ObjectFile, ObjectEntry)? {
     let copies = try fileTable.copies(of: id).filter {
       objectID.isEmpty ? $0.file.isVisible : $0.objectID == objectID && isNamed($0.file)
@@ -177,7 +196,8 @@ package struct RecordReader: StateTable {
     return nil
   }
 
-  /// The key slices of an object with the rows that open them; nil if it has none.
+  /// Returns a record with only the key slices of an object (its pictures with an embedding) and
+  /// the rows that are needed to decrypt them. Returns nil if the object has no key slices.
   package func keySlices(of id: [UInt8]) throws -> ObjectRecord? {
     guard let entry = try entry(id) else { return nil }
     let pictures = try pictureTable.visiblePictures(of: entry).filter {
@@ -190,7 +210,9 @@ package struct RecordReader: StateTable {
     return ObjectRecord(objectID: id, site: entry.site, pictures: pictures, rows: rows)
   }
 
-  /// The ids of all kinds that the caller sees. Those of its own site hide all others.
+  /// Returns the ids of patients, studies, series, files and objects that begin with the prefix and
+  /// that the caller sees. If the caller's own site has such ids, those of other sites are left
+  /// out.
   package func ids(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
     var found: [String: Set<[UInt8]>] = [:]
     for copy in try fileTable.copies(.id, startingLike: prefix.first)
@@ -214,7 +236,10 @@ package struct RecordReader: StateTable {
     return (audience.site.flatMap { found[$0] } ?? Set(found.values.joined())).inOrder
   }
 
-  /// A present row with the caller's sealed part.
+  /// Returns the present version of a row with only the sealed part that is meant for the caller. A
+  /// row has one sealed part for its own site, and may have a second one (`shared`) for other
+  /// sites. Returns nil if the row does not exist, or if a user of another site asks for a row
+  /// without that second part.
   package func row(_ name: RowName, at site: String) throws -> SealedRow? {
     try rowTable(of: site).present(name).flatMap { shown($0, at: site) }
   }
@@ -251,13 +276,13 @@ package struct RecordReader: StateTable {
   }
 }
 
-/// A file that a caller wants to open.
+/// A file that a caller wants to fetch or list, with its object and its labels.
 package struct RequestedFile: Sendable {
   package let object: StoredObject
   package var file: ObjectFile
   let labels: SealedRow?
 
-  /// At least what the file, its description and its labels add to a record.
+  /// An upper bound of the bytes that the file, its description and its labels add to a record.
   package var recordBytes: Int {
     Int(object.record.partBytes[object.parts(ofFile: file.number).description])
       + (labels?.answerBytes ?? 0) + 200
@@ -265,7 +290,8 @@ package struct RequestedFile: Sendable {
 }
 
 extension ObjectRecord {
-  /// Adds a file with its labels. Other sites get neither its identity nor its remainder.
+  /// Adds a file and its row of labels to the record. A caller from another site gets the file's
+  /// sealed metadata, but neither its sealed identity nor what pseudonymisation has removed.
   package mutating func add(_ requested: RequestedFile, for audience: Audience) {
     var file = requested.file
     if audience.site != site {

@@ -4,8 +4,8 @@ import Keys
 import Messages
 import RPC
 
-/// Limits for the records of image owners, because the log, the index and every list carry a record
-/// for years.
+/// Checks the records that image owners send against fixed limits, because the log, the index and
+/// every list carry a record for years.
 package enum RecordRules {
   static let maximumSummaryBytes = 96 << 10
   static let maximumPictures = 64
@@ -14,12 +14,14 @@ package enum RecordRules {
   static let regionsBytes = 2141
   static let embeddingBytes = 797
   static let maximumKeySlices = 32
-  /// Quotas are the limit that operators set.
+  /// The largest size of an encrypted object. It is generous, because operators set the real limit
+  /// by quotas.
   static let maximumSealedBytes: UInt64 = 1 << 41
   static let maximumRejected = 10_000
   static let maximumRecoded = 1000
   static let maximumRecodedBytes = 256 << 10
 
+  /// Returns the bytes as an object id. Throws INVALID_ARGUMENT unless they are 16.
   package static func objectID(_ bytes: [UInt8]) throws(RPCError) -> ObjectID {
     guard let id = ObjectID(bytes) else {
       throw RPCError(.invalidArgument, "an object id has 16 bytes, not \(bytes.count)")
@@ -27,7 +29,8 @@ package enum RecordRules {
     return id
   }
 
-  /// Checks the record and the commit of an upload.
+  /// Checks the form and the limits of an upload's record and of the rows that are committed with
+  /// it. Throws if they break a rule. `old` names the objects that the upload replaces, if any.
   package static func check(
     _ record: ObjectRecord, _ commit: RowCommit, replacing old: [RowVersion] = []
   ) throws(RPCError) {
@@ -105,6 +108,8 @@ package enum RecordRules {
     }
   }
 
+  /// Checks the number of an object's pictures, and the sizes of their parts.
+  ///
   /// - Parameter areStored: the pictures have only the marks of their embeddings.
   static func check(_ pictures: [SearchablePicture], areStored: Bool = false) throws(RPCError) {
     guard pictures.count <= maximumPictures else {
@@ -140,7 +145,7 @@ package enum RecordRules {
       }
     }
     let sizes = (picture.sealedEmbedding.count, picture.sealedRegions.count)
-    // An owner sends the marks back if the features are lost.
+    // If the features are lost, an owner sends back the embeddings' last bytes, as it got them.
     let isValid =
       sizes == (SearchablePicture.embeddingMarkBytes, 0)
       ? descriptor.isEmpty : !isStored && sizes == (embeddingBytes, regionsBytes)
@@ -201,14 +206,16 @@ package enum RecordRules {
 
   // MARK: Keys and code spaces of the cluster
 
+  /// Returns the code spaces of the pictures' hash codes, and the versions of the index key with
+  /// which these codes are masked. The cluster must have all of them.
   package static func needs(of pictures: [SearchablePicture]) -> [KeyNeed] {
     pictures.compactMap(\.code).flatMap {
       [KeyNeed.codeSpace($0.codeSpace), .version(.index, $0.indexKeyVersion)]
     }
   }
 
-  /// Throws FAILED_PRECONDITION if the cluster lacks one of `needs`, and UNAVAILABLE if the key
-  /// control entity does not answer.
+  /// Checks that the cluster has the needed keys and code spaces. Throws FAILED_PRECONDITION if it
+  /// lacks one, and UNAVAILABLE if the key control entity does not answer.
   package static func check(_ needs: [KeyNeed], against keys: KeySource) async throws(RPCError) {
     let ring = try await keys.ring(meeting: Set(needs))
     switch needs.first(where: { !ring.meets($0) }) {

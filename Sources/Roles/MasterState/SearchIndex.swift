@@ -9,8 +9,9 @@ import Messages
 /// After a start it is filled from the state, page by page in the order of ids, while commands
 /// change both. It can be searched once the initial fill is complete.
 struct SearchIndex {
-  /// Codes are comparable only if they have the same code space, masking key and length. Each
-  /// collection has indices of its own, because a user searches only some of them.
+  /// A set of hash codes that are searched together. Codes are comparable only if they have the
+  /// same code space, masking key and length. Each collection has indices of its own, because a
+  /// user searches only some of them.
   private struct Space: Hashable {
     var codeSpace: String
     var indexKeyVersion: UInt32
@@ -25,15 +26,17 @@ struct SearchIndex {
     }
   }
 
-  /// An object may have several codes in a space, one for each picture. The n-th code is in the
-  /// n-th index, so that no index has an object twice. An object that is missing in one index is
-  /// missing in all later ones.
+  /// The indices of each space. An object may have several codes in a space, one for each picture.
+  /// The n-th code is in the n-th index, so that no index has an object twice. An object that is
+  /// missing in one index is missing in all later ones.
   private var indices: [Space: [HammingIndex<ObjectID>]] = [:]
-  /// The fill has reached this id; nil if it is complete.
+  /// The id of the last object that the initial fill has read, or nil if the fill is complete.
   private(set) var filledThrough: [UInt8]? = []
 
   var isWhole: Bool { filledThrough == nil }
 
+  /// Records the progress of the initial fill.
+  ///
   /// - Parameter id: the last object that the fill has inserted; nil at the end of the state.
   mutating func fill(through id: [UInt8]?) { filledThrough = id }
 

@@ -7,7 +7,10 @@ public struct SlaveAddress: Sendable, Hashable {
   public var address: Address
   public var location: SlaveLocation
 
-  /// - Parameter location: By default the slave shares no failure domain with another one.
+  /// Creates the address of a slave.
+  ///
+  /// - Parameter location: The slave's host, rack and zone. By default the slave shares no failure
+  ///   domain with another one.
   public init(node: String, address: Address, location: SlaveLocation? = nil) {
     self.node = node
     self.address = address
@@ -16,12 +19,14 @@ public struct SlaveAddress: Sendable, Hashable {
 }
 
 extension SlaveAddress {
+  /// The error message that states which addresses and names of a slave are valid.
   package static let rule =
     "a slave has an address host:port; it and its host, rack and zone have names of 1 to 63 of"
     + " a-z, 0-9 and hyphens"
   private static let maximumAddressBytes = 255
 
-  /// Returns nil if the entry breaks the ``rule``.
+  /// Reads a slave's address from its protobuf form. Returns nil if the address or a name is
+  /// invalid (see ``rule``).
   package init?(_ entry: SlaveEntry) {
     let domains = [entry.host, entry.rack, entry.zone].map { $0.isEmpty ? nil : $0 }
     guard ([entry.node] + domains.compactMap { $0 }).allSatisfy(Identity.isNodeName),

@@ -13,9 +13,12 @@ import SQLite
 /// ``ClusterState`` uses it.
 package struct StateMachine: StateTable {
   package let database: Database
-  /// How many changes of objects are stored for readers. It must be the same on all masters.
+  /// The number of recent changes of objects that the ``ChangeLog`` keeps, so that clients with a
+  /// copy of the records can catch up. It must be the same on all masters.
   package let keptChanges: Int
-  /// See ``ClusterLevel/highest``.
+  /// The highest cluster level that this master supports (see ``ClusterLevel/highest``). The level
+  /// says which log commands and formats the masters may use, so that two versions can run together
+  /// during an upgrade.
   package let highestLevel: UInt32
 
   package static let defaultKeptChanges = 1_000_000
@@ -36,7 +39,7 @@ package struct StateMachine: StateTable {
 
   // MARK: Applying entries
 
-  /// The position after which the log continues, and the membership there.
+  /// Returns the position of the last applied log entry, and the voters at that position.
   package func base() throws(DatabaseError) -> LogBase {
     let position = Position(
       term: UInt64(try database.meta("applied_term")), index: try appliedIndex())
@@ -48,13 +51,13 @@ package struct StateMachine: StateTable {
     return LogBase(position: position, membership: membership)
   }
 
-  /// Stores the membership.
+  /// Stores the membership of the replicated log (its list of voters) in the state.
   package func keep(_ membership: Membership) throws(DatabaseError) {
     try database.setConsensus("membership", MembershipCodec.encode(membership))
   }
 
-  /// A hash over all applied entries and their outcomes. States with the same history have the same
-  /// hash.
+  /// Returns a hash over all applied log entries and their outcomes. States with the same history
+  /// have the same hash.
   package func hash() throws(DatabaseError) -> [UInt8] { try database.consensus("hash") }
 
   /// A log entry; the command is nil for entries of the consensus itself.
@@ -87,8 +90,8 @@ package struct StateMachine: StateTable {
       let index = first + UInt64(offset)
       var applied = Applied()
       if var command = step.command {
-        // Dates keep their order if the masters' clocks differ a little. A wrong date does not
-        // last.
+        // Keep dates in order if the masters' clocks differ by less than an hour. A larger step
+        // back is accepted, so that a wrong date does not last.
         if (clock - min(clock, 3_600_000)..<clock).contains(command.proposedAtMilliseconds) {
           command.proposedAtMilliseconds = clock
         }
@@ -120,8 +123,8 @@ package struct StateMachine: StateTable {
     return results
   }
 
-  /// Commits what was applied to the file. It survives the end of the process, but a power failure
-  /// may undo it before the next ``checkpoint()``.
+  /// Commits the applied log entries to the state's file. They then survive the end of the process,
+  /// but a power failure may undo them before the next ``checkpoint()``.
   package func commit() throws(DatabaseError) { try database.commit() }
 
   /// How long answers are kept, in log entries: much longer than any client retries.
@@ -175,7 +178,8 @@ package struct StateMachine: StateTable {
     }
   }
 
-  /// Throws an `RPCError` to refuse the command. No object or row may have changed by then.
+  /// Carries out a command. Throws an `RPCError` to refuse it; no object or row may have changed by
+  /// then.
   private func perform(_ command: LogCommand) throws -> Applied {
     let time = command.proposedAtMilliseconds
     var outcome = LogOutcome()
@@ -219,14 +223,14 @@ package struct StateMachine: StateTable {
     }
   }
 
-  /// The names of an object's shadows that the slave must delete.
+  /// Returns the names of an object's unused shadows that the slave has yet to delete.
   package func garbage(of id: [UInt8], on slave: String) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
       "SELECT name FROM garbage WHERE object_id = ? AND +slave = ?", [.blob(id), .text(slave)]
     ) { $0.blob(0) }
   }
 
-  /// The sites that have objects or rows.
+  /// Returns the names of the sites that have objects or rows.
   package func sitesWithRows() throws -> [String] {
     try database.all("SELECT site FROM key_usage WHERE records > 0 GROUP BY site", []) {
       $0.text(0)
@@ -271,6 +275,10 @@ package struct StateMachine: StateTable {
     }
   }
 
+  /// Returns a mark of how far the masters' state has advanced: the number that each restore
+  /// raises, the last applied log entry, and the last entry that changed an object. Slaves store
+  /// the newest mark, so that masters can detect later that they run on an older copy of their
+  /// state.
   package func mark() throws(DatabaseError) -> MasterMark {
     let change = try changeLog.lastChange()
     return MasterMark(
@@ -278,7 +286,9 @@ package struct StateMachine: StateTable {
       changeIndex: change.index, changeHistory: change.history)
   }
 
-  /// Whether the mark is from a state that has more than this one or has another history.
+  /// Returns whether the masters' state may be an older copy, judged by the mark of its progress
+  /// that a slave has stored (see ``mark()``). That is so if the mark comes from a later state than
+  /// this one, or from a state with other log entries.
   package func lacks(_ mark: MasterMark) throws(DatabaseError) -> Bool {
     let own = try self.mark()
     guard mark.generation == own.generation else { return mark.generation > own.generation }

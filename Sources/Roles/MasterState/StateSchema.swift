@@ -204,7 +204,8 @@ extension DatabaseValue {
 }
 
 extension Database {
-  /// Decodes the first column of the first row.
+  /// Runs a query, and decodes the first column of its first row as a message. Returns nil if there
+  /// is no row.
   func message<Stored: WireMessage>(_ sql: String, _ values: [DatabaseValue]) throws -> Stored? {
     try first(sql, values) { $0.blob(0) }.map(decode)
   }
@@ -216,11 +217,13 @@ extension Database {
     return message
   }
 
-  /// A counter of the whole state; 0 if it is not set.
+  /// Returns a number from the table `meta`, or 0 if it is not set.
   func meta(_ key: String) throws(DatabaseError) -> Int64 {
     try first("SELECT value FROM meta WHERE key = ?", [.text(key)]) { $0.integer(0) } ?? 0
   }
 
+  /// Returns whether a table has a row that meets a condition.
+  ///
   /// - Parameter rows: a table and a condition.
   func hasRow(_ rows: String, _ values: [DatabaseValue]) throws(DatabaseError) -> Bool {
     try first("SELECT 1 FROM \(rows) LIMIT 1", values) { _ in true } ?? false
@@ -232,7 +235,8 @@ extension Database {
       [.text(key), .integer(value)])
   }
 
-  /// A value of the consensus; empty if it is not set.
+  /// Returns the bytes under a key of the table `consensus`, which has single values such as the
+  /// voters and the state's hashes. The result is empty if the key is not set.
   package func consensus(_ key: String) throws(DatabaseError) -> [UInt8] {
     try first("SELECT value FROM consensus WHERE key = ?", [.text(key)]) { $0.blob(0) } ?? []
   }

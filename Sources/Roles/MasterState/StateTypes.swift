@@ -1,20 +1,23 @@
 import Messages
 import RPC
 
-/// A stored object.
+/// A stored object with all that a master needs to read it: its record, its encrypted threshold and
+/// the places of its shadows.
 package struct StoredObject: Sendable, Equatable {
-  /// Without files, pictures and rows.
+  /// The object's record, without files, pictures and rows.
   package var record: ObjectRecord
   package var epoch: UInt32
   package var encryptedThreshold: [UInt8]
   package var placements: [ShadowPlacement]
 
-  /// The parts that have a file's description and its content.
+  /// Returns the indices of the two parts of the encrypted object that hold a file's sealed
+  /// description (its metadata and identity) and its content. An object has the descriptions of all
+  /// its files first, and then their contents.
   package func parts(ofFile number: UInt32) -> (description: Int, content: Int) {
     (Int(number), Int(record.fileCount + number))
   }
 
-  /// Where a file's content begins in the encrypted object.
+  /// Returns the offset in bytes at which a file's content begins in the encrypted object.
   package func contentOffset(ofFile number: UInt32) -> Int {
     Int(record.partBytes[..<parts(ofFile: number).content].reduce(0, +))
   }
@@ -24,6 +27,8 @@ package struct StoredObject: Sendable, Equatable {
   }
 }
 
+/// An upload that has begun, and is neither committed nor aborted. The epoch numbers the attempts
+/// to upload one object.
 package struct PendingUpload: Hashable, Sendable {
   package var objectID: [UInt8]
   package var epoch: UInt32
@@ -33,22 +38,23 @@ package struct PendingUpload: Hashable, Sendable {
   }
 }
 
+/// The totals of the masters' state, for status and metrics.
 package struct StateCounts: Sendable, Equatable {
   package var patients: UInt64 = 0
   package var studies: UInt64 = 0
   package var series: UInt64 = 0
   package var files: UInt64 = 0
   package var removedFiles: UInt64 = 0
-  /// Includes removed files.
+  /// The total size of all encrypted objects in bytes, including removed files.
   package var fileBytes: UInt64 = 0
-  /// Includes the shadows of pending uploads.
+  /// The number of placed shadows, including those of pending uploads.
   package var shadows: UInt64 = 0
   package var pendingUploads: UInt64 = 0
-  /// Garbage on slaves that are not lost.
+  /// The number of unused shadows that slaves have yet to delete. Lost slaves do not count.
   package var pendingDeletions: UInt64 = 0
 }
 
-/// A shadow that is being made on another slave.
+/// A move of a shadow to another slave that has begun, and is neither committed nor aborted.
 package struct PendingMove: Hashable, Sendable {
   package var objectID: [UInt8]
   package var epoch: UInt32
@@ -69,8 +75,10 @@ package struct PlacedShadow: Hashable, Sendable {
   package var name: [UInt8]
 }
 
-/// The facts about an object that `ObjectHealth` needs.
+/// How a stored object is split into shadows: its encrypted threshold, its size and the places of
+/// its shadows. Repair judges the object's health from these.
 package struct ObjectSharing: Sendable {
+  /// The slave and the name under which the shadow with this index is stored.
   package struct Place: Hashable, Sendable {
     package var index: UInt32
     package var slave: String
@@ -88,14 +96,14 @@ package struct ObjectSharing: Sendable {
   package var sealedBytes: UInt64
   package var keptFiles: Int
   package var visibleFiles: Int
-  /// Ordered by index.
+  /// The places of the object's shadows, ordered by the index of the shadow.
   package var places: [Place]
 }
 
 /// An operator's decision about a slave. By default a slave is active.
 package struct SlaveDecision: Hashable, Sendable {
   package var condition = SlaveCondition.active
-  /// The slave that takes over the shadows; empty: any slave.
+  /// The name of the slave that takes over this slave's shadows. If it is empty, any slave may.
   package var replacement = ""
 
   package init(condition: SlaveCondition = .active, replacement: String = "") {
@@ -114,7 +122,7 @@ extension LogOutcome {
 
   package var reason: Reason? { Reason(rawValue: reasonName) }
 
-  /// Throws if the command was refused.
+  /// Throws the refusal as an `RPCError` if the state machine has refused the command.
   package func check() throws(RPCError) {
     guard status != 0 else { return }
     throw RPCError(StatusCode(rawValue: status) ?? .unknown, message, reason: reason)

@@ -11,9 +11,10 @@ import SegmentStore
 final class BlockStore: Sendable {
   let segments: ReopenableStore
   private let clock: any Clock
-  /// Counts all changes except new keys at the end.
+  /// A counter of all changes, except new keys at the end of the order.
   private let changes = Locked<UInt64>(0)
-  /// Two masters send the same blocks. One write at a time keeps the first time of arrival.
+  /// Lets one write run at a time. Two masters send the same blocks, and the first time of arrival
+  /// must stay.
   private let writes = AdmissionGate(name: "writes of blocks", places: 1, bytes: 1, queueLimit: 64)
 
   private static let maximumListed = 10_000
@@ -44,8 +45,9 @@ final class BlockStore: Sendable {
     }
   }
 
-  /// Masters keep the root with the lowest number for each set of keys. A later arrival must not
-  /// take that place. If it is honest, this slave has a newer one.
+  /// Whether the name is that of a root with a lower number than this slave's first root for the
+  /// same keys. Masters keep the root with the lowest number for each set of keys, and a later
+  /// arrival must not take that place. If the arrival is honest, this slave has a newer root.
   private func precedesFirstRoot(_ name: BlockName) -> Bool {
     guard name.isRoot else { return false }
     var after = BlockName(isRoot: true, generation: name.generation, sequence: 0, digest: []).bytes
@@ -71,7 +73,8 @@ final class BlockStore: Sendable {
     }
   }
 
-  /// Returns parts of sealed blocks in a row, with zeros for those that this slave lacks.
+  /// Returns the ranges of sealed blocks one after the other, with zeros for those that this slave
+  /// lacks.
   func read(_ ranges: [BlockRange]) async throws(SegmentStoreError) -> [UInt8] {
     var bytes: [UInt8] = []
     var rest = ranges.map { range in
@@ -103,7 +106,8 @@ final class BlockStore: Sendable {
     segments.instance &+ changes.withLock { $0 } &+ UInt64(damaged.count)
   }
 
-  /// Unlike the revision, this also changes with new keys at the end.
+  /// A number that changes with each change of the blocks. Unlike `revision`, it also changes with
+  /// new keys at the end.
   var stamp: UInt64 { revision &+ UInt64(segments.store.statistics().keys) << 40 }
 
   func list(after key: [UInt8]) -> ListBlocksReply {

@@ -9,18 +9,20 @@ final class MasterMarks: Sendable {
   private struct State {
     var newest: StoredMark
     var durable: StoredMark
-    /// Empty until the key control entity has published the first list.
+    /// The names of the voters. The set is empty until the key control entity has published the
+    /// first list.
     var voters: Set<String> = []
 
-    /// A thief may have sent the mark, so it does not outlast the thief's key.
+    /// Whether the newest mark does not count, because its sender is no voter any more. A thief may
+    /// have sent the mark, so it must not outlast the thief's key.
     var isVoid: Bool {
       newest.sender.isEmpty || !(voters.isEmpty || voters.contains(newest.sender))
     }
   }
 
   private static let historyBytes = 8
-  /// Marks grow in small steps only. Otherwise one call could set a mark that the masters never
-  /// reach.
+  /// The largest step by which a mark's generation may grow. Otherwise one call could set a mark
+  /// that the masters never reach.
   private static let largestStep: UInt64 = 1000
   private static let indexLimit: UInt64 = 1 << 61
 

@@ -4,7 +4,7 @@ import Messages
 /// The shadows that were deleted last, so that each master can check what the others delete.
 struct RecentDeletions {
   private let capacity: Int
-  /// Tells the positions of this process from those of an earlier one.
+  /// Random bytes that distinguish the positions of this process from those of an earlier one.
   private let instance = Runtime.entropy.bytes(8)
   private var names: [[UInt8]] = []
   /// The number of deletions before the first name.

@@ -49,7 +49,8 @@ final class ReopenableStore: Sendable {
   /// Makes the leader compare the shadows with its placements, as after a restart.
   func requestAudit() { state.withLock { $0.instance = Runtime.entropy.uniform(below: .max) } }
 
-  /// Adds this store's faults and its bucket to those of another.
+  /// Adds this store's faults and the figures of its bucket to a status reply, which may have those
+  /// of another store already.
   func addCondition(to reply: inout SlaveStatusReply) {
     let store = store
     reply.damages += UInt64(report.damages.count) + store.statistics().damagedReads
@@ -105,7 +106,7 @@ final class ReopenableStore: Sendable {
     await reopen()
   }
 
-  /// Reopens a read-only store at an operator's request. Calls fail with UNAVAILABLE meanwhile.
+  /// Reopens the store if it is read-only. Calls fail with UNAVAILABLE meanwhile.
   ///
   /// - Returns: Whether the store accepts writes now.
   @discardableResult

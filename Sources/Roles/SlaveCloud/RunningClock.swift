@@ -10,7 +10,7 @@ final class RunningClock: Sendable {
   private let startSeconds: UInt64
   private let startNanoseconds: UInt64
 
-  /// Blocks on the disk.
+  /// Continues from the time that was saved in the store. Blocks on the disk.
   ///
   /// - Parameter lastDeletion: the latest time in the trash.
   init(in store: SegmentStore, lastDeletion: UInt64?, clock: any Clock) {

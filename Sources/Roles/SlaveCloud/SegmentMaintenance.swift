@@ -4,23 +4,26 @@ import Messages
 import RPC
 import SegmentStore
 
-/// Settings for the maintenance of segments and for free space.
+/// A slave's settings for scrubbing, compaction, free space and the expiry of deleted shadows.
 public struct MaintenanceConfiguration: Sendable {
-  /// Bytes that scrubbing reads per second, or more if the interval needs it; 0 turns it off.
+  /// The bytes that scrubbing reads per second to find damage. It reads faster if a pass would
+  /// otherwise take more than half of ``scrubInterval``. A value of 0 turns scrubbing off.
   public var scrubBytesPerSecond = 4 << 20
-  /// The interval between the starts of two scrub passes.
+  /// The interval between the starts of two scrub passes, each of which verifies all stored bytes.
   public var scrubInterval = Duration.seconds(7 * 24 * 3600)
-  /// Segments are compacted when at least this fraction of them is garbage (0.05 to 1).
+  /// The fraction of a segment's bytes (0.05 to 1) that must be garbage before it is compacted.
   public var garbageFraction = 0.5
-  /// Bytes that compaction reads and writes per second; 0 for no limit.
+  /// The limit for the bytes that compaction reads and writes per second; 0 for no limit.
   public var compactionBytesPerSecond = 32 << 20
-  /// A store that ran out of space accepts writes again when this much is free.
+  /// The free space in bytes at which a store that ran out of space accepts writes again.
   public var freeBytesToReopen: UInt64 = 1 << 30
-  /// Below this many free bytes masters send no new objects. Below half of it the slave stores no
-  /// shadows, which leaves space for tombstones and compaction: they free space.
+  /// The free space in bytes below which masters send this slave no new objects. Below half of it
+  /// the slave refuses all shadows. That leaves room to record deletions and to compact segment
+  /// files, which frees space.
   public var reserveBytes: UInt64 = 512 << 20
 
-  /// Deleted shadows and blocks are kept until the slave has run for this long.
+  /// The number of days for which the slave must have run before it destroys a deleted shadow or
+  /// block.
   public var undoDays = 14
 
   public init() {}
@@ -53,16 +56,17 @@ struct SegmentMaintenance: Sendable {
   let workers: Workers
   let running: RunningClock
   let audit: (any AuditTrail)?
-  /// Precedes the names of its workers.
+  /// The prefix of the names of this maintenance's workers.
   var label = ""
   /// Starts a scrub that an operator has requested.
   let wakeup = Wakeup()
   private var logger: Logger { workers.logger }
   private var clock: any Clock { workers.clock }
 
-  /// Each step reads up to a MiB that the next one reads again, and a bucket charges for that.
+  /// The bytes that one scrub step reads. Steps are large, because each reads up to a MiB that the
+  /// next one reads again, and a bucket charges for that.
   private static let stepBytes = 16 << 20
-  /// After this many steps a scrub saves its progress and lets other work run.
+  /// The number of steps after which a scrub saves its progress and lets other work run.
   private static let stepsBetweenSaves = 8
 
   func start() {
@@ -221,7 +225,8 @@ struct SegmentMaintenance: Sendable {
     }
   }
 
-  /// Bytes per second. A pass takes at most half of its interval, which leaves time for outages.
+  /// The rate of scrubbing in bytes per second. A pass takes at most half of its interval, which
+  /// leaves time for outages.
   var scrubRate: UInt64 {
     let seconds = UInt64(max(1, configuration.scrubInterval.components.seconds))
     let needed = 2 * segments.store.statistics().totalSizeBytes / seconds

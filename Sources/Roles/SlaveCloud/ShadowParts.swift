@@ -44,7 +44,7 @@ final class ShadowParts: Sendable {
     return keys
   }
 
-  /// Nil if the shadow is missing or incomplete.
+  /// Returns the size of a shadow, or nil if it is missing or incomplete.
   func sizeBytes(of name: [UInt8]) -> Int? {
     var part = 0
     while let size = store.payloadSizeBytes(ofKey: Self.key(name, part)) {
@@ -100,7 +100,8 @@ final class ShadowParts: Sendable {
     return try await store.readUnverified(key: Self.key(name, part), range: start..<start + count)
   }
 
-  /// The first part goes first, which stops a write that still runs.
+  /// Deletes all records of a shadow. The first part goes first, which stops a write that still
+  /// runs.
   func delete(_ name: [UInt8]) async throws {
     try await store.delete(key: name)
     for key in keys(of: name) {

@@ -7,7 +7,7 @@ import RPC
 import SegmentStore
 
 extension NodeDaemon {
-  /// Reads the configuration file of a slave.
+  /// Reads and checks the configuration file of a slave, and returns the daemon that it describes.
   package static func slave(_ path: String) throws -> NodeDaemon {
     let settings = try SlaveSettings(path: path)
     return NodeDaemon(.slave, settings.common, summary: try settings.check()) { node, router in
@@ -35,7 +35,8 @@ extension SlaveService: NodeService {
   public func obstacle() -> String? {
     readyAt.withLock { $0 } <= .now ? nil : "no master has called it yet"
   }
-  /// Reopens a store that became read-only, after the operator repaired the disk.
+  /// Reopens the slave's stores if they have become read-only. The daemon calls this at a SIGHUP,
+  /// which the operator sends after repairing the disk.
   public func reload() async { await reopen() }
 }
 
@@ -44,7 +45,8 @@ private struct SlaveSettings: Sendable {
   var common: CommonConfiguration
   var dataDirectory: String
 
-  /// Says that this node has had segments. A mistyped or unmounted folder must not fence them.
+  /// The path of a file which shows that this node has had segments. Without it, a mistyped or
+  /// unmounted data folder would be rebuilt from the bucket, and that would fence the real folder.
   var bucketMark: String { common.stateDirectory + "/has-segments" }
 
   var segments = SegmentStoreConfiguration()

@@ -2,7 +2,7 @@ import Messages
 import Monitoring
 
 extension SlaveService {
-  /// Adds the state of the disk and of the stored shadows.
+  /// Adds the metrics of the slave's disk, shadows and bucket to the page.
   public func collect(into page: inout MetricsPage) async {
     let status = await status()
     page.gauge("sfmedir_store_shadows", "Stored shadows.", status.shadows)

@@ -1,7 +1,9 @@
 import SegmentStore
 
 extension SlaveService {
-  /// Removes the bytes of all shadows and blocks that were destroyed before the call.
+  /// Removes from the slave's files the bytes of all shadows and journal blocks whose deletion
+  /// became final before the call. A slave keeps deleted ones for `undo_days`; those that are still
+  /// within that period stay.
   ///
   /// Throws if the store is read-only or has no space for a compaction.
   ///

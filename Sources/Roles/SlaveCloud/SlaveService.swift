@@ -6,7 +6,7 @@ import Messages
 import RPC
 import SegmentStore
 
-/// A slave stores opaque shadows under opaque names in append-only segments.
+/// The service of a slave, which stores opaque shadows under opaque names in append-only segments.
 ///
 /// It has no keys and no thresholds. A shadow names neither its object nor its index.
 public final class SlaveService: Sendable {
@@ -18,9 +18,10 @@ public final class SlaveService: Sendable {
   let blocks: BlockStore
   let journalMaintenance: SegmentMaintenance
   private let marks: MasterMarks
-  /// Nil without a key control entity.
+  /// The last bulletin of the key control entity, or nil if there is none.
   private let bulletin = Locked<Bulletin?>(nil)
-  /// It is ready when a master has reached it. A slave that no master knows must not block others.
+  /// The time from which the slave reports that it is ready: when a master first calls it, or after
+  /// a minute. A slave that no master knows must not block others.
   let readyAt = Locked(Instant.now + .seconds(60))
   private let massDeletion: LossAlarm
   private let deletions = Locked(RecentDeletions())
@@ -29,13 +30,15 @@ public final class SlaveService: Sendable {
   private let reserveBytes: UInt64
   private let logger: Logger
 
+  /// The length of a shadow's name in bytes.
   public static let nameBytes = 16
   private static let maximumShadowBytes: UInt64 = 1 << 41
   private static let maximumListed = 10_000
   private static let maximumShadowsInMemory = 1024
 
-  /// Opens the segments and reads those without hints. Their maintenance begins with
-  /// ``startMaintenance()``.
+  /// Opens the slave's stores of shadows and of the journal in `directory`, which blocks on the
+  /// disk. A segment file is read completely if it lacks its hint file, which lists its contents.
+  /// Maintenance begins with ``startMaintenance()``.
   public init(
     node: String, directory: String, disk: any Disk = Runtime.disk,
     configuration: SegmentStoreConfiguration, journalBucket: BucketOptions? = nil,
@@ -73,7 +76,8 @@ public final class SlaveService: Sendable {
 
   private var store: SegmentStore { segments.store }
 
-  /// Scrubs and compacts in the background.
+  /// Starts the background workers that verify (scrub) and compact the slave's segment files, and
+  /// that destroy deleted shadows after `undo_days`.
   public func startMaintenance() {
     maintenance.start()
     journalMaintenance.start()
@@ -89,7 +93,9 @@ public final class SlaveService: Sendable {
     await blocks.segments.reopen()
   }
 
-  /// Call it after the workers have stopped.
+  /// Closes the slave's stores. First saves the total time for which the slave has run, and the
+  /// newest mark of the masters' progress, by which masters detect that their state is an older
+  /// copy. Call it after the workers have stopped.
   public func stop() async {
     try? await marks.save(in: store)
     try? await maintenance.running.save(in: blocks.segments.store)
@@ -167,7 +173,7 @@ public final class SlaveService: Sendable {
     }
   }
 
-  /// Returns false if the shadow was stored already.
+  /// Receives and stores a shadow. Returns false if it was stored already.
   private func receive(
     _ header: PutShadowHeader, from call: ServerCall<PutShadowHeader, PutShadowReply>
   ) async throws -> Bool {
@@ -236,7 +242,8 @@ public final class SlaveService: Sendable {
       var range = asked ?? 0..<0
       if asked == nil {
         guard let size = segments.parts.sizeBytes(of: name) else { throw missing }
-        // A short one has failed its checksum before. This gives the reason.
+        // A short shadow gets here only if its checksum has failed. Read it again to get the
+        // reason.
         if size <= SegmentStore.pieceSizeBytes { _ = try await store.read(key: name) }
         range = 0..<size
       }
@@ -247,7 +254,7 @@ public final class SlaveService: Sendable {
         range = range.dropFirst(piece.count)
       }
     } catch SegmentStoreError.bucket(let problem) {
-      // The worker logs it, once.
+      // The bucket's worker logs this problem, once.
       throw SegmentStoreError.bucket(problem).rpcError(node)
     } catch let error as SegmentStoreError {
       if case .damaged = error { segments.scrub.withLock { $0.addBad(name) } }
@@ -308,7 +315,7 @@ public final class SlaveService: Sendable {
     }
   }
 
-  /// Runs a change of these shadows, or of these blocks, for a voter.
+  /// Runs a change of these shadows, or of these blocks. Throws unless the caller is a voter.
   private func changing<Reply>(
     _ names: [[UInt8]], _ context: CallContext,
     _ change: (Set<[UInt8]>, ReopenableStore) async throws -> Reply
@@ -347,8 +354,8 @@ public final class SlaveService: Sendable {
     return Empty()
   }
 
-  /// A slave cannot tell a theft from a merge or a drain. So it leaves the alarm to a second
-  /// master, if the cluster has one.
+  /// Raises an alarm if a large part of the shadows is deleted. A slave cannot tell a theft from a
+  /// merge or a drain. So it leaves the alarm to a second master, if the cluster has one.
   private func checkTrash(after master: String) async {
     guard bulletin.withLock({ $0?.voters.count ?? 0 }) < 3 else { return }
     let deleted = segments.trash.totals.count
@@ -445,8 +452,8 @@ public final class SlaveService: Sendable {
       "\(node): disk is nearly full (\(free) bytes free, \(reserve) reserved)")
   }
 
-  /// Returns nil if the disk does not tell. The call may block, so it must not run on the event
-  /// loop.
+  /// Returns the free space of the disk, or nil if it is unknown. The system call may block, so it
+  /// must not run on the event loop.
   private func freeSpaceBytes() async -> UInt64? {
     try? await blocking { [disk, directory] in try disk.freeSpaceBytes(directory) }
   }
@@ -465,7 +472,8 @@ public final class SlaveService: Sendable {
 }
 
 extension SegmentStoreError {
-  /// Tells the master whether to use another slave, to retry later, or to give the shadow up.
+  /// Returns the error for the master, which tells it whether to use another slave, to retry later,
+  /// or to give the shadow up.
   func rpcError(_ node: String) -> RPCError {
     switch self {
     case .damaged: RPCError(.damagedRecord, "\(node): \(self)")

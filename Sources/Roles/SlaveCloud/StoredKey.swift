@@ -1,20 +1,27 @@
 import Base
 import Enrollment
 
-/// The key of a record in a slave's stores (docs/formats/segment.md).
+/// The key under which a slave's segment stores keep a part of a shadow, a journal block, or the
+/// marker of a deletion (docs/formats/segment.md).
 package enum StoredKey: Equatable {
-  /// A part of a shadow. A block has only part 0.
+  /// The key of a numbered part of the shadow or block with this name. A block has only part 0.
   case part(Int, of: [UInt8])
-  /// Marks a shadow or a block as deleted. Its payload is the date.
+  /// The key of the marker which says that a shadow or block was deleted, at this running time of
+  /// the slave. The marker's payload is the date.
   case deletion(of: [UInt8], runningSeconds: UInt64)
 
+  /// The size of the parts into which a slave cuts a shadow, to store each under a key of its own.
+  /// Only the last part may be shorter.
   package static let partBytes = 4 << 20
-  /// A date has the milliseconds since 1970. It also precedes the bytes of a block.
+  /// The size of a date in a slave's stores, which counts the milliseconds since 1970. The marker
+  /// that records a deletion contains a date, and a date precedes the bytes of each journal block.
   package static let dateBytes = 8
-  /// Markers sort after all names, and further parts after all markers.
+  /// The prefix of deletion markers. Markers sort after all names, and further parts after all
+  /// markers.
   static let markerPrefix = [UInt8](repeating: 0xff, count: 8)
   static let partPrefix = [UInt8](repeating: 0xff, count: SlaveService.nameBytes + 1)
 
+  /// Parses a key of a slave's segment store. Returns nil if no kind of key has this length.
   package init?(_ bytes: [UInt8]) {
     let shadow = SlaveService.nameBytes
     switch bytes.count {

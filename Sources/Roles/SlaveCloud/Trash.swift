@@ -16,13 +16,14 @@ final class Trash: Sendable {
     var counts: [UInt64: Int] = [:]
   }
 
-  /// The store queues a limited number of writes.
+  /// The largest number of names in one change, because the store queues a limited number of
+  /// writes.
   static let maximumNames = 1000
 
   let parts: ShadowParts
   private let store: SegmentStore
   private let state = Locked(State())
-  /// One change runs at a time, so that an expiry cannot overtake a restoration.
+  /// Lets one change run at a time, so that an expiry cannot overtake a restoration.
   private let changes = AdmissionGate(name: "deletions", places: 1, bytes: 1, queueLimit: 64)
 
   init(in store: SegmentStore) {
@@ -48,7 +49,8 @@ final class Trash: Sendable {
 
   func contains(_ name: [UInt8]) -> Bool { state.withLock { $0.entries[name] != nil } }
 
-  /// Returns how many of the shadows were neither missing nor deleted before.
+  /// Marks shadows or blocks as deleted. Returns how many of them were neither missing nor deleted
+  /// before.
   func add(_ names: Set<[UInt8]>, at now: UInt64, date: [UInt8]) async throws -> Int {
     try await changes.run(for: nil) {
       let new = names.filter { !parts.keys(of: $0).isEmpty && !contains($0) }
@@ -58,7 +60,7 @@ final class Trash: Sendable {
     }
   }
 
-  /// Returns the names that were deleted, and are not any more.
+  /// Undeletes shadows or blocks, and returns the names of those that are back.
   func restore(_ names: Set<[UInt8]>) async throws -> [[UInt8]] {
     try await changes.run(for: nil) {
       let deleted = names.filter(contains)
@@ -97,7 +99,8 @@ final class Trash: Sendable {
     }
   }
 
-  /// Works concurrently, so that the tombstones share their flushes.
+  /// Removes the deletion markers of these names, and with `withShadows` their records too. It
+  /// works concurrently, so that the tombstones share their flushes.
   private func remove(_ names: Set<[UInt8]>, withShadows: Bool) async throws {
     try await withThrowingTaskGroup(of: Void.self) { group in
       for name in names {

@@ -7,7 +7,8 @@ import SiteLibrary
 struct SiteChannels: Sendable {
   typealias Pair = (owner: Channel, user: Channel)
 
-  /// A browser that stops reading holds credit of its connection, so each person uses only one.
+  /// Several pairs of connections, of which each person uses only one. A browser that stops reading
+  /// holds flow-control credit of its connection.
   private let pairs: [Pair]
 
   init(count: Int = 8, _ make: () throws -> Pair) rethrows {

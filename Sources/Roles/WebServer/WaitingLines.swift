@@ -1,13 +1,15 @@
 import Base
 import RPC
 
-/// A few places and a queue for each person or address, so that a flood delays only its sender.
+/// Limits the concurrent requests of each person or address, with a queue for each, so that a flood
+/// delays only its sender.
 final class WaitingLines: Sendable {
   private let makeGate: @Sendable () -> AdmissionGate
   private let places: Int
   private let lines = Locked<[String: (gate: AdmissionGate, callers: Int)]>([:])
 
-  /// In all lines together. Each holds a connection, and others must still get one.
+  /// The most waiting requests in all queues together. Each holds a connection, and others must
+  /// still get one.
   private static let maximumWaiting = 256
   private static let patience = Duration.seconds(60)
 
@@ -18,8 +20,8 @@ final class WaitingLines: Sendable {
 
   var isEmpty: Bool { lines.withLock { $0.isEmpty } }
 
-  /// Returns the function that frees the place; call it once. Throws RESOURCE_EXHAUSTED if the
-  /// queue is full, or after a minute in it.
+  /// Waits for a place, and returns the function that frees it; call that once. Throws
+  /// RESOURCE_EXHAUSTED if the queue is full, or after a minute in it.
   func enter(_ name: String) async throws -> @Sendable () -> Void {
     let line = try lines.withLock { lines in
       let line = lines[name] ?? (gate: makeGate(), callers: 0)

@@ -4,7 +4,7 @@ import Logging
 import Monitoring
 import RPC
 
-/// What all requests share.
+/// The settings, logins, connections and limits that all requests share.
 final class WebContext: Sendable {
   let settings: WebSettings
   let identity: Identity
@@ -28,7 +28,7 @@ final class WebContext: Sendable {
   let stateDirectory: String
   let downloads = Locked(DownloadTickets())
 
-  /// Blocks on the disk.
+  /// Reads the saved logins, and sets up the shared state. Blocks on the disk.
   init(
     _ settings: WebSettings, identity: Identity, stateDirectory: String, site: SiteChannels,
     audit: any AuditTrail, logger: Logger, clock: any Clock = Runtime.clock,
@@ -44,7 +44,8 @@ final class WebContext: Sendable {
       callbackURL: settings.url + "/auth/callback", clock: clock, fetch: fetch)
   }
 
-  /// The origin of the request, if the page of another server of this site has sent it.
+  /// Returns the origin of the request if the page of another server of this site has sent it, and
+  /// otherwise nil.
   func standIn(asking request: HTTPRequest) -> String? {
     request.fields["origin"].flatMap { origin in standIns.withLock { $0.first { $0 == origin } } }
   }
@@ -52,7 +53,7 @@ final class WebContext: Sendable {
 
 /// The use of the server since its start. It names neither people nor patients.
 struct Usage {
-  /// By the name of the route, and the status.
+  /// The number of requests, by the name of the route and by status.
   var requests: [String: [Int: UInt64]] = [:]
 
   func collect(into page: inout MetricsPage) {

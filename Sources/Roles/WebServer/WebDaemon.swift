@@ -8,7 +8,8 @@ import Monitoring
 import RPC
 
 extension NodeDaemon {
-  /// Reads the configuration file of a web server.
+  /// Creates the daemon of a web server from the configuration file at `path`. Throws if the file
+  /// cannot be read or has an invalid setting.
   package static func webServer(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let common = try CommonConfiguration(file)
@@ -49,7 +50,7 @@ private struct WebService: NodeService {
 
   private static let maximumConnections = 512
 
-  /// Blocks.
+  /// Reads the saved logins, and opens the HTTP port. Blocks.
   init(_ settings: WebSettings, tls: HTTPServer.TLS?, node: Node, site: SiteChannels) throws {
     web = try WebContext(
       settings, identity: node.identity, stateDirectory: node.settings.stateDirectory, site: site,
@@ -73,7 +74,7 @@ private struct WebService: NodeService {
     }
     workers.start(Worker("settings", every: SiteLogins.refreshInterval)) { [web] in
       do { try await web.siteLogins.sync() } catch  where Problem(error).status == 503 {
-        // `sfmedir status` names the daemon that is away.
+        // This is no failure of the worker: `sfmedir status` names the daemon that is unreachable.
         return .after(.seconds(1))
       }
       return .idle
@@ -98,7 +99,7 @@ private struct WebService: NodeService {
   func handOver() async { await server.drain(for: grace) }
 
   func stop() async {
-    // Only the times of last use can be lost.
+    // If saving fails, only the times of last use are lost.
     try? await web.logins.save()
     try? await web.visitors.flush()
     web.site.close()

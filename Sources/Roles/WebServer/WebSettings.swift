@@ -15,7 +15,7 @@ struct WebSettings: Sendable {
 
   var isSecure: Bool { url.hasPrefix("https://") }
 
-  /// Nil without TLS. Blocks on the disk.
+  /// Reads and checks the certificate and its key, or returns nil without TLS. Blocks on the disk.
   func readCertificate() throws -> HTTPServer.TLS? {
     guard let tlsFiles else { return nil }
     var key = try Runtime.disk.readSecret(tlsFiles.key, maximumBytes: 1 << 20)

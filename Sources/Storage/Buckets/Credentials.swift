@@ -6,10 +6,10 @@ import HTTPClient
 struct Credentials: Equatable, Sendable {
   let keyID: String
   let secret: SecretBytes
-  /// Only temporary keys have one. It is useless without the secret.
+  /// The session token, which only temporary keys have. It is useless without the secret.
   let token: String?
 
-  /// Nil unless each part can be sent in a header.
+  /// Creates credentials. Returns nil unless each part can be sent in a header.
   init?(keyID: ArraySlice<UInt8>?, secret: ArraySlice<UInt8>?, token: ArraySlice<UInt8>?) {
     guard let keyID, let secret,
       [keyID, secret, token ?? keyID].allSatisfy({
@@ -53,7 +53,7 @@ final class CredentialSource: Sendable {
 
   func current() throws -> Credentials {
     let last = known.withLock { known in
-      // Other threads use the old ones in the meantime.
+      // One thread renews old credentials. Other threads use the old ones in the meantime.
       defer { if let since = known?.since, since + .seconds(60) < .now { known?.since = .now } }
       return known
     }
@@ -61,7 +61,7 @@ final class CredentialSource: Sendable {
     return last.since + .seconds(60) < .now ? (try? load()) ?? last.credentials : last.credentials
   }
 
-  /// Returns whether there are other credentials than the refused ones.
+  /// Reads the credentials again, and returns whether they differ from the refused ones.
   func replace(_ refused: Credentials) -> Bool { ((try? load()) ?? refused) != refused }
 
   private func load() throws -> Credentials {

@@ -10,6 +10,8 @@ struct ListingPage {
   private static let maximumEntries = 2000
   private static let maximumNameBytes = 1024
 
+  /// Parses a response. Returns nil if it is no valid listing.
+  ///
   /// - Parameter prefix: is removed from the keys.
   init?(_ bytes: [UInt8], prefix: String) {
     guard let page = XMLRecords(bytes), page.records.count <= Self.maximumEntries,
@@ -46,7 +48,7 @@ final class XMLRecords {
   private var text: [UInt8] = []
   private var record: [String: String] = [:]
 
-  /// Nil if the bytes are not well-formed.
+  /// Parses a document. Returns nil if the bytes are not well-formed XML.
   init?(_ bytes: [UInt8]) {
     guard !bytes.isEmpty, let parser = XML_ParserCreate(nil) else { return nil }
     defer { XML_ParserFree(parser) }

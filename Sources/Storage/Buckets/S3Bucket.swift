@@ -4,17 +4,19 @@ import FoundationEssentials
 import Glibc
 import HTTPClient
 
-/// A prefix in a bucket of an S3-compatible store (docs/operate/buckets.md).
+/// A client for the objects below one prefix in a bucket of an S3-compatible store
+/// (docs/operate/buckets.md).
 public final class S3Bucket: Bucket {
   private let settings: BucketSettings
   private let credentials: CredentialSource
   private let client = HTTPClient()
   private let count = Locked<UInt64>(0)
 
-  /// A request may take 20 seconds, and one more for each of these.
+  /// The lowest expected transfer rate. A request may take 20 seconds, and one more for each so
+  /// many bytes.
   private static let leastBytesPerSecond: UInt64 = 100_000
   private static let maximumPageBytes = 4 << 20
-  /// Enough for 200 TiB in segments.
+  /// The limit for all pages of a listing, which is enough for 200 TiB in segments.
   private static let maximumListingBytes = 600 << 20
 
   public init(_ settings: BucketSettings) {
@@ -82,7 +84,7 @@ public final class S3Bucket: Bucket {
   }
 
   public func versions() throws(BucketError) -> [ObjectVersion] {
-    // Some stores know no versions.
+    // Some stores do not keep versions, and have only the plain listing.
     if let all = try list([("versions", "")]) { return all }
     guard let all = try list([("list-type", "2")]) else {
       throw failure("it cannot list objects")
@@ -163,6 +165,8 @@ public final class S3Bucket: Bucket {
     var code = ""
   }
 
+  /// Returns an unsigned request.
+  ///
   /// - Parameter key: nil for the bucket itself.
   private func request(
     _ method: String, _ key: String?, _ query: [(String, String)] = [], sizeBytes: UInt64 = 0
@@ -267,7 +271,7 @@ public final class S3Bucket: Bucket {
       text.prefix(40).filter { $0.isASCII && ($0.isLetter || $0.isNumber) || others.contains($0) })
   }
 
-  /// In Base64. Buckets with Object Lock require it.
+  /// Returns the MD5 of a range in Base64. Buckets with Object Lock require it.
   private static func md5(_ file: any ReadableFile, _ range: Range<UInt64>) throws(DiskError)
     -> String
   {

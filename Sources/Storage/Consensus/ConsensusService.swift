@@ -3,9 +3,10 @@ import Messages
 import RPC
 import Raft
 
-/// The RPC service through which the nodes of the consensus and operators reach a node.
+/// The RPC service through which other voters and operators reach a voter.
 public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
-  /// Throws if the entries of a voter must not enter this node's log.
+  /// A check of the log entries that another voter has sent. It throws if they must not enter this
+  /// node's log.
   public typealias Screen = @Sendable (Message.Append, _ sender: Identity) async throws -> Void
 
   private let driver: ReplicaDriver<Machine>
@@ -18,10 +19,14 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   private let screen: Screen
   private let isReceiving = Locked(false)
 
+  /// Creates the consensus service of one voter.
+  ///
   /// - Parameters:
-  ///   - highestLevel: the highest level of commands and formats that this node supports.
+  ///   - highestLevel: the highest cluster level (version of the log's commands and formats) that
+  ///     this node supports.
   ///   - directory: the folder for received snapshots; must exist.
-  ///   - marks: the hashes of this node's state; none on a witness.
+  ///   - marks: returns hashes of this node's replicated state, each with its log index; none on a
+  ///     witness.
   public init(
     driver: ReplicaDriver<Machine>, links: PeerLinks, highestLevel: UInt32, directory: String,
     maximumSnapshotBytes: UInt64 = 256 << 30,
@@ -116,8 +121,8 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
 
   // MARK: other nodes
 
-  /// A new voter that cannot answer its leader could stop the cluster, and one with a log of its
-  /// own would keep entries that the others do not have.
+  /// Checks that this node can become a voter. A new voter that cannot answer its leader could stop
+  /// the cluster, and one with a log of its own would keep entries that the others do not have.
   private func checkJoin(with leader: NodeID) async throws -> CheckJoinReply {
     let status = await driver.status()
     guard status.membership.voters.isEmpty, status.last.index == 0, status.haltReason == nil else {
@@ -234,7 +239,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
 }
 
 extension ConsensusFailure {
-  /// The error for clients.
+  /// The RPC error that a client receives for this failure.
   public var rpcError: RPCError {
     switch self {
     case .notLeader(let leader, let term):

@@ -1,10 +1,11 @@
 import Raft
 
-/// The state of a node for operators.
+/// The state of a voter and its log, as operators see it.
 public struct ConsensusStatus: Sendable {
+  /// What the leader knows about another voter.
   public struct Peer: Sendable {
     public var voter: Voter
-    /// The last log entry that the peer is known to have.
+    /// The index of the last log entry that the peer is known to have.
     public var match: Index
     public var millisecondsSinceHeard: UInt64
   }
@@ -13,37 +14,39 @@ public struct ConsensusStatus: Sendable {
   public var isWitness: Bool
   public var leadership: Leadership
   public var membership: Membership
-  /// See ``RaftConfiguration/addresses``.
+  /// The addresses of voters in this node's configuration; see ``RaftConfiguration/addresses``.
   public var configured: [NodeID: String]?
   public var last: Position
   public var commit: Index
   public var applied: Index
   public var logSizeBytes: UInt64
-  /// On a leader: the witness's log has reached its limit.
+  /// Whether the witness's log has reached its size limit. Only a leader knows this.
   public var isWitnessFull: Bool
-  /// On a leader: the other nodes.
+  /// The progress of the other voters. Only a leader has entries here.
   public var peers: [Peer]
   public var haltReason: String?
-  /// This voter acknowledged entries up to here, but its log was shorter when it learned that.
+  /// The index up to which this voter had acknowledged entries, if it has learned that its log is
+  /// shorter than that; otherwise nil.
   public var lostEntriesThrough: Index?
-  /// No file of the journal contains an entry up to this index.
+  /// The index up to which log entries are purged: no file of the voter's journal contains them.
   public var purgedThrough: Index = 0
-  /// Whether it leads, or has all that was committed two seconds ago.
+  /// Whether this node is the leader, or has all entries that were committed two seconds ago.
   public var isCaughtUp = false
 }
 
-/// Why this node did not carry out a command or a read.
+/// Why a command for the log or a read has no result on this node. A command that fails with
+/// ``unknown`` may still take effect.
 public enum ConsensusFailure: Error, Sendable, Equatable {
   /// Another node leads, or none does. The request had no effect.
   case notLeader(leader: Voter?, term: Term)
   /// The request had no effect. It may succeed later.
   case refused(Refusal)
-  /// The command had no effect and never will.
+  /// Another leader's entry has replaced the command, so it had no effect and never will.
   case superseded
-  /// The command may have taken effect or not.
+  /// The outcome is not known: the command may have taken effect or not.
   case unknown
   /// This follower cannot provide a state as recent as requested.
   case tooStale
-  /// The node has stopped until a restart.
+  /// The node has halted for the given reason, and serves nothing until it is restarted.
   case halted(String)
 }

@@ -11,7 +11,7 @@ struct Inbox<Element> {
   private enum Consumer {
     /// A step runs or will run.
     case awake
-    /// If patient, the consumer expects another element soon.
+    /// No step runs. If `isPatient` is true, the consumer expects another element soon.
     case resting(isPatient: Bool)
     case closed
   }
@@ -19,7 +19,9 @@ struct Inbox<Element> {
   private var elements: [Element] = []
   private var consumer = Consumer.awake
 
-  /// - Parameter canWait: the element need not wake a patient consumer.
+  /// Adds an element, and returns whether the caller must start the consumer.
+  ///
+  /// - Parameter canWait: the element need not wake a consumer that expects another one soon.
   mutating func put(_ element: Element, canWait: Bool = false) -> Arrival {
     if case .closed = consumer { return .refused }
     elements.append(element)

@@ -2,12 +2,12 @@ import Base
 import Raft
 import SegmentStore
 
-/// The durable state of a node at its start.
+/// The durable state of a voter at its start: its term, its vote and its log.
 public struct StoredLog: Sendable, Equatable {
   public var hardState = HardState()
   public var base = LogBase()
   public var entries: [Entry] = []
-  /// For each voter, the highest committed index that it acknowledged, as far as this node knew.
+  /// The highest committed index that each voter has acknowledged, as far as this node knew.
   public var acknowledged: [NodeID: Index] = [:]
 
   public init(
@@ -31,9 +31,10 @@ public struct StoredLog: Sendable, Equatable {
 ///
 /// Not thread-safe: only the owner of the node may use it, except for completions.
 public final class Journal {
-  /// A completed write.
+  /// The result of a completed write to a voter's journal.
   public struct Written: Sendable {
-    /// The highest `Persist` number in the write; nil if it has none.
+    /// The highest number of a ``Persist`` (one of Raft's numbered changes of term, vote and log)
+    /// that the write has made durable; nil if the write contained no such change.
     public var number: UInt64?
     var lastIndex: Index
     var dropThrough: UInt64?
@@ -53,13 +54,14 @@ public final class Journal {
   public private(set) var isWriting = false
   private let purged = Locked<Index>(0)
 
-  /// No file contains an entry up to this index. It is 0 until a rewrite has ended.
+  /// The index up to which log entries are purged: no file of the voter's journal contains them. It
+  /// is 0 until a ``rewrite(_:_:)`` has ended.
   public var purgedThrough: Index { purged.withLock { $0 } }
 
-  /// All records have the same key, because none is ever looked up.
+  /// The key of all records in the store. They share one, because none is ever looked up.
   private static let key: [UInt8] = Array("journal".utf8)
 
-  /// The settings of the segment files that hold a journal.
+  /// Returns the settings of the segment store that holds a voter's journal.
   public static func configuration(isStepped: Bool = false) -> SegmentStoreConfiguration {
     var configuration = SegmentStoreConfiguration()
     // Journals are short, and every record matters.
@@ -82,7 +84,8 @@ public final class Journal {
 
   // MARK: creating and opening
 
-  /// Creates the journal of a new node in a folder without one. Blocks until it is durable.
+  /// Creates the voter's journal of a new node, in a folder that has none. Blocks until it is
+  /// durable.
   ///
   /// - Parameter membership: empty for a node that replaces another. It learns the voters from the
   ///   leader.
@@ -97,7 +100,8 @@ public final class Journal {
     return (journal, stored)
   }
 
-  /// Creates a journal with the content of another one of the same node.
+  /// Creates a voter's journal that contains `stored`, the content of another journal of the same
+  /// node. Blocks.
   public static func create(
     _ stored: StoredLog, directory: String, disk: any Disk, cluster: String, node: NodeID,
     configuration: SegmentStoreConfiguration = configuration()
@@ -139,7 +143,8 @@ public final class Journal {
 
   private static let bytesARecord = 8 << 20
 
-  /// Opens the journal of a node. Blocks.
+  /// Opens a voter's journal, and returns it with the term, the vote and the log that it has
+  /// stored. Blocks.
   ///
   /// Throws ``JournalDamage`` if the journal is damaged, missing, or belongs to another node or
   /// cluster. A torn last write is no damage.
@@ -179,7 +184,8 @@ public final class Journal {
 
   // MARK: writing
 
-  /// Adds a change to the next write.
+  /// Adds a change of the term, the vote or the log to the next write of the voter's journal.
+  /// ``flush(completion:)`` starts that write.
   public func write(_ persist: Persist) {
     if let new = persist.hardState { hardState = new }
     if let new = persist.acknowledged { acknowledged = new }
@@ -199,8 +205,9 @@ public final class Journal {
     }
   }
 
-  /// Drops the records without entries after the base, as part of the next write. That write
-  /// repeats the state from them that is still needed.
+  /// Compacts the voter's journal as part of its next write: drops the oldest writes, as far as
+  /// they have no log entries after `base`. The next write repeats what is still needed from them,
+  /// such as the term and the vote.
   public func compact(to base: LogBase) {
     let count = records.prefix { $0.lastIndex <= base.position.index }.count
     guard count > 0 else { return }
@@ -212,7 +219,8 @@ public final class Journal {
     queue.append(record)
   }
 
-  /// Puts the whole log into a new segment with the next write, and then drops all other segments.
+  /// Puts the whole Raft log into a new segment file with the next write, and then drops all other
+  /// segment files. So no file keeps the entries up to `base`.
   ///
   /// - Parameter entries: all entries after the base, including those of queued changes.
   public func rewrite(_ base: LogBase, _ entries: [Entry]) {
@@ -233,8 +241,10 @@ public final class Journal {
     record.acknowledged = acknowledged.isEmpty ? nil : acknowledged
   }
 
-  /// Starts the next write unless one is in progress. `completion` runs on the store's writer
-  /// thread. Pass its result to ``wrote(_:)``, and then flush again.
+  /// Starts to write the queued changes, unless a write is in progress or nothing is queued.
+  ///
+  /// `completion` runs on the store's writer thread. Pass its result to ``wrote(_:)``, and then
+  /// flush again.
   public func flush(
     completion: @escaping @Sendable (Result<Written, SegmentStoreError>) -> Void
   ) {
@@ -244,7 +254,7 @@ public final class Journal {
     queue.removeAll(keepingCapacity: true)
     let written = next
     next = Written(number: nil, lastIndex: 0, dropThrough: nil)
-    // If this fails, the append fails too.
+    // The error of the roll is ignored: if it fails, the append fails too.
     if written.rewrittenBase != nil { store.roll { _ in } }
     store.append(key: Self.key, payload: payload) { result in
       completion(
@@ -256,7 +266,9 @@ public final class Journal {
     }
   }
 
-  /// Must be called after each successful write.
+  /// Tells the voter's journal that the write which ``flush(completion:)`` started has succeeded,
+  /// so that the next one can start. Drops the segment files that the write has made obsolete. Call
+  /// it after each successful write.
   public func wrote(_ written: Written) {
     isWriting = false
     records.append((written.sequence, written.lastIndex))
@@ -271,7 +283,8 @@ public final class Journal {
     }
   }
 
-  /// Returns the start state of a node whose state machine is at `state`. Blocks.
+  /// Makes the stored log agree with the state machine at the start, and returns the log to start
+  /// with. Blocks.
   ///
   /// A snapshot is installed before the log is reset. If a crash comes between the two, the state
   /// is ahead of the log, and the log is reset now.
@@ -306,7 +319,7 @@ public final class Journal {
     return result
   }
 
-  /// Performs queued writes on this thread, for simulations.
+  /// Performs the queued writes of the voter's journal on the calling thread, for simulations.
   public func performWaitingWrites() { store.performWaitingWrites() }
 
   public func close() async { await store.close() }

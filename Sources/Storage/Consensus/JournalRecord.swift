@@ -36,7 +36,8 @@ struct JournalRecord: Equatable {
   static let version: UInt8 = 1
 }
 
-/// The journal is damaged. The node must not start, because it cannot know what it promised.
+/// The error for a voter's journal that is damaged. The node must not start, because it cannot know
+/// what it promised.
 public struct JournalDamage: Error, Equatable, CustomStringConvertible {
   public let description: String
 
@@ -158,7 +159,8 @@ extension JournalRecord {
   }
 }
 
-/// Encodes an entry for disk and wire: term (8), kind (1), optional MAC, length (4), content.
+/// Encodes Raft log entries for disk and wire. Each has a term (8 bytes), a kind (1), an optional
+/// MAC, a length (4), and its content.
 public enum EntryCodec {
   static func append(_ entry: Entry, to bytes: inout [UInt8]) {
     bytes.append(bigEndian: entry.term)
@@ -203,8 +205,9 @@ public enum EntryCodec {
   }
 }
 
-/// Encodes a membership: a count (1), then role (1), name and address of each voter; the same for
-/// the previous voters, or a count of 0; then a count (1) and the names of replaced nodes.
+/// Encodes a Raft membership: a count (1 byte), then role (1), name and address of each voter; the
+/// same for the previous voters, or a count of 0; then a count (1) and the names of replaced nodes;
+/// then the log's identity (8).
 public enum MembershipCodec {
   public static let maximumAddressBytes = 255
 

@@ -5,7 +5,7 @@ import Messages
 import RPC
 import Raft
 
-/// The connections from one node to the others, one for each.
+/// The connections from one voter to the others, one for each.
 ///
 /// A connection delivers messages in order, and snapshots when needed. If it is too slow, messages
 /// are dropped; the consensus resends them.
@@ -24,6 +24,8 @@ public final class PeerLinks: PeerTransport {
   private let known: [NodeID: Voter]
   private let log: LogIdentity
 
+  /// Creates the links of a voter. Each one connects when it is first used.
+  ///
   /// - Parameters:
   ///   - known: the voters in this node's configuration, for nodes that the log does not contain
   ///     yet.
@@ -58,7 +60,8 @@ public final class PeerLinks: PeerTransport {
         node: voter.id.name))
   }
 
-  /// Calls a node, which need not be a voter, on a connection of its own.
+  /// Calls a method without arguments on a node, which need not be a voter yet. The call uses a
+  /// connection of its own.
   public func ask<Reply>(
     _ voter: Voter, _ method: Method<Empty, Reply>, timeout: Duration
   ) async throws(RPCError) -> Reply {
@@ -108,7 +111,7 @@ public final class PeerLinks: PeerTransport {
     }
   }
 
-  /// Returns the state hashes of another data node.
+  /// Fetches the hashes of the replicated state from another master.
   public func stateMarks(of voter: Voter, timeout: Duration) async throws(RPCError) -> [StateMark] {
     guard let link = link(to: voter) else { return [] }
     return try await link.channel.unary(
@@ -169,7 +172,7 @@ private final class PeerLink: Sendable {
 
   private static let maximumWaiting = 1024
   private static let maximumWaitingBytes = 16 << 20
-  /// Limits a batch to the size of one frame.
+  /// The limit for a batch of messages, which must fit one frame.
   private static let maximumBatchBytes = 700 << 10
   /// The duration of a call. A node that shuts down waits for calls that others have open, so they
   /// must be short.
@@ -265,7 +268,7 @@ private final class PeerLink: Sendable {
     }
   }
 
-  /// Logs this once, because it stays true until an operator acts.
+  /// Logs once that the peer has another log, because that stays true until an operator acts.
   private func logOtherLog(_ error: RPCError) {
     let isFirst = hasLoggedOtherLog.withLock { hasLogged in
       defer { hasLogged = true }
@@ -295,7 +298,8 @@ private final class PeerLink: Sendable {
     return call
   }
 
-  /// Ends an idle call: a node that shuts down would wait for it.
+  /// Whether the call that began at this time is still open. Ends it if it is idle, because a node
+  /// that shuts down would wait for it.
   private func isStillOpen(since begin: UInt64) -> Bool {
     let (isOpen, idle) = state.withLock { state -> (Bool, OpenCall?) in
       openCall.withLock { open in

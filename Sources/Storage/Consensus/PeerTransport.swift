@@ -1,8 +1,10 @@
 import Raft
 
-/// Sends a driver's messages to other nodes. No method waits.
+/// Sends a voter's Raft messages and snapshots to other nodes. No method waits.
 public protocol PeerTransport: AnyObject, Sendable {
-  /// - Parameter voter: nil if the log does not contain the node yet.
+  /// Queues Raft messages for a node. They may be lost.
+  ///
+  /// - Parameter voter: the node's role and address; nil if the log does not contain the node yet.
   func send(_ messages: [Message], to node: NodeID, _ voter: Voter?)
   /// Sends a snapshot file. `done` gets the index that the receiver installed, or nil after a
   /// failure.

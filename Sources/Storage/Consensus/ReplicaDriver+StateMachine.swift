@@ -4,7 +4,7 @@ import Raft
 extension ReplicaDriver {
   func startApplying() {
     guard let batch = replica.nextBatch() else { return }
-    // The task answers callers directly: a detour by a step would delay them.
+    // The task answers callers directly: passing the answers through a step would delay them.
     var commands: [(offset: Int, answer: Answer)] = []
     var changes: [FailureAnswer] = []
     for proposal in batch.proposals {

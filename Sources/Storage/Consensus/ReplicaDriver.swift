@@ -3,13 +3,13 @@ import Logging
 import Raft
 import SegmentStore
 
-/// Runs one node of the consensus in serial steps, which own the replica and the journal.
+/// Runs one voter. One serial queue owns its ``Replica`` and its ``Journal``.
 ///
-/// ``Replica`` makes the decisions. The driver performs its effects: disk, network and state
-/// machine work elsewhere and report to its inbox.
+/// ``Replica`` makes the decisions, and the driver performs them. The disk, the network and the
+/// state machine work outside that queue, and send their results to it.
 public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Sendable {
   typealias Answer = CheckedContinuation<Result<Machine.Outcome, ConsensusFailure>, Never>
-  /// Gets nil on success.
+  /// The continuation of a request that has no result. It gets nil on success.
   typealias FailureAnswer = CheckedContinuation<ConsensusFailure?, Never>
 
   enum Input {
@@ -56,8 +56,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   /// The number of messages from each peer in the inbox. A peer that floods this node cannot
   /// displace the messages of others.
   private let unread = Locked<[NodeID: Int]>([:])
-  /// The replica's value, so that a read under the lease wakes no thread. Invariant: it is set
-  /// before any effect of a step is performed.
+  /// A copy of the replica's `readableUntil`, so that a read under the lease wakes no thread.
+  /// Invariant: it is set before any effect of a step is performed.
   private let readableUntil = Locked<Tick>(0)
 
   // Only the steps use the following properties.
@@ -82,9 +82,11 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   private static var maximumUnread: Int { 4096 }
   private static var longestRoundNanoseconds: UInt64 { 2_000_000 }
 
+  /// Creates the driver of a voter. ``start(_:)`` starts it.
+  ///
   /// - Parameters:
   ///   - directory: the folder for snapshots; must exist.
-  ///   - onLeadership: called in a step, as is `onHalt`. Neither may block.
+  ///   - onLeadership: called on the driver's serial queue, as is `onHalt`. Neither may block.
   public init(
     replica: Replica, journal: Journal, machine: Machine, directory: String,
     clock: any Clock = Runtime.bootClock, logger: Logger,
@@ -102,7 +104,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     node = replica.raft.id
   }
 
-  /// Starts the replica. Call it once.
+  /// Starts the voter, which sends its messages through `transport`. Call it once.
   public func start(_ transport: any PeerTransport) {
     self.transport = transport
     steps.submit { [self] in
@@ -113,18 +115,21 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
 
   // MARK: requests
 
-  /// Returns the command's outcome after this node has applied it.
+  /// Appends a command to the replicated log, and returns its outcome after this node has applied
+  /// it. Only the leader accepts commands.
   public func propose(_ command: [UInt8]) async throws(ConsensusFailure) -> Machine.Outcome {
     try await withCheckedContinuation { put(.propose(command, $0), canWait: true) }.get()
   }
 
-  /// Returns when a read of the local state is linearizable.
+  /// Waits until a read of this node's state is linearizable. Throws unless this node is the
+  /// leader.
   public func read() async throws(ConsensusFailure) {
     if readableUntil.withLock({ $0 }) > now { return }
     if let failure = await withCheckedContinuation({ put(.read($0)) }) { throw failure }
   }
 
-  /// Returns when the local state is at most this old. Works on any data node.
+  /// Waits until this node's state is at most this many milliseconds old, or throws. It works on
+  /// any master, not only on the leader.
   public func read(noOlderThan milliseconds: UInt64) async throws(ConsensusFailure) {
     let failure = await withCheckedContinuation {
       put(.readStale(maximumAge: milliseconds, $0))
@@ -138,14 +143,14 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     if let failure { throw failure }
   }
 
-  /// Starts a leadership transfer, to any data node if `node` is nil. ``status()`` shows the
-  /// result.
+  /// Starts to transfer the leadership to a master, or to any other master if `node` is nil.
+  /// ``status()`` shows the result.
   public func transfer(to node: NodeID?) { put(.event(.transfer(to: node))) }
 
-  /// Starts to remove the entries up to `index` from the journal's files, unless another voter
+  /// Starts to remove the log entries up to `index` from the journal's files, unless another voter
   /// lacks them. ``status()`` shows the result.
   ///
-  /// - Parameter checkpoint: the state machine is durable up to here; nil on a witness.
+  /// - Parameter checkpoint: the index up to which the state machine is durable; nil on a witness.
   public func purge(through index: Index, checkpoint: Index?) {
     if let checkpoint { put(.event(.checkpointed(checkpoint))) }
     put(.purge(through: index))
@@ -155,7 +160,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     await withCheckedContinuation { put(.status($0)) }
   }
 
-  /// Accepts messages from one peer. Drops them if the steps cannot keep up; peers resend them.
+  /// Accepts Raft messages from one peer. Drops them if too many of its messages are waiting; peers
+  /// resend them.
   public func receive(_ messages: [Message]) {
     guard let sender = messages.first?.from else { return }
     let isTaken = unread.withLock { unread in
@@ -169,6 +175,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
 
   func unreadCount(of peer: NodeID) -> Int { unread.withLock { $0[peer] ?? 0 } }
 
+  /// Tells the consensus that a node refuses connections, so its process has probably ended.
   public func unreachable(_ node: NodeID) { put(.event(.unreachable(node))) }
 
   /// Installs a snapshot from a complete, verified and durable file, which is then deleted. Returns
@@ -208,7 +215,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     }
   }
 
-  /// Stops the replica. Returns when the journal is closed.
+  /// Stops the voter. Returns when its journal is closed.
   public func stop() async {
     put(.stop)
     await withCheckedContinuation { continuation in
@@ -346,8 +353,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     round = (replica.raft.lastPosition.index, clock.monotonicNanoseconds())
   }
 
-  /// Group commit: hold new proposals until the current round commits, at most 2 ms. One large
-  /// round costs the disks and the network little more than a single command.
+  /// Whether new proposals must wait. Group commit holds them until the current round commits, at
+  /// most 2 ms. One large round costs the disks and the network little more than a single command.
   private var isRoundUnderWay: Bool {
     replica.haltReason == nil && replica.raft.commit < round.end && replica.raft.role == .leader
       && clock.monotonicNanoseconds() < round.began + Self.longestRoundNanoseconds

@@ -1,36 +1,38 @@
 import Raft
 
-/// A state that is replicated on all data nodes.
+/// A state that each master builds by applying the entries of the replicated log.
 ///
 /// Applying the same entries must give the same state and the same outcomes on every node.
 public protocol ReplicatedStateMachine: Sendable {
   associatedtype Outcome: Sendable
 
-  /// The executor on which applying is fastest; nil for any.
+  /// The executor on which entries are applied fastest, or nil if any executor will do.
   var taskExecutor: (any TaskExecutor)? { get }
 
-  /// Applies consecutive entries. `first` follows the last applied index.
+  /// Applies consecutive log entries to the state. `first` is the index after the last applied one.
   ///
   /// The index and the membership are part of the state: after a restart all three belong to the
   /// same entry. A failure may undo everything that was not committed.
   /// - Returns: one outcome for each entry; nil if the entry is no command.
   func apply(_ entries: [Entry], first: Index) async throws -> [Outcome?]
 
-  /// Lets everything that was applied outlive this process.
+  /// Saves all applied entries so that they survive the end of this process, though not necessarily
+  /// a power failure.
   ///
   /// One commit covers many calls of ``apply(_:first:)``. After a crash, entries that were not
   /// committed are applied again from the log.
   func commit() async throws
 
-  /// Makes everything that was applied durable.
+  /// Flushes all applied entries to stable storage.
   /// - Returns: the last applied index.
   func checkpoint() async throws -> Index
 
-  /// Writes the state to a new file. Other calls may run at the same time.
+  /// Writes a snapshot of the state to a new file. Other calls may run at the same time.
   /// - Returns: the last entry in the snapshot and the membership.
   func writeSnapshot(to path: String) async throws -> LogBase
 
-  /// Replaces the state by a snapshot, durably and atomically. Consumes the file, which is durable.
+  /// Replaces the state with the snapshot at `path`, durably and atomically. The file is already
+  /// durable, and this call takes it over.
   func install(_ path: String, base: LogBase) async throws
 }
 

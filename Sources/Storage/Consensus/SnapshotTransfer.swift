@@ -12,6 +12,8 @@ struct SnapshotSender {
   private static let pieceBytes = 512 << 10
   private static let timeout = Duration.seconds(3600)
 
+  /// Sends the snapshot file.
+  ///
   /// - Returns: the installed index, or nil if the receiver did not need the snapshot.
   func send(_ path: String, base: LogBase, term: Term) async throws -> Index? {
     let (digest, size) = try await blocking { try Runtime.disk.digest(of: path) }

@@ -3,7 +3,8 @@ internal import CKernels
 /// Codes in chunks of fixed size, for a linear scan. Copy-on-write copies one chunk.
 struct CodeArray: Sendable {
   private static let chunkBits = 12
-  /// The first block of a scan is short, because every code is a hit until there are k hits.
+  /// The number of codes in the first block of a scan. It is small, because every code is a hit
+  /// until there are k hits.
   private static let firstBlockCount = 64
 
   private var chunks: [[UInt64]] = []

@@ -1,6 +1,7 @@
-/// The search method. All methods give the same result; tests select each of them.
+/// How a ``HammingIndex`` searches its codes. All methods give the same result; tests select each
+/// of them.
 package enum CodeSearchMethod: Sendable, CaseIterable {
-  /// Uses the tables as long as they are faster than a scan.
+  /// Uses the tables of multi-index hashing as long as they are faster than a linear scan.
   case automatic
   case tablesOnly
   case scanOnly
@@ -100,8 +101,9 @@ struct CodeSet: Sendable {
     codes.scan(query, radius: restart().radius) { visitor($0, $1).radius }
   }
 
-  /// Returns false if the tables exceed their budget: there are few codes, the codes are clustered,
-  /// or the nearest ones are far away. The visitor has received some of the codes then.
+  /// Searches the tables. Returns false if they exceed their budget: there are few codes, the codes
+  /// are clustered, or the nearest ones are far away. The visitor has received some of the codes
+  /// then.
   private func searchTables(
     _ query: UInt64, bound: Bound, budget: Int, visitor: Visitor
   ) -> Bool {

@@ -7,10 +7,10 @@
 /// Readers search their snapshot on any thread while one writer changes its own copy. A change
 /// copies only the small parts that a snapshot still shares.
 public struct HammingIndex<ID: Comparable & Hashable & Sendable>: Sendable {
-  /// One result of a search.
+  /// One result of a search: an identifier and its Hamming distance.
   public struct Hit: Sendable, Hashable {
     public let id: ID
-    /// The number of bits in which its code differs from the query.
+    /// The number of bits in which the result's code differs from the query.
     public let distance: Int
   }
 
@@ -35,10 +35,11 @@ public struct HammingIndex<ID: Comparable & Hashable & Sendable>: Sendable {
     codes = CodeSet(bitCount: bitCount, method: method)
   }
 
-  /// The number of identifiers.
+  /// The number of identifiers in the index.
   public var count: Int { codeByID.count }
 
-  /// Stores an identifier under a code. Returns its previous code.
+  /// Stores an identifier under a code, and returns the code that it had before, if any. Throws if
+  /// the code has more than ``bitCount`` bits.
   @discardableResult
   public mutating func insert(_ id: ID, code: UInt64) throws(HammingIndexError) -> UInt64? {
     try check(code)
@@ -72,7 +73,8 @@ public struct HammingIndex<ID: Comparable & Hashable & Sendable>: Sendable {
     }
   }
 
-  /// Returns the k identifiers that are nearest to a code, or all if there are fewer.
+  /// Returns the `limit` identifiers whose codes are nearest to a code, or all if there are fewer.
+  /// They are ordered by Hamming distance, then by identifier.
   ///
   /// - Parameters:
   ///   - query: the code to compare with.

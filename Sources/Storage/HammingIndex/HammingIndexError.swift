@@ -1,6 +1,6 @@
-/// Why an index rejects a code.
+/// Why a ``HammingIndex`` rejects a code.
 public enum HammingIndexError: Error, Sendable, Equatable, CustomStringConvertible {
-  /// The code has bits beyond the length of the index.
+  /// The code has bits set beyond the index's code length.
   case codeTooLong(code: UInt64, bitCount: Int)
 
   public var description: String {

@@ -6,7 +6,7 @@ struct MaskTable: Sendable {
   /// The start of the masks with r bits, for r from 0 to width + 1.
   let begins: [Int]
 
-  /// Shared by all indexes: a table for 16 bits takes 128 KiB.
+  /// The tables of all widths, which all indexes share: a table for 16 bits takes 128 KiB.
   private static let tables = (1...16).map { MaskTable(making: $0) }
 
   init(width: Int) {

@@ -13,6 +13,8 @@ struct NearestCollector<ID: Comparable & Hashable & Sendable> {
   private var counts: [Int]
   private var total = 0
 
+  /// Creates an empty collector.
+  ///
   /// - Parameter limit: k, at least 1.
   init(limit: Int, bitCount: Int) {
     precondition(limit > 0, "a search for \(limit) identifiers")

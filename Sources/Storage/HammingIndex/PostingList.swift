@@ -5,12 +5,12 @@
 /// an insertion moves, and copy-on-write copies, only one leaf. A single identifier, the usual case
 /// of long codes, needs no allocation.
 struct PostingList<ID: Comparable & Hashable & Sendable>: Sendable {
-  /// A full leaf is split in half.
+  /// The most identifiers in a leaf. A full leaf is split in half.
   static var maximumLeafCount: Int { 512 }
 
   /// The smallest identifier.
   private(set) var first: ID
-  /// All others in ascending order. No leaf is empty.
+  /// All identifiers but the first, in ascending order. No leaf is empty.
   private var leaves: [[ID]] = []
   private(set) var count = 1
 

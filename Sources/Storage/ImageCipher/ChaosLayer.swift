@@ -2,17 +2,20 @@ import Base
 import CKernels
 import Dispatch
 
-/// Scrambles blocks, swaps and rotates bit planes, and applies reversible gates and DNA coding,
-/// segment by segment (docs/formats/qms1.md). A keyed bijection without any security claim.
+/// The chaotic layer of the cipher QMS1, which scrambles the plain text before AES-256-GCM encrypts
+/// it. In each segment of 64 KiB it permutes the blocks of 64 bytes, swaps and rotates bit planes,
+/// and applies reversible logic gates and DNA coding (docs/formats/qms1.md). It is a keyed
+/// bijection without any security claim.
 package struct ChaosLayer: Sendable {
+  /// Whether ``ChaosLayer`` scrambles bytes for encryption, or restores them after decryption.
   package enum Direction: Sendable {
     case encrypting
     case decrypting
   }
 
   package static let segmentBytes = Int(SFM_QMS1_SEGMENT_BYTES)
-  /// The variant with the widest vectors that this processor supports. All variants give the same
-  /// bytes.
+  /// The number of the variant of the scrambling C code that uses the widest vector instructions of
+  /// this processor. All variants give the same bytes.
   package static let bestBuild = Int(sfm_qms1_builds()) - 1
 
   private let key: SecretBytes
@@ -23,7 +26,8 @@ package struct ChaosLayer: Sendable {
     self.build = build
   }
 
-  /// Transforms whole blocks in place with up to `cores` threads, including the calling one.
+  /// Scrambles the payload in place, or reverses that, with up to `cores` threads, including the
+  /// calling one. The payload must consist of whole blocks of 64 bytes.
   package func apply(
     _ direction: Direction, to payload: UnsafeMutableRawBufferPointer, cores: Int
   ) {
@@ -45,7 +49,10 @@ package struct ChaosLayer: Sendable {
     }
   }
 
-  /// Returns the seeds of both maps: 16 lanes of (x, y, -z, w), then 16 lanes of (x, R, w).
+  /// Derives from the key the seeds of the two pseudorandom generators that scramble one segment
+  /// (64 KiB) of the payload. Each generator runs 16 copies (lanes) of a chaotic map. The result
+  /// has 16 lanes of (x, y, -z, w) for the quantum logistic map, then 16 lanes of (x, R, w) for the
+  /// logistic-tent map (docs/formats/qms1.md).
   package func seeds(segment index: Int) -> [UInt8] {
     var info = Array("SFMedIR/QMS1/segment".utf8)
     info.append(bigEndian: UInt32(index))

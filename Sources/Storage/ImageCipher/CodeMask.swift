@@ -1,7 +1,8 @@
 import Base
 
-/// The paper's trapdoor: a secret permutation of a hash code's bits, followed by a secret XOR mask.
-/// Each version of K_IDX and each code space has its own (docs/formats/code-mask.md).
+/// Masks hash codes with a secret permutation of their bits, followed by a secret XOR mask. This is
+/// the paper's trapdoor. Each version of the index key K_IDX and each code space has its own
+/// (docs/formats/code-mask.md).
 ///
 /// Masking keeps Hamming distances, so the masters can search masked codes. This is also its limit:
 /// it hides codes on disk and is no encryption. About 16 known pairs of plain and masked codes
@@ -17,8 +18,11 @@ public struct CodeMask: Sendable {
   /// byte order.
   private let table: SecretBytes
 
+  /// Derives the secret bit permutation and XOR mask that hide the hash codes of one code space,
+  /// from one version of the index key.
+  ///
   /// - Parameters:
-  ///   - key: K_IDX, 32 bytes.
+  ///   - key: the index key K_IDX, 32 bytes.
   ///   - keyVersion: the version of K_IDX.
   ///   - codeSpace: the name of the code space.
   ///   - codeBits: 8, 16, 32 or 64.
@@ -62,7 +66,7 @@ public struct CodeMask: Sendable {
     }
   }
 
-  /// The inverse of ``mask(_:)``.
+  /// Returns the plain hash code for a masked one: the inverse of ``mask(_:)``.
   public func unmask(_ masked: UInt64) -> UInt64 {
     let permuted = masked ^ mask(0)
     return table.withBytes { table in

@@ -1,4 +1,5 @@
-/// Why an image container could not be opened.
+/// Why an encrypted file, or one of its stripes, could not be decrypted. Each stripe is a container
+/// of the cipher ``QMS1``.
 public enum ImageCipherError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The bytes do not begin with "QMS1".
   case notAContainer
@@ -6,15 +7,16 @@ public enum ImageCipherError: Error, Equatable, Sendable, CustomStringConvertibl
   case unknownVersion(UInt8)
   /// The container has unknown flags.
   case unknownFlags(UInt8)
-  /// There are fewer bytes than a header and a MAC have.
+  /// The container has fewer bytes than a header and a MAC need.
   case truncated(containerBytes: Int)
   /// The length in the header does not match the length of the container.
   case lengthMismatch(declaredPlaintextBytes: UInt64, containerBytes: Int)
-  /// The container was altered, or the key belongs to another image.
+  /// The MAC does not match: the container was altered, or the key belongs to another file.
   case sealBroken
-  /// The table of an encrypted image does not fit its length or that of the file.
+  /// The table of stripe lengths does not fit the length of the encrypted file, or that of the
+  /// plain file.
   case wrongTable
-  /// The stripe is authentic, but does not expand to its part of the file.
+  /// The stripe with this number is authentic, but does not decompress to its part of the file.
   case wrongStripe(Int)
 
   public var description: String {

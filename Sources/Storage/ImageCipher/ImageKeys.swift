@@ -1,10 +1,12 @@
 import Base
 
-/// The keys of one container, derived from the data key and the nonce.
+/// The two keys with which the cipher ``QMS1`` encrypts one text: one for AES-256-GCM and one for
+/// the ``ChaosLayer``. Both are derived from the caller's key and the text's nonce.
 package struct ImageKeys {
   /// The AES-256-GCM key (32 bytes), followed by its nonce (12 bytes).
   private let sealing: SecretBytes
-  /// The 32-byte key from which the seeds of all segments are derived.
+  /// The 32-byte key of the ``ChaosLayer``, which scrambles the plain text before AES-256-GCM
+  /// encrypts it. The seeds for each segment of the text are derived from this key.
   package let chaosKey: SecretBytes
 
   package init(dataKey: SecretBytes, nonce: [UInt8]) {
@@ -14,7 +16,8 @@ package struct ImageKeys {
     chaosKey = Self.expand(root, "SFMedIR/QMS1/chaos", 32)
   }
 
-  /// Lends the key and the nonce of AES-256-GCM.
+  /// Calls `body` with the AES-256-GCM key and nonce for one ``QMS1`` encryption, and zeroes the
+  /// copy of the key afterwards.
   package func withSealingKey<Result, Failure: Error>(
     _ body: (_ key: [UInt8], _ nonce: [UInt8]) throws(Failure) -> Result
   ) throws(Failure) -> Result {
@@ -34,11 +37,11 @@ package struct ImageKeys {
 }
 
 extension QMS1 {
-  /// Returns the nonce of a container: 24 bytes of HMAC-SHA256 over the random bytes, the length of
-  /// the header, the header, and the SHA-256 of the file.
+  /// Returns the nonce for one ``QMS1`` encryption: 24 bytes of HMAC-SHA256 over `random`, the
+  /// length of `header`, `header`, and `digest`, the SHA-256 of the file.
   ///
-  /// Its key is derived from the data key. So the nonce differs for any two files, even if the
-  /// random generator fails.
+  /// The HMAC's key is derived from `key`, the key of the encryption. The nonce differs for any two
+  /// files, even if the random generator fails.
   package static func hedgedNonce(
     key: SecretBytes, random: [UInt8], header: [UInt8], digest: [UInt8]
   ) -> [UInt8] {
@@ -53,7 +56,8 @@ extension QMS1 {
 }
 
 extension SecretBytes {
-  /// Derives a key of 32 bytes with HKDF-SHA256.
+  /// Derives a key of 32 bytes from this secret with HKDF-SHA256. `use` is the label that separates
+  /// it from other derived keys.
   package func derived(for use: String) -> SecretBytes {
     var key = withBytes { HKDF.derive(salt: [], inputKeyMaterial: $0, info: use, byteCount: 32) }
     defer { zero(&key) }

@@ -9,8 +9,8 @@ import Glibc
 public enum QMS1 {
   public static let keyBytes = 32
   public static let macBytes = AES256GCM.macBytes
-  /// AES-GCM seals at most 2^36 - 32 bytes under one nonce (NIST SP 800-38D). This is the limit in
-  /// whole blocks.
+  /// The size of the largest text that ``QMS1`` can encrypt at once, a multiple of 64 bytes.
+  /// AES-GCM seals at most 2^36 - 32 bytes under one nonce (NIST SP 800-38D).
   public static let maximumPlaintextBytes = (1 << 36) - blockBytes
   static let blockBytes = 64
   static let randomBytes = 32
@@ -18,7 +18,8 @@ public enum QMS1 {
   /// The number of processors that this process can use.
   public static var availableCores: Int { max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN)))) }
 
-  /// Returns the size of the container for a file of this length.
+  /// Returns the size of the encrypted form (the container: header, padded cipher text and MAC) of
+  /// a file of this length.
   public static func containerBytes(plaintextBytes: Int) -> Int {
     let blocks = (plaintextBytes + blockBytes - 1) / blockBytes
     return Header.byteCount + blocks * blockBytes + macBytes
@@ -55,8 +56,9 @@ public enum QMS1 {
     return seal(plaintext, under: header, key: key, cores: cores)
   }
 
-  /// Encrypts with a given nonce. Only for test vectors and measurements: two files with the same
-  /// key and nonce lose all secrecy.
+  /// Encrypts a file with a given nonce, and returns the container: header, cipher text and MAC.
+  /// Use it only for test vectors and measurements: two files with the same key and nonce lose all
+  /// secrecy.
   package static func encrypt(
     plaintext: [UInt8], key: SecretBytes, width: UInt32, height: UInt32, channels: UInt8,
     bitsPerSample: UInt8, nonce: [UInt8], cores: Int = availableCores
@@ -71,7 +73,7 @@ public enum QMS1 {
     return seal(plaintext, under: header, key: key, cores: cores)
   }
 
-  /// Opens a container and returns the file.
+  /// Verifies and decrypts a QMS1 container, and returns the file.
   ///
   /// - Throws: what is wrong with the container, or ``ImageCipherError/sealBroken`` if it was
   ///   altered or the key is wrong. No part of the file is returned then.
@@ -112,7 +114,7 @@ public enum QMS1 {
     return plaintext
   }
 
-  /// Allocates one buffer and does everything in it.
+  /// Builds the container in one buffer: header, chaos layer, then AES-256-GCM.
   private static func seal(
     _ plaintext: [UInt8], under header: Header, key: SecretBytes, cores: Int
   ) -> [UInt8] {
@@ -143,7 +145,7 @@ public enum QMS1 {
   }
 }
 
-/// All keys have 32 bytes.
+/// Traps unless the key has 32 bytes, as all keys do.
 func check(_ key: SecretBytes, _ name: String) {
   precondition(
     key.count == QMS1.keyBytes, "\(name) has \(QMS1.keyBytes) bytes, not \(key.count)")

@@ -1,7 +1,8 @@
 import Base
 
 extension QMS1 {
-  /// The unencrypted start of a container (docs/formats/qms1.md).
+  /// The unencrypted start of a container, the encrypted form of a text in the cipher ``QMS1``
+  /// (docs/formats/qms1.md).
   ///
   /// The values are not verified before ``QMS1/decrypt(_:key:cores:)`` has checked the MAC, which
   /// covers the header too. The dimensions only describe the picture; nothing is computed from
@@ -9,23 +10,25 @@ extension QMS1 {
   public struct Header: Equatable, Sendable {
     public static let byteCount = 48
     public static let version: UInt8 = 1
-    /// Bit 0: the payload went through the chaos layer before it was sealed.
+    /// The byte of flags in every ``QMS1`` header. Bit 0 says that the text was scrambled by the
+    /// cipher's chaotic layer before AES-256-GCM encrypted it.
     public static let flags: UInt8 = 1
     static let magic = [UInt8]("QMS1".utf8)
     static let nonceOffset = 24
     static let nonceBytes = 24
 
-    /// In pixels; 0 if unknown.
+    /// The width of the picture in pixels; 0 if unknown.
     public let width: UInt32
-    /// In pixels; 0 if unknown.
+    /// The height of the picture in pixels; 0 if unknown.
     public let height: UInt32
     /// The number of samples for each pixel; 0 if unknown.
     public let channels: UInt8
-    /// 8 or 16; 0 if unknown.
+    /// The number of bits of each sample of the picture: 8 or 16; 0 if unknown.
     public let bitsPerSample: UInt8
-    /// The length of the file.
+    /// The length of the file before encryption.
     public let plaintextBytes: UInt64
-    /// 24 bytes, different for every container.
+    /// The 24 bytes from which, together with the caller's key, the keys for this encrypted text
+    /// are derived. They differ for every encryption.
     public internal(set) var nonce: [UInt8] = []
 
     /// The length of the payload, which is padded with zeros to whole blocks.
@@ -50,8 +53,9 @@ extension QMS1 {
 }
 
 extension QMS1.Header {
-  /// Reads the header of a whole container and checks that the lengths agree. So a false header
-  /// cannot cause a large allocation.
+  /// Reads the header from a whole ``QMS1`` container (header, cipher text and MAC), and checks
+  /// that the length in the header fits the container's size. So a false header cannot cause a
+  /// large allocation.
   public init(of container: [UInt8]) throws(ImageCipherError) {
     let magic = Self.magic
     guard container.starts(with: magic.prefix(container.count)) else { throw .notAContainer }

@@ -1,14 +1,15 @@
 import Base
 
-/// Seals what describes the pictures of one object (docs/formats/descriptor.md). For one thread at
-/// a time.
+/// Encrypts and decrypts the descriptors, regions and embeddings of one object's pictures
+/// (docs/formats/descriptor.md). Only one thread at a time may use it.
 ///
 /// Users read these parts without fetching a file. They are sealed because a blurred picture can be
 /// computed from them.
 public final class SealedDescriptor {
+  /// The kind of a picture's feature that is sealed.
   public enum Part: UInt8, Sendable {
     case descriptor = 1
-    /// The patch tokens in 8 x 8 cells, 33 bytes each.
+    /// The regions of a picture: the encoder's patch tokens in 8 x 8 cells, 33 bytes each.
     case regions = 2
     case embedding = 3
 
@@ -20,15 +21,19 @@ public final class SealedDescriptor {
       }
     }
 
-    /// Version, nonce, text and MAC: 93, 2141 or 797 bytes.
+    /// The size of this feature when it is sealed (version, nonce, text and MAC): 93 bytes for a
+    /// descriptor, 2141 for regions, and 797 for an embedding.
     public var sealedBytes: Int { SealedDescriptor.textStart + textBytes + AES256GCM.macBytes }
   }
 
-  /// The part of a picture that a sealed text belongs to. The text does not open for another one.
+  /// The values that a sealed descriptor, embedding or set of regions is bound to: its kind, its
+  /// picture and its model. Decryption fails with any other values.
   public struct Place: Sendable {
     fileprivate let part: Part
     fileprivate private(set) var additional: [UInt8]
 
+    /// Describes one feature of the picture with these file and frame numbers.
+    ///
     /// - Parameters:
     ///   - model: the code space of a descriptor, or else the encoder's id in hexadecimal.
     ///   - fields: further numbers that the seal authenticates.
@@ -47,19 +52,24 @@ public final class SealedDescriptor {
   private let key: SecretBytes
   private let opener: AES256GCMOpener
 
+  /// Derives the key for the features of one object.
+  ///
   /// - Parameter sharedKey: the object's key that other sites may get.
   public init(sharedKey: SecretBytes) {
     key = sharedKey.derived(for: "SFMedIR/pictures/1")
     opener = AES256GCMOpener(key: key)
   }
 
+  /// Encrypts a picture's descriptor, embedding or regions, so that they can be decrypted only with
+  /// the same ``Place`` (kind, picture and model). `text` must have the size of that kind.
   public func seal(_ text: [UInt8], at place: Place, entropy: some Entropy) -> [UInt8] {
     let expected = place.part.textBytes
     precondition(text.count == expected, "\(text.count) bytes, not \(expected)")
     return SealedRecord.seal(text, key: key, authenticating: place.additional, entropy: entropy)
   }
 
-  /// Returns nil if the bytes were altered, or belong to another place or object.
+  /// Decrypts a picture's sealed descriptor, embedding or regions. Returns nil if the bytes were
+  /// altered, or were sealed for another object or another ``Place`` (kind, picture and model).
   public func open(_ sealed: [UInt8], at place: Place) -> [UInt8]? {
     guard sealed.count == place.part.sealedBytes, sealed[0] == SealedRecord.version else {
       return nil

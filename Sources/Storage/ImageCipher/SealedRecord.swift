@@ -5,12 +5,15 @@ import Base
 ///
 /// Nonces are random, so one key seals at most 2^32 texts (NIST SP 800-38D, 8.3).
 public enum SealedRecord {
-  /// What a seal without a key version adds to its text.
+  /// The number of bytes that sealing adds to a text: the format version, the nonce and the MAC. A
+  /// seal that also names the version of its key has 4 more bytes.
   public static let overheadBytes = 1 + AES256GCM.nonceBytes + AES256GCM.macBytes
 
   static let version: UInt8 = 1
   private static let keyVersionBytes = 4
 
+  /// Encrypts a small text with AES-256-GCM under a random nonce, and returns it in the format of
+  /// ``SealedRecord``. The MAC also covers `additional`, which is not part of the result.
   public static func seal(
     _ text: [UInt8], key: SecretBytes, keyVersion: UInt32? = nil,
     authenticating additional: [UInt8], entropy: some Entropy
@@ -34,8 +37,8 @@ public enum SealedRecord {
     return record
   }
 
-  /// Returns the text, which the caller must zero if it is secret. Returns nil if the record was
-  /// altered or has another format, or if the key or the additional data differ.
+  /// Decrypts a sealed text, which the caller must zero if it is secret. Returns nil if the record
+  /// was altered or has another format, or if the key or the additional data differ.
   public static func open(
     _ record: [UInt8], key: SecretBytes, hasKeyVersion: Bool = false,
     authenticating additional: [UInt8]

@@ -4,11 +4,12 @@ import CZstd
 /// Compresses and encrypts a file in stripes, each of which can be opened alone
 /// (docs/formats/stripes.md).
 ///
-/// The encrypted image is a table of the stripes' lengths, followed by the stripes.
+/// The encrypted file is a table of the stripes' lengths, followed by the stripes.
 public struct StripeCipher: Sendable {
-  /// The bytes of the file in each stripe but the last.
+  /// The number of plain bytes in each stripe but the last.
   public static let stripeBytes = 512 << 10
-  /// 1 TiB. Its table has 8 MiB.
+  /// The size of the largest file that can be encrypted: 1 TiB. Its table of stripe lengths has 8
+  /// MiB.
   public static let maximumFileBytes: UInt64 = 1 << 40
 
   private static let magic = Array("STR1".utf8)
@@ -16,25 +17,28 @@ public struct StripeCipher: Sendable {
   public let fileBytes: Int
   private let key: SecretBytes
 
+  /// Creates the cipher for one file of a known size.
+  ///
   /// - Parameters:
-  ///   - key: the image's own data key.
+  ///   - key: the file's own data key.
   ///   - fileBytes: at most ``maximumFileBytes``.
   public init(key: SecretBytes, fileBytes: Int) {
     precondition((0...Int(Self.maximumFileBytes)).contains(fileBytes), "\(fileBytes) bytes")
     (self.key, self.fileBytes) = (key, fileBytes)
   }
 
-  /// An empty file has one.
+  /// The numbers of the file's stripes. An empty file has one stripe.
   public var stripes: Range<Int> {
     0..<max(1, (fileBytes + Self.stripeBytes - 1) / Self.stripeBytes)
   }
   public var tableBytes: Int { Self.magic.count + 4 * stripes.count }
-  /// The length of the encrypted image if nothing can be compressed.
+  /// The length of the encrypted file if nothing can be compressed.
   public var maximumSealedBytes: Int { tableBytes + fileBytes + stripes.count * Self.overheadBytes }
 
   /// The most that a container adds to its bytes of the file.
   private static let overheadBytes = QMS1.containerBytes(plaintextBytes: 1) + Packing.headerBytes
 
+  /// Returns the range of the plain file that a stripe contains.
   public func fileRange(of stripe: Int) -> Range<Int> {
     stripe * Self.stripeBytes..<min(fileBytes, (stripe + 1) * Self.stripeBytes)
   }
@@ -52,6 +56,7 @@ public struct StripeCipher: Sendable {
       digest: digest, entropy: entropy, cores: 1)
   }
 
+  /// Decrypts and decompresses one stripe, and returns its bytes of the file.
   public func open(_ sealed: [UInt8], stripe: Int) throws(ImageCipherError) -> [UInt8] {
     let packed = try QMS1.decrypt(sealed, key: key(of: stripe), cores: 1)
     guard let bytes = Packing.unpack(packed, count: fileRange(of: stripe).count) else {
@@ -60,11 +65,13 @@ public struct StripeCipher: Sendable {
     return bytes
   }
 
+  /// Returns the table with which an encrypted file begins, for the lengths of its sealed stripes.
   public func table(of lengths: [Int]) -> [UInt8] {
     lengths.reduce(into: Self.magic) { $0.append(bigEndian: UInt32($1)) }
   }
 
-  /// Returns where each stripe starts in the encrypted image, and then its end.
+  /// Parses the table of stripe lengths, and returns the offset of each stripe in the encrypted
+  /// file, followed by its end. Throws if the table does not fit `sealedBytes` or the file's size.
   public func offsets(table: [UInt8], sealedBytes: Int) throws(ImageCipherError) -> [Int] {
     guard table.count >= tableBytes, table.starts(with: Self.magic) else { throw .wrongTable }
     var offsets = [tableBytes]
@@ -79,8 +86,10 @@ public struct StripeCipher: Sendable {
     return offsets
   }
 
-  /// Encrypts a whole file.
-  /// - Parameter digest: the SHA-256 of the file. The nonces then need no digest of each stripe.
+  /// Compresses and encrypts a whole file, stripe by stripe.
+  ///
+  /// - Parameter digest: the SHA-256 of the file, if the caller has it. The nonce of each stripe
+  ///   depends on a digest; without this one, each stripe is hashed.
   public func seal(_ file: [UInt8], digest: [UInt8]? = nil, entropy: any Entropy) -> [UInt8] {
     let sealed = stripes.map {
       seal(file[fileRange(of: $0)], stripe: $0, digest: digest, entropy: entropy)
@@ -104,7 +113,8 @@ public struct StripeCipher: Sendable {
     return file
   }
 
-  /// It binds the stripe to its image, its number and the end of the file.
+  /// Derives the key of a stripe, which binds the stripe to its file, its number and the file's
+  /// size.
   private func key(of stripe: Int) -> SecretBytes {
     var info = Array("SFMedIR/stripe".utf8)
     info.append(bigEndian: UInt64(stripe))
@@ -121,9 +131,11 @@ public struct StripeCipher: Sendable {
 package enum Packing: UInt8 {
   case none, zstd, zstdPlanes
 
-  /// The method and a length.
+  /// The size of the header: the method and a length.
   static let headerBytes = 5
 
+  /// Compresses the bytes of a stripe with zstd, and pads the result to hide its exact length.
+  /// Keeps the bytes uncompressed if that is not longer.
   package static func pack(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
     var packed = [UInt8](repeating: 0, count: headerBytes + bytes.count)
     var (method, length) = (Packing.none, 0)
@@ -149,7 +161,7 @@ package enum Packing: UInt8 {
     return packed
   }
 
-  /// Nil unless the result has exactly `count` bytes.
+  /// Decompresses the bytes of a stripe. Returns nil unless the result has exactly `count` bytes.
   package static func unpack(_ packed: [UInt8], count: Int) -> [UInt8]? {
     guard let length = UInt32(bigEndian: packed, at: 1).map(Int.init),
       let method = Packing(rawValue: packed[0]), length <= packed.count - headerBytes

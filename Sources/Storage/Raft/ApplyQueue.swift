@@ -31,7 +31,8 @@ struct ApplyQueue: Sendable {
   private enum Transfer {
     case none
     case sending(to: NodeID)
-    /// Writing the state again at once for a node that cannot take it would never end.
+    /// The wait after a failed transfer. Writing the state again at once for a node that cannot
+    /// take it would never end.
     case backoff(NodeID, until: Tick)
   }
 
@@ -149,7 +150,8 @@ struct ApplyQueue: Sendable {
     }
   }
 
-  /// After a failure that may have damaged the state. If it has, the commit fails too.
+  /// Starts a commit after a failure that may have damaged the state. If it has, the commit fails
+  /// too.
   private mutating func commitAtOnce() -> [Action] {
     if case .running = commit {
       commit = .running(isIncomplete: true)
@@ -159,8 +161,8 @@ struct ApplyQueue: Sendable {
     return [.commit]
   }
 
-  /// The log can only be compacted up to the last checkpoint, but frequent checkpoints keep the
-  /// disk busy.
+  /// Starts a checkpoint if one is due. The log can only be compacted up to the last checkpoint,
+  /// but frequent checkpoints keep the disk busy.
   private mutating func checkpointIfDue(_ isLogLong: Bool, at now: Tick) -> [Action] {
     let interval = configuration.checkpointTicks / (isLogLong ? 3 : 1)
     guard case .none = copy, now >= lastCheckpoint + interval,

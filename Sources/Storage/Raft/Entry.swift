@@ -1,7 +1,7 @@
 /// The content of a log entry.
 public enum Payload: Hashable, Sendable {
-  /// The first entry of a new leader. Its commit also commits the entries of earlier terms (section
-  /// 5.4.2 of the paper).
+  /// No content, as in the first entry of a new leader. Its commit also commits the entries of
+  /// earlier terms (section 5.4.2 of the Raft paper).
   case nothing
   /// A command for the state machine. The consensus does not decode it.
   case command([UInt8])
@@ -18,10 +18,12 @@ public enum Payload: Hashable, Sendable {
   }
 }
 
+/// One entry of the Raft log.
 public struct Entry: Hashable, Sendable {
   public let term: Term
   public let payload: Payload
-  /// Proves to other data nodes that a data node wrote the entry at its index. At most 255 bytes.
+  /// An authentication code, at most 255 bytes, which proves to other masters that a master wrote
+  /// this entry at its index.
   public let mac: [UInt8]
 
   public init(term: Term, payload: Payload, mac: [UInt8] = []) {
@@ -29,10 +31,11 @@ public struct Entry: Hashable, Sendable {
   }
 }
 
-/// The state that must be durable before a node answers in its term (figure 2 of the paper).
+/// A node's current term and vote, which must be durable before it answers in that term (figure 2
+/// of the Raft paper).
 public struct HardState: Hashable, Sendable {
   public var term: Term
-  /// The candidate that got this node's vote in the term.
+  /// The candidate that got this node's vote in the current term, or nil if it has not voted.
   public var vote: NodeID?
 
   public init(term: Term = 0, vote: NodeID? = nil) {
@@ -41,11 +44,11 @@ public struct HardState: Hashable, Sendable {
   }
 }
 
-/// The start of a log. The entries up to here were compacted: they are part of the durable state,
-/// or the witness no longer needs them.
+/// The position after which a Raft log begins, with the membership at that position. The entries up
+/// to it were compacted: they are part of the durable state, or the witness no longer needs them.
 public struct LogBase: Hashable, Sendable {
   public var position: Position
-  /// The membership as of `position`.
+  /// The voters that were in force at `position`.
   public var membership: Membership
 
   public init(position: Position = .zero, membership: Membership = Membership([])) {

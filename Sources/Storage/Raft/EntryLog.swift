@@ -28,7 +28,8 @@ struct EntryLog: Sendable {
     memberships.last ?? (base.position.index, base.membership)
   }
 
-  /// Returns nil if the index is before the base or after the end.
+  /// Returns the term of the entry at an index, or nil if the index is before the base or after the
+  /// end.
   func term(at index: Index) -> Term? {
     if index == base.position.index { return base.position.term }
     return entry(at: index)?.term

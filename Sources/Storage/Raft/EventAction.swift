@@ -1,6 +1,6 @@
-/// An input of the state machine.
+/// An input of the ``Raft`` algorithm.
 public enum Event: Sendable {
-  /// Time has passed. Due at least once every heartbeat interval.
+  /// Tells Raft that time has passed. It is due at least once every heartbeat interval.
   case tick
   case received(Message)
   /// Appends commands to the log in this order. They are written and sent together. Each is
@@ -8,23 +8,25 @@ public enum Event: Sendable {
   case propose([Proposal])
   /// Requests a linearizable read. Answered by `.readable` or `.refused`.
   case read(id: UInt64)
-  /// All writes up to and including this number are durable.
+  /// Reports that all writes (``Persist``) up to and including this number are durable.
   case persisted(number: UInt64)
-  /// The state machine is durable up to this index, so the log may be compacted.
+  /// Reports that the state machine is durable up to this index, so the log may be compacted.
   case checkpointed(Index)
-  /// Compacts the entries that no voter needs now, however few they are.
+  /// Compacts the log entries that no voter needs now, however few they are.
   case compact
   /// A complete snapshot was received from the leader of `term`. It is not installed yet.
   case snapshotArrived(from: NodeID, term: Term, base: LogBase)
-  /// A snapshot was installed at its receiver; nil if the transfer failed.
+  /// Reports the end of a snapshot's transfer, with the index that its receiver has installed, or
+  /// nil if the transfer failed.
   case snapshotSent(to: NodeID, installed: Index?)
-  /// The node refuses connections: its process has ended.
+  /// Reports that a node refuses connections, so its process has ended.
   case unreachable(NodeID)
-  /// Transfers leadership to a data node; nil selects the one with the longest log.
+  /// Transfers the leadership to a master; nil selects the one with the longest log.
   case transfer(to: NodeID?)
   /// Changes the voters. Answered by `.accepted` or `.refused`.
   case change(id: UInt64, MembershipChange)
 
+  /// A command to append to the log, with the id under which it is answered.
   public struct Proposal: Sendable, Equatable {
     public var id: UInt64
     public var command: [UInt8]
@@ -40,12 +42,12 @@ public enum Event: Sendable {
   }
 }
 
-/// An output. The caller performs the actions in order.
+/// An output of the ``Raft`` algorithm. The caller performs the actions in order.
 public enum Action: Sendable, Equatable {
-  /// Send without waiting. The message may be lost.
+  /// Send the message without waiting. It may be lost.
   case send(Message)
-  /// Make durable in the order of the numbers, and report with `.persisted`. One report may cover
-  /// several writes.
+  /// Write these changes durably, in the order of their numbers, and report with `.persisted`. One
+  /// report may cover several writes.
   case persist(Persist)
   /// Hand these entries to the state machine. Each entry is committed and durable on this node, and
   /// is handed over once.
@@ -65,21 +67,24 @@ public enum Action: Sendable, Equatable {
   /// Compact the log on disk up to this base.
   case compact(LogBase)
   case leadership(Leadership)
-  /// The node's state contradicts what it promised. Stop it: it ignores all further events.
+  /// Stop the node, because its state contradicts what it promised. It ignores all further events.
   case halt(String)
 }
 
+/// One numbered write of Raft's durable state: changes of the term, the vote and the log.
 public struct Persist: Sendable, Equatable {
   public var number: UInt64
-  /// Nil if it has not changed.
+  /// The new term and vote, or nil if they have not changed.
   public var hardState: HardState?
-  /// Drop all entries on disk and start the log after this base.
+  /// The new start of the log, or nil to keep the log. If it is set, the write drops all entries on
+  /// disk, and the log begins after this position.
   public var reset: LogBase?
-  /// The index of the first entry. Entries on disk at or after this index are replaced.
+  /// The index of the first of `entries`, or 0 if the log does not change. Entries on disk at or
+  /// after this index are replaced.
   public var first: Index
   public var entries: [Entry]
-  /// For each voter, the highest committed index that it acknowledged. Nil if this write leaves it
-  /// out.
+  /// The highest committed index that each voter has acknowledged, or nil if this write does not
+  /// store that table.
   public var acknowledged: [NodeID: Index]?
 
   public init(
@@ -103,22 +108,23 @@ public enum Refusal: Sendable, Equatable {
   /// The leader's first entry has not committed, so it does not know the commit index of earlier
   /// leaders.
   case notReady
-  /// Too many proposed bytes are not committed yet.
+  /// The leader has too many proposed bytes that are not committed yet.
   case overloaded
-  /// A data node is down, and the witness's log has reached its limit.
+  /// A master is down, and the witness's log has reached its size limit.
   case logFull
-  /// The change removes the leader, or ``Membership/obstacle(to:)`` forbids it.
+  /// The change of the voters removes the leader, or ``Membership/obstacle(to:)`` forbids it.
   case badChange
   /// Too few of the voters that would remain answer, so the cluster would stop.
   case changeLosesQuorum
 }
 
-/// The current leader, as far as this node knows.
+/// The current term and leader, as far as this node knows, and this node's own role.
 public struct Leadership: Sendable, Equatable {
   public var term: Term
   public var leader: NodeID?
   public var role: Role
 
+  /// The role of a node in Raft's elections.
   public enum Role: String, Sendable { case follower, preCandidate, candidate, leader }
 
   public init(term: Term, leader: NodeID?, role: Role) {

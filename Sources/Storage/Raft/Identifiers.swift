@@ -12,7 +12,7 @@ public struct NodeID: Hashable, Comparable, Sendable, CustomStringConvertible,
   public static func < (left: NodeID, right: NodeID) -> Bool { left.name < right.name }
 }
 
-/// Terms number the elections. There is at most one leader in each term.
+/// The number of a Raft election. There is at most one leader in each term.
 public typealias Term = UInt64
 
 /// The index of a log entry. The first entry has index 1; 0 is the position before it.
@@ -21,8 +21,9 @@ public typealias Index = UInt64
 /// Time in the caller's unit, from a monotonic clock that also runs while the process is stopped.
 public typealias Tick = UInt64
 
-/// The term and index of an entry. The order of positions is that of Raft's election rule: the log
-/// whose last entry has the higher position is more up to date (section 5.4.1 of the paper).
+/// The term and index of a log entry. The order of positions is that of Raft's election rule: the
+/// log whose last entry has the higher position is more up to date (section 5.4.1 of the Raft
+/// paper).
 public struct Position: Hashable, Comparable, Sendable, CustomStringConvertible {
   public var term: Term
   public var index: Index
@@ -32,7 +33,7 @@ public struct Position: Hashable, Comparable, Sendable, CustomStringConvertible 
     self.index = index
   }
 
-  /// The position before the first entry.
+  /// The position before the first entry of a log.
   public static let zero = Position(term: 0, index: 0)
 
   public var description: String { "\(term)/\(index)" }
@@ -42,18 +43,20 @@ public struct Position: Hashable, Comparable, Sendable, CustomStringConvertible 
   }
 }
 
-/// A voter.
+/// A node that votes in the consensus: its name, its role and its address.
 public struct Voter: Hashable, Sendable {
+  /// Whether a voter is a master or the witness.
   public enum Role: UInt8, Sendable {
-    /// Holds the state, serves clients and can lead.
+    /// A master, which this module calls a data node: it holds the state, serves clients and can
+    /// lead.
     case data = 1
-    /// Holds only the log. It leads only until a data node is up to date.
+    /// The witness: it holds only the log, and leads only until a master is up to date.
     case witness = 2
   }
 
   public let id: NodeID
   public let role: Role
-  /// The address for other nodes. This module does not use it.
+  /// The address at which other nodes reach this voter. This module does not use it.
   public let address: String
 
   public init(id: NodeID, role: Role, address: String = "") {
@@ -63,23 +66,25 @@ public struct Voter: Hashable, Sendable {
   }
 }
 
-/// The voters. During a change, decisions need a majority of both the new and the previous
-/// voters (joint consensus, section 6 of the paper).
+/// The set of voters. During a change, decisions need a majority of both the new and the previous
+/// voters (joint consensus, section 6 of the Raft paper).
 public struct Membership: Hashable, Sendable {
-  /// Sorted by name.
+  /// The voters, sorted by name. During a change, these are the new voters.
   public let voters: [Voter]
   /// The voters before the change in progress; nil if there is none.
   public let previous: [Voter]?
-  /// Removed and replaced nodes, the latest last. Their certificates may still be valid.
+  /// The nodes that were removed or replaced, the latest last. Their certificates may still be
+  /// valid.
   public let removed: [NodeID]
-  /// The identity of the log. A recovery from a lost quorum draws a new one, so that voters of the
-  /// old log can be refused.
+  /// A number that identifies the replicated log. A recovery from a lost quorum draws a new one, so
+  /// that voters of the old log can be refused.
   public let logIdentity: UInt64
 
-  /// The identity of every log that began with its first entry. 0 is no identity.
+  /// The identity of a cluster's original log, before any recovery from a lost quorum. The value 0
+  /// means no identity.
   public static let firstLogIdentity: UInt64 = 1
 
-  /// The list drops its oldest names above this number.
+  /// The most names that ``removed`` keeps. Above this number, it drops the oldest ones.
   public static let maximumRemoved = 255
   private static let maximumVoters = 15
 
@@ -94,14 +99,14 @@ public struct Membership: Hashable, Sendable {
     precondition(Set(voters.map(\.id)).count == voters.count, "duplicate node in \(voters)")
   }
 
-  /// The voters of both sets.
+  /// All voters, including those that a change in progress removes.
   public var everyone: [Voter] {
     voters + (previous ?? []).filter { old in !voters.contains { $0.id == old.id } }
   }
 
   public func voter(_ id: NodeID) -> Voter? { everyone.first { $0.id == id } }
 
-  /// The membership after the change in progress.
+  /// The membership that will hold when the change in progress has ended.
   public var afterChange: Membership {
     let gone = (previous ?? []).map(\.id).filter { old in !voters.contains { $0.id == old } }
     return Membership(voters, removed: removed + gone, logIdentity: logIdentity)
@@ -128,17 +133,19 @@ public struct Membership: Hashable, Sendable {
       logIdentity: logIdentity)
   }
 
-  /// The identity that this node tells others; 0 if it has not learned the voters yet.
+  /// The number by which this node identifies its replicated log to other nodes (``logIdentity``);
+  /// 0 if it has not learned the voters yet.
   public var announcedLogIdentity: UInt64 { voters.isEmpty ? 0 : logIdentity }
 
-  /// Whether a node that announces `other` has the same log, or none yet.
+  /// Whether a node that announces the log identity `other` has the same log as this one. It is
+  /// also true if either has no log yet.
   public func sharesLog(with other: UInt64) -> Bool {
     let own = announcedLogIdentity
     return own == 0 || other == 0 || own == other
   }
 
-  /// Returns the membership of a new log with these voters, after the loss of a quorum of this
-  /// one. Voters that are left out count as replaced. Nodes that are used again do not.
+  /// Returns the membership of a new log with these voters, after the old log has lost its quorum.
+  /// Former voters that are not in `new` are listed in ``removed``, and no node in `new` is.
   public func recovered(with new: [Voter], logIdentity: UInt64) -> Membership {
     precondition(logIdentity > Self.firstLogIdentity, "log identity \(logIdentity) is reserved")
     let gone = removed + everyone.map(\.id).filter { !removed.contains($0) }
@@ -146,14 +153,15 @@ public struct Membership: Hashable, Sendable {
       new, removed: gone.filter { old in !new.contains { $0.id == old } }, logIdentity: logIdentity)
   }
 
-  /// Whether the nodes for which `agrees` returns true are a majority, of both sets during a
-  /// change.
+  /// Whether the voters for which `agrees` returns true are a majority. During a change of the
+  /// voters, they must be a majority of the new voters and also of the previous ones.
   public func isQuorum(_ agrees: (NodeID) -> Bool) -> Bool {
     func isMajority(_ set: [Voter]) -> Bool { set.count { agrees($0.id) } * 2 > set.count }
     return isMajority(voters) && (previous.map(isMajority) ?? true)
   }
 
-  /// The highest value that a quorum has reached.
+  /// Returns the highest number such that `value` is at least that number for a quorum of the
+  /// voters.
   public func quorumValue(_ value: (NodeID) -> UInt64) -> UInt64 {
     func of(_ set: [Voter]) -> UInt64 {
       set.isEmpty ? 0 : set.map { value($0.id) }.sorted(by: >)[set.count / 2]
@@ -161,7 +169,8 @@ public struct Membership: Hashable, Sendable {
     return min(of(voters), previous.map(of) ?? .max)
   }
 
-  /// Returns the joint membership for a change; nil if ``obstacle(to:)`` finds one.
+  /// Returns the joint membership with which a change begins, or nil if ``obstacle(to:)`` forbids
+  /// the change.
   public func joint(_ change: MembershipChange) -> Membership? {
     guard obstacle(to: change) == nil else { return nil }
     return Membership(
@@ -169,7 +178,7 @@ public struct Membership: Hashable, Sendable {
     ).located(by: change.addresses)
   }
 
-  /// Says why a change is impossible; nil if it is possible.
+  /// Returns the reason why a change of the voters is impossible, or nil if it is possible.
   public func obstacle(to change: MembershipChange) -> String? {
     if previous != nil { return "another change of the voters is in progress" }
     if change.old == nil && change.new == nil { return "the change names no node" }
@@ -192,11 +201,12 @@ public struct Membership: Hashable, Sendable {
   }
 }
 
-/// Adds a voter, removes one, or replaces one by the other.
+/// A change of the voters: it adds one, removes one, or replaces one with another.
 public struct MembershipChange: Hashable, Sendable {
   public var old: NodeID?
   public var new: Voter?
-  /// Addresses to record for voters that stay. A single voter has none before it gets a second.
+  /// The addresses to record for the voters that stay. A single voter has no recorded address
+  /// before it gets a second voter.
   public var addresses: [NodeID: String] = [:]
 
   public init(old: NodeID? = nil, new: Voter? = nil) {

@@ -1,4 +1,4 @@
-/// A message between nodes. Messages may be lost, duplicated, delayed and reordered.
+/// A Raft message between voters. Messages may be lost, duplicated, delayed and reordered.
 public struct Message: Hashable, Sendable {
   public var from: NodeID
   public var to: NodeID
@@ -13,6 +13,7 @@ public struct Message: Hashable, Sendable {
     self.body = body
   }
 
+  /// The kind and the content of a Raft message.
   public enum Body: Hashable, Sendable {
     case requestVote(RequestVote)
     case vote(Vote)
@@ -20,18 +21,21 @@ public struct Message: Hashable, Sendable {
     case appended(Appended)
     case heartbeat(Heartbeat)
     case heartbeatAnswer(HeartbeatAnswer)
-    /// The witness's form of a snapshot: it has no state, only the start of the log.
+    /// Tells the witness to start its log after this base. It takes the place of a snapshot,
+    /// because the witness has no state.
     case installBase(LogBase)
-    /// Start an election at once: the leader transfers its leadership (dissertation, section 3.10).
+    /// Tells the receiver to start an election at once, because the leader transfers its leadership
+    /// (Ongaro's dissertation, section 3.10).
     case timeoutNow
   }
 
+  /// A candidate's request for a vote or a pre-vote.
   public struct RequestVote: Hashable, Sendable {
     public var last: Position
-    /// Asks whether an election could succeed, without changing any term (dissertation, section
-    /// 9.6).
+    /// Whether the request only asks if an election could succeed, without changing any term
+    /// (Ongaro's dissertation, section 9.6).
     public var isPreVote: Bool
-    /// The leader asked for this election, so voters need not wait for its timeout.
+    /// Whether the leader asked for this election, so that voters need not wait for its timeout.
     public var isTransfer: Bool
     /// The highest committed index that the receiver acknowledged, as far as the candidate knows.
     /// If the receiver's log is shorter, its disk is an older copy, and it does not vote.
@@ -47,10 +51,12 @@ public struct Message: Hashable, Sendable {
     }
   }
 
+  /// A voter's answer to a request for a vote or a pre-vote.
   public struct Vote: Hashable, Sendable {
     public var isPreVote: Bool
     public var isGranted: Bool
-    /// The voter's table of all voters. The candidate's may be out of date after a restart.
+    /// The highest committed index that each voter has acknowledged, as the sender knows it. The
+    /// candidate's own table may be out of date after a restart.
     public var acknowledged: [NodeID: Index]
 
     public init(isPreVote: Bool, isGranted: Bool, acknowledged: [NodeID: Index] = [:]) {
@@ -60,8 +66,9 @@ public struct Message: Hashable, Sendable {
     }
   }
 
+  /// A leader's request to append log entries (Raft's AppendEntries).
   public struct Append: Hashable, Sendable {
-    /// The position of the entry before `entries`.
+    /// The position of the log entry before `entries`, which the receiver's log must have.
     public var previous: Position
     public var entries: [Entry]
     public var commit: Index
@@ -73,26 +80,31 @@ public struct Message: Hashable, Sendable {
     }
   }
 
+  /// A follower's answer to an ``Append``.
   public enum Appended: Hashable, Sendable {
     /// The sender's log matches the leader's up to this index, and is durable.
     case matched(Index)
-    /// The log has no entry at `previous`. The leader should continue at or before `hint`, the last
-    /// position where the logs may match.
+    /// The sender's log has no matching entry at `previous`. The leader should continue at or
+    /// before `hint`, the last position where the logs may match.
     case mismatched(previous: Index, hint: Position)
   }
 
+  /// A leader's regular message, which keeps its leadership and reports the commit index.
   public struct Heartbeat: Hashable, Sendable {
     public var commit: Index
-    /// The receiver's match index. A receiver with a shorter log has lost entries.
+    /// The index up to which the leader knows that the receiver's log equals its own. A receiver
+    /// with a shorter log has lost entries.
     public var matched: Index
     /// The number of the heartbeat in this term. The answer repeats it.
     public var round: UInt64
-    /// The stamp of the receiver's last answer: this heartbeat was sent after it. 0 if the leader
-    /// cannot know what was committed at that time.
+    /// The number (``HeartbeatAnswer/stamp``) of the last answer that the leader has from the
+    /// receiver. It proves that this heartbeat was sent after that answer, so the receiver can
+    /// bound the age of its state. It is 0 if the leader cannot know what was committed at that
+    /// time.
     public var answered: UInt64
-    /// All other nodes have the log up to here, so the receiver may compact it.
+    /// The index up to which all other nodes have the log, so that the receiver may compact it.
     public var retained: Index
-    /// For each voter, the highest committed index that it acknowledged to any leader.
+    /// The highest committed index that each voter has acknowledged to any leader.
     public var acknowledged: [NodeID: Index]
 
     public init(
@@ -108,11 +120,14 @@ public struct Message: Hashable, Sendable {
     }
   }
 
+  /// A follower's answer to a ``Heartbeat``.
   public struct HeartbeatAnswer: Hashable, Sendable {
     public var round: UInt64
-    /// The witness's log has reached its limit. It still accepts entries that are already proposed.
+    /// Whether the sender is a witness whose log has reached its limit. It still accepts entries
+    /// that are already proposed.
     public var isFull: Bool
-    /// A number for this answer that is never reused.
+    /// A number for this answer that is never reused. A later heartbeat repeats it, which lets the
+    /// follower bound the age of its state.
     public var stamp: UInt64
 
     public init(round: UInt64, isFull: Bool = false, stamp: UInt64) {

@@ -14,7 +14,7 @@ struct Progress: Sendable {
   var match: Index = 0
   /// The index of the next entry to send.
   var next: Index
-  /// Waits for the answer to a probe.
+  /// Whether the leader waits for the answer to a probe.
   var isPaused = false
   /// The last index of each message in flight, oldest first.
   var inFlight: [Index] = []
@@ -24,9 +24,9 @@ struct Progress: Sendable {
   var round: UInt64 = 0
   /// The stamp of that answer.
   var stamp: UInt64 = 0
-  /// A spared witness gets its missing entries now.
+  /// Whether a witness that gets entries only with heartbeats gets its missing ones now.
   var isDue = true
-  /// The witness's log has reached its limit.
+  /// Whether the witness's log has reached its limit.
   var isFull = false
 
   mutating func probe(from next: Index) {
@@ -52,7 +52,7 @@ struct Progress: Sendable {
 struct LeaderState: Sendable {
   struct WaitingRead: Sendable {
     var id: UInt64
-    /// A quorum must answer this heartbeat first.
+    /// The heartbeat that a quorum must answer first.
     var round: UInt64
     var index: Index
   }
@@ -79,8 +79,8 @@ struct LeaderState: Sendable {
   /// The highest heartbeat that a quorum answered, and its send time.
   var quorumRound: UInt64 = 0
   var leaseStart: Tick?
-  /// A node was asked to start an election. Its voters do not wait for this leader's timeout, so
-  /// there is no lease any more.
+  /// Whether a node was asked to start an election. Its voters do not wait for this leader's
+  /// timeout, so there is no lease any more.
   var hasForfeitedLease = false
   var reads: [WaitingRead] = []
   var transfer: Transfer?
@@ -95,13 +95,15 @@ struct Durability: Sendable {
   /// The last write that contains the term and vote.
   private(set) var hardStateNumber: UInt64 = 0
   private(set) var doneNumber: UInt64 = 0
-  /// The entries up to here are durable and match the log in memory.
+  /// The index up to which the entries are durable and match the log in memory.
   private(set) var index: Index
 
   init(index: Index) { self.index = index }
 
   var lastNumber: UInt64 { nextNumber - 1 }
 
+  /// Registers a write, and returns its number.
+  ///
   /// - Parameters:
   ///   - first: the index of the first entry in the write; nil if it has none.
   ///   - lastIndex: the last index of the log.

@@ -141,7 +141,8 @@ extension Raft {
     }
   }
 
-  /// Whether this node processes messages from `node`.
+  /// Whether this node processes messages from `node`: a voter or a configured node that was not
+  /// replaced.
   public func listens(to node: NodeID) -> Bool {
     membership.admits(node, configured: configuration.addresses)
   }
@@ -233,7 +234,8 @@ extension Raft {
     count(vote: vote.isGranted, from: node)
   }
 
-  /// The process of `node` has ended, so there is no need for the random part of the timeout.
+  /// Reacts to the end of the process of `node`. If it led, the election needs no random part of
+  /// the timeout.
   mutating func unreachable(_ node: NodeID) {
     if role == .leader {
       if let state = leading!.progress[node]?.state, state == .replicate {

@@ -145,7 +145,8 @@ struct Freshness: Sendable {
   /// earlier processes.
   private(set) var stamp: UInt64
   private var answers: [(stamp: UInt64, tick: Tick)] = []
-  /// At this time, at most this index was committed. That stays true under later leaders.
+  /// A time, and the highest index that can have been committed then. That stays true under later
+  /// leaders.
   private(set) var point: (tick: Tick, commit: Index)?
 
   init(stamp: UInt64) { self.stamp = stamp }
@@ -164,18 +165,19 @@ struct Freshness: Sendable {
     return stamp
   }
 
-  /// A new leader cannot repeat answers to an earlier one.
+  /// Forgets the answers so far, because a new leader cannot repeat answers to an earlier one.
   mutating func reset() { answers = [] }
 }
 
 extension Raft {
-  /// Returns the maximum age of this node's state once it has applied `index`; nil if the age is
-  /// unknown. The age grows while there is no leader.
+  /// Returns a log index, and the maximum age that this follower's state has once it has applied
+  /// that index. Returns nil if the age is unknown. The age grows while there is no leader.
   public func staleness(at now: Tick) -> (ticks: Tick, index: Index)? {
     guard let point = freshness.point, now >= point.tick else { return nil }
     return (now - point.tick, point.commit)
   }
 
-  /// For bugs that the simulator injects.
+  /// The unique number (stamp) of this node's last answer to a heartbeat. Tests read it, and so do
+  /// bugs that the simulator injects.
   package var lastStamp: UInt64 { freshness.stamp }
 }

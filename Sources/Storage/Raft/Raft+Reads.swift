@@ -18,8 +18,9 @@ extension Raft {
     if !isUnderWay { heartbeat() }
   }
 
-  /// Whether no other node can lead now: a quorum answered a recent heartbeat, and its voters
-  /// grant no votes until their election timeout (dissertation, section 6.4.1).
+  /// Whether this leader has a lease, so that no other node can lead now: a quorum answered a
+  /// recent heartbeat, and its voters grant no votes until their election timeout (Ongaro's
+  /// dissertation, section 6.4.1).
   public var hasLease: Bool { now < leaseEnd }
 
   private var leaseEnd: Tick {
@@ -29,7 +30,7 @@ extension Raft {
     return start + configuration.leaseTicks
   }
 
-  /// Before this time a read gets the commit index without a message.
+  /// The time before which a read gets the commit index without a message.
   var readableUntil: Tick { !isWitness && commit >= leading?.firstIndex ?? .max ? leaseEnd : 0 }
 
   /// Updates the last round that a quorum answered, and answers the reads that waited for it.

@@ -2,7 +2,7 @@
 /// nodes and a witness, or other small groups.
 ///
 /// A value without I/O, threads or a clock: the caller passes events with the time and performs the
-/// returned actions in order. `docs/design/raft.md` lists all differences from Raft.
+/// returned actions in order. `docs/design/raft.md` lists the differences from Raft.
 public struct Raft: Sendable {
   public let id: NodeID
   public let isWitness: Bool
@@ -14,44 +14,45 @@ public struct Raft: Sendable {
   var campaign: CampaignKind?
   public internal(set) var leader: NodeID?
   var log: EntryLog
-  /// The highest index that is known to be committed.
+  /// The highest log index that this node knows to be committed.
   public internal(set) var commit: Index
-  /// The highest index that was handed to the state machine.
+  /// The highest log index that was handed to the state machine.
   public internal(set) var applied: Index
   /// The highest index that is durable in the state machine.
   var checkpoint: Index
   var durability: Durability
-  /// The latest membership in the log, committed or not (dissertation, section 4.1).
+  /// The latest membership in the log, committed or not (Ongaro's dissertation, section 4.1).
   public internal(set) var membership: Membership
 
   var now: Tick
   var random: RandomNumbers
-  /// A follower or candidate starts an election at this time.
+  /// The time at which a follower or candidate starts an election.
   var electionDeadline: Tick
   var nextPreVote: Tick = 0
   /// The time of the last message from a leader of this term or an earlier one.
   var lastHeard: Tick?
-  /// Until then this node grants no votes: it may have promised that to a leader before it
-  /// restarted.
+  /// The time until which this node grants no votes: it may have promised that to a leader before
+  /// it restarted.
   let noVotesUntil: Tick
   var votes: [NodeID: Bool] = [:]
   /// The write that makes this candidate's own vote durable.
   var campaignNumber: UInt64?
-  /// This witness has refused a data node whose log is behind.
+  /// Whether this witness has refused a data node whose log is behind.
   var hasRefusedStaleCandidate = false
-  /// The log matches that of the current leader up to here.
+  /// The index up to which the log matches that of the current leader.
   var matchedIndex: Index = 0
   var retained: Index = 0
   var freshness: Freshness
   /// For each voter, the highest committed index that it acknowledged, as leaders report. If a
   /// voter's log is shorter, its disk is an older copy.
   var acknowledged: [NodeID: Index]
-  /// The table on disk, and the time when it may be written again.
+  /// The `acknowledged` table as it is on disk, and the time when it may be written again.
   private var storedAcknowledged: [NodeID: Index]
   private var nextAcknowledged: Tick = 0
-  /// Other nodes report that this node acknowledged entries up to here which its log lacked.
+  /// The index up to which this node has acknowledged entries according to other nodes, if its log
+  /// lacked them; otherwise nil.
   public internal(set) var lostEntriesThrough: Index?
-  /// The log still lacks acknowledged entries, so this node does not vote.
+  /// Whether this node's log still lacks entries that it has acknowledged. It does not vote then.
   public var hasLostEntries: Bool { lostEntriesThrough.map { $0 > log.lastIndex } ?? false }
   public internal(set) var isHalted = false
 
@@ -62,13 +63,15 @@ public struct Raft: Sendable {
   var newBase: LogBase?
   var durableMessages: [Message] = []
 
-  /// Creates a node from its stored state.
+  /// Creates a Raft node from its stored state.
   ///
   /// - Parameters:
   ///   - role: needed for a new node that does not know the voters yet.
   ///   - entries: the log entries after `base`.
-  ///   - acknowledged: the table in the last write that had one.
-  ///   - applied: the state machine's index, at least that of `base`. A witness passes its base.
+  ///   - acknowledged: the highest committed index that each voter has acknowledged, as it was last
+  ///     stored (see ``Persist/acknowledged``).
+  ///   - applied: the index of the last entry that the state machine has applied, at least that of
+  ///     `base`. A witness passes the index of `base`.
   public init(
     id: NodeID, role: Voter.Role = .data, configuration: RaftConfiguration,
     hardState: HardState = HardState(),
@@ -110,7 +113,7 @@ public struct Raft: Sendable {
     if membership.voters.map(\.id) == [id] { electionDeadline = now }
   }
 
-  /// Processes an event.
+  /// Processes an event, and returns the actions that the caller must perform in order.
   ///
   /// - Parameter now: the time when the event is processed, not when it occurred. It never
   ///   decreases.
@@ -158,19 +161,20 @@ public struct Raft: Sendable {
   public var lastPosition: Position { log.last }
   public var firstIndex: Index { log.firstIndex }
   public var base: LogBase { log.base }
-  /// All entries after the base, durable or not.
+  /// All log entries that are not compacted, durable or not.
   public var entries: [Entry] { log.entries(from: log.firstIndex, through: log.lastIndex) }
   public var durableIndex: Index { durability.index }
   public var logSizeBytes: UInt64 { log.sizeBytes }
 
-  /// On a leader: the match index of the other nodes and the time since their last answer.
+  /// The last log index that each other voter is known to have, and the time since its last answer.
+  /// The list is empty unless this node leads.
   public var peers: [(id: NodeID, match: Index, ticksSinceHeard: Tick)] {
     guard let leading else { return [] }
     return leading.progress.map { ($0.key, $0.value.match, now - min(now, $0.value.lastHeard)) }
       .sorted { $0.id < $1.id }
   }
 
-  /// The latest time for the next `.tick`.
+  /// The latest time at which the caller must pass the next `.tick` event.
   public var nextTick: Tick {
     switch role {
     case .leader: min(leading!.nextHeartbeat, now + heartbeatTicks)
@@ -179,19 +183,20 @@ public struct Raft: Sendable {
     }
   }
 
-  /// Returns the log base for a snapshot of the state at an applied index; nil if that entry was
-  /// compacted.
+  /// Returns the ``LogBase`` (position and voters) that describes a snapshot of the state at an
+  /// applied log index; nil if that entry was compacted.
   public func snapshotBase(at index: Index) -> LogBase? {
     index <= applied ? log.base(at: index) : nil
   }
 
-  /// On a leader: whether the witness's log has reached its limit.
+  /// Whether the witness has reported that its log has reached its limit. It is false unless this
+  /// node leads.
   public var isWitnessFull: Bool {
     leading?.progress.contains { $0.value.isFull } ?? false
   }
 
-  /// Returns nil if the entry was compacted or does not exist. Checks in tests and in the simulator
-  /// use it.
+  /// Returns the log entry at an index, or nil if it was compacted or does not exist. Checks in
+  /// tests and in the simulator use it.
   public func entry(at index: Index) -> Entry? { log.entry(at: index) }
   public func term(at index: Index) -> Term? { log.term(at: index) }
 
@@ -232,7 +237,8 @@ public struct Raft: Sendable {
     }
   }
 
-  /// Returns the table if it changed. It is written with other changes, and not with each of them.
+  /// Returns the `acknowledged` table if it has changed and is due. It is only written together
+  /// with other changes, and not with each of them.
   private mutating func acknowledgedToStore() -> [NodeID: Index]? {
     guard acknowledged != storedAcknowledged, now >= nextAcknowledged || hasNewHardState else {
       return nil

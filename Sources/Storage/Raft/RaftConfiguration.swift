@@ -4,7 +4,8 @@ public struct RaftConfiguration: Sendable {
   public var mac: @Sendable (Entry, Index) -> [UInt8] = { _, _ in [] }
   /// The interval between a leader's heartbeats.
   public var heartbeatTicks: Tick = 40
-  /// Doubles that interval while the log does not grow and all voters answer.
+  /// Whether a leader doubles its heartbeat interval while the log does not grow and all voters
+  /// answer.
   public var restsWhenIdle = false
   /// The minimum election timeout. A voter that heard a leader within this time grants no votes.
   public var electionTicks: Tick = 200
@@ -13,35 +14,38 @@ public struct RaftConfiguration: Sendable {
   /// The length of a leader's lease in percent of `electionTicks`. The rest is a margin for clock
   /// drift.
   public var leasePercent: Tick = 90
-  /// If false, every read waits for a quorum.
+  /// Whether a leader answers reads under its lease, without messages. If false, every read waits
+  /// for a quorum.
   public var readsUseLease = true
-  /// Limits in bytes for the entries of one message, and for entries that are proposed and not
-  /// committed. One entry always fits.
+  /// The limit for the size of the log entries in one message; one entry always fits.
+  /// `maximumUncommittedBytes` limits the entries that are proposed and not committed.
   public var maximumAppendBytes: UInt64 = 1 << 20
   public var maximumUncommittedBytes: UInt64 = 64 << 20
   /// The maximum number of append messages in flight to one node. Later entries wait for the next
   /// message: a few large messages cost less processor time and fewer disk writes than many small
   /// ones.
   public var maximumInFlight = 2
-  /// Sends entries to the witness with heartbeats only, while the data nodes can commit without it.
-  /// This saves its messages and disk writes.
+  /// Whether the leader sends entries to the witness only with heartbeats, while the masters can
+  /// commit without it. This saves its messages and disk writes.
   public var sparesWitness = true
-  /// A spared witness gets its entries earlier if more than this number of bytes waits.
+  /// The size of the unsent entries at which the leader sends them to the witness without waiting
+  /// for the next heartbeat.
   public var maximumWitnessLagBytes: UInt64 = 1 << 20
-  /// The number of bytes that a data node keeps for nodes that are behind. Beyond that they get a
-  /// snapshot.
+  /// The size of the log that a master keeps for nodes that are behind. Nodes that are further
+  /// behind get a snapshot.
   public var retainedLogBytes: UInt64 = 64 << 20
-  /// The size at which the witness's log is full while a data node is down. Then the leader refuses
+  /// The size at which the witness's log is full while a master is down. Then the leader refuses
   /// proposals. The witness still accepts entries: a new leader must be able to commit its first
-  /// entry and a replacement.
+  /// entry, and the replacement of the missing master.
   public var maximumWitnessLogBytes: UInt64 = 256 << 20
-  /// The minimum number of entries that a compaction removes.
+  /// The minimum number of entries that a compaction of the log removes.
   public var compactionStep: UInt64 = 4096
   /// The voters and addresses from this node's configuration. They override the addresses in the
-  /// log, which may be out of date. Nil accepts messages from all nodes that were not replaced.
+  /// log, which may be out of date. If this is nil, messages from all nodes that were not replaced
+  /// are accepted.
   public var addresses: [NodeID: String]?
-  /// The seed of election timeouts and of the stamps of heartbeat answers. Each process needs its
-  /// own, except in tests.
+  /// The seed of the random election timeouts, and of the unique numbers in this node's answers to
+  /// heartbeats. Each process needs its own, except in tests.
   public var seed: UInt64 = 0
   #if FAULT_INJECTION
     /// A bug that the simulator injects; nil in production.
@@ -55,8 +59,8 @@ public struct RaftConfiguration: Sendable {
   var leaseTicks: Tick { electionTicks * leasePercent / 100 }
   var longestElectionTicks: Tick { electionTicks + electionSpreadTicks }
 
-  /// Messages with a term farther ahead than this are dropped. Terms grow by one with each
-  /// election, and a wrong term would be durable forever.
+  /// The largest accepted increase of the term. Messages with a term farther ahead are dropped:
+  /// terms grow by one with each election, and a wrong term would be durable forever.
   static let maximumTermStep: Term = 1 << 24
   /// The upper limit of terms and indices, far below overflow.
   public static let termLimit: Term = 1 << 61
@@ -68,10 +72,11 @@ public struct RaftConfiguration: Sendable {
     precondition(maximumInFlight > 0, "maximumInFlight is \(maximumInFlight)")
   }
 
+  /// A deliberate bug in Raft, which shows that the simulator can find it.
   package enum Mutant: Sendable {
-    /// A leader commits entries of earlier terms by counting replicas (figure 8 of the paper).
+    /// A leader commits entries of earlier terms by counting replicas (figure 8 of the Raft paper).
     case commitsEarlierTerms
-    /// A repeated append truncates the log after it.
+    /// A follower truncates its log after the entries of a repeated append.
     case truncatesOnEveryAppend
   }
 }

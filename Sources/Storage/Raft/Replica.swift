@@ -3,7 +3,7 @@
 ///
 /// A value without I/O: the driver and the simulator perform its effects.
 public struct Replica: Sendable {
-  /// The node accepts no events any more if this is set.
+  /// The reason why the node has halted, or nil while it runs. A halted node accepts no events.
   public private(set) var haltReason: String?
   public private(set) var raft: Raft
   /// The last index that the state machine has applied. `raft.applied` may be ahead.
@@ -23,35 +23,41 @@ public struct Replica: Sendable {
     var isStale = false
   }
 
+  /// The batch size and the intervals of a replica's work on its state machine.
   public struct Configuration: Sendable {
-    /// The maximum number of entries that are applied at once.
+    /// The maximum number of log entries that are applied to the state machine at once.
     public var maximumBatch = 1024
-    /// The time between an entry's application and its commit by the state machine.
+    /// How long after applying a log entry the state machine commits its changes, so that they
+    /// survive the end of the process.
     public var commitTicks: Tick = 100
-    /// The minimum time between two checkpoints.
+    /// The minimum time between two flushes of the state machine to stable storage.
     public var checkpointTicks: Tick = 3000
-    /// The time after which a failed snapshot transfer is reported to the leader's consensus.
+    /// The time for which a leader waits after a failed transfer of a snapshot before it reports
+    /// the failure to ``Raft``, which can then try again.
     public var snapshotRetryTicks: Tick = 2000
 
     public init() {}
   }
 
+  /// Work that the code which drives a ``Replica`` must perform, such as sending a message, writing
+  /// to the disk or answering a request.
   public enum Effect: Sendable {
     case send(Message)
     case persist(Persist)
     case compact(LogBase)
-    /// Replace the files of the journal by one with this log.
+    /// Replace all files of the voter's journal with one that contains this log.
     case rewrite(LogBase, [Entry])
     case leadership(Leadership)
-    /// The proposal or read failed. The state machine gives no answer.
+    /// Answer the proposal or read with this failure. The state machine gives no answer.
     case failed(id: UInt64, Failure)
-    /// Answer the read from the current state.
+    /// Answer the read with this id from the current state.
     case readable(id: UInt64)
-    /// Let everything that was applied outlive the process. Report ``Completion/commit``.
+    /// Save all applied entries so that they survive the end of the process. Report
+    /// ``Completion/commit``.
     case commit
-    /// Make everything that was applied durable. Report ``Completion/checkpoint(_:)``.
+    /// Flush all applied entries to stable storage. Report ``Completion/checkpoint(_:)``.
     case checkpoint
-    /// Write the state to a file. Report ``Completion/writeSnapshot(_:)``.
+    /// Write a snapshot of the state to a file. Report ``Completion/writeSnapshot(_:)``.
     case writeSnapshot
     /// Send the written snapshot. Report ``Completion/sendSnapshot(installed:)``.
     case sendSnapshot(LogBase, to: Voter, term: Term)
@@ -64,31 +70,37 @@ public struct Replica: Sendable {
     case halt(String)
   }
 
-  /// The end of a batch or of an effect.
+  /// The report to a ``Replica`` that the state machine has applied a batch of log entries, or that
+  /// other work which the replica has requested (an ``Effect``) has ended.
   public enum Completion: Sendable {
-    /// All entries of the last batch were applied.
+    /// The state machine has applied all entries of the last batch.
     case batch
     case commit
-    /// The last durable index, or nil after a failure.
+    /// The flush of the state machine has ended, with the last durable index, or nil after a
+    /// failure.
     case checkpoint(Index?)
-    /// The last entry in the snapshot, or nil after a failure.
+    /// The writing of a snapshot has ended, with the position of its last entry, or nil after a
+    /// failure.
     case writeSnapshot(Position?)
-    /// The index that was installed at the receiver, or nil after a failure.
+    /// The transfer of a snapshot has ended, with the index that the receiver installed, or nil
+    /// after a failure.
     case sendSnapshot(installed: Index?)
     case installSnapshot
   }
 
-  /// Entries for the state machine.
+  /// Consecutive committed log entries that the state machine must apply, and the requests that
+  /// wait for them.
   public struct Batch: Sendable {
     public let first: Index
     public let entries: [Entry]
     public let proposals: [Proposal]
   }
 
-  /// A request that waits for an entry of a batch.
+  /// A proposed command whose caller waits for its outcome: the id of the request, and the position
+  /// of its log entry in the ``Batch`` that the state machine applies.
   public struct Proposal: Sendable, Equatable {
     public var id: UInt64
-    /// The position of the entry in the batch.
+    /// The position of the request's log entry in its batch, from 0.
     public var offset: Int
 
     public init(id: UInt64, offset: Int) {
@@ -97,8 +109,10 @@ public struct Replica: Sendable {
     }
   }
 
+  /// Why a proposal (a command for the log) or a read has no result. The request had no effect,
+  /// except that a proposal which fails with ``unknown`` may still take effect.
   public enum Failure: Sendable, Equatable {
-    /// The request had no effect and never will.
+    /// The request was refused. It had no effect and never will.
     case refused(Refusal)
     /// Another leader's entry has the index of this proposal, which never takes effect.
     case superseded
@@ -114,28 +128,33 @@ public struct Replica: Sendable {
     queue = ApplyQueue(configuration, checkpointEntries: raft.configuration.compactionStep)
   }
 
-  /// The latest time for the next `.tick`; nil after a halt.
+  /// The latest time at which the caller must pass the next `.tick` event; nil after the node has
+  /// halted.
   public var nextTick: Tick? {
     haltReason != nil ? nil : min(raft.nextTick, queue.nextTick ?? .max)
   }
 
-  /// Whether the journal may be written. A snapshot must be in place before the log that starts
-  /// after it: the node can repair a log that is behind the state, but not the opposite.
+  /// Whether the voter's journal may be written. That is false after a halt, and while a received
+  /// snapshot is being installed. A snapshot must be in place before the log that starts after it:
+  /// the node can repair a log that is behind the state, but not the opposite.
   public var canWriteJournal: Bool { haltReason == nil && !queue.isInstalling }
 
-  /// Whether a restart may help after a halt. It does not if the disk is an older copy.
+  /// Whether a restart may help after the node has halted. It does not if the node's log lacks
+  /// entries that it has acknowledged, as when its disk was replaced with an older copy.
   public var canRestart: Bool { !(raft.isHalted && raft.hasLostEntries) }
 
-  /// Whether the state machine reads the received snapshot.
+  /// Whether the state machine is installing a received snapshot, and so reads its file.
   public var isReadingSnapshot: Bool { queue.isReadingSnapshot }
 
-  /// Before this time a read of the state is linearizable without a step; 0 if reads must wait.
-  /// Each step can shorten the time.
+  /// The time before which a read of the state is linearizable without a call of ``step(_:at:)``,
+  /// because this node has the leader's lease. It is 0 if reads must wait. Each event can shorten
+  /// the time.
   public var readableUntil: Tick {
     haltReason == nil && applied >= raft.commit ? raft.readableUntil : 0
   }
 
-  /// Passes an event to the consensus.
+  /// Passes an event to ``Raft``, and returns the work that the caller must perform, such as
+  /// sending messages and writing to the disk.
   public mutating func step(_ event: Event, at now: Tick) -> [Effect] {
     guard haltReason == nil else {
       if case .snapshotArrived = event { return [.discardSnapshot] }
@@ -147,11 +166,13 @@ public struct Replica: Sendable {
     return effects
   }
 
-  /// A rewritten log is one record, and later writes wait for it.
+  /// The largest log that is rewritten. A rewritten log is one record, and later writes wait for
+  /// it.
   private static let maximumRewrittenBytes: UInt64 = 32 << 20
 
-  /// Compacts the log as far as possible, and rewrites the journal if that removes all entries up
-  /// to `index`. Entries stay while the state machine or another voter needs them.
+  /// Compacts the log as far as possible. If that removes all entries up to `index` and at most 32
+  /// MiB of log remain, it also requests a rewrite of the voter's journal, so that no file keeps
+  /// these entries. Entries stay while the state machine or another voter needs them.
   public mutating func purge(through index: Index, at now: Tick) -> [Effect] {
     guard index > rewrittenThrough else { return [] }
     let effects = step(.compact, at: now)
@@ -162,7 +183,8 @@ public struct Replica: Sendable {
     return effects + [.rewrite(raft.base, raft.entries)]
   }
 
-  /// Requests a read of a state that is not older than `maximumAge`, on any data node.
+  /// Requests a read of a state that is not older than `maximumAge`, on any master. The effect
+  /// `.readable` or `.failed` answers it, now or later.
   public mutating func read(id: UInt64, maximumAge: Tick, at now: Tick) -> [Effect] {
     if raft.role == .leader || haltReason != nil { return step(.read(id: id), at: now) }
     guard let staleness = raft.staleness(at: now), staleness.ticks <= maximumAge,
@@ -172,16 +194,18 @@ public struct Replica: Sendable {
     return releaseReads()
   }
 
-  /// Entries that this node lacks can only come from a leader.
+  /// Whether this node can get the entries up to an index. Entries that it lacks can only come from
+  /// a leader.
   private func canReach(_ index: Index) -> Bool { index <= raft.commit || raft.leader != nil }
 
-  /// Returns the next entries for the state machine, or nil while it is busy. Report
-  /// ``Completion/batch`` when they are applied.
+  /// Returns the next committed log entries for the state machine, or nil if there are none, if the
+  /// state machine is busy, or after a halt. Report ``Completion/batch`` when they are applied.
   ///
   /// Call this after several events: entries that commit together are applied together.
   public mutating func nextBatch() -> Batch? { haltReason == nil ? queue.nextBatch() : nil }
 
-  /// Continues after a batch or an effect has ended.
+  /// Reports that the state machine has applied a batch of log entries, or that other requested
+  /// work (an ``Effect``) has ended. Returns the work that the caller must perform next.
   public mutating func completed(_ work: Completion, at now: Tick) -> [Effect] {
     guard haltReason == nil else {
       if case .writeSnapshot = work { return [.deleteSnapshot] }

@@ -1,8 +1,10 @@
 import Base
 
-/// When a compaction is worth its I/O, and how fast it may be.
+/// The settings of a segment store's compaction: how much garbage makes it worthwhile, and how fast
+/// it may be.
 public struct CompactionSettings: Sendable {
-  /// A segment is compacted when at least this fraction of it is garbage (0.05 to 1).
+  /// The fraction of a segment that must be deleted or replaced records before it is compacted
+  /// (0.05 to 1).
   public var garbageFraction: Double
   /// The approximate limit for bytes read and written each second; 0 for no limit.
   public var maximumBytesPerSecond: Int
@@ -13,9 +15,9 @@ public struct CompactionSettings: Sendable {
   }
 }
 
-/// What one compaction did.
+/// What one compaction of a segment store did.
 public struct CompactionResult: Sendable, Equatable {
-  /// The segments that became one, by identifier.
+  /// The identifiers of the segments that the compaction has merged into one.
   public internal(set) var segments: [UInt64] = []
   public internal(set) var sizeBytesBefore: UInt64 = 0
   public internal(set) var sizeBytesAfter: UInt64 = 0
@@ -54,6 +56,8 @@ struct Compactor {
   let dropsDamagedGarbage: Bool
   let shouldStop: () -> Bool
 
+  /// Copies the live records of the sources into a temporary file.
+  ///
   /// Throws `.damaged` if a segment has damage that is not dropped. Such a segment stays as
   /// evidence, and its valid records are still served.
   func copy(_ sources: [Segment]) throws(SegmentStoreError) -> (CompactedSegment, CompactionResult)
@@ -98,7 +102,7 @@ struct Compactor {
     while let item = try scanner.next(collectingPayload: true) {
       if shouldStop() { throw .closed }
       guard case .record(let header, let key, let payload, let offset) = item else {
-        // A read error may pass, and the bytes may be valid then.
+        // A read error may be temporary, and the bytes may be valid afterwards.
         if dropsDamagedGarbage, window.readError == nil,
           shared.withLock({ $0.keys(in: source, from: item.offset, to: scanner.offset).isEmpty })
         {
@@ -117,7 +121,8 @@ struct Compactor {
     }
   }
 
-  /// A hostile bucket can forge checksums, and so leave records out.
+  /// Throws unless all live records of the sources were copied. A hostile bucket can forge
+  /// checksums, and so leave records out.
   private func requireAllKeys(of sources: [Segment], in moves: [CompactedSegment.Move])
     throws(SegmentStoreError)
   {

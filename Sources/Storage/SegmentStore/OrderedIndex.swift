@@ -31,7 +31,7 @@ struct OrderedIndex<Value> {
     return found ? blocks[block][position].value : nil
   }
 
-  /// Returns the previous value.
+  /// Sets the value of a key, and returns the previous value.
   @discardableResult
   mutating func set(_ key: [UInt8], to value: Value) -> Value? {
     let (block, position, found) = locate(key)
@@ -66,7 +66,7 @@ struct OrderedIndex<Value> {
     return nil
   }
 
-  /// Returns the removed value.
+  /// Removes a key, and returns its value.
   @discardableResult
   mutating func remove(_ key: [UInt8]) -> Value? {
     let (block, position, found) = locate(key)

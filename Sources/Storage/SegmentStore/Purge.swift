@@ -1,12 +1,14 @@
 import Base
 
-/// The files in which a purge may have left deleted bytes, by name.
+/// The files and bucket objects in which a purge may have left deleted bytes.
 public struct PurgeResult: Sendable, Equatable {
-  /// Segments with a read error, a damaged header, or a damaged record that a key points to.
+  /// The names of the segment files that could not be purged: they have a read error, a damaged
+  /// header, or a damaged record that a key points to.
   public internal(set) var damagedFiles: [String] = []
-  /// Files in the folder that the store does not use.
+  /// The names of the files in the store's folder that the store does not use.
   public internal(set) var unknownFiles: [String] = []
-  /// Sentences about objects that the bucket keeps.
+  /// Messages for the operator about objects that stay in the bucket although they may contain
+  /// deleted bytes.
   public internal(set) var bucketRemarks: [String] = []
 }
 

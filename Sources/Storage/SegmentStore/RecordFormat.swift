@@ -42,9 +42,10 @@ enum RecordHeaderResult {
 struct RecordHeader: Equatable {
   static let sizeBytes = 32
   static let keyLimitBytes = 64
-  /// The limit of the format. The limit of a store may be lower.
+  /// The largest payload that the format allows. The limit of a store may be lower.
   static let payloadLimitBytes = 1 << 30
-  /// Sequence numbers stay far below an overflow, whatever a file contains.
+  /// The limit for sequence numbers, which keeps them far below an overflow, whatever a file
+  /// contains.
   static let sequenceLimit: UInt64 = 1 << 62
   static let magic: [UInt8] = Array("SFMR".utf8)
   static let version: UInt8 = 1

@@ -6,12 +6,12 @@ struct RecordReader: Sendable {
   let key: [UInt8]
   let location: RecordLocation
   let segment: Segment
-  /// Nil reads the whole payload and verifies its checksum.
+  /// The range of the payload to read. Nil reads the whole payload and verifies its checksum.
   var range: Range<Int>?
 
   private var headerBytes: Int { RecordHeader.sizeBytes + key.count }
 
-  /// It makes one request to a bucket.
+  /// Reads the payload or its range. If only the bucket has the segment, this takes one request.
   func read() throws(SegmentStoreError) -> [UInt8] {
     let isLocal = segment.file.isLocal
     if let range {

@@ -1,17 +1,21 @@
 import Base
 
 extension SegmentStore {
-  /// How much a reader should hold in memory at once.
+  /// The number of bytes of payloads that a reader should hold in memory at once.
   public static let pieceSizeBytes = 512 << 10
-  /// The same for a bucket, where each piece costs a request.
+  /// The size of a piece that is read from a bucket, where each piece costs a request.
   private static let remotePieceSizeBytes = 4 << 20
 
-  /// A record, or a range of its payload. A record has one checksum for its whole payload, so the
-  /// caller must verify a range.
+  /// A request to read the payload that is stored under a key: all of it if `range` is nil, or else
+  /// that range of bytes. The store's checksum covers only a whole payload, so the caller must
+  /// verify a range.
   public typealias Wanted = (key: [UInt8], range: Range<Int>?)
 
-  /// Returns the first payloads, with one change of threads or with parallel requests. Stops at
-  /// the first one that is missing or damaged, or that does not fit one piece with those before it.
+  /// Reads the payloads of several keys at once, and returns those of a prefix of `wanted`.
+  ///
+  /// It stops at the first payload that is missing or damaged, or that would bring the total above
+  /// ``pieceSizeBytes`` (4 MiB from a bucket). If all payloads are on the local disk, one job of a
+  /// reader thread reads them. Otherwise they are read in parallel.
   public func readFirst(of wanted: some Sequence<Wanted>) async -> [[UInt8]] {
     var (found, bytes) = ([RecordReader](), 0)
     for (key, range) in wanted {
@@ -46,8 +50,9 @@ extension SegmentStore {
     return payloads.prefix { $0 != nil }.compactMap { $0 }
   }
 
-  /// Returns the first piece of a range of a payload, or nil if the key or the range does not
-  /// exist. The caller must verify these bytes.
+  /// Reads a range of a key's payload without checking its checksum, so the caller must verify the
+  /// bytes. Returns at most the first ``pieceSizeBytes`` of the range (4 MiB from a bucket), or nil
+  /// if the key or the range does not exist.
   public func readUnverified(key: [UInt8], range: Range<Int>) async throws(SegmentStoreError)
     -> [UInt8]?
   {
@@ -58,12 +63,12 @@ extension SegmentStore {
       RecordReader(key: key, location: location, segment: segment, range: piece))
   }
 
-  /// Nil if the key does not exist.
+  /// Returns the size of a key's payload, or nil if the key does not exist.
   public func payloadSizeBytes(ofKey key: [UInt8]) -> Int? {
     shared.withLock { $0.index[key]?.location.payloadSizeBytes }
   }
 
-  /// Counts the damage that it finds.
+  /// Reads a record on a reader thread, and counts the damage that it finds.
   func read(_ reader: RecordReader) async throws(SegmentStoreError) -> [UInt8] {
     do throws(SegmentStoreError) {
       return try await jobs(for: reader.segment).run { () throws(SegmentStoreError) in

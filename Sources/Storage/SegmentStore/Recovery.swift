@@ -62,9 +62,9 @@ struct Recovery {
     let identifier: UInt64
     let file: SegmentFile
     let sizeBytes: UInt64
-    /// Nil if the header is damaged.
+    /// The segment's header; nil if it is damaged.
     let header: SegmentHeader?
-    /// Only the last segment has it.
+    /// The file opened for writing. Only the last segment has one.
     var writable: (any DiskFile)?
   }
 
@@ -201,7 +201,7 @@ struct Recovery {
       case .damaged: nil
       case .valid(let header): header
       }
-    // The record is of an older generation until a compacted segment is uploaded.
+    // The upload record is of an older generation until a compacted segment is uploaded.
     if upload?.header != header { upload = nil }
     return Candidate(
       identifier: identifier,
@@ -327,7 +327,7 @@ struct Recovery {
 }
 
 extension Recovery.Candidate {
-  /// A segment that only the bucket has.
+  /// Creates the candidate for a segment that only the bucket has.
   init(_ upload: UploadRecord, in files: SegmentFiles) {
     let identifier = upload.name.segment
     self.init(

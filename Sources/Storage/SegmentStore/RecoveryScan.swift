@@ -15,7 +15,7 @@ extension Recovery {
 
   /// What the scan of a segment found at its end.
   struct SegmentTail {
-    /// Everything before this offset was synchronized before something after it was written.
+    /// The offset before which everything was synchronized before something after it was written.
     var provenEnd = UInt64(SegmentHeader.sizeBytes)
     /// The end of the last valid record.
     var goodEnd = UInt64(SegmentHeader.sizeBytes)

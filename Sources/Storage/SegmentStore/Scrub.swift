@@ -1,25 +1,28 @@
 import Base
 
-/// Where a scrub continues. If the segment is compacted in between, the scrub starts it again.
+/// The position at which a scrub, which verifies all checksums of a store, continues. If the
+/// segment is compacted in between, the scrub starts it again.
 public struct ScrubPosition: Sendable, Equatable {
   public internal(set) var segmentIdentifier: UInt64
   public internal(set) var generation: UInt32 = 0
   public internal(set) var offsetBytes: UInt64 = 0
 
-  /// The first segment, whatever its identifier.
+  /// The position at the start of the store's first segment, whatever its identifier.
   public static let start = ScrubPosition(segmentIdentifier: 0)
 }
 
 /// Damage that a scrub found, and what it destroyed.
 public struct ScrubFinding: Sendable, Equatable {
   public let damage: SegmentDamage
-  /// The keys whose latest record is in the damaged range. Empty if only garbage is damaged.
+  /// The keys whose latest record is in the damaged range. The list is empty if only deleted or
+  /// replaced records are damaged.
   public let keys: [[UInt8]]
 }
 
-/// The result of one step of a scrub.
+/// The result of one step of a scrub, which verifies the checksums of a store.
 public struct ScrubStep: Sendable, Equatable {
-  /// Nil at the end.
+  /// The position at which the next step of the scrub continues, or nil if the scrub has reached
+  /// the end.
   public internal(set) var next: ScrubPosition?
   public internal(set) var sizeBytes: UInt64 = 0
   public internal(set) var records = 0

@@ -1,13 +1,16 @@
 import Base
 
-/// The progress of the scrub. Kept in the folder of the store, so that a restart continues it.
+/// The progress of a store's scrub, which verifies all its checksums. It is kept in the store's
+/// folder, so that a restart continues it.
 public struct ScrubProgress: Sendable, Equatable {
   public var position = ScrubPosition.start
-  /// The start of the current pass, in milliseconds since 1970; 0 before the first pass.
+  /// The start of the scrub's current pass over the store, in milliseconds since 1970; 0 before the
+  /// first pass.
   public var passStartedMilliseconds: UInt64 = 0
-  /// The start of the last complete pass; 0 if there was none.
+  /// The start of the scrub's last complete pass over the store, in milliseconds since 1970; 0 if
+  /// there was none.
   public var lastFullMilliseconds: UInt64 = 0
-  /// The bytes read in this pass.
+  /// The number of bytes that the scrub has read in its current pass.
   public var sizeBytes: UInt64 = 0
 
   public init() {}
@@ -22,7 +25,8 @@ public struct ScrubProgress: Sendable, Equatable {
         + littleEndian(lastFullMilliseconds) + littleEndian(sizeBytes))
   }
 
-  /// Returns nil if the bytes are not valid or of another version. The scrub then starts again.
+  /// Decodes saved progress. Returns nil if the bytes are not valid or of another version. The
+  /// scrub then starts again.
   init?(_ bytes: [UInt8]) {
     guard case .valid = FileBlock.decode(bytes, magic: Self.magic, fields: { () }) else {
       return nil

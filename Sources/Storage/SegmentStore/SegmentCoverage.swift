@@ -3,6 +3,8 @@
 struct SegmentCoverage {
   private let ranges: [Range<UInt64>]
 
+  /// Collects the ranges that the headers of segments cover.
+  ///
   /// - Parameters:
   ///   - segments: in the order of their identifiers. The header is nil if it is damaged.
   ///   - last: the segment that is written to. No other segment covers it.

@@ -3,7 +3,7 @@ import Base
 /// The bytes of a segment: a local file, an object in the bucket, or both.
 final class SegmentFile: ReadableFile {
   struct State {
-    /// Nil opens the file for each read.
+    /// The open local file. If it is nil, each read opens the file.
     var handle: (any DiskFile)?
     var isLocal: Bool
     var upload: UploadRecord?
@@ -18,9 +18,12 @@ final class SegmentFile: ReadableFile {
   private let identifier: UInt64
   private let files: SegmentFiles
   private let locked: Locked<State>
-  /// Held while the name is used, so that the file is not replaced or removed in between.
+  /// A lock that is held while the file's name is used, so that the file is not replaced or removed
+  /// in between.
   private let name = Monitor(())
 
+  /// Creates the access to a segment's bytes.
+  ///
   /// - Parameter handle: nil if only the bucket has the segment.
   init(
     _ identifier: UInt64, in files: SegmentFiles, handle: (any DiskFile)?,
@@ -34,7 +37,8 @@ final class SegmentFile: ReadableFile {
   var isLocal: Bool { state.isLocal }
   private var path: String { files.path(FileName.segment(identifier)) }
 
-  /// A lost object reads as an empty file. Other errors of the bucket are `isRemote`.
+  /// Reads from the local file, or else from the bucket. A lost object reads as an empty file.
+  /// Other errors of the bucket are `isRemote`.
   func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int
   {
     if let file = state.handle { return try file.read(into: buffer, at: offset) }
@@ -60,7 +64,8 @@ final class SegmentFile: ReadableFile {
   /// Frees the file descriptor of a rolled segment.
   func closeHandle() { locked.withLock { if !$0.isRetired { $0.handle = nil } } }
 
-  /// Call it before the name is replaced or removed. Reads that have begun can still end.
+  /// Keeps the file open, so that reads that have begun can still end. Call it before the file's
+  /// name is replaced or removed.
   func retire() throws(DiskError) {
     try name.withLock { _ throws(DiskError) in
       let handle = try localFile()
@@ -90,6 +95,7 @@ final class SegmentFile: ReadableFile {
     }
   }
 
-  /// A suspect segment is uploaded again if it is local.
+  /// Sets whether the object may be missing or damaged. A suspect segment is uploaded again if it
+  /// is local.
   func setSuspect(_ isSuspect: Bool) { locked.withLock { $0.isSuspect = isSuspect } }
 }

@@ -46,7 +46,7 @@ struct SegmentFiles: Sendable {
     return try disk.open(path, mode: .readOnly)
   }
 
-  /// Does nothing if the file does not exist.
+  /// Removes the temporary file of a segment, if it exists.
   func removeTemporarySegment(_ identifier: UInt64) throws(DiskError) {
     try removeIfPresent(temporarySegment(identifier))
   }
@@ -68,7 +68,7 @@ struct SegmentFiles: Sendable {
     try disk.synchronizeDirectory(directory)
   }
 
-  /// Does nothing if the file does not exist.
+  /// Removes the hint file of a segment, if it exists.
   func removeHint(_ identifier: UInt64) throws(DiskError) {
     try removeIfPresent(path(FileName.hint(identifier)))
   }
@@ -83,8 +83,8 @@ struct SegmentFiles: Sendable {
     }
   }
 
-  /// Does not wait for the directory: if a crash loses the file, the next start only has to read
-  /// the segment.
+  /// Writes a hint file without synchronizing the directory: if a crash loses the file, the next
+  /// start only has to read the segment.
   func writeHint(_ hint: HintFile) throws(DiskError) {
     try replace(FileName.hint(hint.segmentIdentifier), hint.encoded())
   }
@@ -132,7 +132,7 @@ struct SegmentFiles: Sendable {
     }
   }
 
-  /// Returns `.damaged` for a manifest that cannot be read, and nil if there is none.
+  /// Reads the manifest. Returns `.damaged` if it cannot be read, and nil if there is none.
   func readManifest() throws(SegmentStoreError) -> FileBlockResult<Manifest>? {
     let bytes: [UInt8]
     do throws(DiskError) {

@@ -36,7 +36,8 @@ enum FileBlock {
     return bytes + littleEndian(Checksum.crc32c(bytes))
   }
 
-  /// `fields` decodes the fields, and returns nil if no program writes such values.
+  /// Checks the magic, the checksum and the version of a block. `fields` decodes the fields, and
+  /// returns nil if no program writes such values.
   static func decode<Block>(
     _ bytes: [UInt8], magic: [UInt8], fields: () -> Block?
   ) -> FileBlockResult<Block> {
@@ -135,7 +136,8 @@ enum FileName {
   private static let segmentSuffix = ".segment"
   private static let hintSuffix = ".hint"
   private static let uploadSuffix = ".uploaded"
-  /// Identifiers stay far below an overflow, whatever files are in the folder.
+  /// The limit for segment identifiers, which keeps them far below an overflow, whatever files are
+  /// in the folder.
   static let segmentIdentifierLimit: UInt64 = 1 << 62
 
   static func segment(_ identifier: UInt64) -> String { digits(identifier) + segmentSuffix }

@@ -1,13 +1,13 @@
 import Base
 import Glibc
 
-/// Examines a store that no process has open. Changes nothing but hint files, and these only on
-/// request.
+/// Examines a segment store that no process has open. It changes no segment and no hint file.
 public final class SegmentInspector: Sendable {
   /// The summary of one segment file.
   public struct SegmentSummary: Sendable, Equatable {
+    /// The condition of a segment's hint file, which lists its records.
     public enum Hints: String, Sendable {
-      /// The segment that is written to has no hint file.
+      /// No hint file is expected, because the segment is still written to.
       case notDue = "not due"
       case good, missing, stale, damaged
     }
@@ -22,12 +22,12 @@ public final class SegmentInspector: Sendable {
     public internal(set) var damages: [SegmentDamage] = []
   }
 
-  /// One item of a segment, without its payload.
+  /// One record or damaged range of a segment, without its payload.
   public enum Item: Sendable, Equatable {
     case value(key: [UInt8], RecordLocation)
     case tombstone(key: [UInt8], RecordLocation)
     case commit(offsetBytes: UInt64, nextSequence: UInt64)
-    /// A hole that a recovery sealed.
+    /// A range of a torn write that a recovery has covered with a void record.
     case void(offsetBytes: UInt64, sizeBytes: UInt64)
     case damage(SegmentDamage)
   }
@@ -36,15 +36,15 @@ public final class SegmentInspector: Sendable {
   private let lock: any DiskLock
   private let store: StoreIdentifier
   private let segments: [Recovery.Candidate]
-  /// Damage that concerns the folder: the manifest or missing segments.
+  /// The damage that concerns the folder as a whole: a damaged manifest, or missing segments.
   public let damages: [SegmentDamage]
   /// The number of segments that only the bucket has. They are not read.
   public let segmentsInBucket: Int
 
   deinit { lock.release() }
 
-  /// Throws `.alreadyOpen` if a daemon has the store open, and `.identityLost` if the folder has no
-  /// store.
+  /// Locks a store's folder and reads the headers of its segments. Throws `.alreadyOpen` if a
+  /// daemon has the store open, and `.identityLost` if the folder has no store.
   public init(directory: String, disk: any Disk = Runtime.disk) throws(SegmentStoreError) {
     let files = SegmentFiles(disk: disk, directory: directory, bucket: nil)
     let names: [String]

@@ -15,10 +15,10 @@ public final class SegmentStore: Sendable {
   let shared: Monitor<StoreState>
   private let writer: SegmentWriter
   let readers: StoreJobs
-  /// Reads that wait for the bucket, so that local reads never do.
+  /// The queue of reads that wait for the bucket, so that local reads never do.
   let remoteReaders: StoreJobs
   let uploader: SegmentUploader?
-  /// Apart from the reads, which must never wait for a compaction.
+  /// The queue of compactions. It is apart from the reads, which must never wait for a compaction.
   let compactions: StoreJobs
   let files: SegmentFiles
   private let configuration: SegmentStoreConfiguration
@@ -93,10 +93,11 @@ public final class SegmentStore: Sendable {
     return try result.get()
   }
 
-  /// As ``append(key:payload:)``, for callers outside of tasks.
+  /// Stores a payload under a key of 1 to 64 bytes, and calls `completion` when it is on stable
+  /// storage. It is for callers outside of tasks.
   ///
-  /// Calls `completion` in the writer, which it must not block, or at once if the write is
-  /// refused. Writes become durable in the order of the calls.
+  /// Calls `completion` in the writer, which it must not block, or at once if the write is refused.
+  /// Writes become durable in the order of the calls.
   public func append(
     key: [UInt8], payload: [UInt8],
     completion: @escaping @Sendable (Result<RecordLocation, SegmentStoreError>) -> Void
@@ -107,7 +108,8 @@ public final class SegmentStore: Sendable {
     } catch { completion(.failure(error)) }
   }
 
-  /// As ``append(key:payload:)``, but blocks the calling thread.
+  /// Stores a payload under a key of 1 to 64 bytes, and blocks the calling thread until it is on
+  /// stable storage.
   public func appendBlocking(
     key: [UInt8], payload: [UInt8]
   ) throws(SegmentStoreError) -> RecordLocation {
@@ -117,7 +119,7 @@ public final class SegmentStore: Sendable {
     return try outcome.wait { $0 }.get()
   }
 
-  /// Performs the queued writes on the calling thread.
+  /// Performs the store's queued writes on the calling thread.
   ///
   /// For simulations, whose stores have no threads (``SegmentStoreConfiguration/isStepped``).
   public func performWaitingWrites() {
@@ -161,8 +163,8 @@ public final class SegmentStore: Sendable {
     submit([PendingWrite(action: .roll, completion: .rolled(completion))])
   }
 
-  /// Removes the oldest rolled segments whose records all have sequence numbers up to the given
-  /// one.
+  /// Removes the oldest completed (rolled) segments whose records all have sequence numbers up to
+  /// the given one.
   ///
   /// Their keys go with them unless a later segment has a newer record. The segment that is written
   /// to always stays. Calls `completion` in the writer with the number of removed segments.
@@ -199,16 +201,17 @@ public final class SegmentStore: Sendable {
     return (location, segment)
   }
 
-  /// Passes every value and tombstone with a sequence number from `first` on to `body`, in order of
-  /// these numbers, until `body` returns false.
+  /// Passes every stored value and every deletion (tombstone) with a sequence number from `first`
+  /// on to `body`, in the order of writing, until `body` returns false.
   ///
   /// Includes replaced records, and everything that was acknowledged before the call. Holds one
   /// record in memory at a time. Blocks the calling thread.
   ///
   /// Throws `.damaged` at the first damage that may concern these numbers, after `body` has
-  /// received all records before it. To continue after the damage, call again with a later
-  /// `first`. Sealed holes and missing segments appear as gaps in the sequence numbers; the
-  /// recovery report lists them.
+  /// received all records before it. To continue after the damage, call again with a later `first`.
+  /// Missing segments, and torn writes that an earlier start has marked as void, appear as gaps in
+  /// the sequence numbers; the ``RecoveryReport`` lists the missing segments, and has the size of
+  /// the void writes.
   public func forEachRecordBlocking(
     fromSequence first: UInt64 = 0, _ body: (SegmentRecord) -> Bool
   ) throws(SegmentStoreError) {
@@ -233,7 +236,7 @@ public final class SegmentStore: Sendable {
     }
     if case .readOnly(let reason) = status { throw .readOnly(reason) }
     return try await compactions.run { [self] () throws(SegmentStoreError) in
-      // The new file would only lengthen the backlog.
+      // While uploads are behind, a compacted file would only lengthen their backlog.
       if uploader?.isCaughtUp == false { return nil }
       let limit = configuration.maximumSegmentSizeBytes
       // In a bucket, each merge costs a download and an upload.
@@ -286,7 +289,8 @@ public final class SegmentStore: Sendable {
     }
   }
 
-  /// Returns the saved progress of the scrub, or a new one if none was saved.
+  /// Returns the saved progress of the scrub, or that of a scrub that has not begun if none was
+  /// saved.
   public func scrubProgress() async throws(SegmentStoreError) -> ScrubProgress {
     let files = files
     return try await readers.run { () throws(SegmentStoreError) in
@@ -306,11 +310,12 @@ public final class SegmentStore: Sendable {
     }
   }
 
-  /// Returns the note that is kept beside the segments, or nil if it does not exist or is damaged.
-  /// Blocks.
+  /// Returns the bytes that a caller has saved beside the segments with ``save(note:)``, or nil if
+  /// there are none or they are damaged. Blocks.
   public func note() -> [UInt8]? { files.readNote() }
 
-  /// Replaces the note and returns when it is durable. Call it from one task at a time.
+  /// Saves up to 64 KiB of the caller's own bytes beside the segments, in place of the previous
+  /// note. Returns when they are durable. Call it from one task at a time.
   public func save(note: [UInt8]) async throws(SegmentStoreError) {
     precondition(note.count <= SegmentFiles.maximumNoteBytes, "a note of \(note.count) bytes")
     let files = files
@@ -319,10 +324,11 @@ public final class SegmentStore: Sendable {
     }
   }
 
-  /// Whether the key has a record. The record may be damaged.
+  /// Whether the store has a payload under this key. The payload may be damaged.
   public func contains(key: [UInt8]) -> Bool { shared.withLock { $0.index[key] != nil } }
 
-  /// The size of the key's record with its header; 0 if there is none.
+  /// Returns the bytes that a key takes in its segment file (header, key and payload), or 0 if the
+  /// key does not exist.
   public func sizeBytes(ofKey key: [UInt8]) -> UInt64 {
     shared.withLock { $0.index[key]?.recordSizeBytes ?? 0 }
   }
@@ -358,7 +364,7 @@ public final class SegmentStore: Sendable {
     let others = [compactions, remoteReaders] + (uploader.map { [$0.jobs] } ?? [])
     for jobs in others + [readers] { jobs.close() }
     uploader?.interrupt()
-    // They must end before the writer does, because the writer unlocks the folder.
+    // These jobs must end before the writer does, because the writer unlocks the folder.
     for jobs in others { await jobs.waitForEnd() }
     await withCheckedContinuation { continuation in
       let isWaiting = writer.queue.withLock { $0.waitForEnd(continuation) }

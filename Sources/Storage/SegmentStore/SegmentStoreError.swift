@@ -16,7 +16,7 @@ public enum ReadOnlyReason: Sendable, Equatable, CustomStringConvertible {
   /// Parts of the last segment are unreadable, so that nobody knows where its records end.
   case unreadableTail(segmentIdentifier: UInt64)
 
-  /// The error of the disk, if there was one.
+  /// The disk error that has made the store read-only, if there was one.
   public var diskError: DiskError? {
     switch self {
     case .writeFailed(let error), .synchronizationFailed(let error), .recoveryFailed(let error):
@@ -36,25 +36,29 @@ public enum ReadOnlyReason: Sendable, Equatable, CustomStringConvertible {
   }
 }
 
+/// Whether a segment store accepts writes.
 public enum SegmentStoreStatus: Sendable, Equatable {
   case readWrite
   case readOnly(ReadOnlyReason)
 }
 
-/// Bytes or files that differ from what was acknowledged.
+/// A damaged range or file of a segment store: bytes or files that differ from what was
+/// acknowledged.
 public struct SegmentDamage: Sendable, Equatable, CustomStringConvertible {
+  /// The kind of damage in a segment store.
   public enum Kind: Sendable, Equatable {
     /// The manifest was missing or damaged. It was written again, from the segments' headers.
     case manifest
     /// A segment's header is damaged. Its records are still verified and served.
     case segmentHeader
-    /// A segment's hint file is damaged. The next start reads the segment instead.
+    /// A segment's hint file, which lists its records, is damaged. The next start reads the segment
+    /// instead.
     case hints
     /// A file with a segment's name belongs to another store or another place. It is left alone.
     case foreignSegment
     /// Segment files are missing, up to the given identifier.
     case missingSegments(through: UInt64)
-    /// Bytes without a valid record header.
+    /// A range of the segment has no valid record header.
     case unparseable
     /// The record's header is valid and its payload is not.
     case payload
@@ -64,8 +68,8 @@ public struct SegmentDamage: Sendable, Equatable, CustomStringConvertible {
     case sequenceGap
     /// A valid record has a sequence number that an earlier record has. It is not served.
     case sequenceRepeated
-    /// A hole in the last batch before a crash, with valid records of the same batch after it. The
-    /// hole was sealed.
+    /// The last batch of writes before a crash has a damaged range, with valid records of the same
+    /// batch after it. The recovery has covered that range with a void record.
     ///
     /// Such a batch was most likely never acknowledged (`docs/formats/segment.md`, "Batches").
     case unprovenBatch
@@ -79,9 +83,10 @@ public struct SegmentDamage: Sendable, Equatable, CustomStringConvertible {
   public let segmentIdentifier: UInt64
   public internal(set) var offsetBytes: UInt64 = 0
   public internal(set) var sizeBytes: UInt64 = 0
-  /// The record's key, if its header was readable.
+  /// The key of the damaged record, if its header was readable.
   public internal(set) var key: [UInt8]?
-  /// The sequence numbers of the values and tombstones that this damage destroyed, if known.
+  /// The sequence numbers of the writes and deletions that this damage destroyed, if known. The
+  /// store numbers all of them in the order of writing.
   public internal(set) var missingSequences: ClosedRange<UInt64>?
 
   public var description: String {
@@ -92,13 +97,13 @@ public struct SegmentDamage: Sendable, Equatable, CustomStringConvertible {
   }
 }
 
-/// Why a call to the store failed.
+/// Why a call to a segment store failed.
 public enum SegmentStoreError: Error, Sendable, Equatable, CustomStringConvertible {
   /// This process or another one has the store open.
   case alreadyOpen(directory: String)
   case disk(DiskError)
   case invalidConfiguration(String)
-  /// Keys have 1 to 64 bytes.
+  /// The key has this size, which is not 1 to 64 bytes.
   case invalidKeySize(Int)
   case payloadTooLarge(sizeBytes: Int, limitBytes: Int)
   /// A later version of this program wrote the file: the checksum is right and the version unknown.
@@ -111,9 +116,9 @@ public enum SegmentStoreError: Error, Sendable, Equatable, CustomStringConvertib
   /// The store was closed. Nothing of this call was done.
   case closed
   case damaged(SegmentDamage)
-  /// The bucket fails. That is no damage.
+  /// A request to the store's bucket has failed. This does not mean that data is damaged.
   case bucket(String)
-  /// The bucket is not this folder's.
+  /// The bucket belongs to another store, or to a newer copy of this store's folder.
   case foreignBucket(String)
 
   init(_ error: DiskError) { self = error.isRemote ? .bucket(error.description) : .disk(error) }

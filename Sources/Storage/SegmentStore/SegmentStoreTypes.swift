@@ -1,33 +1,34 @@
 import Base
 
-/// The limits and options of a store. Every default works.
+/// The limits and options of a segment store. The defaults are usable as they are.
 public struct SegmentStoreConfiguration: Sendable {
-  /// The size at which a segment is rolled: its next record would exceed it (4 KiB to 2 GiB). A
-  /// single larger record gets a segment of its own.
+  /// The size limit of a segment file (4 KiB to 2 GiB). The store starts a new segment if the next
+  /// record would exceed it. A single larger record gets a segment of its own.
   public var maximumSegmentSizeBytes = 256 << 20
   /// The largest accepted payload (0 to 1 GiB).
   public var maximumPayloadSizeBytes = 256 << 20
-  /// The size of a batch, which is synchronized once. A batch has at least one record, even if that
-  /// is larger.
+  /// The size limit of a batch of writes, which is flushed to the disk once. A batch has at least
+  /// one record, even if that is larger.
   public var maximumBatchSizeBytes = 16 << 20
-  /// The number and payload bytes of writes that are accepted and not answered yet. Beyond either
-  /// limit, a write fails at once with `.overloaded`. A single write is always accepted if none is
-  /// waiting.
+  /// The most writes that may be accepted and not answered yet; `maximumWaitingWriteBytes` limits
+  /// their payloads. Beyond either limit, a write fails at once with `.overloaded`. A single write
+  /// is always accepted if none is waiting.
   public var maximumWaitingWrites = 4096
   public var maximumWaitingWriteBytes = 512 << 20
-  /// Reads and verifies every record at the start, and ignores the hint files. Otherwise a read or
-  /// a scrub finds damage in rolled segments.
+  /// Whether opening the store reads and verifies every record, and ignores the hint files.
+  /// Otherwise damage in older segments is found by a read or a scrub.
   public var verifiesAtOpen = false
-  /// The number of threads for blocking reads, and of reads that may wait for them. Further reads
-  /// fail with `.overloaded`.
+  /// The number of threads for blocking reads. If `maximumWaitingReads` reads wait for them,
+  /// further reads fail with `.overloaded`.
   public var readerThreads = 2
   public var maximumWaitingReads = 4096
-  /// The newest segments keep their files open. The others are opened for each read.
+  /// The number of newest segments whose files stay open. The others are opened for each read.
   public var maximumOpenSegments = 1024
-  /// Nil keeps all segments on the disk.
+  /// The bucket to which the store moves its full segments, or nil to keep all segments on the
+  /// disk.
   public var bucket: BucketOptions?
-  /// Runs without threads, for simulations on a single thread. Writes wait for
-  /// ``SegmentStore/performWaitingWrites()``, and only blocking calls can read.
+  /// Whether the store runs without threads, for simulations on a single thread. Writes then wait
+  /// for ``SegmentStore/performWaitingWrites()``, and only blocking calls can read.
   public var isStepped = false
   /// Makes the 16 random bytes that identify a new store. Called once, at creation.
   public var makeStoreIdentifier: @Sendable () -> [UInt8] = {
@@ -56,7 +57,8 @@ public struct SegmentStoreConfiguration: Sendable {
   }
 }
 
-/// The location of a record. It changes only when its segment is compacted or removed.
+/// The location of a stored key and its payload in a segment file. It changes only when that
+/// segment is compacted or removed.
 public struct RecordLocation: Sendable, Equatable {
   public let segmentIdentifier: UInt64
   /// The offset of the record's first header byte from the start of the segment file.
@@ -65,7 +67,8 @@ public struct RecordLocation: Sendable, Equatable {
   public let sequence: UInt64
 }
 
-/// A record as `forEachRecordBlocking` returns it. A tombstone has no payload.
+/// A record of a segment store, as `forEachRecordBlocking` returns it. The record of a deletion (a
+/// tombstone) has no payload.
 public struct SegmentRecord: Sendable, Equatable {
   public let key: [UInt8]
   public let payload: [UInt8]?
@@ -79,39 +82,48 @@ public struct RecoveryReport: Sendable, Equatable {
   public struct TailCut: Sendable, Equatable {
     public let offsetBytes: UInt64
     public let sizeBytes: UInt64
-    /// The keys of records in it whose headers were readable.
+    /// The keys of the writes in the incomplete end of the last segment, which the store cut off
+    /// when it was opened. Keys whose headers were unreadable are missing.
     public let keys: [[UInt8]]
   }
 
-  /// The folder held no store, and a new one was created.
+  /// Whether the folder held no store, so that a new one was created.
   public var createdStore = false
-  /// The folder was empty, and now knows this many segments of its bucket.
+  /// The number of segments that were found in the bucket when an empty folder was rebuilt from it.
   public var rebuiltSegments = 0
   public var segments = 0
-  /// The number of value records, including replaced ones.
+  /// The number of writes of a payload that opening the store found in its segments, including
+  /// replaced ones. Deletions do not count.
   public var valueRecords = 0
   public var tombstones = 0
   public var tailCut: TailCut?
   public var damages: [SegmentDamage] = []
-  /// Bytes of holes that earlier recoveries reported and sealed, in the segments that were read.
+  /// The size of the incomplete (torn) writes that earlier starts of the store reported and marked
+  /// as void, so that readers skip them. Only the segments that were read at this start count.
   public var sealedSizeBytes: UInt64 = 0
-  /// Files that an interrupted creation, compaction or removal left behind. They were removed.
+  /// The names of the files that the recovery removed, because an interrupted creation, compaction
+  /// or removal had left them behind.
   public var removedFiles: [String] = []
-  /// Segments that were not read, because their hint files list their records.
+  /// The number of segments that opening the store did not read, because each has a hint file that
+  /// lists its contents.
   public var hintedSegments = 0
-  /// Segments whose hint files were damaged. The segments were read instead.
+  /// The identifiers of the segments whose hint files, which list their records, were damaged. The
+  /// segments were read instead.
   public var damagedHints: [UInt64] = []
-  /// Segments that got a new hint file.
+  /// The identifiers of the segments for which the recovery wrote a new hint file, which lists
+  /// their records.
   public var rebuiltHints: [UInt64] = []
-  /// The last error while hint files were written. The next start reads these segments again.
+  /// The last error that kept the recovery from writing a segment's hint file. The next start reads
+  /// such a segment again.
   public var hintError: DiskError?
-  /// Files that do not belong to the store. They are left alone.
+  /// The names of the files in the folder that do not belong to the store. They are left alone.
   public var unknownFiles: [String] = []
-  /// The sequence number of the next record.
+  /// The sequence number that the store's next write or deletion gets. The store numbers all of
+  /// them in the order of writing.
   public var nextSequence: UInt64 = 1
 }
 
-/// Counters of an open store.
+/// The counters and sizes of an open segment store.
 public struct SegmentStoreStatistics: Sendable, Equatable {
   public var segments = 0
   public var keys = 0
@@ -121,14 +133,15 @@ public struct SegmentStoreStatistics: Sendable, Equatable {
   /// reclaim the rest.
   public var liveSizeBytes: UInt64 = 0
   public var nextSequence: UInt64 = 1
-  /// Writes that are accepted and not answered yet.
+  /// The number of writes that are accepted and not answered yet.
   public var waitingWrites = 0
-  /// Batches since the store was opened, each with one synchronization, and the records written by
-  /// them.
+  /// The number of write batches since the store was opened, each with one flush. `recordsWritten`
+  /// counts their records.
   public var batches: UInt64 = 0
   public var recordsWritten: UInt64 = 0
-  /// Reads since the store was opened that found a damaged record.
+  /// The number of reads since the store was opened that found a damaged record.
   public var damagedReads: UInt64 = 0
-  /// Hint files since the store was opened that could not be written.
+  /// The number of hint files, which list a segment's records, that could not be written since the
+  /// store was opened.
   public var hintFailures: UInt64 = 0
 }

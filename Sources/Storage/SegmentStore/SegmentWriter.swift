@@ -278,7 +278,7 @@ final class SegmentWriter: @unchecked Sendable {
     let segment = Segment(
       identifier: identifier, file: SegmentFile(identifier, in: files, handle: file),
       binding: binding, header: header, sizeBytes: size, nextSequence: nextSequence)
-    // The hints go first, because an upload takes them along.
+    // The hints are written first, because an upload includes them.
     writeHints(of: rolled)
     shared.withLock { state in
       state.segments.append(segment)

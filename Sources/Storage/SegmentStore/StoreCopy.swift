@@ -1,11 +1,13 @@
 import Base
 
-/// Reads a store from its folder or its bucket. It takes no lock and writes nothing, so the store
-/// may be in use, or on a read-only medium. All calls block.
+/// Reads a segment store from its folder or its bucket. It takes no lock and writes nothing, so the
+/// store may be in use, or on a read-only medium. All calls block.
 public final class StoreCopy: Sendable {
-  /// A slave has its second store below the first, under this name.
+  /// The name of the subfolder in which a slave keeps its second segment store, the one for the
+  /// journal.
   public static let journalFolder = "journal"
 
+  /// The folder or bucket from which a segment store is read.
   public enum Origin: Sendable {
     case folder(String)
     case bucket(any Bucket)
@@ -27,33 +29,35 @@ public final class StoreCopy: Sendable {
     fileprivate let hints: String
   }
 
-  /// A value or a tombstone.
+  /// A record in a segment file: a value, or a tombstone that deletes its key.
   public struct Record: Sendable {
     public let key: [UInt8]
     public let sequence: UInt64
-    /// Its place in the file; nil for a tombstone.
+    /// The byte range of the record's payload in the segment file; nil for a tombstone.
     public let payload: Range<UInt64>?
   }
 
+  /// A damaged range of bytes in a file of a store.
   public struct Damage: Sendable {
     public let file: String
     public let bytes: Range<UInt64>
   }
 
   public let origin: Origin
-  /// In the order of their identifiers.
+  /// The store's segment files, in the order of their identifiers.
   public let files: [File]
-  /// The number of segments that a folder has moved to its bucket.
+  /// The number of segments that the store has moved from its folder to its bucket, so that this
+  /// copy cannot read them. It is 0 if the copy reads the bucket.
   public let evictedSegments: Int
   /// Whether segments before the last one are missing.
   public let hasGaps: Bool
   private let store: StoreIdentifier
   private let readBytes: Locked<UInt64>
 
-  /// Copies of one store have the same identity.
+  /// The 16 random bytes that identify the store. All copies of one store have the same identity.
   public var identity: [UInt8] { store.bytes }
 
-  /// Returns nil if there is no store.
+  /// Opens a store for reading, and lists its segment files. Returns nil if there is no store.
   ///
   /// - Parameter readBytes: counts all that this copy reads.
   public init?(_ origin: Origin, counting readBytes: Locked<UInt64>) throws {
@@ -116,7 +120,7 @@ public final class StoreCopy: Sendable {
     return if case .valid(let header) = SegmentHeader.decode(bytes) { header } else { nil }
   }
 
-  /// Whether a running slave has compacted or evicted the file since.
+  /// Whether a running slave has compacted or removed the segment file since this copy was opened.
   public func hasReplaced(_ file: File) -> Bool {
     if let header = Self.header(of: CountedFile(file.name, in: origin, readBytes)) {
       return header != file.header
@@ -128,13 +132,14 @@ public final class StoreCopy: Sendable {
     }
   }
 
-  /// The caller must verify the bytes. Returns fewer at the end of the file.
+  /// Reads a range of a segment file without checking checksums, so the caller must verify the
+  /// bytes. Returns fewer at the end of the file.
   public func read(_ range: Range<UInt64>, of file: File) throws -> [UInt8] {
     try CountedFile(file.name, in: origin, readBytes).read(at: range.lowerBound, count: range.count)
   }
 
-  /// Lists the records of a file, also those with a damaged payload. Reads only its hints or
-  /// its headers, if it can.
+  /// Lists the writes and deletions in a segment file, also those with a damaged payload. If it
+  /// can, it reads only their headers, or only the hint file, which has this list.
   public func records(of file: File) throws -> [Record] {
     var records: [Record] = []
     func add(_ kind: RecordKind, _ key: [UInt8], _ sequence: UInt64, at offset: UInt64, count: Int)
@@ -176,7 +181,8 @@ public final class StoreCopy: Sendable {
     return records
   }
 
-  /// Reads all bytes of a file and its hints, and verifies their checksums.
+  /// Reads all bytes of a segment file and of its hint file, and returns the ranges whose checksums
+  /// are wrong.
   public func damage(in file: File) throws -> [Damage] {
     var found: [Damage] = []
     if file.header == nil {
@@ -200,7 +206,8 @@ public final class StoreCopy: Sendable {
     return found
   }
 
-  /// Returns nil unless a whole record begins here.
+  /// Returns the header and the key of the record at an offset, or nil unless a whole record begins
+  /// there.
   private func recordHeader(at offset: UInt64, of file: File) -> (RecordHeader, key: [UInt8])? {
     let longest = UInt64(RecordHeader.sizeBytes + RecordHeader.keyLimitBytes)
     guard offset < file.sizeBytes, let bytes = try? read(offset..<offset + longest, of: file) else {
@@ -226,7 +233,7 @@ public final class StoreCopy: Sendable {
       path: "\(origin.name)/\(file.name)", offset: offset)
   }
 
-  /// Returns nil if there is no such file.
+  /// Reads the hint file of a segment. Returns nil if there is no such file.
   private func hints(of file: File) throws -> (hint: HintFile?, isDamaged: Bool, sizeBytes: Int)? {
     let limit = HintBuilder.limitBytes + 1024
     let bytes: [UInt8]

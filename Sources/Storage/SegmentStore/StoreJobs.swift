@@ -13,6 +13,8 @@ final class StoreJobs: Sendable {
   private let limit: Int
   private let state = Locked(State())
 
+  /// Creates a queue of jobs.
+  ///
   /// - Parameter width: how many jobs run at once.
   init(width: Int, maximumWaiting: Int) {
     queue = BlockingQueue(width: width)

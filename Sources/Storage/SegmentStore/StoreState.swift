@@ -5,7 +5,7 @@ struct Segment {
   let identifier: UInt64
   let file: SegmentFile
   let binding: RecordBinding
-  /// Nil if the header is damaged.
+  /// The segment's header; nil if it is damaged.
   let header: SegmentHeader?
   /// The synchronized bytes, perhaps with a commit record after them.
   var sizeBytes: UInt64

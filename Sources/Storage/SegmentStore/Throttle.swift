@@ -8,6 +8,8 @@ final class Throttle {
   private var owedNanoseconds: UInt64 = 0
   private var since: UInt64
 
+  /// Creates a limit for the rate of bytes.
+  ///
   /// - Parameter bytesPerSecond: 0 for no limit.
   init(bytesPerSecond: Int, clock: any Clock = Runtime.clock) {
     self.bytesPerSecond = bytesPerSecond

@@ -3,7 +3,7 @@ import Base
 /// The records of one batch: their sequence numbers, offsets and outcomes.
 struct Batch {
   enum Outcome {
-    /// `recordSizeBytes` is nil for a tombstone.
+    /// A record was written. `recordSizeBytes` is nil for a tombstone.
     case written(key: [UInt8], RecordLocation, recordSizeBytes: UInt64?)
     case nothingToDelete
   }
@@ -16,6 +16,8 @@ struct Batch {
   /// Whether the keys that this batch has written so far exist.
   private(set) var existence: [[UInt8]: Bool] = [:]
 
+  /// Creates an empty batch that begins at `offset`.
+  ///
   /// - Parameter synchronizedEnd: everything before it is on stable storage. Only a commit record
   ///   may lie between it and `offset`.
   init(offset: UInt64, synchronizedEnd: UInt64, firstSequence: UInt64) {

@@ -57,7 +57,7 @@ final class ReplacementOutcome: Sendable {
     result.withLockSignalling { $0 = outcome }
   }
 
-  /// Returns false if a source was removed in the meantime.
+  /// Blocks until the writer has answered. Returns false if a source was removed in the meantime.
   func wait() throws(SegmentStoreError) -> Bool { try result.wait { $0 }.get() }
 }
 
@@ -85,7 +85,8 @@ struct PendingWrite: Sendable {
     if case .append(_, let payload, _) = action { payload.count } else { 0 }
   }
 
-  /// For a delete this is an upper bound: if the key does not exist, no tombstone is written.
+  /// The size of the record to write. For a delete this is an upper bound: if the key does not
+  /// exist, no tombstone is written.
   var recordSizeBytes: UInt64 {
     switch action {
     case .append(let key, let payload, _):
@@ -135,6 +136,8 @@ struct WriteQueue {
     return nil
   }
 
+  /// Returns what the writer must do next.
+  ///
   /// - Parameter hasBacklog: whether the writer has writes left that it took earlier.
   mutating func next(hasBacklog: Bool) -> Step {
     if hasBacklog || !incoming.isEmpty { return .write(exchange(&incoming, with: [])) }

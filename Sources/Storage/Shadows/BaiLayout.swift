@@ -3,12 +3,13 @@ struct BaiLayout {
   /// The bits of the keyed blocks' projections that r - 1 shares must not determine.
   private static let keyedEntropyBits = 256
 
-  /// m
+  /// The order m of a block, which has m x m words of 16 bits.
   let order: Int
   let threshold: Int
   /// The number of blocks with bytes of the stripe.
   let filledBlockCount: Int
-  /// Includes the random blocks that a short stripe gets, so that the key has enough entropy.
+  /// The number of all blocks, including the random ones that a short stripe gets, so that the key
+  /// has enough entropy.
   let blockCount: Int
 
   init(order: Int, stripeByteCount: Int, threshold: Int) {

@@ -13,11 +13,13 @@ import COpenSSL
 ///
 /// Shares are counted from 1. Callers have checked r, the indices and all lengths.
 public struct BaiScheme: Sendable {
-  /// Half the order of a small block. Bai's condition m > 2 (r - 1) - 1 and the limit of the
-  /// leakage both require it.
+  /// The largest threshold r that the scheme supports: 8, half the order m = 16 of its smaller
+  /// matrices. Bai's condition m > 2 (r - 1) - 1 requires this bound, and so does the limit on what
+  /// fewer than r shares reveal.
   public static let maximumThreshold = Int(FIELD65537_MAXIMUM_RANK)
 
-  /// Longer stripes have m = 64. Shorter ones have m = 16, because they would be mostly padding.
+  /// The length of the longest stripe whose blocks have m = 16. Longer stripes have m = 64; shorter
+  /// ones would be mostly padding with it.
   private var largestWithSmallBlocks = 32 << 10
   private var makeSource: @Sendable (any Entropy) -> any MatrixByteSource = {
     CounterModeBytes(entropy: $0)
@@ -25,7 +27,8 @@ public struct BaiScheme: Sendable {
 
   public init() {}
 
-  /// For test vectors.
+  /// Creates a scheme for test vectors. It cuts every stripe into matrices of the given order (16
+  /// or 64), and takes its random bytes from `source`.
   package init(order: Int, source: some MatrixByteSource) {
     (largestWithSmallBlocks, makeSource) = (order == 16 ? .max : -1, { _ in source })
   }
@@ -41,6 +44,8 @@ public struct BaiScheme: Sendable {
     return layout.vectorByteCount + layout.shardByteCount
   }
 
+  /// Splits one stripe into shares with the indices 1, 2 and so on, any `threshold` of which
+  /// restore it. Each share needs room for ``shareByteCount(stripeByteCount:threshold:)`` bytes.
   public func split(
     _ stripe: UnsafeRawBufferPointer, of objectID: ObjectID, threshold: Int,
     into shares: [UnsafeMutablePointer<UInt8>], entropy: any Entropy
@@ -71,7 +76,8 @@ public struct BaiScheme: Sendable {
       work.remainder, threshold: threshold, over: shares.map { $0 + layout.vectorByteCount })
   }
 
-  /// Restores the stripe from r shares. Returns false if no split can have made them.
+  /// Restores a stripe from r shares with these indices. Returns false if the shares are
+  /// inconsistent, so that no split can have made them.
   public func join(
     _ shares: [UnsafePointer<UInt8>], indices: [Int], of objectID: ObjectID,
     into stripe: UnsafeMutableRawBufferPointer
@@ -97,7 +103,8 @@ public struct BaiScheme: Sendable {
     return true
   }
 
-  /// Restores another share from r shares. Returns false if no split can have made them.
+  /// Restores the share with the index `lost` from r other shares. Returns false if those are
+  /// inconsistent, so that no split can have made them.
   ///
   /// Interpolates the lost vectors, which are values of one polynomial in the index.
   public func repair(
@@ -127,7 +134,8 @@ extension BaiScheme {
     }
   }
 
-  /// Takes the number of shares as r. Nil if they do not fit that.
+  /// Restores a stripe from shares in arrays, and takes their number as the threshold r. Returns
+  /// nil if the shares do not fit that threshold.
   package func stripe(
     from shares: [(index: Int, bytes: [UInt8])], byteCount: Int, objectID: ObjectID
   ) -> [UInt8]? {
@@ -146,7 +154,7 @@ extension BaiScheme {
 /// or has become the stripe again.
 private final class BaiWorkspace {
   let block = UnsafeMutablePointer<field65537_block>.allocate(capacity: 1)
-  /// All r data shards.
+  /// The memory of all r data shards.
   let remainder: UnsafeMutableRawBufferPointer
   private let layout: BaiLayout
   private var hasher = SHA256Hasher()

@@ -3,9 +3,9 @@ import Base
 /// Why an encrypted threshold could not be opened.
 public enum EncryptedThresholdError: Error, Equatable, Sendable, CustomStringConvertible {
   case wrongLength(byteCount: Int)
-  /// The key, image or epoch is wrong, or the bytes were altered.
+  /// The key, the object or the epoch is wrong, or the bytes were altered.
   case notAuthentic(keyVersion: UInt32)
-  /// The key is right, but the plain text does not have this format.
+  /// The key is right, but the decrypted text does not have the format of a threshold.
   case unknownForm
 
   public var description: String {
@@ -20,23 +20,25 @@ public enum EncryptedThresholdError: Error, Equatable, Sendable, CustomStringCon
   }
 }
 
-/// An image's threshold r and the key of its shadows' MACs, encrypted with AES-256-GCM under K_rEK.
-/// It is part of the placement record (`docs/formats/encrypted-threshold.md`).
+/// An object's threshold r and the key of its shadows' MACs, encrypted with AES-256-GCM under the
+/// threshold key K_rEK. It is part of the placement record (`docs/formats/encrypted-threshold.md`).
 ///
-/// The plain text always has 48 bytes: r, fifteen zeros, the key. The seal covers the image and the
-/// epoch, so that the threshold of one record does not open in another.
+/// The plain text always has 48 bytes: r, fifteen zeros, the key. The seal covers the object's id
+/// and the epoch, so that the threshold of one record does not open in another.
 public struct EncryptedThreshold: Equatable, Sendable {
-  /// Key version, nonce, cipher text and MAC.
+  /// The size of an encrypted threshold: key version, nonce, cipher text and MAC.
   public static let byteCount = 4 + AES256GCM.nonceBytes + plainByteCount + AES256GCM.macBytes
   private static let thresholdByteCount = 16
   private static let plainByteCount = thresholdByteCount + ShadowCodec.macKeyBytes
 
-  /// The version of K_rEK that opens it.
+  /// The version of the threshold key (K_rEK) under which the object's threshold r is encrypted.
   public let keyVersion: UInt32
   private let nonce: [UInt8]
   private let sealed: [UInt8]
 
-  /// Seals `threshold`, 2 to 255, and the key of the MACs with a new random nonce.
+  /// Encrypts an object's threshold r (2 to 255) and the key of its shadows' MACs under `key`, with
+  /// a new random nonce. The result opens only with the same `objectID` and `epoch`, the number of
+  /// the attempt to upload the object.
   public init(
     threshold: Int, macKey: SecretBytes, key: SecretBytes, keyVersion: UInt32, objectID: ObjectID,
     epoch: UInt32, entropy: some Entropy
@@ -58,7 +60,7 @@ public struct EncryptedThreshold: Equatable, Sendable {
     }
   }
 
-  /// Reads the format of ``bytes``.
+  /// Parses an encrypted threshold in the format of ``bytes``. Throws if the length is wrong.
   public init(parsing bytes: [UInt8]) throws(EncryptedThresholdError) {
     guard bytes.count == Self.byteCount, let keyVersion = UInt32(bigEndian: bytes, at: 0) else {
       throw .wrongLength(byteCount: bytes.count)
@@ -68,7 +70,8 @@ public struct EncryptedThreshold: Equatable, Sendable {
     sealed = Array(bytes[(4 + AES256GCM.nonceBytes)...])
   }
 
-  /// Key version (big-endian), nonce, cipher text, MAC: 80 bytes.
+  /// The stored form of the encrypted threshold, 80 bytes: key version (big-endian), nonce, cipher
+  /// text and MAC.
   public var bytes: [UInt8] {
     var bytes: [UInt8] = []
     bytes.reserveCapacity(Self.byteCount)
@@ -76,7 +79,9 @@ public struct EncryptedThreshold: Equatable, Sendable {
     return bytes + nonce + sealed
   }
 
-  /// Returns the threshold and the key of the MACs. `key` is K_rEK of version ``keyVersion``.
+  /// Decrypts an object's threshold r and the key of its shadows' MACs. `key` is the threshold key
+  /// (K_rEK) in the version ``keyVersion``. Throws if the key, the object or the epoch (the number
+  /// of the attempt to upload it) differs from that of the encryption.
   public func open(
     key: SecretBytes, objectID: ObjectID, epoch: UInt32
   ) throws(EncryptedThresholdError) -> (threshold: Int, macKey: SecretBytes) {

@@ -7,7 +7,8 @@ import Base
 ///
 /// Source: A. Shamir, How to share a secret, Communications of the ACM 22 (1979).
 public enum KeySharing {
-  /// Returns the shares with indices 1 to `shadowCount`, each as long as the key.
+  /// Splits a key into shares, any `threshold` of which restore it. Returns the shares with indices
+  /// 1 to `shadowCount`, each as long as the key.
   public static func split(
     _ key: [UInt8], threshold: Int, shadowCount: Int, entropy: some Entropy
   ) -> [[UInt8]] {
@@ -26,7 +27,8 @@ public enum KeySharing {
     }
   }
 
-  /// Returns f(x) from r values: the key for x = 0, a lost share for its index.
+  /// Interpolates the sharing's polynomial at `x` from r shares. The result is the key for x = 0,
+  /// and a lost share for that share's index.
   ///
   /// `indices` are different and 1 to 255. All `shares` have the same length.
   public static func value(at x: UInt8, indices: [Int], shares: [[UInt8]]) -> [UInt8] {

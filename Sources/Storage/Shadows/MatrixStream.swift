@@ -2,16 +2,17 @@ import Base
 import CKernels
 import COpenSSL
 
-/// A source of the random bytes for the matrices, in order.
+/// A source of the random bytes from which ``BaiScheme`` draws its matrices.
 package protocol MatrixByteSource: Sendable {
   mutating func fill(_ buffer: UnsafeMutableRawBufferPointer)
 }
 
-/// The key stream of AES-256-CTR under 32 new random bytes.
+/// A fast source of random bytes for the matrices of ``BaiScheme``: the key stream of AES-256-CTR
+/// under a new random key.
 ///
 /// The matrices need up to as many random bytes as the stripe has, and the kernel's generator gives
 /// only a few hundred MB/s. So a split asks the kernel once, for a key. If AES-256 is a
-/// pseudorandom permutation, which the mask of the remainder needs as well, the stream cannot be
+/// pseudorandom permutation, which the scheme's masking needs as well, the stream cannot be
 /// distinguished from random bytes.
 package struct CounterModeBytes: MatrixByteSource {
   private let key: SecretBytes
@@ -42,11 +43,11 @@ func counterBlock(_ block: UInt64) -> [UInt8] {
 /// Draws the matrices of the blocks from a source, one after the other.
 struct MatrixStream {
   private var source: any MatrixByteSource
-  /// The largest matrix takes 3 KiB on average.
+  /// The random bytes that were fetched ahead. The largest matrix takes 3 KiB on average.
   private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 16 << 10, alignment: 64)
   private var position: Int
 
-  /// Call ``release()`` at the end.
+  /// Creates a stream over a source. Call ``release()`` at the end.
   init(source: any MatrixByteSource) { (self.source, position) = (source, buffer.count) }
 
   func release() {

@@ -6,8 +6,8 @@ struct ShardTransform {
   private let wantedCount: Int
   private let tables: [UInt8]
 
-  /// Shards are counted from 0, one less than the index of their shadow. `available` are r
-  /// different ones.
+  /// Prepares the computation of the shards `wanted` from the r different shards `available`.
+  /// Shards are counted from 0, one less than the index of their shadow.
   init(available: [Int], wanted: [Int]) {
     dataShardCount = available.count
     wantedCount = wanted.count
@@ -21,7 +21,8 @@ struct ShardTransform {
     self.tables = tables
   }
 
-  /// `sources` have the order of `available`, `destinations` that of `wanted`.
+  /// Computes the wanted shards. `sources` have the order of `available`, `destinations` that of
+  /// `wanted`.
   func apply(
     _ sources: [UnsafePointer<UInt8>], _ destinations: [UnsafeMutablePointer<UInt8>],
     byteCount: Int

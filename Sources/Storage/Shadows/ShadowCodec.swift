@@ -1,11 +1,13 @@
 import Base
 
-/// Consecutive stripes of one of the s shadows of a secret. Invariant: their MACs are valid.
+/// Consecutive stripes of one of the s shadows of an encrypted object. Invariant: their MACs are
+/// valid.
 public struct Shadow: Equatable, Sendable {
-  /// 1 to 255.
+  /// The number of the shadow among the s shadows of its object, from 1 to 255.
   public let index: Int
   public let stripes: Range<Int>
-  /// What a slave stores of these stripes.
+  /// The bytes that a slave stores for these stripes: for each stripe, this shadow's share of it,
+  /// followed by a MAC.
   public let body: [UInt8]
 
   fileprivate init(index: Int, stripes: Range<Int>, body: [UInt8]) {
@@ -13,7 +15,8 @@ public struct Shadow: Equatable, Sendable {
   }
 }
 
-/// Splits, verifies, joins and repairs any stripes of one sharing (docs/formats/shadow.md).
+/// Splits stripes of one encrypted object (the secret) into shadows, and verifies, joins and
+/// repairs those (docs/formats/shadow.md).
 ///
 /// All methods take time in proportion to the stripes, which must not be empty.
 public struct ShadowCodec: Sendable {
@@ -25,7 +28,13 @@ public struct ShadowCodec: Sendable {
   /// What each MAC covers besides its share.
   private let header: [UInt8]
 
-  /// - Parameter macKey: random, and used for this sharing only.
+  /// Creates the codec for the shadows of one object.
+  ///
+  /// - Parameters:
+  ///   - layout: the positions of the object's stripes, and its threshold r.
+  ///   - objectID: the object, to which the MACs bind the shadows.
+  ///   - epoch: the number of the attempt to upload the object. The MACs cover it too.
+  ///   - macKey: the key of the shadows' MACs; random, and used for this set of shadows only.
   public init(_ layout: StripeLayout, objectID: ObjectID, epoch: UInt32, macKey: SecretBytes) {
     (self.layout, self.objectID, self.macKey) = (layout, objectID, macKey)
     var header = objectID.bytes
@@ -34,10 +43,10 @@ public struct ShadowCodec: Sendable {
     self.header = header
   }
 
-  /// Returns the shadows 1 to s. Split each stripe once: a second split would repeat the nonces of
-  /// its MACs.
+  /// Splits consecutive stripes of the encrypted object, and returns these stripes of each of the
+  /// shadows 1 to s. Split each stripe once: a second split would repeat the nonces of its MACs.
   ///
-  /// - Parameter bytes: those of the secret in these stripes.
+  /// - Parameter bytes: the bytes of the encrypted object in these stripes.
   public func split(
     _ bytes: ArraySlice<UInt8>, stripes: Range<Int>, shadowCount: Int, entropy: any Entropy
   ) -> [Shadow] {
@@ -60,7 +69,8 @@ public struct ShadowCodec: Sendable {
     return zip(1..., bodies).map { Shadow(index: $0, stripes: stripes, body: $1) }
   }
 
-  /// Nil unless the bytes are exactly these stripes of this shadow.
+  /// Checks the length and the MACs of bytes from a slave. Returns them as a ``Shadow``, or nil
+  /// unless they are exactly these stripes of the shadow with this index.
   public func verify(_ body: [UInt8], index: Int, stripes: Range<Int>) -> Shadow? {
     guard (1...255).contains(index), body.count == layout.bodyRange(of: stripes).count else {
       return nil
@@ -75,8 +85,8 @@ public struct ShadowCodec: Sendable {
     return Shadow(index: index, stripes: stripes, body: body)
   }
 
-  /// Restores the bytes of the secret from the first r different shadows, which must have the same
-  /// stripes.
+  /// Restores the bytes of the encrypted object in some stripes from the first r different shadows,
+  /// which must all have these stripes.
   public func join(_ shadows: [Shadow]) throws(ShadowError) -> [UInt8] {
     let (bodies, indices, stripes) = try choose(shadows)
     let secret = makeBytes(layout.secretRange(of: stripes).count) { secret in
@@ -92,7 +102,8 @@ public struct ShadowCodec: Sendable {
     return secret
   }
 
-  /// Restores the same stripes of another shadow, byte for byte and without the secret.
+  /// Restores stripes of the shadow with the index `lost` from the same stripes of r other shadows,
+  /// byte for byte and without restoring the encrypted object.
   public func repair(_ lost: Int, from shadows: [Shadow]) throws(ShadowError) -> Shadow {
     guard (1...255).contains(lost) else { throw .contradictoryShadows }
     let (bodies, indices, stripes) = try choose(shadows.filter { $0.index != lost })

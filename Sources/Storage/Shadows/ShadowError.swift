@@ -1,10 +1,11 @@
-/// Why a secret could not be split, restored or repaired.
+/// Why an encrypted object could not be split into shadows or restored from them, or why a shadow
+/// could not be repaired.
 public enum ShadowError: Error, Equatable, Sendable, CustomStringConvertible {
   case impossibleThreshold(Int)
   case secretTooLarge(byteCount: UInt64)
-  /// `have` counts different indices only.
+  /// There are fewer shadows than the threshold. `have` counts different indices only.
   case notEnoughShadows(have: Int, need: Int)
-  /// The shadows have valid MACs, but no split can have made them.
+  /// The shadows have valid MACs, but are inconsistent: no split can have made them.
   case contradictoryShadows
 
   public var description: String {

@@ -1,17 +1,20 @@
 import Base
 
-/// Where the stripes of a secret are, and their shares in the body of a shadow
-/// (docs/formats/shadow.md).
+/// The positions of the stripes in an encrypted object (the secret), and of each stripe's share in
+/// the bytes of a shadow (docs/formats/shadow.md).
 ///
-/// A secret has one or more parts. Each part begins with a new stripe.
+/// A secret has one or more parts, such as the contents of its files. Each part begins with a new
+/// stripe.
 public struct StripeLayout: Sendable {
-  /// The length of all stripes of a part but the last.
+  /// The length of the stripes in which an encrypted object is split into shadows. Each part of the
+  /// object, such as a file's content, begins a new stripe, so its last stripe may be shorter.
   public static let stripeBytes = 256 << 10
-  /// 2 TiB. The limit only keeps the arithmetic in range.
+  /// The size of the largest encrypted object that can be split into shadows: 2 TiB. The limit only
+  /// keeps the arithmetic in range.
   public static let maximumSecretBytes: UInt64 = 1 << 41
 
   let scheme: BaiScheme
-  /// r
+  /// The threshold r: the number of shadows that restore the encrypted object.
   public let threshold: Int
   /// Where each part begins, and then the end.
   private var starts = [(stripe: 0, secret: 0, body: 0)]
@@ -20,9 +23,12 @@ public struct StripeLayout: Sendable {
     try self.init(parts: [secretByteCount], threshold: threshold)
   }
 
+  /// Computes the positions of the stripes of an encrypted object that consists of several parts,
+  /// such as the contents of its files. Each part begins with a new stripe.
+  ///
   /// - Parameters:
   ///   - scheme: test vectors pass one with fixed random bytes.
-  ///   - parts: their lengths; at least one.
+  ///   - parts: the lengths of the parts in bytes; at least one.
   public init(
     scheme: BaiScheme = BaiScheme(), parts: [UInt64], threshold: Int
   )
@@ -49,7 +55,8 @@ public struct StripeLayout: Sendable {
   private var end: (stripe: Int, secret: Int, body: Int) { starts[starts.count - 1] }
 
   public var secretByteCount: Int { end.secret }
-  /// The numbers of all stripes. An empty part has one.
+  /// The numbers of all stripes of the encrypted object. An empty part of the object, too, has one
+  /// stripe.
   public var stripes: Range<Int> { 0..<end.stripe }
   /// The length of each shadow.
   public var bodyByteCount: Int { end.body }
@@ -58,23 +65,27 @@ public struct StripeLayout: Sendable {
     starts[part].stripe..<starts[part + 1].stripe
   }
 
-  /// - Parameter bytes: not empty, and within the secret.
+  /// Returns the numbers of the stripes that contain a byte range of the encrypted object.
+  ///
+  /// - Parameter bytes: not empty, and within the object.
   public func stripes(covering bytes: Range<Int>) -> Range<Int> {
     stripe(at: bytes.lowerBound)..<stripe(at: bytes.upperBound - 1) + 1
   }
 
-  /// The first of these stripes that have at most so many bytes of the secret; at least one.
+  /// Returns the longest prefix of `stripes` that has at most `byteCount` bytes of the encrypted
+  /// object, but at least one stripe.
   public func first(_ byteCount: Int, of stripes: Range<Int>) -> Range<Int> {
     let range = secretRange(of: stripes)
     if range.count <= byteCount { return stripes }
     return stripes.prefix(max(1, stripe(at: range.lowerBound + byteCount) - stripes.lowerBound))
   }
 
+  /// Returns the byte range of the encrypted object that these stripes contain.
   public func secretRange(of stripes: Range<Int>) -> Range<Int> {
     offsets(of: stripes.lowerBound).secret..<offsets(of: stripes.upperBound).secret
   }
 
-  /// The shares of these stripes, with their MACs.
+  /// Returns the byte range in a shadow that has the shares of these stripes, with their MACs.
   public func bodyRange(of stripes: Range<Int>) -> Range<Int> {
     offsets(of: stripes.lowerBound).body..<offsets(of: stripes.upperBound).body
   }
@@ -92,7 +103,8 @@ public struct StripeLayout: Sendable {
     )
   }
 
-  /// A binary search.
+  /// Returns the index of the last element of `starts` for which `isReached` is true, by binary
+  /// search.
   private func lastStart(where isReached: ((stripe: Int, secret: Int, body: Int)) -> Bool) -> Int {
     var (low, high) = (0, starts.count)
     while high - low > 1 {

@@ -1,10 +1,10 @@
 import Base
 
-/// The number of shadows of an image, and the number that restores it.
+/// The number of shadows of an object, and the number that restores it.
 public struct Sharing: Hashable, Sendable {
-  /// r
+  /// The threshold r: the number of shadows that restore the object.
   public let threshold: Int
-  /// s
+  /// The number s of shadows into which the object is split.
   public let shadowCount: Int
 
   public init(threshold: Int, shadowCount: Int) {
@@ -12,11 +12,11 @@ public struct Sharing: Hashable, Sendable {
     self.shadowCount = shadowCount
   }
 
-  /// s / r, rounded up.
+  /// The ratio s / r in percent, rounded up.
   var expansionPercent: Int { (100 * shadowCount + threshold - 1) / threshold }
 }
 
-/// No sharing is allowed with the present number of live slaves.
+/// The error that the policy allows no pair (r, s) with the present number of live slaves.
 public struct NoSharingAllowed: Error, Equatable, Sendable, CustomStringConvertible {
   public let policy: ThresholdPolicy
 
@@ -27,18 +27,21 @@ public struct NoSharingAllowed: Error, Equatable, Sendable, CustomStringConverti
   }
 }
 
-/// The operator's limits for (r, s).
+/// The operator's limits for the threshold r and the number of shadows s of new objects.
 public struct ThresholdPolicy: Hashable, Sendable {
-  /// The largest r. At most 8, half the order of a block, whatever the setting.
+  /// The largest threshold r for new objects. Whatever the setting, r is at most 8
+  /// (``BaiScheme/maximumThreshold``).
   public var maximumThreshold: Int
-  /// The smallest s - r, the number of losses that every image survives. At least 1.
+  /// The smallest s - r: the number of lost shadows that every object survives. Values below 1
+  /// count as 1.
   public var minimumTolerance: Int
-  /// SCS_max
+  /// The number of slaves that are alive, which the paper calls SCS_max.
   public var liveSlaveCount: Int
-  /// The number of live slaves that get no shadow of an image, so that a lost one can be restored
-  /// there.
+  /// The number of live slaves that get no shadow of an object, so that a lost shadow can be
+  /// restored there.
   public var spareSlaves: Int
-  /// The largest s / r in percent. It yields if no sharing within it is usable.
+  /// The largest storage expansion s / r, in percent. It is exceeded only if no usable pair (r, s)
+  /// is within it.
   public var maximumExpansionPercent = 100 * 255
 
   public init(
@@ -51,10 +54,10 @@ public struct ThresholdPolicy: Hashable, Sendable {
     self.spareSlaves = spareSlaves
   }
 
-  /// Every (r, s) with 2 <= r < s, where s is at most the number of live slaves without the spare
-  /// ones.
+  /// All pairs (r, s) within the policy's limits: 2 <= r < s, and s is at most the number of live
+  /// slaves without the spare ones.
   public var allowed: [Sharing] {
-    // An index has one byte, so that an image has at most 255 shadows in a larger cluster too.
+    // An index has one byte, so that an object has at most 255 shadows in a larger cluster too.
     let largestCount = min(255, liveSlaveCount - max(0, spareSlaves))
     let largestThreshold = min(maximumThreshold, BaiScheme.maximumThreshold)
     let tolerance = max(1, minimumTolerance)
@@ -66,9 +69,9 @@ public struct ThresholdPolicy: Hashable, Sendable {
     }
   }
 
-  /// Returns one of the ``allowed`` sharings that the caller can use, each with the same
-  /// probability. If all exceed the limit for s / r, the cheapest ones count. Throws if there is
-  /// none.
+  /// Chooses at random one of the ``allowed`` pairs (r, s) that `isUsable` accepts, each with the
+  /// same probability. If all exceed the limit for s / r, it chooses among those with the lowest s
+  /// / r. Throws if none is usable.
   public func draw(
     entropy: some Entropy, where isUsable: (Sharing) -> Bool = { _ in true }
   ) throws(NoSharingAllowed) -> Sharing {

@@ -6,7 +6,7 @@ import Terminal
 /// A daemon with an audit journal.
 package struct AuditedDaemon: Sendable {
   package let role: Role
-  /// Nil if only the address is known.
+  /// The daemon's node name, or nil if only its address is known.
   package let node: String?
   package let address: Address
 
@@ -14,10 +14,12 @@ package struct AuditedDaemon: Sendable {
 }
 
 extension ClusterConnection {
-  /// The folder in which an auditor keeps the tips of the journals.
+  /// The folder in which an auditor's command line remembers the tip (the last entry) of each
+  /// daemon's audit journal, so that the next verification notices a rewritten journal.
   package var auditTipsFolder: String { "\(configuration.stateDirectory)/audit-tips" }
 
-  /// Lists all daemons. The failures say which may be missing.
+  /// Lists the daemons whose audit journals this person can ask for. Each failure names daemons
+  /// that may be missing from the list.
   package func auditedDaemons(
     timeout: Duration
   ) async -> (daemons: [AuditedDaemon], failures: [CommandFailure]) {

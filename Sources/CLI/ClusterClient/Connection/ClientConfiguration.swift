@@ -14,27 +14,31 @@ package struct ClientConfiguration: Sendable {
   package var stateDirectory: String
   package var joinFile: String?
   package var keyControl: Address
-  /// Both in order of preference.
+  /// The daemons of the site's image owner, in order of preference. `imageUsers` is ordered alike.
   package var imageOwners: [ServiceClient.Endpoint]
   package var imageUsers: [ServiceClient.Endpoint]
   package var gateway: Address?
   package var web: Address?
   package var participant: Address?
-  /// The names that these daemons' certificates must have; nil accepts any node with the role.
+  /// The node name that the gateway's certificate must have; nil accepts any node with the role.
+  /// `webNode` and `participantNode` do the same for their daemons.
   package var gatewayNode: String?
   package var webNode: String?
   package var participantNode: String?
   var masterList: MasterList
-  /// Those in the file, and those that earlier commands have learned.
+  /// The masters that `cli.toml` names, and further masters that earlier commands have learned from
+  /// the cluster.
   package var masters: [ServiceClient.Endpoint]
 
-  /// The roles whose daemons come from the directory, because the file names none.
+  /// The roles for which `cli.toml` names no daemon. Their addresses come from the list of daemons
+  /// that the KCE publishes in its bulletin.
   package private(set) var learnedRoles: Set<Role> = []
 
   package static let developmentPath = "./sfmedir-dev/cli.toml"
 
-  /// The file to read: the option, else SFMEDIR_CONFIG, else the first that exists of
-  /// ~/.config/sfmedir/cli.toml and ./sfmedir-dev/cli.toml. Nil if there is none.
+  /// Returns the path of the configuration file, or nil if there is none. The path is `option` (the
+  /// value of `--config`), else SFMEDIR_CONFIG, else the first that exists of
+  /// ~/.config/sfmedir/cli.toml and ./sfmedir-dev/cli.toml.
   ///
   /// The user's own file has priority, because the current folder may be shared and contain someone
   /// else's cluster.
@@ -50,19 +54,23 @@ package struct ClientConfiguration: Sendable {
     return (candidates + [developmentPath]).first(where: exists)
   }
 
-  /// The file that a command without --config reads.
+  /// Returns the path of the configuration file that a command reads, or nil if there is none.
+  /// `option` is the value of `--config`.
   package static func found(option: String? = nil) -> String? {
     find(
       option: option, environment: { name in getenv(name).map { String(cString: $0) } },
       exists: { $0 == developmentPath ? Runtime.disk.isOwn($0) : Runtime.disk.exists($0) })
   }
 
-  /// The file for a new login, which need not exist. Never that of a development cluster.
+  /// Returns the path to which a new login writes its configuration: `option` (the value of
+  /// `--config`), else SFMEDIR_CONFIG, else ~/.config/sfmedir/cli.toml, or ./cli.toml if HOME is
+  /// not set. The file need not exist.
   package static func ownPath(option: String?) -> String {
     find(option: option, environment: ServiceManager.environment) { $0 != developmentPath }
       ?? "./cli.toml"
   }
 
+  /// Finds and reads the configuration file. `option` is the value of `--config`.
   package static func load(option: String?) throws -> ClientConfiguration {
     guard let found = found(option: option) else {
       throw CommandFailure(
@@ -81,7 +89,7 @@ package struct ClientConfiguration: Sendable {
     }
   }
 
-  /// Takes the daemons that the file does not name from the directory.
+  /// Fills in the daemons that the file does not name, from the directory in the bulletin.
   mutating func learn(from bulletin: Bulletin) {
     if learnedRoles.contains(.imageOwner) { imageOwners = bulletin.daemons(.imageOwner) }
     if learnedRoles.contains(.imageUser) { imageUsers = bulletin.daemons(.imageUser) }
@@ -90,7 +98,7 @@ package struct ClientConfiguration: Sendable {
     masterList = MasterList(configured: masters, stateDirectory: stateDirectory)
   }
 
-  /// The addresses of this file, for the cli.toml of a new person.
+  /// Returns the daemons' addresses of this configuration as TOML, for a new person's cli.toml.
   ///
   /// - Parameter isOwnSite: whether the person may use this site's owner and user.
   package func sharedSettings(isOwnSite: Bool) -> String {
@@ -121,7 +129,7 @@ package struct ClientConfiguration: Sendable {
       group: group, logger: logger)
   }
 
-  /// The settings `KEY` and `KEY_node` for these daemons.
+  /// Returns the TOML lines `KEY` (addresses) and `KEY_node` (node names) for these daemons.
   package static func lines(_ key: String, _ daemons: [ServiceClient.Endpoint]) -> [String] {
     let settings = [
       (key, daemons.map { "\($0.address)" }), (key + "_node", daemons.compactMap(\.node)),
@@ -141,7 +149,7 @@ package struct ClientConfiguration: Sendable {
     imageOwners = try file.daemons("image_owner")
     imageUsers = try file.daemons("image_user")
     gateway = try file.optionalAddress("gateway")
-    // It receives originals, so a gateway of another site must not be accepted.
+    // The gateway receives originals, so a gateway of another site must not be accepted.
     gatewayNode = gateway == nil ? nil : try file.nodeName("gateway_node")
     web = try file.optionalAddress("web")
     webNode = web == nil ? nil : try file.nodeName("web_node")

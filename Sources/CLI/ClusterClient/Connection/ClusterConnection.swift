@@ -11,9 +11,10 @@ package final class ClusterConnection: Sendable {
   package let configuration: ClientConfiguration
   package let enrollment: Enrollment
   package let timeouts: CallTimeouts
-  /// Names all changes that are made through this connection, so that one undo takes them back.
+  /// The id of the running command. All changes through this connection carry it, so that one undo
+  /// takes them back.
   package let command = CommandID(marking: Runtime.entropy.bytes(CommandID.byteCount))
-  /// The bulletin at the start of the command, with the directory.
+  /// The KCE's bulletin, with its directory of daemons, as it was at the start of the command.
   package let bulletin: Bulletin
   private let certificates: CertificateKeeper
   private let group: EventLoopGroup
@@ -33,10 +34,12 @@ package final class ClusterConnection: Sendable {
   package var person: Identity { certificates.identity.identity }
   package var certificateExpiresMilliseconds: UInt64 { certificates.identity.expiresAtMilliseconds }
 
-  /// Loads the person's identity, or joins the cluster with the token in `join_file`.
+  /// Connects to the cluster as a person. Loads the person's certificate and key, or first joins
+  /// the cluster with the token in `join_file`.
   ///
   /// - Parameter interceptors: Observe every call to a daemon, except for joining.
-  /// - Parameter refreshesDirectory: Fetch the directory even if its copy is recent.
+  /// - Parameter refreshesDirectory: Fetch the KCE's list of daemons even if the stored copy is
+  ///   recent. This applies only if the configuration relies on that list or the KCE has a standby.
   package init(
     _ configuration: ClientConfiguration, timeouts: CallTimeouts = CallTimeouts(), logger: Logger,
     interceptors: [any ClientInterceptor] = [], refreshesDirectory: Bool = false
@@ -70,6 +73,7 @@ package final class ClusterConnection: Sendable {
     }
   }
 
+  /// Converts an error of joining or logging in to a failure with advice for the person.
   package static func failure(_ error: EnrollmentError) -> CommandFailure {
     var failure = CommandFailure(error.rpcError, during: "your identity")
     guard !failure.isUnanswered || error.rpcError.code == .failedPrecondition else {
@@ -84,7 +88,8 @@ package final class ClusterConnection: Sendable {
   private static let joiningAdvice =
     "an officer makes a join file with 'sfmedir admin member add'; use it with 'sfmedir login FILE'"
 
-  /// For commands that would otherwise report a refusal of each daemon.
+  /// Throws a permission error unless the person has this role. Commands call it so that they do
+  /// not report a separate refusal from each daemon.
   package func require(_ role: Role) throws {
     guard !person.roles.contains(role) else { return }
     var failure = CommandFailure(RPCError(.permissionDenied, ""), during: "")
@@ -132,9 +137,9 @@ package final class ClusterConnection: Sendable {
     try channel(configuration.gateway, "gateway", .gateway, node: configuration.gatewayNode)
   }
 
-  /// A client that sends its calls to the leading master.
+  /// Returns the connection's client that sends its calls to the leading master.
   ///
-  /// - Parameter limits: count only at the first call.
+  /// - Parameter limits: apply only at the first call of this function, which creates the client.
   package func master(limits: ConnectionLimits = ConnectionLimits()) throws -> ServiceClient {
     guard !configuration.masterList.configured.isEmpty else {
       throw unknown(.master, "[[masters]]")
@@ -150,7 +155,8 @@ package final class ClusterConnection: Sendable {
     }
   }
 
-  /// Stores the masters among these voters for later commands.
+  /// Saves the addresses of those masters among `voters` that `cli.toml` lacks, so that later
+  /// commands find them. A failure is only logged.
   package func remember(_ voters: [VoterHealth]) {
     let masters = voters.filter { !$0.witness }.map {
       MasterEntry(node: $0.node, address: $0.address)
@@ -160,7 +166,7 @@ package final class ClusterConnection: Sendable {
     }
   }
 
-  /// The primary key control entity, and then its standbys.
+  /// The addresses of the key control entities: first the primary, then its standbys.
   package var keyControls: [ServiceClient.Endpoint] {
     bulletin.keyControls(or: configuration.keyControl)
   }

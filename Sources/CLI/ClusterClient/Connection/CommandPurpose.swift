@@ -1,7 +1,8 @@
 import Messages
 import RPC
 
-/// Gives all calls of a command a purpose, which the daemons record.
+/// An interceptor that adds the text of `--purpose` to all calls of a command. The daemons record
+/// that text in their audit journals.
 package struct CommandPurpose: ClientInterceptor {
   private let entry: MetadataEntry
 

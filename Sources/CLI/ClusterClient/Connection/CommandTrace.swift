@@ -6,7 +6,7 @@ import RPC
 package struct CommandTrace: ClientInterceptor {
   private let root: TraceContext
 
-  /// Nil unless `--verbose` or SFMEDIR_TRACE=1 is set.
+  /// Starts a trace, or returns nil unless `--verbose` or SFMEDIR_TRACE=1 is set.
   package init?(
     verbose: Bool,
     environment: (String) -> String? = { name in getenv(name).map { String(cString: $0) } }

@@ -36,6 +36,7 @@ package struct ConnectionOptions: ParsableArguments, Sendable {
 
   package var timeouts: CallTimeouts { CallTimeouts(chosenSeconds: timeout) }
 
+  /// Reads the configuration and connects to the cluster as the person.
   package func connect(_ output: Output, refreshesDirectory: Bool = false) async throws
     -> ClusterConnection
   {
@@ -49,6 +50,7 @@ package struct ConnectionOptions: ParsableArguments, Sendable {
       interceptors: interceptors.compactMap { $0 }, refreshesDirectory: refreshesDirectory)
   }
 
+  /// Connects to the cluster, and returns the daemon of this role or the leading master.
   package func remote(_ role: Role, _ output: Output) async throws -> Remote {
     try await connect(output).remote(role)
   }

@@ -9,11 +9,12 @@ import Terminal
 package struct DaemonTarget: Sendable {
   package let role: Role
   package let address: Address
-  /// Empty if only the role is known.
+  /// The daemon's node name, or an empty string if only its role is known.
   package var node = ""
   package let channel: Channel
 }
 
+/// The options with which a command names one daemon: `--node`, or `--address` and `--role`.
 package struct DaemonOptions: ParsableArguments, Sendable {
   @Option(
     help: ArgumentHelp(

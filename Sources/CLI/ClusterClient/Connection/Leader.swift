@@ -3,7 +3,8 @@ import Messages
 import RPC
 import Terminal
 
-/// The leading master on its own channel, because each node answers consensus calls for itself.
+/// The leading master and its consensus status. It has its own channel, because each node answers
+/// consensus calls for itself.
 package struct Leader: Sendable {
   package let status: ConsensusStatusReply
   package let remote: Remote
@@ -13,7 +14,9 @@ package struct Leader: Sendable {
     try await perform(in: cluster, during: "finding the leader") { $0 }
   }
 
-  /// Runs `body` with the leader, and again with its successor if it refuses as a follower.
+  /// Finds the leading master and runs `body` with it. If the leader changes meanwhile, runs `body`
+  /// again with the new one, for up to 10 seconds. `action`, such as "finding the leader", names
+  /// the operation in an error.
   package static func perform<Value>(
     in cluster: ClusterConnection, during action: String, _ body: (Leader) async throws -> Value
   ) async throws -> Value {
@@ -25,7 +28,7 @@ package struct Leader: Sendable {
   }
 
   /// Repeats `attempt` while it fails only because the leader has changed. On a busy machine that
-  /// can happen between any two calls. No attempt begins after `patience`.
+  /// can happen between any two calls. No attempt begins after `patience` has elapsed.
   static func outlastElections<Value>(
     for patience: Duration, _ attempt: () async throws -> Value
   ) async throws -> Value {
@@ -36,7 +39,8 @@ package struct Leader: Sendable {
     }
   }
 
-  /// Only a leader answers this call. The client waits for an election if there is one.
+  /// Asks the leader for the list of masters. Only a leader answers this call, so the client waits
+  /// for an election in progress.
   private static func listMasters(_ cluster: ClusterConnection) async throws -> [MasterEntry] {
     try await cluster.remote(.master).call(
       MasterCloudMethods.listMasters, Empty(), during: "finding the leader"

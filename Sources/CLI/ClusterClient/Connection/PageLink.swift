@@ -3,13 +3,14 @@ import Messages
 import RPC
 import Terminal
 
-/// A link that logs one browser in as the person.
+/// A one-time link to the web page that logs a browser in as the person.
 package struct PageLink {
   private let reply: LoginLink
 
   package var url: String { printable(reply.link) }
 
-  /// - Parameter search: what the link shows; nil: the library.
+  /// Asks the web server for a one-time login link. The link opens the results of `search`, or the
+  /// page's library of stored cases if `search` is nil.
   package init(_ cluster: ClusterConnection, search: QueryImagesHeader? = nil) async throws {
     reply = try await cluster.remote(.web).stream(
       WebServerMethods.makeLink, MakeLinkRequest(search: search),
@@ -17,7 +18,8 @@ package struct PageLink {
     ) { try await $0.receiveOnly() }
   }
 
-  /// Starts no browser, because other users of the machine can read a program's arguments.
+  /// Prints the link and how long it is valid. Starts no browser, because other users of the
+  /// machine can read a program's arguments.
   package func show(on output: Output) {
     output.print(url)
     output.remark("open this link within \(reply.validSeconds / 60) minutes; it works once")

@@ -4,14 +4,16 @@ import RPC
 /// The daemons that must confirm a change at the key control entity before its command succeeds.
 /// Each quorum is so large that the promotion of a standby does not lose the change.
 package enum Quorum: Sendable {
-  /// One of the running daemons. It returns a revocation to a key control entity that has lost it.
+  /// One running daemon must confirm. That daemon sends a revocation back to a key control entity
+  /// that has lost it.
   case anyDaemon
-  /// One master, so that a restore from the slaves has the change.
+  /// One master must confirm, so that a restore from the slaves has the change.
   case durable
-  /// Also each master, because one that has missed the change would still serve the files.
+  /// Every master must confirm, because one that has missed the change would still serve the files.
   case allMasters
 
-  /// The names of the daemons whose confirmation would help. Empty if the quorum is reached.
+  /// Returns the names of the daemons whose confirmation is still awaited, or an empty list if the
+  /// quorum is reached.
   package func missing(_ nodes: [NodeProgress]) -> [String] {
     func having(_ role: Role) -> [NodeProgress] { nodes.filter { $0.role == role.rawValue } }
     func late(_ group: [NodeProgress], needing count: Int) -> [String] {
@@ -29,7 +31,7 @@ package enum Quorum: Sendable {
     // The primary is listed once it has had a standby. A revoked standby may still run.
     let standbysKnow = keyControls.count != 1 && keyControls.allSatisfy(\.isCurrent)
     guard awaited.isEmpty, !standbysKnow else { return awaited }
-    // A standby is promoted on the word of most voters, so one of these must know the change.
+    // A promotion needs the answers of most voters, so one of every majority must know the change.
     let voters = nodes.filter(\.isVoter)
     return late(voters, needing: (voters.count + 1) / 2)
   }

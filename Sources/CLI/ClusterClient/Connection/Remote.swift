@@ -11,16 +11,18 @@ package struct Remote: Sendable {
     case leader(ServiceClient)
   }
 
-  /// It stays open as long as this value exists.
+  /// The connection to the cluster, which stays open as long as this value exists.
   package let cluster: ClusterConnection
   package let role: Role
   let route: Route
 
   package var timeouts: CallTimeouts { cluster.timeouts }
 
-  /// - Parameters:
-  ///   - action: turns errors into a `CommandFailure`: "listing the keys". Nil keeps them.
-  ///   - seconds: the timeout unless the person has chosen one.
+  /// Makes a unary call and returns its reply.
+  ///
+  /// `action`, such as "listing the keys", turns an `RPCError` into a `CommandFailure` that names
+  /// the action; nil leaves errors unchanged. `seconds` is the timeout unless the person has chosen
+  /// one.
   package func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
     seconds: Int = CallTimeouts.smallSeconds
@@ -36,8 +38,8 @@ package struct Remote: Sendable {
 
   /// Sends one request, and lets `receive` read the replies.
   ///
-  /// If the daemon is lost, `receive` runs again with all replies of a stand-in. It must skip what
-  /// it has passed on already.
+  /// If the daemon is lost and another daemon of the site takes over, `receive` runs again and gets
+  /// all replies from the start. It must skip those that it has passed on already.
   package func stream<Request, Reply, Value>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
     timeout: Duration? = nil,
@@ -60,15 +62,17 @@ package struct Remote: Sendable {
     }
   }
 
-  /// Runs `body` again as long as no daemon has begun its call, so nothing happens twice.
+  /// Runs `body`, which makes a call, and repeats it for up to 10 seconds while an owner's or
+  /// user's daemon is unavailable and has not begun the call.
   ///
-  /// - Parameter isRepeatable: whether a stand-in may take over a call whose daemon has gone.
+  /// If `isRepeatable`, another daemon may also take over a call that a lost daemon had begun.
+  /// Otherwise no call runs twice. `action` turns an `RPCError` into a `CommandFailure`.
   package func run<Value>(
     during action: String?, isRepeatable: Bool, _ body: () async throws -> Value
   ) async throws
     -> Value
   {
-    // The daemons of owners and users may have no stand-in while they restart.
+    // A site may have no second owner's or user's daemon, so wait for a restart.
     let patience = Duration.seconds(role == .imageOwner || role == .imageUser ? 10 : 0)
     let deadline = Instant.now + min(patience, timeouts.small)
     var takeovers = if case .channel(let channel) = route, channel.hasStandIns { 2 } else { 0 }

@@ -3,7 +3,8 @@ import Messages
 import Terminal
 
 extension RepairStatus {
-  /// "12 of 80 shadows, 15%, 4.2 MiB/s, about 2 min 05 s left, 3 wait for a slave"
+  /// The progress of the repair as text, such as "12 of 80 shadows, 15%, 4.2 MiB/s, about 2 min 05
+  /// s left, 3 wait for a slave".
   package var text: String {
     let total = doneShadows.addingClamped(pendingShadows)
     if total == 0, waitingShadows > 0 {

@@ -3,13 +3,14 @@ import Messages
 import RPC
 import Terminal
 
+/// The timeouts of a command's calls: fixed for small calls, and growing with size for transfers.
 package struct CallTimeouts: Sendable, Equatable {
   /// The user's `--timeout`, which applies to every call.
   let chosenSeconds: Int?
 
   package static let smallSeconds = 30
   static let transferBaseSeconds = 120
-  /// The lowest transfer rate, in bytes each second, that does not time out.
+  /// The lowest transfer rate, in bytes per second, that does not time out.
   static let slowestBytesPerSecond: UInt64 = 128 << 10
   static let longestSeconds = 3600
 
@@ -51,7 +52,7 @@ extension ClientCall {
     try await finishSending()
   }
 
-  /// Receives the message that comes before raw bytes.
+  /// Receives the header message that precedes a file's raw bytes. Throws if the reply is empty.
   package func receiveHeader() async throws -> Reply {
     guard let header = try await receiveMessage() else {
       throw RPCError(.dataLoss, "the reply is empty")

@@ -9,7 +9,7 @@ package struct TrustCalls: Sendable {
   package let remote: Remote
   private let output: Output
   private let channel: Channel
-  /// The key control entity that has answered the last `call`.
+  /// The name of the key control entity that answered the last `call`.
   private let changedAt = Locked<String?>(nil)
 
   private static let pause = Duration.milliseconds(200)
@@ -26,8 +26,9 @@ package struct TrustCalls: Sendable {
 
   package var cluster: ClusterConnection { remote.cluster }
 
-  /// If the call takes the signatures of officers, adds this person's. Throws while others are
-  /// missing.
+  /// Calls the key control entity and returns its reply. Some calls need the approval of several
+  /// people with the role `officer`. If this person is one, the function adds the person's
+  /// signature and repeats the call. It throws while signatures are missing.
   package func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> Reply {
@@ -60,7 +61,9 @@ package struct TrustCalls: Sendable {
     return failure
   }
 
-  /// Calls the leader to take a node out of service. If that needs officers, opens their decision.
+  /// Asks the leading master, with `method`, to take a voter or a slave out of service. If the
+  /// leader needs the approval of officers for that, requests it at the key control entity, and
+  /// throws while their signatures are missing.
   package func takeOutOfService<Request>(
     _ node: String, by method: Method<Request, Empty>, _ request: Request, during action: String
   ) async throws {
@@ -76,13 +79,14 @@ package struct TrustCalls: Sendable {
       }
       if deadline == nil {
         _ = try await call(TrustMethods.releaseNode, MemberRequest(name: node), during: action)
-        // The leader learns of it with its next bulletin.
+        // The leader learns of the release with its next bulletin.
         deadline = .now + remote.timeouts.small
       }
       try await Runtime.clock.sleep(for: Self.pause)
     }
   }
 
+  /// Makes a streaming call to the key control entity, and returns at most 100,000 replies.
   package func list<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> [Reply] {
@@ -112,17 +116,19 @@ package struct TrustCalls: Sendable {
       TrustMethods.signDecision, request, during: "signing decision \(decision.id.hex)")
   }
 
+  /// Asks the key control entity which daemons have applied its last change.
   package func progress() async throws -> ProgressReply {
     try await remote.call(
       TrustMethods.progress, Empty(), during: "asking for the daemons' progress")
   }
 
-  /// Waits up to ten seconds until the running daemons have applied the last change, and warns of
-  /// those that have not.
+  /// Waits up to ten seconds until the running daemons have applied the last change at the key
+  /// control entity, and warns of daemons that have not.
   ///
-  /// - Returns: the number of daemons that have, with the key control entity.
-  /// - Throws: a temporary failure if the quorum has not confirmed the change, or if it reports to
-  ///   another key control entity, which may lack the change.
+  /// - Returns: the number of daemons that have applied it, including the key control entity.
+  /// - Throws: a temporary failure if the daemons that `quorum` demands (by default any one) have
+  ///   not confirmed the change, or if another key control entity, which may lack the change, has
+  ///   become the primary.
   @discardableResult
   package func waitForDaemons(_ quorum: Quorum = .anyDaemon) async throws -> Int {
     let deadline = Instant.now + .seconds(10)
@@ -158,9 +164,12 @@ package struct TrustCalls: Sendable {
     return nodes.count - late.count + (listsPrimary ? 0 : 1)
   }
 
-  /// Shows what `step` returns until that is nil. Throws if it stays the same for too long.
+  /// Waits for a long operation: polls `step` and shows its text as the progress line, until `step`
+  /// returns nil.
   ///
-  /// The limit is short if an alarm holds a purge, because only a person can end that.
+  /// Throws a failure with `advice` if the text stays the same for `--timeout`, by default 10
+  /// minutes. If the text says that an alarm holds back a purge, the default is one minute and the
+  /// advice is about the alarm, because only a person can close it.
   package func wait(advice: String, _ step: () async throws -> String?) async throws {
     let line = ProgressLine(output)
     defer { line.end() }
@@ -180,7 +189,8 @@ package struct TrustCalls: Sendable {
 }
 
 extension Decision {
-  /// "1 of 2 signatures"
+  /// How many officers have signed this request for their approval, as text such as "1 of 2
+  /// signatures".
   package var progress: String {
     "\(signatures.count) of \(needed) signatures"
       + (awaitsSite ? ", none of the site '\(printable(site))'" : "")

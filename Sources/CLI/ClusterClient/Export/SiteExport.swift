@@ -8,28 +8,33 @@ import Terminal
 /// The folder that `export --all` has written, read and checked for an import.
 package struct SiteExport {
   package private(set) var items: [UploadItem] = []
-  /// Files that name a former patient. They follow the items, because a study gets the patient of
-  /// its first file.
+  /// The exported files whose DICOM attributes still name a wrong patient, because their study was
+  /// later assigned to another one. An import uploads them after the ordinary files (`items`),
+  /// because a study gets the patient of its first file.
   package private(set) var uncorrected: [UploadItem] = []
-  /// Key object selections. They must follow the items, because a rejection note keeps files out.
+  /// The exported DICOM key object selections, which are documents that refer to other files. An
+  /// import must upload them after the ordinary files (`items`), because a rejection note among
+  /// them prevents the storing of the files that it rejects.
   package private(set) var notes: [UploadItem] = []
-  /// Files that the manifest names, but the folder lacks.
+  /// A failure for each file that the manifest names but the folder lacks, and for each study that
+  /// cannot be imported.
   package private(set) var missing: [CommandFailure] = []
   package private(set) var labels: [LabelRow] = []
   package private(set) var withheldPatients: [String] = []
   package private(set) var withheldDigests: [[UInt8]] = []
-  /// Their entries have the SHA-256 of a file in place of its id.
+  /// The exported lists of cases. Their entries have the SHA-256 of a file in place of its id.
   package private(set) var lists: [CaseList] = []
   private let folder: String
-  /// By the UIDs of their studies.
+  /// The files that name a former patient, by the UIDs of their studies.
   private var filesOfFormerPatients: [String: [UploadItem]] = [:]
   /// The UIDs of the studies that have a file which names their present patient.
   private var placedStudies: Set<String> = []
 
-  /// A manifest has about 600 bytes for each file.
+  /// The size limit of a table. A manifest has about 600 bytes for each file.
   private static let maximumTableBytes = 4 << 30
 
-  /// Throws if a table is missing or wrong, or if a path leaves the folder.
+  /// Reads the tables of an export. Throws if a table is missing or invalid, or if a path in the
+  /// manifest leads out of the folder.
   package init(folder: String) throws {
     self.folder = try Self.realPath(folder)
     try read(ExportManifest.fileName, ExportManifest.columns) { try $0.addFile($1) }
@@ -108,8 +113,9 @@ package struct SiteExport {
     }
   }
 
-  /// The labels that decide which patient and study a file without DICOM attributes joins. An
-  /// upload gives them to the series, so those of wider levels wait for labels.csv.
+  /// Returns the labels that decide which patient and study a file without DICOM attributes joins.
+  /// An upload puts its labels on the series, so labels of higher levels are set later from
+  /// labels.csv.
   private static func placingLabels(in row: Row) throws -> [Label] {
     guard let stored = ExportManifest.storedLabels(in: row[ExportManifest.labelColumn]) else {
       throw failure(row.origin, "\(ExportManifest.labelColumn) is no list of labels")

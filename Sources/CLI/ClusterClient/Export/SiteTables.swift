@@ -3,10 +3,11 @@ import Dicom
 import ImagePipeline
 import Messages
 
-/// The tables of a site's export (docs/formats/export.md).
+/// The CSV tables of a site's export: its labels, its lists of cases, and the patients who have
+/// objected to sharing and training (docs/formats/export.md).
 ///
-/// They name subjects only by the SHA-256 of files and are sorted, so that equal archives in
-/// different clusters have equal tables.
+/// The tables refer to stored data by the SHA-256 of files instead of ids, and are sorted. So equal
+/// archives in different clusters have equal tables.
 package struct SiteTables {
   package static let labelFile = "labels.csv"
   package static let objectionFile = "objections.csv"
@@ -14,15 +15,19 @@ package struct SiteTables {
   static let objectionColumns = ["patient", "sha256"]
   static let listColumns = ["list", "author", "name", "sha256", "frame", "label", "note"]
 
-  /// Sorted by their digests.
+  /// The exported files, sorted by their digests.
   private let files: [(entry: FileEntry, metadata: FileMetadata)]
   private let digests: [[UInt8]: String]
   private let objections: Set<String>
   private let lists: [CaseList]
 
+  /// Creates the CSV tables of a site's export.
+  ///
   /// - Parameters:
   ///   - entries: all files of the site, with their stored labels.
-  ///   - objections: the Patient IDs of withheld patients.
+  ///   - objections: the Patient IDs of the patients whose files must not be given to other sites
+  ///     or used for training.
+  ///   - lists: the site's lists of cases.
   package init(_ entries: [FileEntry], objections: [String], lists: [CaseList]) {
     files = entries.compactMap { entry in entry.metadata.map { (entry, $0) } }
       .sorted { $0.1.fileDigest.lexicographicallyPrecedes($1.1.fileDigest) }
@@ -31,12 +36,13 @@ package struct SiteTables {
     self.lists = lists.sorted { $0.listID.lexicographicallyPrecedes($1.listID) }
   }
 
-  /// The entries of lists whose files are not in the export, such as cases of other sites.
+  /// The number of list entries whose files are not in the export, such as cases of other sites.
   package var foreignEntries: Int {
     lists.flatMap(\.entries).count { digests[$0.fileID] == nil }
   }
 
-  /// The corrected studies that lack a file from which an import could learn their patient.
+  /// The ids of the studies that were assigned to another patient after their upload, and in which
+  /// no file's attributes name that patient. An import cannot learn the patient of such a study.
   package var uncorrectedStudies: Set<[UInt8]> {
     let placing = files.filter { entry, metadata in
       !entry.namesFormerPatient && metadata.dicom?.modality != "KO"
@@ -46,7 +52,7 @@ package struct SiteTables {
       .subtracting(placing.map(\.entry.studyID))
   }
 
-  /// The tables by the names of their files.
+  /// The contents of the CSV files, by file name.
   package var texts: [String: [UInt8]] {
     let patients = objections.sorted().map { [$0, ""] }
     return [
@@ -64,8 +70,9 @@ package struct SiteTables {
     for (name, bytes) in texts { try Runtime.disk.write(bytes, to: "\(folder)/\(name)") }
   }
 
-  /// The file with the lowest digest names its patient, its study and its series. An uncorrected
-  /// study names no patient, because an import could then label the wrong person.
+  /// The rows of an export's labels.csv, one for each label. A row refers to a patient, study or
+  /// series by the lowest SHA-256 among its files. A file of ``uncorrectedStudies`` never stands
+  /// for a patient, because an import could then label the wrong person.
   package var labelRows: [[String]] {
     var written: Set<[UInt8]> = []
     var rows: [[String]] = []
@@ -82,7 +89,9 @@ package struct SiteTables {
     return rows
   }
 
-  /// A file is named only if no Patient ID covers it.
+  /// The rows of an export's objections.csv that mark single files, by SHA-256, as withheld from
+  /// other sites and from training. A withheld file gets a row only if the table does not list its
+  /// Patient ID already.
   package var withheldFileRows: [[String]] {
     let unnamed = files.filter {
       $0.entry.withheld && objections.isDisjoint(with: $0.metadata.patientIDs.prefix(1))
@@ -90,7 +99,8 @@ package struct SiteTables {
     return unnamed.map { ["", $0.metadata.fileDigest.hex] }
   }
 
-  /// An empty list has one row without a file.
+  /// The rows of an export's lists.csv: one for each entry of a list of cases, if its file is in
+  /// the export. A list without such entries has one row without a file.
   package var listRows: [[String]] {
     lists.flatMap { list -> [[String]] in
       let entries = list.entries.compactMap { entry in

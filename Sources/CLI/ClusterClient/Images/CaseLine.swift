@@ -56,25 +56,27 @@ package enum CaseLine {
     line["labels"] = .object(labels.json)
   }
 
-  /// Adds the ids of a patient, a study, a series and a file, given in this order.
+  /// Adds `ids` to a line of JSON output as "patient_id", "study_id", "series_id" and "image_id"
+  /// (the file). `ids` must be in this order.
   package static func add(ids: [[UInt8]], to line: inout JSONObject) {
     for (level, id) in zip(SubjectLevel.all, ids).reversed() {
       line[key(of: level)] = .string(id.hex)
     }
   }
 
-  /// The JSON key of an id of this level.
+  /// Returns the JSON key for an id of this level, such as "study_id". A file's is "image_id".
   package static func key(of level: SubjectLevel) -> String {
     level == .file ? "image_id" : "\(level.name)_id"
   }
 
-  /// "CT axial", or the format of a file that states no modality.
+  /// Returns a file's modality and plane, such as "CT axial", or its format if it states no
+  /// modality.
   package static func kind(_ metadata: FileMetadata) -> String {
     let kind = metadata.dicom?.kind ?? ""
     return kind.isEmpty ? metadata.format : shortened(kind, to: 16)
   }
 
-  /// "4711, 54 y F"
+  /// Returns a file's patient with age and sex, such as "4711, 54 y F".
   package static func patient(_ metadata: FileMetadata) -> String {
     [cutAtEnd(metadata.shownPatient, to: 64), metadata.dicom?.ageAndSex ?? ""].filter {
       !$0.isEmpty
@@ -82,20 +84,22 @@ package enum CaseLine {
     .joined(separator: ", ")
   }
 
-  /// The description of the series or the study, or else the name of its only file.
+  /// Returns the description of the series or else of the study. Without one, returns the body part
+  /// if the series has several files, and otherwise the file name.
   package static func description(_ metadata: FileMetadata, files: UInt64 = 1) -> String {
     let texts = [metadata.dicom?.seriesDescription, metadata.dicom?.studyDescription]
     return texts.compactMap { $0 }.first { !$0.isEmpty }
       ?? (files > 1 ? metadata.dicom?.bodyPart ?? "" : metadata.fileName)
   }
 
-  /// YYYY-MM-DD, or empty.
+  /// Returns the study date as YYYY-MM-DD, or an empty string if the file has none.
   package static func date(_ metadata: FileMetadata) -> String {
     guard let date = metadata.dicom?.studyDate, date.count == 8 else { return "" }
     return "\(date.prefix(4))-\(date.dropFirst(4).prefix(2))-\(date.suffix(2))"
   }
 
-  /// The clauses that have matched the searched words, and the labels.
+  /// Returns the text for the label column of a table of series: the passages of the series'
+  /// reports that contain the searched words, in quotes, and then its labels.
   package static func labels(of series: SeriesEntry) -> String {
     let labels = series.applyingLabels
     let parts = [series.searchedLiterally ? "(literal)" : ""] + series.clauses.map { "\"\($0)\"" }

@@ -3,12 +3,14 @@ import Messages
 import RPC
 import Terminal
 
-/// The lists of the caller, or the one list that an id names.
+/// The caller's lists of cases, or the one list that an id names, as fetched from the user's
+/// daemon.
 package struct CaseLists {
   package let all: [CaseList]
   private let wanted: String
 
-  /// - Parameter wanted: the name or the id of a list, or an empty text.
+  /// Fetches lists of cases from the user's daemon: one list if `wanted` is its id, otherwise all
+  /// lists of the person. If `wanted` is a name, ``named`` and ``only()`` select by it.
   package init(at user: Remote, for wanted: String) async throws {
     self.wanted = wanted
     let request = GetListsRequest(listID: FileID(hex: wanted)?.bytes ?? [])
@@ -24,10 +26,10 @@ package struct CaseLists {
     }
   }
 
-  /// The lists with the wanted name or id.
+  /// The fetched lists that have the name or id which the person has asked for.
   package var named: [CaseList] { all.filter { FileID(hex: wanted) != nil || $0.name == wanted } }
 
-  /// Throws unless exactly one list has the wanted name or id.
+  /// Returns the list with the requested name or id. Throws unless there is exactly one.
   package func only() throws -> CaseList {
     guard named.count == 1 else {
       let count = named.isEmpty ? "no list" : "several lists"

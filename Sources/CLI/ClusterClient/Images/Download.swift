@@ -3,17 +3,18 @@ import RPC
 import Terminal
 
 extension Remote {
-  /// The size is unknown before the reply: allow time for a large file.
+  /// The file size assumed for the timeout, because the real size is unknown before the reply.
   private static let expectedBytes: UInt64 = 256 << 20
 
-  /// Fetches a file through the user's daemon, and verifies its digest.
+  /// Fetches a file through the user's daemon, writes it to `destination`, and verifies its
+  /// SHA-256. Returns the header with the file's size and metadata.
   ///
-  /// - Parameter relay: also gets each piece, before the digest is verified.
+  /// `relay` also gets each piece of the file as it arrives, before the SHA-256 is verified.
   package func download(
     _ request: GetFileRequest, to destination: OriginalSink.Destination,
     relay: (GetFileHeader, [UInt8]) async throws -> Void = { _, _ in }
   ) async throws -> GetFileHeader {
-    // The sink outlasts a lost daemon, because bytes on standard output cannot be taken back.
+    // A retry with another daemon reuses the sink, because standard output cannot be rewound.
     var openSink: OriginalSink?
     var writtenBytes = 0
     return try await stream(
@@ -53,7 +54,7 @@ package struct Downloads {
   private var waiting: ArraySlice<(id: [UInt8], path: String)>
   private var done: Set<String> = []
   private let replacing: Bool
-  /// Fetches the form for researchers.
+  /// Whether to fetch the pseudonymised form of the files, which researchers get.
   package var isPseudonymised = false
   private let maximumAgeMilliseconds: UInt64
 
@@ -69,8 +70,9 @@ package struct Downloads {
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
   }
 
-  /// Writes the files in order, and reports each by its index. Throws if the cluster does not
-  /// answer, because each further file would also time out.
+  /// Downloads the files in order to their paths. Calls `report` with each file's index and its
+  /// failure, or nil for a success. Throws if the cluster does not answer, because each further
+  /// file would also time out.
   package mutating func run(on output: Output, _ report: (Int, CommandFailure?) -> Void)
     async throws
   {
@@ -95,7 +97,7 @@ package struct Downloads {
     }
   }
 
-  /// Writes one of the files, and with it some that follow.
+  /// Downloads one file, unless that is done already. Also fetches the next files in the same call.
   private mutating func fetch(_ id: [UInt8], to path: String) async throws {
     waiting = waiting.drop { $0.path != path }
     if !done.contains(path), waiting.count > 1 { await fetchAhead() }
@@ -106,7 +108,8 @@ package struct Downloads {
       to: .file(path, replacing: replacing))
   }
 
-  /// Ends at the first failure. That file is then asked for alone, which gives its error.
+  /// Downloads the next waiting files in one call, and stops silently at the first failure. The
+  /// caller then requests the failed file alone, which gives its error.
   private mutating func fetchAhead() async {
     let files = waiting.prefix(Self.filesAtOnce)
     let ids = files.map(\.id)

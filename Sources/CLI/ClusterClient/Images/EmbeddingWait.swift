@@ -2,12 +2,13 @@ import Base
 import Messages
 import Terminal
 
-/// Waits until an owner's daemon has embedded all files of its site.
+/// Waits until an owner's daemon has computed the embeddings of all files of its site.
 package struct EmbeddingWait {
   let owner: Remote
   let output: Output
 
-  /// The slowest series has 32 key slices, and waits for uploads.
+  /// How long to wait without progress. The slowest series has 32 key slices, and its embedding
+  /// waits for uploads.
   private static let patience = Duration.seconds(300)
 
   package init(owner: Remote, output: Output) {

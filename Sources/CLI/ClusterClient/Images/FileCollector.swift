@@ -4,19 +4,22 @@ import ImagePipeline
 import Messages
 import Terminal
 
+/// A local file to upload, with the name and the labels under which it is stored.
 package struct UploadItem: Sendable, Equatable {
   package let path: String
   package let sizeBytes: UInt64
-  /// The user named this file itself, so it must be stored. Otherwise it was found in a folder.
+  /// Whether the person named this file directly, so that it must be stored. Otherwise the file was
+  /// found in a folder.
   let isNamed: Bool
-  /// A collected folder above the file has a DICOMDIR.
+  /// Whether a collected folder above the file has a DICOMDIR.
   fileprivate var isOnMedium = false
   /// The name under which the file is stored.
   var name: String
   package var labels: [Label] = []
-  /// An export states that the file's study has got another patient.
+  /// Whether an export states that the file's study was moved to another patient.
   var namesFormerPatient = false
-  /// The SHA-256 that the manifest of an export states.
+  /// The SHA-256 that the file must have according to an export's manifest, or nil outside an
+  /// import.
   package internal(set) var expectedDigest: [UInt8]?
 
   package init(path: String, sizeBytes: UInt64, isNamed: Bool = true) {
@@ -26,7 +29,7 @@ package struct UploadItem: Sendable, Equatable {
     name = path.lastPathPart
   }
 
-  /// Reads the file, and returns its SHA-256.
+  /// Reads the file and returns its SHA-256. Throws if that differs from `expectedDigest`.
   func verifiedDigest() throws -> [UInt8] {
     let digest = try Runtime.disk.digest(of: path).digest
     guard digest == expectedDigest ?? digest else {
@@ -37,21 +40,21 @@ package struct UploadItem: Sendable, Equatable {
     return digest
   }
 
-  /// Reads the start of the file.
+  /// Reads the start of the file, and decides whether to store, unpack, skip or refuse it.
   package func verdict() throws(DiskError) -> FolderRule.Verdict {
     FolderRule.verdict(
       name: path, start: try FileReader(path).next(FolderRule.startBytes), isOnMedium: isOnMedium)
   }
 }
 
-/// A directory entry that is skipped on purpose.
+/// A directory entry that an upload skips on purpose, and the reason.
 package struct SkippedFile: Sendable, Equatable {
   package enum Reason: String, Sendable {
-    /// Its name starts with a dot.
+    /// The entry's name starts with a dot.
     case hidden
-    /// A pipe, socket or device.
+    /// The entry is a pipe, a socket or a device.
     case notAFile = "not_a_file"
-    /// A folder, with `--no-recursive`.
+    /// The entry is a subfolder, and `--no-recursive` was given.
     case folder
   }
 
@@ -59,6 +62,7 @@ package struct SkippedFile: Sendable, Equatable {
   package let reason: Reason
 }
 
+/// Collects the files of an upload from the paths that a person has named.
 package struct FileCollector {
   package private(set) var items: [UploadItem] = []
   package private(set) var failures: [DiskError] = []
@@ -91,7 +95,7 @@ package struct FileCollector {
     }
   }
 
-  /// False if another path led to the same file or folder.
+  /// Marks a file or folder as visited. Returns false if another path has led to it before.
   private mutating func isNew(_ path: String) -> Bool {
     // The file has just disappeared: reading it will report that.
     guard let real = realpath(path, nil) else { return true }

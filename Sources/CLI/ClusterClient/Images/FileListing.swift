@@ -20,12 +20,14 @@ extension Remote {
     }
   }
 
-  /// Lists series through a user's daemon.
+  /// Lists series through a user's daemon. `handle` gets each series, followed by its files if the
+  /// request asks for them.
   ///
-  /// - Parameters:
-  ///   - wholeSeries: the id of a file also selects the other files of its series.
-  ///   - ifOld: gets the last message if the masters do not answer. By default that is an error.
-  /// - Returns: whether the limit has cut the list.
+  /// With `wholeSeries`, a file's id in the request also selects the other files of its series.
+  /// `ifOld` is called with each reply that may be out of date because the masters do not answer;
+  /// by default it throws.
+  ///
+  /// - Returns: whether there are more series than the request's limit allows.
   @discardableResult package func listSeries(
     _ request: ListSeriesRequest, wholeSeries: Bool = false,
     ifOld: (ListSeriesReply) throws -> Void = { throw $0.outage },
@@ -40,8 +42,9 @@ extension Remote {
     ) { call in
       let handledBefore = handled
       var hasMore = false
-      // A stand-in may order series of the same date differently. So a series is passed on only
-      // with all its files, or the rest of these could follow another patient's series.
+      // A daemon that takes over may order series of the same date differently. So a series is
+      // passed on only with all its files, or the remaining files could follow another patient's
+      // series.
       var pending: [ListedItem.Item] = []
       func passOn() {
         for item in exchange(&pending, with: []) where !handledBefore.contains(item.id) {
@@ -68,7 +71,8 @@ extension Remote {
     }
   }
 
-  /// The sorted ids of a target's files, also of removed ones that were not stored again elsewhere.
+  /// Returns the sorted ids of the files of a patient, study or series. Includes removed files
+  /// unless they were stored again elsewhere. Throws if there are none.
   package func fileIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
     var ids: Set<FileID> = []
     for removed in [false, true] {
@@ -91,8 +95,9 @@ extension ListedItem.Item {
 }
 
 extension ClusterConnection {
-  /// The files that an id of any level stands for. The whole id of a file or an object stands for
-  /// itself, so that officers and auditors need no other role for it.
+  /// Returns the ids of all files of the patient, study, series or file whose id begins with
+  /// `prefix`. The lookup needs the role `uploader`. The complete id of a file or an object is
+  /// returned without a lookup, so that officers and auditors can use it without that role.
   package func fileIDs(of prefix: IDPrefix) async throws -> [[UInt8]] {
     if let whole = prefix.whole, Subject(whole)?.level ?? .file == .file { return [whole] }
     try require(.uploader)
@@ -102,17 +107,17 @@ extension ClusterConnection {
 }
 
 extension FileEntry {
-  /// The ids of its patient, study and series, and its own.
+  /// The ids of the file's patient, study and series, and the file's own id.
   package var subjectIDs: [[UInt8]] { [patientID, studyID, seriesID, fileID] }
 }
 
 extension StoreReply {
-  /// The ids of the file's patient, study and series, and its own.
+  /// The ids of the file's patient, study and series, and the file's own id.
   package var subjectIDs: [[UInt8]] { [patientID, studyID, seriesID, fileID] }
 }
 
 extension SubjectCounts {
-  /// Counts the different ids of each level.
+  /// Counts the distinct patients, studies, series and files among these ids.
   package init(of ids: some Sequence<[UInt8]>) {
     let subjects = Set(ids.compactMap { Subject($0) })
     let counts = SubjectLevel.all.map { level in UInt64(subjects.count { $0.level == level }) }

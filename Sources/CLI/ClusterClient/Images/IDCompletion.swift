@@ -13,7 +13,7 @@ extension IDPrefix: ExpressibleByArgument {
 }
 
 extension [UInt8] {
-  /// An id as tables show it.
+  /// The first hexadecimal digits of this id, as tables show it.
   package var shortID: String { String(hex.prefix(IDPrefix.shownDigits)) }
 }
 
@@ -26,8 +26,12 @@ package struct IDCompletion: Sendable {
     self.ask = ask
   }
 
-  /// An owner knows its site's ids, removed ones too; a user those that its site may open; a master
-  /// all.
+  /// Creates a lookup of abbreviated ids that asks the daemon `remote`. An owner knows its site's
+  /// ids, including removed ones. A user knows the ids that its site may open. A master knows all
+  /// ids.
+  ///
+  /// - Parameter maximumAgeMilliseconds: if not 0, the answer may come from a master's state of at
+  ///   most this age.
   package init(_ remote: Remote, maximumAgeMilliseconds: UInt64 = 0) {
     let method =
       switch remote.role {
@@ -39,7 +43,8 @@ package struct IDCompletion: Sendable {
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
   }
 
-  /// Throws NOT_FOUND if no id begins with the digits, and a usage error if several do.
+  /// Returns the whole id that begins with `prefix`. Throws NOT_FOUND if no id does, and a usage
+  /// error if several do.
   package func callAsFunction(_ prefix: IDPrefix) async throws -> [UInt8] {
     if let whole = prefix.whole { return whole }
     let request = CompletionRequest(
@@ -59,8 +64,8 @@ package struct IDCompletion: Sendable {
     return id
   }
 
-  /// The id that a word begins. Returns nil if there is none, because an accession number can look
-  /// like an id.
+  /// Returns the id that begins with `word`. Returns nil instead of throwing if there is none,
+  /// because an accession number can look like an id.
   package func id(beginning word: String) async throws -> [UInt8]? {
     guard let prefix = IDPrefix(word), prefix.first[0] >> 4 >= IdentifierKinds.Object.digit else {
       return nil

@@ -3,7 +3,8 @@ import Messages
 import RPC
 import Terminal
 
-/// Fetches originals as this person, and streams them through the gateway to a PACS.
+/// Sends stored files to a PACS: fetches each from the user's daemon with the person's permissions,
+/// and streams it through the gateway.
 package struct InstanceSender: Sendable {
   private let cluster: ClusterConnection
   private let gateway: Channel
@@ -16,7 +17,8 @@ package struct InstanceSender: Sendable {
     gateway = try cluster.gateway()
   }
 
-  /// Returns when the PACS has returned an identical copy.
+  /// Sends a stored file to the PACS, and returns once the PACS has sent an identical copy back. If
+  /// the PACS needs uncompressed pixels, sends these instead, and the reply has `sameBytes` false.
   package func send(_ id: [UInt8]) async throws -> SendInstanceReply {
     do { return try await send(GetFileRequest(fileID: id)) } catch let error as RPCError
       where error.reason == .pacsNeedsPlain
@@ -48,7 +50,13 @@ package struct InstanceSender: Sendable {
     return try await call.receiveOnly()
   }
 
-  /// The progress of sending this selection, or all if it is empty.
+  /// Opens the local file that records which files have reached this PACS, so that an interrupted
+  /// transfer can continue.
+  ///
+  /// - Parameters:
+  ///   - selection: a text that identifies the files to send, or an empty string for all files.
+  ///     Each text has its own record.
+  ///   - restart: whether to discard what earlier runs have recorded.
   package func progress(of selection: String, restart: Bool) throws -> SendProgress {
     let name = sha256(Array("\(gateway.address)\\\(pacs)\\\(selection)".utf8)).hex.prefix(16)
     return try SendProgress(
@@ -56,9 +64,10 @@ package struct InstanceSender: Sendable {
   }
 }
 
-/// A file with the ids of the files that an unfinished run has proven.
+/// The progress file of an unfinished transfer to a PACS. It lists the ids of the files whose
+/// arrival was verified.
 ///
-/// It needs no flush: if a crash loses an id, the file is sent again.
+/// The file needs no flush: if a crash loses an id, that file is sent again.
 package struct SendProgress {
   package private(set) var proven: Set<[UInt8]> = []
   private let path: String

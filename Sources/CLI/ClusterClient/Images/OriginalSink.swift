@@ -3,13 +3,14 @@ import Glibc
 import Messages
 import Terminal
 
-/// Receives an original in pieces: verifies its digest, and writes it to its destination.
+/// Receives a downloaded file in pieces, writes it to its destination, and verifies its SHA-256.
 /// Only the receiving task may use it.
 package final class OriginalSink {
   package enum Destination: Equatable {
     case nowhere
     case standardOutput
-    /// - Parameter replacing: If false, an existing file is kept; different content is an error.
+    /// A file at this path. Unless `replacing`, an existing file is kept, and different content in
+    /// it is an error.
     case file(String, replacing: Bool)
   }
 
@@ -46,8 +47,11 @@ package final class OriginalSink {
     }
   }
 
-  /// Verifies the digest and gives the file its final name. An existing file with the same content
-  /// stays.
+  /// Ends a download: throws unless the received bytes have the SHA-256 in the file's metadata, if
+  /// that has one. If the destination is a path, then gives the temporary file that name.
+  ///
+  /// With `replacing`, an existing file at the path is overwritten. Otherwise it stays, and the
+  /// function throws if its content differs.
   package func finish() throws {
     let digest = running.finish()
     try checkDigest(digest, of: metadata, fileID: fileID)

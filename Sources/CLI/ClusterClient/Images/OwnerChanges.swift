@@ -4,7 +4,7 @@ import RPC
 import Terminal
 
 extension Array {
-  /// Splits the elements into parts that fit one call to the owner.
+  /// Splits the elements into batches that each fit into one call to the owner's daemon.
   package func calls(sizeBytes: (Element) -> Int = { _ in 0 }) -> [[Element]] {
     var parts: [[Element]] = []
     var room = 0
@@ -22,7 +22,9 @@ extension Array {
 }
 
 extension Remote {
-  /// Makes a call that changes rows. Returns an outcome for each of its `count` targets.
+  /// Calls a method of the owner's daemon that changes stored data, for example to label or remove
+  /// files. Returns an outcome for each patient, study, series or file that the request names, and
+  /// throws unless there are `count` outcomes.
   package func change<Request>(
     _ method: Method<Request, ChangeReply>, _ request: Request, count: Int
   ) async throws -> [TargetOutcome] {
@@ -36,7 +38,7 @@ extension Remote {
 }
 
 extension Output {
-  /// Says how to take back a command that has changed something.
+  /// Prints the `sfmedir undo` line that takes back the changes of a command.
   package func printUndo(of command: CommandID) {
     print("to take this back: sfmedir undo \(command.bytes.shortID)")
   }

@@ -28,16 +28,19 @@ package enum QueryRemarks {
     }
   }
 
-  /// A warning if a report was searched without its denials.
+  /// Returns a warning if the report of one of these series is in a language whose negations the
+  /// search does not know. A search for "tumour" can then match "no tumour". Returns nil if there
+  /// is no such report.
   package static func literalWarning(_ series: [SeriesEntry]) -> String? {
     guard series.contains(where: \.searchedLiterally) else { return nil }
     return "reports marked (literal) are in a language without word lists; they may deny the words"
   }
 
-  /// Below every list of results, because similar pictures may show different diseases.
+  /// The caution below every list of results, because similar pictures may show different diseases.
   static let appearanceOnly = "Similar in appearance; the disease may differ."
 
-  /// Problems with the query or its results, one sentence each.
+  /// Returns the warnings to print after a search, one sentence each, such as that the index is
+  /// incomplete. `name` is how the warnings refer to the query's picture.
   package static func warnings(_ summary: QuerySummary, of name: String) -> [String] {
     var lines = summary.remarks.compactMap { text($0, of: name) }
     if !summary.byCode, summary.rankedFiles < summary.storedFiles {
@@ -71,14 +74,15 @@ package enum QueryRemarks {
     return lines
   }
 
-  /// What the kind of the query has left out, or nil.
+  /// Returns a note that the search compared only pictures of the query's own kind, such as its
+  /// modality. Returns nil if the search had no such restriction.
   package static func ownKind(_ summary: QuerySummary) -> String? {
     guard let kind = summary.ownKind?.kind, !kind.isEmpty else { return nil }
     return "Compared only with \(printable(kind)), and with pictures that state no modality; "
       + "--any-kind compares all."
   }
 
-  /// How to interpret the results, in one or two lines.
+  /// Returns one or two lines that tell the person how to interpret the results of a search.
   package static func note(_ summary: QuerySummary) -> String {
     guard let head = summary.head else { return appearanceOnly }
     let values = head.byDescriptors ? "" : "the plausible values of "

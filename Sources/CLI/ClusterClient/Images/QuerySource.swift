@@ -5,18 +5,20 @@ import Imaging
 import Messages
 import Terminal
 
-/// What a person has named as a query: a file, a folder with a series, or something stored.
+/// The picture with which a person searches: a local file, or a stored case that an id or a series
+/// UID names. For a folder with one series, it is the file of the central slice.
 package enum QuerySource {
   case file(String, sizeBytes: UInt64)
   case stored(QueryImagesHeader.Stored)
 
   private static let advice =
     "the query is a \(ImageFormat.list) file, a folder with one series, an id or a series UID"
-  /// Enough for the attributes before the pixels of a slice.
+  /// The number of bytes read from a file's start: enough for the attributes before a slice's
+  /// pixels.
   private static let headerBytes = 256 << 10
 
-  /// A file or a folder wins over an id or a UID with the same text. The caller must complete an
-  /// id whose last digits are missing.
+  /// Interprets an argument as a path, an id or a series UID. An existing file or folder has
+  /// priority. The caller must complete an id whose last digits are missing.
   package init(_ text: String) throws {
     if !Runtime.disk.exists(text), let prefix = IDPrefix(text) {
       self = .stored(.id(prefix.first))
@@ -36,7 +38,7 @@ package enum QuerySource {
     }
   }
 
-  /// For messages.
+  /// The query's path, id or UID, as messages show it.
   package var name: String {
     switch self {
     case .file(let path, _): path

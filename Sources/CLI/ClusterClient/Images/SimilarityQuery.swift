@@ -10,7 +10,8 @@ package struct SimilarityQuery {
   /// The request, without the size of the picture.
   private let header: QueryImagesHeader
 
-  /// The examples as the person has named them. A stand-in lacks their files.
+  /// The examples as the person has named them. They are sent again to a daemon that takes over,
+  /// because it lacks their files.
   private let examples: [String]
 
   package init(_ user: Remote, _ header: QueryImagesHeader, examples: [String] = []) {
@@ -21,10 +22,11 @@ package struct SimilarityQuery {
 
   package typealias Call = ClientCall<QueryImagesHeader, QueryReply>
 
-  /// Sends the picture and passes each result to `handle` in order. If a result's `fileBytes` is
-  /// not 0, `handle` must receive the original that follows it.
+  /// Searches for cases that resemble `source`, and passes each result to `handle` in the order of
+  /// the ranking. If a result's `fileBytes` is not 0, the bytes of its file follow, and `handle`
+  /// must read them from the call.
   ///
-  /// - Returns: Remarks on the query and its results.
+  /// - Returns: The summary of the search, with remarks on the query and its results.
   @discardableResult package func run(
     _ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void
   ) async throws -> QuerySummary {
@@ -33,7 +35,7 @@ package struct SimilarityQuery {
     return try await user.run(during: "querying with \(printable(source.name))", isRepeatable: true)
     {
       if !exchange(&isFirstAttempt, with: false) { try await sendExamplesAgain() }
-      // A stand-in sends all results again.
+      // A daemon that takes over sends all results again.
       var repeated = handled[...]
       return try await attempt(source) { result, call in
         guard let expected = repeated.popFirst() else {
@@ -54,7 +56,8 @@ package struct SimilarityQuery {
     for text in examples { _ = try await Self.example(text, at: user, IDCompletion(user)) }
   }
 
-  /// Lets the daemon keep the picture, and returns a link to its cases on the page.
+  /// Returns a link that shows the results of this search on the web page. A local file is first
+  /// sent to the user's daemon, which keeps it.
   package func link(to source: QuerySource) async throws -> PageLink {
     // Fail before a file is kept, if the configuration has no web server.
     _ = try user.cluster.remote(.web)
@@ -67,7 +70,10 @@ package struct SimilarityQuery {
     return try await PageLink(user.cluster, search: search)
   }
 
-  /// Reads an id, a file or a folder, perhaps with ":FRAME". The daemon keeps a file as a query.
+  /// Turns a command-line argument into an example: a further picture that the results of a search
+  /// should, or should not, resemble. The argument is an id, a file or a folder, optionally
+  /// followed by ":FRAME". A local file is sent to the user's daemon, which keeps it for the
+  /// search.
   package static func example(_ text: String, at user: Remote, _ complete: IDCompletion)
     async throws
     -> QueryExample
@@ -84,7 +90,7 @@ package struct SimilarityQuery {
       as CommandFailure
       where failure.status == .notFound
     {
-      // The daemon says that it has ignored this one.
+      // The daemon will report that it has ignored this example.
       return QueryExample(id: prefix.first)
     }
   }
@@ -137,7 +143,8 @@ package struct SimilarityQuery {
   }
 }
 
-/// A result of a query, and what happened to its original.
+/// One result of a search, with the path to which its file was downloaded or the reason why that
+/// failed.
 package struct QueryAnswer {
   package let result: QueryResult
   package let byCode: Bool
@@ -155,14 +162,14 @@ package struct QueryAnswer {
   }
 
   package var metadata: FileMetadata { result.metadata ?? FileMetadata() }
-  /// Those of its series, if that is known.
+  /// The labels that apply to the result's series if that is known, or else the labels of its file.
   package var labels: [Label] { result.series?.applyingLabels ?? metadata.labels }
 
   package var description: String {
     CaseLine.description(metadata, files: result.series?.files ?? 1)
   }
 
-  /// "12/275", or empty for a single picture.
+  /// The result's slice and the number of slices, such as "12/275", or empty for a single picture.
   package var slice: String {
     guard let slices = result.series?.slices, slices > 1 else { return "" }
     return "\(result.slice)/\(slices)"
@@ -175,7 +182,8 @@ package struct QueryAnswer {
       fileName: metadata.fileName)
   }
 
-  /// How similar the result is: "very alike", or "distance 3" for codes.
+  /// The result's similarity to the query as text: words such as "very alike", or after a search by
+  /// hash codes the number of differing bits, such as "distance 3".
   package var comparison: String {
     byCode ? "distance \(result.distance)" : result.likeness.term
   }

@@ -2,15 +2,16 @@ import ImagePipeline
 import Messages
 import Terminal
 
-/// What has become of a file of an upload, or of a file in an archive.
+/// The result of an upload for one file: stored, already there, skipped, failed or not tried. Each
+/// file inside a ZIP or similar archive has its own outcome.
 package struct UploadOutcome: Sendable {
   package enum Result: Sendable {
     case stored(StoreReply)
-    /// The file was not sent.
+    /// The owner had the file already, so it was not sent.
     case alreadyStored(StoreReply)
     /// Another file of this upload with the same bytes is stored.
     case duplicate(of: String)
-    /// A file in a folder with another format, such as a program or a DICOMDIR.
+    /// The file was found in a folder and skipped for its format, such as a program or a DICOMDIR.
     case notAnImage(String)
     case failed(CommandFailure)
     /// The upload stopped before this file.
@@ -20,7 +21,7 @@ package struct UploadOutcome: Sendable {
   package let item: UploadItem
   package let result: Result
 
-  /// The owner's answer if it has the file now.
+  /// The owner's reply if the file is stored now, by this upload or an earlier one; otherwise nil.
   package var stored: StoreReply? {
     switch result {
     case .stored(let reply), .alreadyStored(let reply): reply.dropped.isEmpty ? reply : nil
@@ -34,7 +35,7 @@ package struct UploadOutcome: Sendable {
 }
 
 extension UploadItem {
-  /// A file that a person has named must be stored.
+  /// Returns the outcome of a file that is no picture: a failure if the person named it directly.
   func skipped(_ why: String) -> UploadOutcome.Result {
     isNamed ? refused(why, advice: FolderRule.advice) : .notAnImage(why)
   }

@@ -35,14 +35,15 @@ final class UploadLedger: Sendable {
 
   func stop() { state.withLock { $0.isStopped = true } }
 
-  /// Empty while the file has no outcome. An archive has one for each of its files.
+  /// Returns the outcomes of a file: none while it is pending, and for an archive one for each of
+  /// its files.
   func outcomes(of index: Int) -> [UploadOutcome] { state.withLock { $0.outcomes[index] } }
 
   func finish(_ index: Int, _ result: UploadOutcome.Result) {
     finish(index, with: [UploadOutcome(item: items[index], result: result)])
   }
 
-  /// Only the first outcome of a file counts.
+  /// Records the outcomes of a file, unless it has some already.
   func finish(_ index: Int, with outcomes: [UploadOutcome]) {
     let isFirst = state.withLock { state in
       guard state.outcomes[index].isEmpty else { return false }
@@ -74,7 +75,8 @@ final class UploadLedger: Sendable {
   }
 }
 
-/// Files that go to the owner in one call. After a failure, another call sends the unanswered ones.
+/// A group of files that an upload sends to the owner in one call. After a failure, another call
+/// sends the files that have no answer yet.
 package final class UploadStream: Sendable {
   private let indices: [Int]
   private let ledger: UploadLedger
@@ -99,7 +101,8 @@ package final class UploadStream: Sendable {
     if let first = refusals.withLock({ $0.min { $0.key < $1.key } }) { throw first.value }
   }
 
-  /// Returns false if the upload has stopped, or if the owner cannot store files now.
+  /// Records that the sending of a file begins. Returns false instead if the upload has stopped, or
+  /// if the owner cannot store files now.
   func begins(_ index: Int) -> Bool {
     if ledger.isStopped || refusals.withLock({ !$0.isEmpty }) { return false }
     begun.withLock { $0[index] = [] }

@@ -4,20 +4,23 @@ import Messages
 import RPC
 import Terminal
 
-/// What an upload needs from an owner.
+/// The calls that an upload makes to an owner's daemon.
 package protocol UploadTarget: Sendable {
-  /// An answer for each SHA-256. `existed` is false if the file must be sent.
+  /// Asks which files are stored, and returns a reply for each SHA-256. A reply's `existed` is
+  /// false if the file must be sent.
   func check(_ digests: [[UInt8]]) async throws -> [StoreReply]
 
-  /// Sends the files of a stream in one call, and gives it the answers.
+  /// Sends the files of `stream` in one call, and passes the owner's replies to `stream`.
   func store(_ stream: UploadStream) async throws
 }
 
+/// The target of an upload that calls an owner's daemon over the network.
 package struct ImageOwnerTarget: UploadTarget {
   private let owner: Remote
   private let collection: String
 
-  /// - Parameter collection: empty lets the owner's rules decide.
+  /// Creates a target that uploads files to the owner's daemon, and puts new series into
+  /// `collection`. If that is empty, rules in the daemon's configuration choose the collection.
   package init(_ owner: Remote, collection: String = "") {
     self.owner = owner
     self.collection = collection
@@ -38,7 +41,7 @@ package struct ImageOwnerTarget: UploadTarget {
 
   package func store(_ stream: UploadStream) async throws {
     let files = stream.unanswered
-    // A small file takes longer than its bytes do.
+    // Count at least 128 KiB for each file, because a file also has a fixed cost.
     let bytes = files.reduce(UInt64(0)) { $0.addingClamped(max($1.item.sizeBytes, 128 << 10)) }
     let call = try await owner.open(
       ImageOwnerMethods.store, timeout: owner.timeouts.transfer(sizeBytes: bytes))

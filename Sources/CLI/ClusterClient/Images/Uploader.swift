@@ -17,9 +17,8 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   private static var batchFiles: Int { 2048 }
   private static var batchBytes: UInt64 { 1 << 30 }
 
-  /// - Parameters:
-  ///   - concurrency: the largest number of streams.
-  ///   - patience: for how long failed calls are repeated while no file gets an answer.
+  /// Creates an uploader with at most `concurrency` streams. Failed calls are repeated until no
+  /// file has got an answer for the duration `patience`.
   package init(
     target: Target, concurrency: Int, patience: Duration = .seconds(10),
     backoff: Backoff = Backoff(first: .milliseconds(250), longest: .seconds(2)),
@@ -35,8 +34,9 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     self.verdict = verdict
   }
 
-  /// Returns the outcomes in the order of the items; for an archive those of its files. `onOutcome`
-  /// gets each as soon as it is known.
+  /// Uploads the files, and returns their outcomes in the order of the items. A ZIP or similar
+  /// archive has an outcome for each file in it. `onOutcome` gets each outcome as soon as it is
+  /// known.
   ///
   /// Stops when the cluster becomes unavailable; the remaining files are not tried.
   package func run(
@@ -69,7 +69,8 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     return items.indices.flatMap(ledger.outcomes)
   }
 
-  /// A batch ends with a folder if it can, because the owner groups only the files of one stream.
+  /// Splits the items into batches. A batch ends at the end of a folder if possible, because the
+  /// owner groups only the files of one stream into objects.
   static func batches(_ items: [UploadItem]) -> [Range<Int>] {
     var batches: [Range<Int>] = []
     var start = 0
@@ -90,7 +91,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
 
   private typealias Hashed = (index: Int, digest: [UInt8])
 
-  /// Returns the files for the owner, and gives the others their outcome.
+  /// Hashes and returns the files that may go to the owner. Records an outcome for the others.
   private func examine(_ batch: Range<Int>, of ledger: UploadLedger) async -> [Hashed] {
     var hashed: [Hashed] = []
     for index in batch where !ledger.isStopped {
@@ -147,7 +148,8 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     }
   }
 
-  /// The files of a folder share a stream, because they usually belong to one series.
+  /// Distributes files over the streams. The files of a folder share a stream, because they usually
+  /// belong to one series.
   private func streams(for indices: [Int], of items: [UploadItem]) -> [[Int]] {
     var streams = [[Int]](repeating: [], count: concurrency)
     let folders = Dictionary(grouping: indices) { items[$0].path.parentFolder }

@@ -4,20 +4,23 @@ import ImagePipeline
 import Messages
 import Terminal
 
-/// Labels for one target, and where they were written.
+/// The labels to set on one patient, study, series or file, and the line from which they were read.
 package struct LabelRow: Equatable, Sendable {
-  /// "labels.csv line 7", or empty on the command line.
+  /// Where the row was read, such as "labels.csv line 7". Empty for labels from the command line.
   package var origin = ""
   package var target: LabelTarget
-  /// If specified, the target stands for its subject of this level.
+  /// The level at which the labels are set. For example, if `target` names a file and the level is
+  /// `study`, the file's study gets the labels. With `unspecified`, the target itself gets them.
   package var level = SubjectLevel.unspecified
-  /// The labels come from an export, so the owner does not rank their statement.
+  /// Whether the labels come from an export, so that the owner stores their statement unranked.
   var isVerbatim = false
-  /// A label without a value removes its key.
+  /// The labels to set. A label without a value removes its key.
   package var labels: [Label]
-  /// Not empty: the target must belong to a patient with one of these ids.
+  /// The Patient IDs from an HL7 result, as a guard against labelling the wrong patient: the
+  /// patient of `target` must have one of them. An empty list allows any patient.
   package var patientIDs: [String] = []
-  /// Not empty: why the row changes nothing.
+  /// The reason why this entry of a file of labels is ignored, or an empty string if its labels are
+  /// to be set.
   package var skipped = ""
 
   package init(target: LabelTarget, labels: [Label]) {
@@ -25,7 +28,8 @@ package struct LabelRow: Equatable, Sendable {
     self.labels = labels
   }
 
-  /// The origin and the target, for messages.
+  /// A text that identifies this entry in messages: the file and line from which it was read, if
+  /// any, and the patient, study, series or file that it labels.
   package var place: String { (origin.isEmpty ? "" : "\(origin): ") + printable(target.text) }
 
   /// The failure if nothing stored has the target's name.
@@ -56,8 +60,9 @@ package struct LabelFile {
   package static let maximumBytes = 256 << 20
   private static let maximumCells = 8_000_000
 
-  /// Throws if any row is wrong, and names its line.
-  /// - Parameter path: paths in the file are relative to its folder, or else to the current one.
+  /// Parses a file of labels, as CSV or HL7. Throws if any row is invalid, and names its line.
+  ///
+  /// Relative paths in the file refer to the folder of `path`, or else to the current folder.
   package static func rows(of bytes: [UInt8], path: String) throws -> [LabelRow] {
     let file = LabelFile(path: path)
     let content = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)

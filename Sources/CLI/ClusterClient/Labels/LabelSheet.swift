@@ -2,7 +2,8 @@ import Base
 import ImagePipeline
 import Messages
 
-/// The CSV file of `label --export`: for each picture a row for each level and place with labels.
+/// The CSV file that `label --export` writes. Each labelled file has separate rows for the labels
+/// of its patient, study, series and itself, and for the labels of each frame or box in it.
 package struct LabelSheet {
   private struct Row {
     /// The cells before the labels.
@@ -11,7 +12,8 @@ package struct LabelSheet {
   }
 
   package private(set) var files = 0
-  /// The pictures of one patient have the same group.
+  /// The number that stands for each patient in the sheet's column `group`, by a text that
+  /// identifies the patient. Numbers count from 1, and all files of a patient get the same one.
   package private(set) var groups: [String: Int] = [:]
   private var rows: [Row] = []
 
@@ -37,7 +39,8 @@ package struct LabelSheet {
     }
   }
 
-  /// Each row repeats date and source, so that several diagnoses stay one statement.
+  /// Returns the rows for the labels of one level. Each row repeats date and source, so that
+  /// several diagnoses stay one statement.
   private static func rows(of labels: [Label], after cells: [String]) -> [Row] {
     let single = labels.filter { Label.singleValued.contains($0.key) }
     let common = Dictionary(single.map { ($0.key, $0.value) }) { $1 }

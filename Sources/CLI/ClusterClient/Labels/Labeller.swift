@@ -5,27 +5,30 @@ import Messages
 import RPC
 import Terminal
 
-/// What has become of a ``LabelRow``.
+/// The outcome of applying one ``LabelRow``: the ids that it names and has changed, or its failure.
 package struct LabelResult: Sendable {
-  /// The patients, studies, series or files that the row names, and those that have changed.
+  /// The ids of the patients, studies, series or files that the ``LabelRow`` has matched.
+  /// `changedIDs` has the subset whose labels have changed.
   package var ids: [[UInt8]] = []
   package var changedIDs: [[UInt8]] = []
-  /// The files that the labels reach.
+  /// The number of files to which the labels of the ``LabelRow`` apply.
   package var files: UInt64 = 0
-  /// Not empty: what has not become as requested.
+  /// A message from the owner's daemon that says which labels have not become as requested, and
+  /// why. It is empty if there is nothing to say.
   package var remark = ""
   package var failure: CommandFailure?
 }
 
-/// Sends the labels of many rows to the owner, with few calls.
+/// Sets the labels of many ``LabelRow`` values through the owner's daemon, with few calls.
 package struct Labeller: Sendable {
   /// One subject of a row.
   private struct Step {
     let row: Int
     var target: SubjectTarget
-    /// Another copy of the instance may be the stored one, such as that from a PACS.
+    /// The target to try if the first is not found. Another copy of the instance may be the stored
+    /// one, such as the copy from a PACS.
     var fallback: SubjectTarget?
-    /// The series gets the labels instead, if the row names all its files.
+    /// Whether the series gets the labels instead of the file, if the row names all its files.
     var prefersSeries = false
   }
 
@@ -44,8 +47,8 @@ package struct Labeller: Sendable {
     }
   }
 
-  /// Returns a result for each row. Throws if a call fails, and before any change if two rows
-  /// contradict each other.
+  /// Sets the labels of all rows, and returns a result for each row. Throws if a call fails, and
+  /// throws before any change if two rows contradict each other.
   package func apply(_ rows: [LabelRow]) async throws -> [LabelResult] {
     var results = rows.map { _ in LabelResult() }
     var steps: [Step] = []
@@ -66,7 +69,8 @@ package struct Labeller: Sendable {
     return results
   }
 
-  /// Labels stored files like those of a folder. Returns whether anything has changed.
+  /// Sets labels on stored files, or on their series if all its files are among `ids`. Returns
+  /// whether anything has changed.
   package func apply(_ labels: [Label], toFiles ids: [[UInt8]]) async throws -> Bool {
     let rows = [LabelRow(target: .path(""), labels: labels)]
     let steps = ids.map { Step(row: 0, target: SubjectTarget(name: .id($0)), prefersSeries: true) }
@@ -114,8 +118,8 @@ package struct Labeller: Sendable {
     return steps
   }
 
-  /// Replaces the names that stand for a wider subject by its id. Names of different kinds
-  /// may mean the same subject, so then all are replaced.
+  /// Replaces each name that stands for a patient, study or series by the id of that subject. If
+  /// the steps have names of different kinds, replaces all, because two may mean the same subject.
   private func resolved(_ steps: [Step], of rows: [LabelRow]) async throws -> [Step] {
     let kinds = steps.map { step -> String in
       switch step.target.name {
@@ -154,7 +158,8 @@ package struct Labeller: Sendable {
     return resolved.compactMap { $0 }
   }
 
-  /// If two targets stand for one subject, the later row would silently replace the earlier one.
+  /// Throws if two rows with different targets give one subject different values of a key. The
+  /// later row would silently replace the earlier one.
   private static func refuseContradictions(_ steps: [Step], of rows: [LabelRow]) throws {
     var earlier: [[String]: Int] = [:]
     for step in steps {

@@ -12,9 +12,10 @@ struct MessageField {
   var name: String { String(cString: descriptor.name) }
   var isRepeated: Bool { descriptor.label == PROTOBUF_C_LABEL_REPEATED }
   var isInOneof: Bool { descriptor.flags & PROTOBUF_C_FIELD_FLAG_ONEOF.rawValue != 0 }
-  /// Where the C message has the value, or the pointer to a repeated field's values.
+  /// The offset of the value in the C struct, or of the pointer to a repeated field's values.
   var offset: Int { Int(descriptor.offset) }
-  /// Where it has the number of values, or the number of the oneof's present field.
+  /// The offset in the C struct of the number of values, or of the number of a oneof's present
+  /// field.
   var quantifierOffset: Int { Int(descriptor.quantifier_offset) }
 
   enum Kind {
@@ -22,7 +23,7 @@ struct MessageField {
     case enumeration([(name: String, number: UInt32)])
     case message(UnsafePointer<ProtobufCMessageDescriptor>)
 
-    /// The bytes of one value in a C message.
+    /// The size in bytes of one value in a C struct.
     var stride: Int {
       switch self {
       case .uint32, .bool, .enumeration: 4
@@ -32,7 +33,7 @@ struct MessageField {
     }
   }
 
-  /// Schemas have no other types (Protos/README.md).
+  /// The field's type. The schemas use no other types than these (Protos/README.md).
   var kind: Kind {
     switch descriptor.type {
     case PROTOBUF_C_TYPE_UINT32, PROTOBUF_C_TYPE_FIXED32: .uint32
@@ -46,7 +47,8 @@ struct MessageField {
     }
   }
 
-  /// Without the enumeration's own name: SLAVE_CONDITION_LOST becomes "lost".
+  /// The names and numbers of an enumeration's values. The names lack the enumeration's own name:
+  /// SLAVE_CONDITION_LOST becomes "lost".
   private var values: [(name: String, number: UInt32)] {
     let type = descriptor.descriptor.load(as: ProtobufCEnumDescriptor.self)
     let words = String(cString: type.short_name).map { $0.isUppercase ? "_\($0)" : "\($0)" }
@@ -57,7 +59,8 @@ struct MessageField {
     }
   }
 
-  /// "index", "state (good, away)", "shadows [{index, slave}]"
+  /// The field's name and structure for help texts, such as "index", "state (good, away)" or
+  /// "shadows [{index, slave}]".
   var outline: String {
     let form =
       switch kind {
@@ -71,7 +74,7 @@ struct MessageField {
 }
 
 extension WireMessage {
-  /// The keys of the message's JSON, for help texts.
+  /// The keys of this message type's JSON form, as one text for a command's help.
   package static var keys: String {
     MessageField.all(of: descriptor).map(\.outline).joined(separator: ", ")
   }

@@ -4,10 +4,10 @@ import Messages
 import Terminal
 
 extension JSONObject {
-  /// A message under the names of its schema. Bytes become hexadecimal digits, and the values of
-  /// enumerations words. Absent inner messages are left out.
+  /// Converts a protobuf message to JSON, with the field names of its schema as keys. Bytes become
+  /// hexadecimal digits, and enumeration values become words. Absent inner messages are left out.
   ///
-  /// - Parameter type: the value of the first member, "type"; nil: there is none.
+  /// If `type` is given, it becomes the value of a first member "type".
   package init<Message: WireMessage>(_ type: String? = nil, of message: Message) {
     self.init()
     self["type"] = type.map(JSONValue.string)
@@ -67,7 +67,8 @@ extension Output {
 }
 
 extension WireMessage {
-  /// The reverse of ``JSONObject/init(_:of:)``. Missing members are zero or empty.
+  /// Creates a message from JSON in the form that ``JSONObject/init(_:of:)`` writes. Missing
+  /// members are zero or empty. Throws for an unknown member or a value of the wrong type.
   package init(json: JSONValue) throws {
     let builder = MessageBuilder()
     defer { withExtendedLifetime(builder) {} }

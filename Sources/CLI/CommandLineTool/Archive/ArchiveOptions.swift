@@ -60,7 +60,8 @@ struct ArchiveOptions: ParsableArguments, Sendable {
 
   private static let sheetBytes = 16 << 10
 
-  /// Reads up to the last line of a key, and not beyond it, because another sheet may follow.
+  /// Reads a recovery sheet from standard input. Stops after the key's last line, because another
+  /// sheet may follow.
   private static func typedSheet(_ output: Output) -> [UInt8] {
     if isatty(STDIN_FILENO) == 1 {
       output.remark("type the six lines of a sheet, each with its number and colon")
@@ -84,7 +85,7 @@ struct ArchiveOptions: ParsableArguments, Sendable {
     return text
   }
 
-  /// Gives the errors of daemons' modules their exit codes.
+  /// Runs `body`, and converts the errors of the daemons' modules to failures with exit codes.
   static func reporting(_ body: () async throws -> ExitStatus) async throws -> ExitStatus {
     do { return try await body() } catch let error as RPCError where error.reason == .inUse {
       throw CommandFailure(.unavailable, error.message)

@@ -40,7 +40,8 @@ struct CheckCommand: ToolCommand {
     }
   }
 
-  /// The same sources get the same folder, so that a second run continues.
+  /// The work folder of this check. The same sources get the same folder, so that a second run
+  /// continues.
   private var workFolder: String {
     func variable(_ name: String) -> String? { getenv(name).map { String(cString: $0) } }
     let cache = variable("XDG_CACHE_HOME") ?? (variable("HOME") ?? ".") + "/.cache"

@@ -238,7 +238,8 @@ struct RestoreCommand: ToolCommand {
     ]
   }
 
-  /// Root reads the sources, but the daemon must own what it gets.
+  /// Gives the restored files to the owner of the master's folder. The root user runs the restore,
+  /// but the daemon must own its files.
   private static func giveToOwner(of folder: String) {
     var owner = stat()
     guard geteuid() == 0, stat(folder, &owner) == 0 else { return }

@@ -63,7 +63,7 @@ struct AcknowledgeCommand: ClusterCommand {
     return status
   }
 
-  /// Returns why some of the alarms stay open.
+  /// Acknowledges a daemon's alarms. Returns why some stay open, or nil if all are closed.
   private func close(_ open: [RaisedAlarm], of node: String, _ channel: Channel, _ output: Output)
     async -> String?
   {

@@ -14,7 +14,7 @@ struct ClusterReport: Sendable {
   var daemons: [DaemonReport] = []
   var state: ClusterStatusReply?
 
-  /// As the slaves report themselves.
+  /// The slaves' own reports of their state.
   var slaves: [DaemonReport] = []
   var keys: ListKeysReply?
   /// The register of daemons, with their last reports.
@@ -55,7 +55,7 @@ struct ClusterReport: Sendable {
     daemons.allSatisfy { ($0.consensus?.commitIndex ?? .max) >= index }
   }
 
-  /// The daemons of the register that concern a person, and that have no row yet.
+  /// Returns the registered daemons that concern a person and are not in this report yet.
   func unlistedDaemons(for person: Identity) -> [DaemonReport] {
     let listed = daemons + slaves
     return (register?.nodes ?? []).compactMap { entry in
@@ -68,7 +68,8 @@ struct ClusterReport: Sendable {
     }
   }
 
-  /// Adds these rows. Daemons that have not answered are judged by their reports.
+  /// Adds these daemons to the report. A daemon that has not answered is judged by its last report
+  /// to the key control entity.
   mutating func addRegistered(_ others: [DaemonReport]) {
     let entries = register?.nodes ?? []
     let holding = register?.holding ?? []

@@ -5,11 +5,13 @@ import RPC
 
 /// Asks all daemons for their state.
 enum ClusterSurvey {
-  /// If the link is down, the first calls to the clouds get this time, and further ones the grace.
+  /// How long the first calls to the clouds may take if the site's link seems down. Further calls
+  /// get `graceAfterCut`.
   private static let patienceAfterCut = Duration.milliseconds(1400)
   private static let graceAfterCut = Duration.milliseconds(200)
 
-  /// - Parameter isHasty: others may speak for a daemon whose machine does not answer at once.
+  /// Asks all daemons that concern the person, and returns their state. With `isHasty`, a daemon
+  /// whose machine does not answer at once is described by what others report about it.
   static func gather(_ cluster: ClusterConnection, timeout: Duration, isHasty: Bool = false) async
     -> ClusterReport
   {
@@ -74,7 +76,8 @@ enum ClusterSurvey {
     return report
   }
 
-  /// The leader forgives a slave two missed answers, and each further call makes it ask again.
+  /// Returns the cluster's state, and fetches it again if a doubtful slave is silent. The leader
+  /// tolerates two missed answers of a slave, and each status call makes it ask the slave again.
   private static func confirmedState(
     of report: ClusterReport, _ cluster: ClusterConnection, _ timeout: Duration
   ) async -> ClusterStatusReply? {
@@ -87,7 +90,7 @@ enum ClusterSurvey {
     }
   }
 
-  /// The gateway, the web server and the participant of the configuration.
+  /// Returns the state of the gateway, web server and participant that the configuration names.
   private static func doors(_ cluster: ClusterConnection, _ timeout: Duration) async
     -> [DaemonReport]
   {
@@ -117,7 +120,8 @@ enum ClusterSurvey {
     }
   }
 
-  /// The primary, and then the standbys. People depend on them, so each must answer this machine.
+  /// Returns the state of the primary key control entity and then of the standbys, and the list of
+  /// keys. People depend on these daemons, so each must answer this machine.
   private static func keyControls(
     _ cluster: ClusterConnection, _ timeout: Duration
   ) async -> ([DaemonReport], ListKeysReply?) {
@@ -169,7 +173,8 @@ enum ClusterSurvey {
       MasterCloudMethods.clusterStatus, Empty(), CallOptions(timeout: timeout))
   }
 
-  /// The voters that the known masters name; the known masters if none answers.
+  /// Returns the state of the voters that the known masters name, or of the known masters if none
+  /// answers.
   private static func masters(_ cluster: ClusterConnection, _ timeout: Duration) async
     -> [DaemonReport]
   {
@@ -246,8 +251,9 @@ enum ClusterSurvey {
 }
 
 extension ConnectionLimits {
-  /// Waits for a machine until TCP has repeated a lost request for the connection once.
+  /// Limits that wait long enough for TCP to retransmit a lost connection request once.
   static let survey = ConnectionLimits(connectMilliseconds: 1300)
-  /// For a call that is repeated, or whose answer another daemon gives too.
+  /// Limits with a short connect timeout, for a call that is repeated or whose answer another
+  /// daemon gives too.
   static let hasty = ConnectionLimits(connectMilliseconds: 400)
 }

@@ -11,17 +11,18 @@ struct DaemonReport: Sendable {
   let address: String
   var node = ""
   var status: NodeStatusReply?
-  /// Only masters and the witness have one.
+  /// The consensus status, which only masters and the witness have.
   var consensus: ConsensusStatusReply?
-  /// Empty if there is no problem.
+  /// The daemon's problem, or an empty string if it has none.
   var problem = ""
   var isReachable = true
-  /// False for a registered voter or slave that the masters do not list.
+  /// Whether the daemon is in use: false for a registered voter or slave that the masters do not
+  /// list.
   var isUsed = true
-  /// Empty if it is unknown.
+  /// The daemon's program version, or an empty string if it is unknown.
   var version = ""
   var workers: [WorkerStatus] = []
-  /// Open and acknowledged ones.
+  /// The daemon's alarms, both open and acknowledged.
   var alarms: [RaisedAlarm] = []
   /// The channel over which the daemon itself has listed its alarms.
   var channel: Channel?
@@ -44,7 +45,7 @@ struct DaemonReport: Sendable {
     }
   }
 
-  /// Asks the daemon to judge itself. Without an answer it counts as unreachable.
+  /// Asks the daemon for its status and adds the reply. Without a reply it counts as unreachable.
   mutating func inspect(_ channel: Channel, _ timeout: Duration) async {
     do {
       add(
@@ -56,7 +57,8 @@ struct DaemonReport: Sendable {
     }
   }
 
-  /// Does the same for a daemon that a firewall may hide from this machine.
+  /// Returns this report with the daemon's own status added. Without a reply the report is
+  /// unchanged, because a firewall may hide the daemon from this machine.
   func inspectedIfPossible(
     _ cluster: ClusterConnection, _ timeout: Duration, _ limits: ConnectionLimits
   ) async -> Self {
@@ -78,7 +80,8 @@ struct DaemonReport: Sendable {
     problem = "its job '\(stuck.name)' \(stuck.state)"
   }
 
-  /// Adds what the key control entity says. That never overrides the daemon's own answer.
+  /// Adds what the key control entity reports about the daemon, unless the daemon has answered
+  /// itself.
   mutating func add(_ entry: NodeProgress, isHolding: Bool) {
     if node.isEmpty { node = entry.node }
     guard channel == nil else { return }

@@ -1,7 +1,8 @@
 import Base
 
 extension JSONObject {
-  /// The same values under the keys that scripts read: `lost_images` for the field `lost_files`.
+  /// This object with "file" replaced by "image" in all keys, as scripts expect them: `lost_images`
+  /// for the field `lost_files`.
   var withImageKeys: JSONObject {
     var renamed = JSONObject()
     for key in keys {
@@ -14,6 +15,7 @@ extension JSONObject {
 }
 
 extension String {
-  /// One key or a list of keys, as in ``JSONObject/withImageKeys``.
+  /// This JSON key, or list of keys, with "file" replaced by "image", as in
+  /// ``JSONObject/withImageKeys``.
   var withImageKeys: String { replacing("file", with: "image") }
 }

@@ -256,10 +256,10 @@ struct DrainOptions: ParsableArguments, Sendable {
     return .success
   }
 
-  /// After this many repair passes without progress, give up.
+  /// The number of repair passes without progress after which the command stops waiting.
   private static let maximumIdlePasses: UInt64 = 3
 
-  /// Waits until no object has a shadow there and the slave, if it is reachable, has deleted its
+  /// Waits until no object has a shadow on the slave, and until a reachable slave has deleted its
   /// data.
   private func waitUntilEmpty(
     _ slave: String, _ condition: SlaveCondition, _ master: Remote, _ output: Output

@@ -127,7 +127,8 @@ struct QuotaCommand: ClusterCommand {
     return .success
   }
 
-  /// Setting a quota before the first upload is allowed, so a misspelled name is not an error.
+  /// Returns a remark if the site stores no files, because its name may be misspelled. This is no
+  /// error, since a quota may be set before the first upload.
   static func remark(on site: String, _ usage: SiteUsage?) -> String? {
     if let usage, max(usage.files, usage.pendingFiles) > 0 { return nil }
     return "\(site) stores no files; 'sfmedir admin quota' lists the sites that do"

@@ -29,7 +29,8 @@ struct SafetyReport {
         "the leader has not checked the shadows on \(awaited.joined(separator: ", ")) yet")
     }
     if let state = report.state {
-      // On one server this is the design, and 'sfmedir init' has said what it means.
+      // Do not warn if all slaves share one server: that is intended, and 'sfmedir init' has
+      // explained the risk.
       let used = state.slaves.count { $0.condition != .lost }
       for (machine, slaves) in state.slavesByMachine.sorted(by: { $0.key < $1.key })
       where slaves.count < used {
@@ -88,7 +89,8 @@ struct SafetyReport {
     return lines
   }
 
-  /// Daemons that have the same alarm share a line.
+  /// Returns lines for the open or the acknowledged alarms. Daemons with the same alarm share a
+  /// line.
   private func lines(open: Bool) -> [String] {
     let all = (report.daemons + report.slaves).flatMap { daemon in
       daemon.alarms.filter { $0.isOpen == open }.map { (node: daemon.name, alarm: $0) }

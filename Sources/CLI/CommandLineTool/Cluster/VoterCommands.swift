@@ -92,7 +92,8 @@ enum VoterReport {
     if !status.alarm.isEmpty { output.print(output.styled(printable(status.alarm), .red)) }
   }
 
-  /// More than three heartbeats with the default settings.
+  /// The time without contact after which a voter is shown as silent: more than three heartbeats
+  /// with the default settings.
   private static let silenceMilliseconds: UInt64 = 1000
 
   private static func state(of voter: VoterHealth) -> String {

@@ -30,7 +30,8 @@ struct ChangeOptions: ParsableArguments, Sendable {
     return ChangeSelection(sinceMilliseconds: start, person: person ?? "")
   }
 
-  /// Milliseconds since 1970, and at least 1, because 0 selects no time.
+  /// Parses a time such as 2h, 14:05 or 2026-03-01 to milliseconds since 1970, or returns nil. The
+  /// result is at least 1, because 0 selects no time.
   static func milliseconds(_ text: String, now: UInt64) -> UInt64? {
     let digits = text.prefix(while: \.isNumber)
     if let count = UInt32(digits), let unit = unitSeconds[String(text.dropFirst(digits.count))] {

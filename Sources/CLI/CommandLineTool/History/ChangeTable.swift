@@ -16,12 +16,13 @@ struct ChangeTable {
       .sorted { $0[0] < $1[0] }.map { $0.map { entries[$0] } }
   }
 
-  /// For example "12 changes of 2 commands".
+  /// The counts as text, such as "12 changes of 2 commands".
   var summary: String {
     "\(Units.count(commands.joined().count, "change")) of \(Units.count(commands.count, "command"))"
   }
 
-  /// - Parameter isWhole: false shows only the first changes of the latest commands.
+  /// Returns the table of changes. Unless `isWhole`, it has only the first changes of the latest
+  /// commands.
   func table(isWhole: Bool) -> Table {
     var table = Table([.init("time"), .init("command"), .init("by"), .init("of"), .init("change")])
     let shown = commands.suffix(isWhole ? .max : Self.shownCommands)

@@ -36,7 +36,7 @@ struct UndoCommand: ClusterCommand {
   @Flag(help: "Do not shorten the plan.") var all = false
   @OptionGroup var connection: ConnectionOptions
 
-  /// A person may read the plan for a long time.
+  /// True if the command asks for confirmation, because a person may read the plan for a long time.
   var waitsForEvents: Bool { !yes }
 
   func validate() throws {

@@ -5,7 +5,7 @@ import Messages
 import RPC
 import Terminal
 
-/// Does the same to several targets, and reports each.
+/// Applies one kind of change (remove, restore or move) to several targets, and reports each.
 struct ChangeBatch {
   private let doing: String
   private let done: String
@@ -19,7 +19,8 @@ struct ChangeBatch {
   static let restore = ChangeBatch(doing: "restoring", done: "restored")
   static let move = ChangeBatch(doing: "moving", done: "moved")
 
-  /// Stops after a call that has failed as a whole, because the next one would fail too.
+  /// Makes the calls, prints the outcomes, and returns the exit code. Stops after a call that has
+  /// failed as a whole, because the next one would fail too.
   func run(
     _ targets: [Targets.Named], as command: CommandID, _ output: Output,
     _ call: ([SubjectTarget]) async throws -> [TargetOutcome]

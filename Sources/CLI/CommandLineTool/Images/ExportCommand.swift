@@ -47,7 +47,7 @@ struct ExportCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   private struct Plan {
-    /// The files of a series follow each other.
+    /// The files to export, ordered by series.
     var files: [(row: CaseSummary, file: FileEntry)] = []
     var listEntries: [CaseListEntry] = []
     var withheld = 0
@@ -178,7 +178,8 @@ struct ExportCommand: ClusterCommand {
     return plan
   }
 
-  /// Keeps only the ids of a plan. Its order would reveal that of the true dates.
+  /// Returns the plan for a pseudonymised export. Takes only the ids from `named`, because its
+  /// order would reveal the order of the true dates.
   private func withoutNames(_ named: Plan, _ user: Remote, _ output: Output) async throws -> Plan {
     if let path = presentPaths.first(where: {
       FileID(hex: String($0.lastPathPart.prefix(32))) == nil
@@ -212,7 +213,8 @@ struct ExportCommand: ClusterCommand {
     return plan
   }
 
-  /// The paths of the files that the folders of series have, relative to the export.
+  /// The paths of the files that are already in the export's series folders, relative to the
+  /// export.
   private var presentPaths: [String] {
     func children(of path: String) -> [String] {
       ((try? Runtime.disk.names(in: "\(folder)/\(path)")) ?? []).map { "\(path)/\($0)" }
@@ -224,7 +226,7 @@ struct ExportCommand: ClusterCommand {
       .filter { $0.suffix(12).allSatisfy(\.isHexDigit) }.flatMap(children)
   }
 
-  /// SERIES/FILE, which stays the same when a patient is corrected.
+  /// Returns the end SERIES/FILE of a path, which stays the same when a patient is corrected.
   private static func ending(of path: String) -> String {
     path.split(separator: "/").suffix(2).joined(separator: "/")
   }

@@ -56,7 +56,7 @@ struct ImportCommand: ClusterCommand {
       ("that name a former patient", export.uncorrected), ("of the modality KO", export.notes),
     ]
     for (kind, items) in later where !items.isEmpty {
-      // These files could keep a missing one out of the repeated import.
+      // Stored too early, these files could make a repeated import refuse a file that has failed.
       let failures = UploadReport(outcomes: outcomes, unreadable: [], seconds: 0).failures
       if failures.isEmpty {
         outcomes += await uploader.run(items) { output.emit(UploadReport.line(of: $0)) }
@@ -82,7 +82,8 @@ struct ImportCommand: ClusterCommand {
     return report.allStored && report.dropped == 0 && problems.isEmpty ? .success : .someFailed
   }
 
-  /// An exported file was visible in spite of a rejection note, so it must stay visible.
+  /// Restores the imported files that a rejection note has just removed. They were visible at the
+  /// time of the export in spite of the note, so they must stay visible.
   private func restoreRejected(among stored: [StoreReply], at owner: Remote) async throws
     -> [CommandFailure]
   {

@@ -78,7 +78,8 @@ struct LabelCommand: ClusterCommand {
 
   @OptionGroup var connection: ConnectionOptions
 
-  /// Throws `ValidationError` if a text is not key=value, or if the owner would refuse the labels.
+  /// Parses labels given as key=value, and adds a removal for each of `keys`. Throws
+  /// `ValidationError` if a text is not key=value, or if the owner would refuse the labels.
   static func labels(_ texts: [String], removing keys: [String] = []) throws -> [Label] {
     let labels =
       try texts.map { text in
@@ -91,7 +92,7 @@ struct LabelCommand: ClusterCommand {
     return labels
   }
 
-  /// A file wins over any other meaning of its name.
+  /// Returns whether an argument is a label. The name of an existing file never is.
   private func isLabel(_ word: String) -> Bool { word.contains("=") && !Runtime.disk.exists(word) }
 
   private func givenLabels() throws -> [Label] {

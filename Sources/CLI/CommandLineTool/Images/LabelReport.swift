@@ -12,7 +12,8 @@ struct LabelReport {
   let rows: [LabelRow]
   let results: [LabelResult]
 
-  /// - Parameter noun: what the person calls a row.
+  /// Prints the outcome of each row and a summary, and returns the exit code. `noun` is the word
+  /// for a row in the messages.
   func print(noun: String, as command: CommandID, to output: Output) -> ExitStatus {
     var counts: [Status: Int] = [:]
     for (row, result) in zip(rows, results) {
@@ -57,7 +58,7 @@ struct LabelReport {
     return result.changedIDs.isEmpty ? .unchanged : .changed
   }
 
-  /// For example "1 study, 2 series".
+  /// Returns the number of ids at each level, such as "1 study, 2 series".
   private static func text(_ ids: Set<[UInt8]>) -> String {
     let byLevel = Dictionary(grouping: ids.compactMap { Subject($0) }, by: \.level)
     return SubjectLevel.all.compactMap { level in byLevel[level].map { level.text(count: $0.count) }

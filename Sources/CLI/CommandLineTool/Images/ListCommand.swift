@@ -68,11 +68,12 @@ struct ListCommand: ClusterCommand {
     var files: [FileEntry] = []
     var unreadable: [FileEntry] = []
     var subjects: Set<[UInt8]> = []
-    /// The files of the series whose files are not listed.
+    /// The number of files in the series whose files are not listed one by one.
     var furtherFiles: UInt64 = 0
     var bytes: UInt64 = 0
     var hasMore = false
-    /// As in `ListSeriesReply`.
+    /// The time of the listed state if the masters do not answer, as in `ListSeriesReply`;
+    /// otherwise 0.
     var asOfMilliseconds: UInt64 = 0
     var omittedFiles: UInt64 = 0
   }

@@ -5,7 +5,8 @@ import Messages
 import Terminal
 
 extension CaseSheet {
-  /// Draws the previews that the user's daemon has sent, so the command line decodes no file.
+  /// Creates the sheet of a query and its results. Draws the previews that the user's daemon has
+  /// sent, so the command line decodes no file.
   init(
     _ name: String, _ header: QueryImagesHeader, _ summary: QuerySummary, _ answers: [QueryAnswer]
   ) throws {
@@ -56,7 +57,7 @@ extension CaseSheet {
     return card
   }
 
-  /// - Parameter box: in pixels of the whole picture.
+  /// Scales a box from the pixels of the whole picture to those of its preview.
   private static func region(_ box: PictureRegion?, of file: FileMetadata, in preview: ShownImage?)
     -> Region?
   {
@@ -75,7 +76,7 @@ extension CaseSheet {
 }
 
 extension ShownImage {
-  /// Nil unless the samples fit the size.
+  /// Creates an image from a preview, or returns nil if its samples do not fit its size.
   fileprivate init?(_ preview: Preview?) {
     guard let preview, (1...4096).contains(preview.width), (1...4096).contains(preview.height),
       case (let width, let height) = (Int(preview.width), Int(preview.height)),

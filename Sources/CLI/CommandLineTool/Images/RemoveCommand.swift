@@ -97,7 +97,8 @@ struct RemoveCommand: ClusterCommand {
     return status
   }
 
-  /// The order is always the same, so that a repeated command finds the decision that was signed.
+  /// Resolves the targets to ids. Their order is always the same, so that a repeated command finds
+  /// the decision that was signed.
   private func subjectIDs(in cluster: ClusterConnection) async throws -> [[UInt8]] {
     var ids: [[UInt8]] = []
     var others = targets

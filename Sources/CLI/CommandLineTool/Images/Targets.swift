@@ -7,7 +7,7 @@ import Terminal
 /// The patients, studies, series or files that a person has named.
 struct Targets: ParsableArguments, Sendable {
   struct Named {
-    /// As it was typed.
+    /// The name as the person typed it.
     let text: String
     let target: SubjectTarget
   }
@@ -49,7 +49,7 @@ extension SubjectLevel: ExpressibleByArgument {
 }
 
 extension CommandFailure {
-  /// Nothing that the person may see has this name.
+  /// Returns the failure for a name that matches nothing which the person may see.
   static func unknown(_ name: String) -> CommandFailure {
     var failure = CommandFailure(
       .notFound, "there is no patient, study, series or file '\(printable(name))'",

@@ -26,7 +26,8 @@ struct UploadReport {
   private let unreadable: [DiskError]
   private let skipped: [SkippedFile]
   private let fileCount: Int
-  /// What the stored files belong to, also those that were stored before.
+  /// The numbers of patients, studies, series and files that are stored, including earlier uploads
+  /// of these files.
   private let counts: SubjectCounts
   private let seconds: Double
 
@@ -100,13 +101,14 @@ struct UploadReport {
 
   /// Whether all pictures are stored intact. Other files do not matter.
   var allStored: Bool { failures.isEmpty && notTried == 0 && damaged == 0 }
-  /// Files that were stored already count.
+  /// Whether no file of the upload is stored, neither now nor from before.
   var storedNothing: Bool { stored + alreadyStored == 0 }
 
-  /// If the only file failed, its exit code is more specific than "some failed".
+  /// The failure of an upload of a single file, whose exit code is more specific than "some
+  /// failed".
   var onlyFailure: CommandFailure? { fileCount == 1 ? failures.first?.failure : nil }
 
-  /// What a person would not expect of a successful upload.
+  /// Returns what a person would not expect of a successful upload, such as damage, or nil.
   private static func note(on reply: StoreReply) -> String? {
     var notes: [String] = []
     if !reply.dropped.isEmpty { notes.append("skipped: \(reply.dropped)") }

@@ -18,7 +18,8 @@ struct Commissioning {
     self.output = output
   }
 
-  /// - Parameter sheet: the path of a new recovery sheet.
+  /// Starts the daemons, waits until the cluster works, and prints the next steps. `sheet` is the
+  /// path of a new recovery sheet to show.
   func run(sheet: String? = nil) async throws {
     let configuration = try await server.start()
     guard !stores.isEmpty else {
@@ -77,7 +78,8 @@ struct Commissioning {
     }
   }
 
-  /// No wait brings back a lost file, or the daemons of other sites.
+  /// Returns whether a restored server works as well as it can. Waiting does not bring back a lost
+  /// file, or the daemons of other sites.
   private func isRestoredAsFarAsPossible(_ report: ClusterReport) -> Bool {
     guard server.isRestored, let state = report.state else { return false }
     return report.daemons.filter(report.isAtOwnSite).allSatisfy(\.works)

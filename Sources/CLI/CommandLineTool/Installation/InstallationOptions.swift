@@ -3,7 +3,7 @@ import ClusterClient
 import Installation
 import Terminal
 
-/// What the buckets among the stores need.
+/// The credentials, regions and certificate authorities of the stores that are buckets.
 struct StoreOptions: ParsableArguments, Sendable {
   @Option(
     help: ArgumentHelp(
@@ -34,7 +34,7 @@ struct StoreOptions: ParsableArguments, Sendable {
   }
 }
 
-/// How others reach the daemons of this machine.
+/// The options that say under which addresses others reach the daemons of this machine.
 struct MachineOptions: ParsableArguments, Sendable {
   @Option(
     help: ArgumentHelp(

@@ -229,7 +229,7 @@ struct PacsSyncCommand: ClusterCommand {
           for uid in part.instanceUids { unseen[uid] = nil }
         }
       }
-      // A cut list does not show that the PACS lacks an instance.
+      // A truncated list does not prove that the PACS lacks an instance.
       unseen = unseen.filter { studies[""] == nil && studies[$1.study]?.isCut != true }
       for (study, id) in unseen.values {
         studies[study, default: Difference()].notInPacs.append(id)

@@ -116,7 +116,8 @@ struct StudySendCommand: ClusterCommand {
     var failures: [CommandFailure] = []
     var outagesInARow = 0
 
-    /// One such failure proves no outage: a PACS may abort because of one object.
+    /// Whether to stop because the PACS seems down. One unanswered call proves no outage, because a
+    /// PACS may abort on a single object.
     var givesUp: Bool { outagesInARow >= 8 }
 
     mutating func add(_ id: [UInt8], _ result: Result<SendInstanceReply, any Error>) -> JSONObject {

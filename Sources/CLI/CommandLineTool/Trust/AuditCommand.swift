@@ -90,7 +90,8 @@ struct AuditShowCommand: ClusterCommand {
     return filter
   }
 
-  /// Journals name files, so an owner must resolve the id of a wider level.
+  /// Returns the ids to search for. Audit journals name files, so an owner must resolve the id of a
+  /// patient, study or series.
   private func fileIDs(_ cluster: ClusterConnection) async throws -> [[UInt8]] {
     guard let id else { return [] }
     guard let level = Subject(id.first)?.level, level != .file else {

@@ -94,7 +94,7 @@ struct AuditVerifyCommand: ClusterCommand {
     return ChainTip(sequence: sequence, hash: hash)
   }
 
-  /// Returns whether the journal is intact.
+  /// Prints the findings of a verification, and returns whether the journal is intact.
   private static func report(
     _ verifier: ChainVerifier, of node: String, to output: Output
   ) -> Bool {

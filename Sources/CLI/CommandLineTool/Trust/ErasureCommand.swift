@@ -27,7 +27,8 @@ extension Erasure {
     return names.dropFirst(Int(stage.rawValue)).first ?? "unknown"
   }
 
-  /// A repeated erasure keeps its former receipt, which does not hold until the next purge.
+  /// The receipt if it holds now. A repeated erasure keeps its former receipt, which does not hold
+  /// until the next purge.
   fileprivate var validReceipt: Receipt? { [.hiding, .purging].contains(stage) ? nil : receipt }
 
   fileprivate var line: JSONObject {
@@ -63,9 +64,8 @@ struct ReceiptOptions: ParsableArguments, Sendable {
     }
   }
 
-  /// Shows the receipt, or how far the erasure is.
-  ///
-  /// - Parameter isNew: waits at least until the files are hidden, and the journal has that.
+  /// Shows the receipt of an erasure, or its progress. With `isNew`, waits at least until the files
+  /// are hidden and the journal has recorded that.
   func show(_ number: UInt64, isNew: Bool = false, _ calls: TrustCalls, _ output: Output)
     async throws -> ExitStatus
   {

@@ -106,7 +106,8 @@ struct LoginCommand: ClusterCommand {
     }
   }
 
-  /// Writes the file if it does not exist.
+  /// Returns the path of the person's cli.toml, and writes it from the join file if it does not
+  /// exist.
   private func configurationPath(for file: JoinFile, _ output: Output) throws -> String {
     guard file.identity.role.isPerson else {
       throw CommandFailure(
@@ -160,7 +161,7 @@ struct LoginCommand: ClusterCommand {
       throw CommandFailure(
         .usage, "there is no terminal to ask for the passphrase", advice: "use --passphrase-file")
     }
-    // Not getpass(3), which ignores Ctrl-C.
+    // Avoid getpass(3), because it ignores Ctrl-C.
     var silent = normal
     silent.c_lflag = silent.c_lflag & ~tcflag_t(ECHO) | tcflag_t(ECHONL)
     tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent)

@@ -26,7 +26,7 @@ struct MemberCommand: AsyncParsableCommand {
     ], defaultSubcommand: MemberListCommand.self)
 }
 
-/// NAME at the caller's site, or SITE/NAME.
+/// A member's name as an argument: NAME at the caller's site, or SITE/NAME.
 struct MemberName: ExpressibleByArgument, Sendable {
   private let parts: [String]
 

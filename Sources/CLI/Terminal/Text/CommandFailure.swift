@@ -22,10 +22,10 @@ extension ExitStatus {
 /// Why a command failed: a message, advice, and the exit code.
 package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertible {
   package var message: String
-  /// Empty if there is no advice.
+  /// What the person can do about the failure, or an empty string.
   package var advice: String
   package var status: ExitStatus
-  /// A stable name for programs: a gRPC status name, or one of this tool's own.
+  /// The failure's stable name for scripts: a gRPC status name, or one of this tool's own.
   package var code: String
   package var reason: Reason?
 
@@ -36,7 +36,8 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     self.code = code ?? Self.name(of: status)
   }
 
-  /// The output of a command exists.
+  /// Returns the failure for an output file that exists already. With `hasForce`, the advice
+  /// mentions `--force`.
   package static func taken(_ path: String, hasForce: Bool = false) -> Self {
     let error = DiskError.exists(path: path)
     return Self(
@@ -44,7 +45,9 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
       advice: error.advice + (hasForce ? ", or replace it with --force" : ""), code: "FILE_EXISTS")
   }
 
-  /// - Parameter action: What failed, as a clause: "storing scan.dcm".
+  /// Creates the failure for a failed call.
+  ///
+  /// `action` says what failed, such as "storing scan.dcm", and begins the message.
   package init(_ error: RPCError, during action: String) {
     message = action.isEmpty ? error.message : "\(action): \(error.message)"
     advice = Self.advice(for: error)
@@ -54,22 +57,24 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     reason = error.reason
   }
 
-  /// No daemon accepted the call or answered in time, so the next call would time out as well.
+  /// Whether no daemon accepted the call or answered in time, so that the next call would probably
+  /// fail as well.
   package var isUnanswered: Bool {
     status == .unavailable || code == StatusCode.deadlineExceeded.description
   }
 
-  /// The failure for a file that is not an image, with the same reason as a daemon's refusal.
+  /// Returns the failure for a local file that is not an image; `why` is the explanation for the
+  /// person. Its `reason` is `notAnImage`, as if a daemon had refused the file.
   package static func notAnImage(_ path: String, _ why: String, advice: String) -> CommandFailure {
     var failure = CommandFailure(.badInput, "\(printable(path)): \(why)", advice: advice)
     failure.reason = .notAnImage
     return failure
   }
 
-  /// The file contains an image that cannot be decoded.
+  /// Whether the failure is about a file whose picture cannot be decoded.
   package var isUndecodableImage: Bool { reason == .undecodableImage }
 
-  /// Adds the members that describe a failed item to its JSON line.
+  /// Adds this failure's `error`, `advice`, `code` and `reason` to the JSON line of a failed item.
   package func add(to line: inout JSONObject) {
     line["error"] = .string(message)
     line["advice"] = .string(advice)
@@ -77,7 +82,8 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     line["reason"] = .string(reason?.rawValue ?? "")
   }
 
-  /// Converts any error that can end a command.
+  /// Converts any error to a failure with a message, advice and an exit code. `action` says what
+  /// failed, such as "storing scan.dcm".
   package init(_ error: any Error, during action: String = "") {
     switch error {
     case let error as CommandFailure: self = error
@@ -117,7 +123,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     }
   }
 
-  /// What the user can do about a failed call.
+  /// Returns what the person can do about a failed call, or an empty string.
   package static func advice(for error: RPCError) -> String {
     if let advice = (error.isCallerRevoked ? .revoked : error.reason)?.advice { return advice }
     switch error.code {

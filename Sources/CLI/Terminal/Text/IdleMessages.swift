@@ -23,19 +23,19 @@ final class IdleMessages: Sendable {
     state = Locked(State(lastOutputNanoseconds: now))
   }
 
-  /// Call this after each output.
+  /// Records that the command has printed something. Call this after each output.
   func noteOutput() {
     let now = clock.monotonicNanoseconds()
     state.withLock { $0.lastOutputNanoseconds = now }
   }
 
-  /// Call this when a progress line appears or disappears.
+  /// Records that a progress line has appeared or disappeared.
   func noteProgress(_ isShown: Bool) {
     let now = clock.monotonicNanoseconds()
     state.withLock { $0 = State(lastOutputNanoseconds: now, hasProgress: isShown) }
   }
 
-  /// Runs until `sleep` throws, as it does in a cancelled task.
+  /// Passes "still working" messages to `say` until `sleep` throws, as it does in a cancelled task.
   func run(
     sleep: @Sendable (Duration) async throws -> Void = { try await Runtime.clock.sleep(for: $0) },
     say: @Sendable (String) -> Void

@@ -4,13 +4,14 @@ import Glibc
 /// Writes a command's output: results to standard output; messages, progress and errors to standard
 /// error.
 package struct Output: Sendable {
+  /// The colour or weight of a text on a terminal.
   package enum Style: Sendable { case plain, bold, dim, red, green, yellow }
 
   package let json: Bool
   package let errorIsTerminal: Bool
   private let outputHasColours: Bool
   private let errorHasColours: Bool
-  /// Shared by all copies.
+  /// The state of the "still working" messages, which all copies of this value share.
   let idleMessages = IdleMessages()
 
   package init(json: Bool) {
@@ -69,8 +70,8 @@ package struct Output: Sendable {
     writeAdvice(of: failure)
   }
 
-  /// Reports failed items. With `--json` does nothing, because each item has its own line. Prints
-  /// equal advice once.
+  /// Prints the failures of single items on standard error, and equal advice only once. Does
+  /// nothing with `--json`, because each item then has its own line.
   package func fail(items failures: [CommandFailure]) {
     guard !json else { return }
     for failure in failures { writeMessage(of: failure, after: "failed:") }

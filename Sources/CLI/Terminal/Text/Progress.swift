@@ -1,6 +1,6 @@
 import Base
 
-/// The progress of a transfer. All texts derive from it.
+/// The progress of a transfer in files, bytes and seconds, from which its progress lines are made.
 package struct ProgressState: Sendable, Equatable {
   package var filesTotal = 0
   package var filesDone = 0
@@ -15,15 +15,16 @@ package struct ProgressState: Sendable, Equatable {
     elapsedSeconds > 0 ? Double(bytesDone) / elapsedSeconds : 0
   }
 
-  /// Nil until there is enough data for an estimate.
+  /// The estimated time until the transfer ends, or nil until there is enough data for an estimate.
   package var secondsLeft: Double? {
     guard elapsedSeconds >= 1, bytesDone > 0, bytesTotal >= bytesDone else { return nil }
     return Double(bytesTotal - bytesDone) / bytesPerSecond
   }
 
+  /// Returns the progress line for a terminal, with at most `width` characters:
   /// "[=====>    ]  52%  21/40 files  1.8 MiB of 3.6 MiB  1.2 MiB/s  1.5 s left  2 failed"
   ///
-  /// Leaves out the bar if there is no room for it. Never longer than `width`.
+  /// Leaves out the bar if there is no room for it.
   package func line(width: Int) -> String {
     let figures = plainLine
     let room = width - figures.count - 4
@@ -31,7 +32,7 @@ package struct ProgressState: Sendable, Equatable {
     return bar(cells: min(room, 30)) + "  " + figures
   }
 
-  /// The same without a bar, for logs.
+  /// The progress line without a bar, for logs.
   var plainLine: String {
     var text = "\(Units.percent(bytesDone, of: bytesTotal))  \(filesDone)/\(filesTotal) files"
     text += "  \(Units.bytes(bytesDone)) of \(Units.bytes(bytesTotal))"
@@ -100,7 +101,7 @@ package final class ProgressReporter: Sendable {
     }
   }
 
-  /// Stops reporting and erases the line.
+  /// Stops reporting progress, and erases the progress line.
   package func finish() async {
     let task = ticker.withLock { running in
       defer { running = nil }

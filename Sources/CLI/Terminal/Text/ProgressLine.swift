@@ -15,14 +15,15 @@ package final class ProgressLine: Sendable {
   private let clock = Runtime.clock
   private let state = Locked(State(lastDraw: Runtime.clock.monotonicNanoseconds()))
 
-  /// - Parameter messageSeconds: time between messages if there is no terminal. Nil for none.
+  /// Creates a progress line. Without a terminal it prints a message at most every
+  /// `messageSeconds`, or none if that is nil.
   package init(_ output: Output, messageSeconds: UInt64? = 5) {
     self.output = output
     interval =
       output.errorIsTerminal ? 200_000_000 : messageSeconds.map { $0 * 1_000_000_000 } ?? .max
   }
 
-  /// Prints a title, which also precedes each text.
+  /// Prints the title of a new step, which then also precedes each progress text.
   package func begin(_ title: String) {
     end()
     output.remark(title)
@@ -31,7 +32,7 @@ package final class ProgressLine: Sendable {
 
   package func show(_ text: @autoclosure () -> String) {
     if output.json { return }
-    // Write outside the lock: a blocked terminal would stop all lanes.
+    // Write outside the lock: a blocked terminal would stop all threads that report progress.
     let title = state.withLock { state -> String? in
       let now = clock.monotonicNanoseconds()
       guard now - state.lastDraw > interval else { return nil }
@@ -48,7 +49,7 @@ package final class ProgressLine: Sendable {
     if isNew { output.remark(line) }
   }
 
-  /// Erases the line.
+  /// Erases the progress line from the terminal.
   package func end() {
     let wasDrawn = state.withLock { state in
       defer { state.isDrawn = false }

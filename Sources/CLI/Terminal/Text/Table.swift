@@ -1,7 +1,9 @@
-/// A table without rules: two spaces between columns, no trailing spaces.
+/// A text table without borders: two spaces between columns, no trailing spaces.
 package struct Table: Sendable {
+  /// The side of its column at which a cell's text stands.
   package enum Alignment: Sendable { case left, right }
 
+  /// The title and the layout of a table's column.
   package struct Column: Sendable {
     package let title: String
     package let alignment: Alignment
@@ -32,12 +34,13 @@ package struct Table: Sendable {
     return table
   }
 
-  /// If the other columns leave less room than this, lines are longer than the terminal is wide.
+  /// The smallest width of a column that is cut. If the other columns leave less room, lines are
+  /// longer than the terminal is wide.
   private static let smallestCut = 20
 
-  /// The heading, then one line for each row.
+  /// Returns the table as text: the heading, then one line for each row.
   ///
-  /// - Parameter width: The columns of the terminal. Nil if the lines may have any length.
+  /// - Parameter width: The columns of the terminal, or nil if the lines may have any length.
   package func lines(width: Int? = nil) -> [String] {
     var widths = columns.map(\.title.count)
     for row in rows {

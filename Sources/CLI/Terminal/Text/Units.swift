@@ -18,7 +18,7 @@ package enum Units {
     return "\(sign)\(whole / unit).\(padding)\(fraction)"
   }
 
-  /// "0 B", "1023 B", "1.5 KiB", "20.0 MiB".
+  /// Formats a size in binary units: "0 B", "1023 B", "1.5 KiB", "20.0 MiB".
   package static func bytes(_ count: UInt64) -> String {
     if count < 1024 { return "\(count) B" }
     let names = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"]
@@ -37,7 +37,7 @@ package enum Units {
     return bytes(UInt64(bytesPerSecond)) + "/s"
   }
 
-  /// "0.4 s", "12.3 s", "2 min 05 s", "3 h 07 min", "2 d 04 h".
+  /// Formats a duration: "0.4 s", "12.3 s", "2 min 05 s", "3 h 07 min", "2 d 04 h".
   package static func duration(seconds: Double) -> String {
     guard seconds.isFinite, seconds >= 0, seconds < 1e12 else { return "-" }
     if seconds < 59.95 { return fixed(seconds, digits: 1) + " s" }
@@ -47,14 +47,15 @@ package enum Units {
     return "\(total / 86_400) d \(two(total % 86_400 / 3600)) h"
   }
 
-  /// A whole percentage; 100% only if everything is done.
+  /// Formats `done` as a whole percentage of `total`. Returns "100%" only if everything is done.
   package static func percent(_ done: UInt64, of total: UInt64) -> String {
     guard total > 0 else { return "100%" }
     if done >= total { return "100%" }
     return "\(min(99, UInt64(Double(done) / Double(total) * 100)))%"
   }
 
-  /// "2026-11-23 16:04:05Z" for milliseconds since 1970; "-" for 0, which means unknown.
+  /// Formats milliseconds since 1970 in UTC, as "2026-11-23 16:04:05Z". Returns "-" for 0, which
+  /// means unknown.
   package static func time(milliseconds: UInt64) -> String {
     guard milliseconds > 0, milliseconds < 253_402_300_800_000 else { return "-" }
     var seconds = time_t(milliseconds / 1000)
@@ -65,7 +66,7 @@ package enum Units {
     return "\(date) \(two(parts.tm_hour)):\(two(parts.tm_min)):\(two(parts.tm_sec))Z"
   }
 
-  /// "3 files", "1 file".
+  /// Returns a number with its noun, as in "3 files" or "1 file". The default plural adds "s".
   package static func count(
     _ number: some BinaryInteger, _ singular: String, _ plural: String? = nil
   ) -> String {
@@ -92,7 +93,7 @@ package func printable(_ text: String) -> String {
   return result
 }
 
-/// Splits "key=value"; nil without a key.
+/// Splits "key=value" at the first "=", or returns nil if the text has no "=" or no key.
 ///
 /// Compares bytes, because "=" and a combining mark at the start of the value form one `Character`.
 package func keyAndValue(_ text: String) -> (key: String, value: String)? {
@@ -105,12 +106,13 @@ package func keyAndValue(_ text: String) -> (key: String, value: String)? {
   )
 }
 
-/// The text cut to `width` characters, with "…" at the end. For sentences.
+/// Returns the text cut to `width` characters, with "…" at the end. This suits sentences.
 package func cutAtEnd(_ text: String, to width: Int) -> String {
   text.count > width ? text.prefix(max(0, width - 1)) + "…" : text
 }
 
-/// The text cut to `width` characters, with "…" in the middle. For names, whose ends differ.
+/// Returns the text cut to `width` characters, with "…" in the middle. This suits names, which
+/// often differ at their ends.
 package func shortened(_ text: String, to width: Int) -> String {
   guard text.count > width else { return text }
   guard width > 3 else { return String(text.prefix(max(0, width))) }

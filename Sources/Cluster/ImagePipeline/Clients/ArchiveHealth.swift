@@ -2,15 +2,18 @@ import Base
 import Messages
 import RPC
 
-/// The answers that `sfmedir status` and the page give about the archive.
+/// The assessment of the archive that `sfmedir status` and the web page show: whether files can be
+/// stored and found, and how many slaves may fail.
 package struct ArchiveHealth {
   private let state: ClusterStatusReply?
   private let daemons: [(role: Role, problem: String?)]
   private let alarms: [String]
 
+  /// Creates the assessment from what the daemons report.
+  ///
   /// - Parameters:
-  ///   - state: nil if no leader answers.
-  ///   - daemons: those of the person's site.
+  ///   - state: the status of the cluster, or nil if no leader answers.
+  ///   - daemons: the daemons of the person's site, each with its problem if it has one.
   ///   - alarms: the names of the open alarms.
   package init(
     state: ClusterStatusReply?, daemons: [(role: Role, problem: String?)], alarms: [String]
@@ -38,7 +41,9 @@ package struct ArchiveHealth {
     return problem(of: .imageUser)
   }
 
-  /// Why some files may not open although no daemon knows of any.
+  /// A warning that some files may be unreadable, or nil if nothing suggests that. There is a
+  /// warning if the alarm "files unreadable" is open, or if more slaves fail than the cluster
+  /// tolerates.
   package var findDoubt: String? {
     if alarms.contains("files unreadable") {
       return "some files did not open; see the alarms"
@@ -47,12 +52,15 @@ package struct ArchiveHealth {
     return "some files may not open, because \(absentSlaves) slaves fail"
   }
 
-  /// The daemons of a role stand in for each other, so one that works is enough.
+  /// Returns a problem of the role's daemons, or nil if one of them works: they are
+  /// interchangeable.
   private func problem(of role: Role) -> String? {
     let problems = daemons.filter { $0.role == role }.map(\.problem)
     return problems.contains(nil) ? nil : problems.first ?? nil
   }
 
+  /// The slaves of the cluster, except those that are being emptied for removal or are lost, and
+  /// that have no shadows any more.
   package var slavesInUse: [SlaveHealth] {
     (state?.slaves ?? []).filter {
       ![.draining, .lost].contains($0.condition) || $0.placedShadows > 0
@@ -65,7 +73,7 @@ package struct ArchiveHealth {
     }
   }
 
-  /// How many further slaves may fail without a loss, at least.
+  /// A lower bound for the number of further slaves that may fail without a loss of data.
   package var margin: Int {
     guard let state else { return 0 }
     var margin = Int(state.toleratedSlaves) - absentSlaves
@@ -80,7 +88,9 @@ package struct ArchiveHealth {
     return max(0, min(margin, Int(state.journal?.completeCopies ?? 0) - 1))
   }
 
-  /// The start of the oldest among the slaves' last full scrubs; 0 if one has had none.
+  /// The time since which all slaves have read and verified all their shadows: the start of the
+  /// oldest among their last full scrubs, in milliseconds since 1970. It is 0 if a slave has had
+  /// none.
   package var readMilliseconds: UInt64 { slavesInUse.map(\.lastFullScrubMilliseconds).min() ?? 0 }
 
 }
@@ -93,7 +103,7 @@ extension ClusterStatusReply {
 }
 
 extension SlaveHealth {
-  /// One or two words for people.
+  /// The slave's state in one or two words for people, such as "ok" or "read-only".
   package var stateName: String {
     if condition == .lost { return "lost" }
     if !reachable { return givenUp ? "given up" : "unreachable" }
@@ -105,8 +115,8 @@ extension SlaveHealth {
     return freeBytes <= reserveBytes ? "full" : "ok"
   }
 
-  /// Whether the slave is healthy. That includes a drained slave, and a lost one whose shadows are
-  /// all rebuilt.
+  /// Whether the slave needs no attention: it works normally, is being emptied or has been emptied
+  /// for its removal, or is lost but all its shadows are rebuilt on other slaves.
   package var isWell: Bool {
     switch stateName {
     case "ok", "draining", "drained": true
@@ -118,14 +128,16 @@ extension SlaveHealth {
 }
 
 extension ClusterStatusReply {
-  /// The groups of slaves in use that share a machine, by its name or address.
+  /// The slaves that share a machine with another slave, by the machine's name or address. Lost
+  /// slaves are left out.
   public var slavesByMachine: [String: [SlaveHealth]] {
     let used = slaves.filter { $0.condition != .lost }
     return Dictionary(grouping: used) { Address($0.address)?.host ?? $0.node }
       .filter { $1.count > 1 }
   }
 
-  /// The longest lag of the buckets whose slaves share a machine. Their disks fail together.
+  /// The longest delay with which slaves that share a machine copy their data into their buckets.
+  /// The disks of such slaves fail together. The value is `UInt64.max` while a delay is unknown.
   public var bucketLagMilliseconds: UInt64 {
     slavesByMachine.values.flatMap { slaves in
       // After a start the master does not know yet whether a slave has a bucket.

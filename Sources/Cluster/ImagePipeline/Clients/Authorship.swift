@@ -2,13 +2,15 @@ import Messages
 import RPC
 
 extension Identity {
-  /// The author of lists and kept queries. A person's notes as a reader may name patients, so the
-  /// same person is another author as a researcher.
+  /// The name under which this person owns lists of cases and the query pictures that the user's
+  /// daemon keeps. With the role `researcher` the person has a separate name, because notes written
+  /// with the role `reader` may name patients.
   package var author: String { isResearcher ? "research:\(site)/\(name)" : node }
 }
 
 extension CaseList {
-  /// Whether the list belongs to this author, also after a change of the user name.
+  /// Whether this list of cases belongs to the person with the author name `name`. A person from a
+  /// login provider is recognized even after a change of the user name.
   package func isBy(_ name: String) -> Bool {
     Identity.person(named: author) == Identity.person(named: name)
   }

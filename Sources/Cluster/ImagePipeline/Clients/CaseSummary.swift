@@ -1,7 +1,8 @@
 import Base
 import Messages
 
-/// A series as the HTTP API and exports describe it, by its central file.
+/// The description of a series for the HTTP API and for exports. Its attributes, such as patient
+/// and date, come from the middle one of the series' files with pictures.
 package struct CaseSummary: Sendable {
   package let series: SeriesEntry
 
@@ -15,7 +16,7 @@ package struct CaseSummary: Sendable {
     metadata.patientIDs.first ?? series.labels[Label.patient] ?? dicom.patientID
   }
 
-  /// YYYY-MM-DD, or empty.
+  /// The date of the study as YYYY-MM-DD, or an empty text if it is unknown.
   package var date: String {
     guard dicom.studyDate.utf8.count == 8, let number = UInt32(dicom.studyDate),
       number >= 10_000_000
@@ -26,7 +27,8 @@ package struct CaseSummary: Sendable {
     return "\(digits.prefix(4))-\(digits.dropFirst(4).prefix(2))-\(digits.suffix(2))"
   }
 
-  /// The labels of the central file, and further keys of its series, without reports.
+  /// The labels that describe the series, as JSON: those of its middle file, and the series' labels
+  /// whose keys that file lacks. The texts of reports are left out.
   package var labels: JSONObject {
     let further = series.applyingLabels.filter { metadata.labels[$0.key] == nil }
     return (metadata.labels + further).filter { $0.key != Label.report }.json
@@ -34,7 +36,8 @@ package struct CaseSummary: Sendable {
 }
 
 extension SeriesEntry {
-  /// The labels of the series and of its files, without those that its study or itself overrides.
+  /// The labels that apply to the series: those of its patient, its study, itself and its files. A
+  /// label of the patient or the study is left out if the study or the series overrides it.
   package var applyingLabels: [Label] {
     let wider: [SubjectLevel] = [.patient, .study, .series]
     let applying = wider.reduce([Label]()) { joined, level in

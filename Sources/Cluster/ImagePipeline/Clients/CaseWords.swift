@@ -3,10 +3,11 @@ import Messages
 
 /// The words by which tables, montages, the summary picture and the page describe a case.
 extension DicomAttributes {
-  /// For example "CT axial".
+  /// The modality and the plane in words, such as "CT axial".
   public var kind: String { [modality, plane].filter { !$0.isEmpty }.joined(separator: " ") }
 
-  /// For example "54 y F". Ages from 90 on are rare enough to identify a patient.
+  /// The patient's age and sex in words, such as "54 y F". Ages from 90 on are shown as "90+ y",
+  /// because they are rare enough to identify a patient.
   public var ageAndSex: String {
     var words: [String] = []
     let units = ["Y": "y", "M": "mo", "W": "wk", "D": "d"]
@@ -19,7 +20,7 @@ extension DicomAttributes {
 }
 
 extension SeriesFilter {
-  /// The modalities and planes in words, such as "axial CT". Empty if it names none.
+  /// The filter's planes and modalities in words, such as "axial CT". Empty if it names none.
   public var kind: String {
     [planes, modalities].map { $0.filter { !$0.isEmpty }.joined(separator: " or ") }
       .filter { !$0.isEmpty }.joined(separator: " ")
@@ -27,7 +28,7 @@ extension SeriesFilter {
 }
 
 extension PictureRemark {
-  /// The remark's name in JSON.
+  /// The name in JSON of this warning about a picture.
   public var key: String {
     switch self {
     case .nothingAlike: "nothing_alike"
@@ -43,10 +44,12 @@ extension PictureRemark {
 }
 
 extension QueryExample {
-  /// "ID", or "ID:FRAME".
+  /// This example picture of a search as people write it: its id in hexadecimal, followed by
+  /// ":FRAME" if it names a frame.
   public var text: String { frameNumber == 0 ? id.hex : "\(id.hex):\(frameNumber)" }
 
-  /// Separates the frame from the rest of such a text.
+  /// Splits a text of the form "NAME:FRAME" into its parts. A text without a frame number is
+  /// returned whole, with the number 0.
   public static func split(_ text: String) -> (name: String, frameNumber: UInt32) {
     guard let colon = text.lastIndex(of: ":"), let frame = UInt32(text[colon...].dropFirst()) else {
       return (text, 0)

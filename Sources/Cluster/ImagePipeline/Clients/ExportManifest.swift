@@ -1,7 +1,7 @@
 import Base
 import Messages
 
-/// The layout of an export, patient/study/series/file, and its manifest.csv.
+/// Chooses the paths of an export's files, patient/study/series/file, and writes its manifest.csv.
 package struct ExportManifest {
   package static let fileName = "manifest.csv"
   package static let columns = [
@@ -9,27 +9,33 @@ package struct ExportManifest {
     "modality", "body_part", "diagnosis", "labels", "list_label", "list_note", "problem",
     "file_name", labelColumn, "file_patient", "former_patient",
   ]
-  /// Has the labels of a file with their levels and places, which an import reads.
+  /// The title of the manifest's column with a file's labels, including their levels, frames and
+  /// boxes. An import reads this column.
   package static let labelColumn = "stored_labels"
-  /// The labels of four levels, with every byte escaped.
+  /// The size limit of a cell of labels: the labels of four levels, with every byte escaped.
   private static let maximumLabelBytes = 4 * 6 * (64 << 10)
 
-  /// The text of the manifest.
+  /// The content of manifest.csv so far.
   package private(set) var bytes = CSVWriter.line(columns)
   private let notes: [[UInt8]: CaseListEntry]
   private var added: Set<[UInt8]> = []
   /// The paths in the latest series, in lower case.
   private var taken: (series: [UInt8], paths: Set<String>) = ([], [])
 
-  /// - Parameter entries: of the exported list, if there is one.
+  /// Creates the manifest.csv of an export, with only its line of column titles.
+  ///
+  /// - Parameter entries: the entries of a list of cases, if one is exported. The manifest adds
+  ///   what each entry notes about its file.
   package init(entries: [CaseListEntry] = []) {
     notes = Dictionary(entries.map { ($0.fileID, $0) }) { $1 }
   }
 
-  /// Two entries of a list may be slices of one series.
+  /// Whether the manifest has a line for the file already. An export can meet a file twice, because
+  /// two entries of a list of cases may be slices of one series.
   package func contains(_ file: FileEntry) -> Bool { added.contains(file.fileID) }
 
-  /// A relative path that no other file has. The files of a series must follow each other.
+  /// Returns a relative path for a file that no other file of the export has. The calls for the
+  /// files of a series must follow each other.
   package mutating func path(of file: FileEntry, in row: CaseSummary) -> String {
     if taken.series != row.file.seriesID { taken = (row.file.seriesID, []) }
     let folder = Self.folder(of: row)
@@ -38,6 +44,8 @@ package struct ExportManifest {
     return isNew ? "\(folder)/\(name)" : "\(folder)/\(file.fileID.hex)-\(name)"
   }
 
+  /// Adds the line of a file to the manifest.
+  ///
   /// - Parameter problem: why the file is missing, or empty.
   package mutating func add(_ file: FileEntry, in row: CaseSummary, path: String, problem: String) {
     added.insert(file.fileID)
@@ -45,7 +53,8 @@ package struct ExportManifest {
     bytes += CSVWriter.line(cells.map(ExactCell.cell))
   }
 
-  /// Reads a cell of ``labelColumn``.
+  /// Parses the labels in a cell of the column ``labelColumn``. Returns nil if the cell is
+  /// malformed.
   package static func storedLabels(in cell: String) -> [Label]? {
     guard cell.utf8.count <= maximumLabelBytes,
       case .array(let items)? = try? JSONValue(parsing: cell),
@@ -55,7 +64,8 @@ package struct ExportManifest {
     return labels.count == items.count ? labels : nil
   }
 
-  /// The safe name of a file. If a double click could run it, the ending of its format follows.
+  /// Returns a name under which the file can be saved safely. If a double click could run a file of
+  /// that name, the ending of its format is appended.
   package static func name(of file: FileMetadata?, or fallback: String) -> String {
     let name = safe(file?.fileName ?? "", or: fallback)
     return hasHarmlessEnding(name) ? name : name + "." + (endings[file?.format ?? ""] ?? "dcm")
@@ -63,14 +73,16 @@ package struct ExportManifest {
 
   private static let endings = ["png": "png", "jpeg": "jpg", "tiff": "tif", "nifti": "nii"]
 
-  /// Many DICOM files have no ending, or are named after their UID.
+  /// Whether a file name's ending cannot make it run as a program. A missing or numeric ending
+  /// counts as harmless, because many DICOM files have no ending or are named after their UID.
   package static func hasHarmlessEnding(_ name: String) -> Bool {
     guard let ending = name.lowercased().split(separator: ".").dropFirst().last else { return true }
     return ending.first?.isNumber == true || endings.values.contains(String(ending))
       || ["dcm", "dicom", "dic", "ima", "jpeg", "tiff", "gz"].contains(ending)
   }
 
-  /// Windows takes some names for devices, and drops a last dot.
+  /// Returns the name with underscores where Windows would take it for a device or drop its last
+  /// dot.
   private static func harmlessOnWindows(_ name: String) -> String {
     let stem = name.prefix { $0 != "." }.uppercased()
     let isPort =
@@ -79,13 +91,16 @@ package struct ExportManifest {
     return (isDevice ? "_" : "") + name + (name.last == "." ? "_" : "")
   }
 
-  /// What an export without names says about the files that it lacks.
+  /// Returns the sentence with which a pseudonymised export reports the number of files that it
+  /// lacks.
   package static func remark(leftOut count: Int) -> String {
     "left out: \(SubjectLevel.file.text(count: count)) that cannot be pseudonymised, such as"
       + " reports, or whose pixels may show text or a face"
   }
 
-  /// A name that is harmless on every system. Texts that differ keep different names.
+  /// Converts a text into a file name that is harmless on every system, or returns `fallback` for
+  /// an empty text. A text that changes by more than its spaces gets a hash prefix, so that
+  /// different texts keep different names.
   package static func safe(_ text: String, or fallback: String) -> String {
     // Programs need the ending, so a long name loses its middle.
     let scalars = Array(text.unicodeScalars)

@@ -2,8 +2,8 @@ import Dicom
 import Imaging
 import Messages
 
-/// Decides what an upload does with a file of a folder, for all clients
-/// (docs/reference/command-line.md).
+/// Decides whether an upload stores, unpacks, skips or refuses a file that it finds in a folder.
+/// All clients use this rule (docs/reference/command-line.md).
 package enum FolderRule {
   package enum Verdict: Equatable, Sendable {
     case store
@@ -15,7 +15,8 @@ package enum FolderRule {
     case refuse(String, advice: String)
   }
 
-  /// Enough to recognize DICOM files without a preamble.
+  /// The number of bytes from a file's start that ``verdict(name:start:isOnMedium:)`` needs to
+  /// recognize the file's format. They suffice even for DICOM files without a preamble.
   package static let startBytes = 64 << 10
   package static let copyOnMedium = "beside a DICOMDIR, such a picture is a copy or an icon"
   package static let advice = "supported are \(ImageFormat.list) files"
@@ -30,12 +31,12 @@ package enum FolderRule {
   private static let archiveEndings = [
     "zip", "gz", "tgz", "bz2", "xz", "zst", "7z", "rar", "tar", "iso",
   ]
-  /// Documents and programs that have the format of an archive.
+  /// The endings of documents and programs that have the format of an archive.
   private static let packedDocuments = [
     "docx", "xlsx", "xlsm", "pptx", "odt", "ods", "odp", "jar", "jar.xz", "pack.gz", "csv.gz",
     "tsv.gz",
   ]
-  /// The formats of a viewer's icons, and of copies for browsers.
+  /// The endings of a viewer's icons, and of copies for browsers.
   private static let screenEndings = ["png", "jpg", "jpeg", "bmp", "gif", "webp"]
   private static let pictureEndings =
     screenEndings + Array(ImageFormat.fileEndings) + [
@@ -43,9 +44,13 @@ package enum FolderRule {
       "rec",
     ]
 
+  /// Decides what an upload does with a file, from its name and its first bytes.
+  ///
   /// - Parameters:
+  ///   - name: the file's name.
   ///   - start: the first ``startBytes`` of the file.
-  ///   - isOnMedium: the file's folder or one above it has a DICOMDIR, as on a patient's CD.
+  ///   - isOnMedium: whether the file's folder or one above it has a DICOMDIR, as on a patient's
+  ///     CD.
   package static func verdict(name: String, start: [UInt8], isOnMedium: Bool) -> Verdict {
     let name = name.lowercased()
     func ends(with endings: [String]) -> Bool { endings.contains { name.hasSuffix(".\($0)") } }
@@ -65,7 +70,8 @@ package enum FolderRule {
     return ends(with: pictureEndings) ? .refuse(unknown, advice: advice) : .skip(unknown)
   }
 
-  /// Only the media storage SOP class (0002,0002) distinguishes a DICOMDIR from an image.
+  /// Whether the file is a DICOMDIR. Only the media storage SOP class (0002,0002) distinguishes it
+  /// from an image.
   private static func isIndex(_ start: [UInt8]) -> Bool {
     var element: [UInt8] = [0x02, 0x00, 0x02, 0x00]
     element += Array("UI".utf8) + [20, 0] + Array("1.2.840.10008.1.3.10".utf8)
@@ -75,7 +81,8 @@ package enum FolderRule {
 }
 
 extension StoreReply {
-  /// A sentence about a file that was stored with damage. Its upload has not succeeded.
+  /// A sentence that says that the file was stored with damage, or nil if it is intact. The upload
+  /// of a damaged file does not count as a success.
   package var damageNote: String? {
     guard let damage = metadata?.damage, !damage.isEmpty else { return nil }
     return "stored, but it is damaged: \(damage); an intact copy replaces it"

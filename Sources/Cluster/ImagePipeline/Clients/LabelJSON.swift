@@ -2,7 +2,7 @@ import Base
 import Messages
 
 extension [Label] {
-  /// The values by key: a string, or an array if the key has several.
+  /// The labels as a JSON object. Each key has a string, or an array if it has several values.
   package var json: JSONObject {
     var object = JSONObject()
     for (key, group) in Dictionary(grouping: self, by: \.key).sorted(by: { $0.key < $1.key }) {
@@ -14,7 +14,7 @@ extension [Label] {
 }
 
 extension Label {
-  /// The label with its level and its place.
+  /// The label as a JSON object: its key and value, and its level, frame and box if it has them.
   package var json: JSONObject {
     var object: JSONObject = ["key": .string(key), "value": .string(value)]
     if level != .unspecified { object["level"] = .string(level.name) }
@@ -23,7 +23,7 @@ extension Label {
     return object
   }
 
-  /// Reads ``json`` of a stored label.
+  /// Parses the ``json`` form of a stored label, which must have a level.
   init?(stored json: JSONValue) {
     guard case .object(let object) = json, let key = object.string("key"),
       let value = object.string("value"),
@@ -38,7 +38,8 @@ extension Label {
 }
 
 extension PictureRegion {
-  /// Reads "x,y,width,height", also with spaces and brackets. Returns nil for an empty region.
+  /// Parses a box of the form "x,y,width,height", also with spaces and brackets. Returns nil if the
+  /// text is malformed or the box is empty.
   package init?(text: String) {
     let parts = text.split { ", []".contains($0) }
     let numbers = parts.compactMap { UInt32($0) }
@@ -46,14 +47,14 @@ extension PictureRegion {
     self.init(x: numbers[0], y: numbers[1], width: numbers[2], height: numbers[3])
   }
 
-  /// "x,y,width,height"
+  /// The box as the text "x,y,width,height".
   package var text: String { numbers.map { "\($0)" }.joined(separator: ",") }
 
   fileprivate var numbers: [UInt32] { [x, y, width, height] }
 }
 
 extension SubjectLevel {
-  /// Reads "patient", "study", "series" or "file".
+  /// Parses the name of a level: "patient", "study", "series" or "file".
   package init?(name: String) {
     guard let level = Self.all.first(where: { $0.name == name.lowercased() }) else { return nil }
     self = level
@@ -61,7 +62,9 @@ extension SubjectLevel {
 }
 
 extension SeriesEntry {
-  /// Adds why the series has matched the words of a filter.
+  /// Adds to a JSON object the passages of the series' reports that contain the searched words
+  /// ("clauses"), if there are any. Adds "searched_literally" if the search could not consider
+  /// negations in a report's language.
   package func addClauses(to object: inout JSONObject) {
     if !clauses.isEmpty { object["clauses"] = JSONValue(clauses) }
     if searchedLiterally { object["searched_literally"] = true }
@@ -69,7 +72,10 @@ extension SeriesEntry {
 }
 
 extension QueryResult {
-  /// Adds its group, and the part that has matched a region.
+  /// Adds to a JSON object why a search has returned this result. "group" is the label value, such
+  /// as a diagnosis, that the result illustrates; it is empty if only appearance counts. After a
+  /// search by a region, "matched_box" and "matched_label" describe the matching part of the
+  /// result's picture.
   package func addReasons(to object: inout JSONObject) {
     object["group"] = .string(group)
     guard let part, let box = part.box else { return }

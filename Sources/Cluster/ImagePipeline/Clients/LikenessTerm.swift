@@ -1,7 +1,8 @@
 import Messages
 
 extension Likeness {
-  /// One of the four terms for similarity. A percentage would look like a probability.
+  /// The degree of similarity in words, such as "very alike". People get one of four terms, because
+  /// a percentage would look like a probability.
   public var term: String {
     switch self {
     case .samePicture: "same picture"

@@ -16,13 +16,14 @@ extension DicomAttributes {
     for word in pair.value.split(separator: " ") { all[String(word)] = pair.key }
   }
 
-  /// The body part in capitals, without spaces and punctuation.
+  /// The body part as filters compare it: in capitals, without spaces and punctuation, and with
+  /// synonyms replaced by DICOM's defined term. Empty if it is unknown.
   package var standardBodyPart: String {
     let word = bodyPart.uppercased().filter { $0.isLetter || $0.isNumber }
     return word.contains(where: \.isLetter) ? Self.bodyParts[word] ?? word : ""
   }
 
-  /// F, M, O, or empty.
+  /// The patient's sex as filters compare it: "F", "M", "O", or empty if it is unknown.
   package var standardSex: String {
     switch sex.uppercased() {
     case "F", "FEMALE", "W": "F"

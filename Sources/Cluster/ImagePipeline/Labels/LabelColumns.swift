@@ -18,9 +18,9 @@ struct LabelColumns {
   private let naming: [Int]
   private let labelling: [Int]
 
-  /// An empty cell changes nothing, because most sheets have gaps.
+  /// The cell that removes a key. An empty cell changes nothing, because most sheets have gaps.
   static let removal = "(none)"
-  /// Makes a key of a title that has another meaning.
+  /// The prefix that turns a title with a reserved meaning into the key of a label.
   private static let keyMark = "label:"
   private static let targets = [
     "sha256", "image_id", "id", "instance_uid", "sopinstanceuid", "path", "uid", "series_uid",
@@ -56,7 +56,8 @@ struct LabelColumns {
     }
   }
 
-  /// No row for a line of empty cells. A line of a manifest has one for each level with labels.
+  /// Returns the rows of a line: none for a line of empty cells, and for a line of a manifest one
+  /// for each level with labels.
   func rows(of line: CSVReader.Row) throws(TableError) -> [LabelTable.Row] {
     guard line.fields.count == titles.count else {
       throw TableError(line: line.line, "the row needs \(titles.count) fields and closed quotes")
@@ -134,7 +135,7 @@ struct LabelColumns {
     return Subject(bytes).map(LabelTarget.id)
   }
 
-  /// Returns nil if the cell is empty, or if there is no such column.
+  /// Parses a cell with `read`. Returns nil if the cell is empty, or if there is no such column.
   private func value<Value>(
     _ title: String, in line: CSVReader.Row, _ form: String, _ read: (String) -> Value?
   ) throws(TableError) -> Value? {
@@ -162,7 +163,9 @@ struct LabelColumns {
 }
 
 extension Label {
-  /// The label at a place of a file. A removal and a key with only one value have no place.
+  /// Returns the label attached to a frame, counted from 1, and to a rectangle on that frame. Two
+  /// kinds of labels are returned unchanged: one without a value, which removes its key, and one
+  /// whose key can have only one value.
   package func placed(frameNumber: UInt32, box: PictureRegion?) -> Label {
     if value.isEmpty || Self.singleValued.contains(key) { return self }
     return Label(key: key, value: value, frameNumber: frameNumber, box: box)

@@ -1,16 +1,18 @@
 import Base
 import Messages
 
-/// Reads a table of labels, for all clients (docs/formats/labels.md).
+/// A CSV table of labels, parsed in the same way for all clients (docs/formats/labels.md).
 package struct LabelTable {
-  /// All lines of one target. Each further statement with its own date or source is another row.
+  /// The labels that the lines of a CSV table give one patient, study, series or file. Each further
+  /// diagnosis with its own date or source becomes another `Row`.
   package struct Row: Sendable {
-    /// The first of these lines.
+    /// The number of the first line of the table that contributes to this row.
     package let line: Int
     package let target: LabelTarget
-    /// If specified, the target stands for its subject of this level.
+    /// The level at which the labels are stored, if it is wider than the target's: with `study`, a
+    /// line that names a file labels that file's study. Otherwise the target itself is labelled.
     package let level: SubjectLevel
-    /// A label without a value removes its key.
+    /// The labels to set. A label without a value removes its key.
     package var labels: [Label]
   }
 
@@ -21,22 +23,26 @@ package struct LabelTable {
     var origin: [String] = []
   }
 
-  /// The columns of labels.csv in the export of a site.
+  /// The column titles of labels.csv, the table with one line for each value of a label that an
+  /// export of a site's files contains.
   package static let exactColumns = ["sha256", "level", "key", "value", "frame", "box"]
 
   package private(set) var rows: [Row] = []
-  /// The table has labels as they were stored, so the owner must not rank its statements.
+  /// Whether the table comes from an export, and has the labels exactly as they were stored. The
+  /// owner's daemon must then store them as they are, and not drop a diagnosis because another one
+  /// has a later date or a more reliable source.
   package let isVerbatim: Bool
   private var rowIndices: [Place: Int] = [:]
   /// For each label of each row, the line that has given it.
   private var labelLines: [[Int]] = []
 
-  /// The title of the column that has the values of a key.
+  /// Returns the title of the table's column that has the values of a label key.
   package static func column(for key: String) -> String { LabelColumns.title(for: key) }
 
-  /// Throws if any row is wrong or contradicts another one.
+  /// Parses a CSV table of labels. Throws if any row is wrong or contradicts another one.
   ///
-  /// - Parameter maximumCells: bounds the memory. Targets and labels count.
+  /// - Parameter maximumCells: the limit for the number of labels plus the number of patients,
+  ///   studies, series and files that get them. It bounds the memory.
   package init(_ bytes: [UInt8], maximumCells: Int) throws(TableError) {
     var reader = try CSVReader(bytes)
     let columns = try LabelColumns(reader.next())
@@ -97,7 +103,7 @@ package struct LabelTable {
   }
 }
 
-/// What a person has named as the subject of labels.
+/// The patient, study, series or file to which a person gives labels, as that person has named it.
 package enum LabelTarget: Hashable, Sendable {
   case path(String)
   case id(Subject)
@@ -106,7 +112,7 @@ package enum LabelTarget: Hashable, Sendable {
   case uid(String)
   case accession(String)
 
-  /// For messages.
+  /// The target as a text for messages.
   package var text: String {
     switch self {
     case .id(let subject): subject.bytes.hex
@@ -115,7 +121,9 @@ package enum LabelTarget: Hashable, Sendable {
     }
   }
 
-  /// The name for the owner. A path has none, because only the client can read its files.
+  /// The labelled patient, study, series or file in the form that a request to the owner's daemon
+  /// needs. It is nil if the person has named a local path, because only the client can read the
+  /// files there.
   package var name: SubjectTarget.Name? {
     switch self {
     case .path: nil

@@ -2,67 +2,75 @@ import Dicom
 import Messages
 import RPC
 
-/// Keys with a meaning, and the limits of labels (docs/formats/labels.md).
+/// The label keys that have a meaning, and the limits of labels (docs/formats/labels.md).
 extension Label {
-  /// Name the patient and the study of a file that does not.
+  /// The keys of the labels with which a person states the patient and the study of a file that
+  /// lacks these DICOM attributes, such as a PNG.
   public static let (patient, study) = ("patient", "study")
   public static let report = "report"
   public static let diagnosis = "diagnosis"
-  /// A coded diagnosis in words. Unlike the code, it never leaves its site.
+  /// The key of the label that gives a coded diagnosis in words. Unlike the code, this label never
+  /// leaves its site.
   public static let words = "diagnosis_text"
-  /// The coding system, the evidence and the date of the diagnosis.
+  /// The keys of the labels for the coding system, the evidence and the date of the diagnosis.
   public static let (system, source, date) = (
     "diagnosis_system", "diagnosis_source", "diagnosis_date"
   )
-  /// Its source has taken the diagnosis back. In a change, `diagnosis` says which one.
+  /// The key of the label that says that a diagnosis was taken back by its source, such as a
+  /// pathology report. In a request that changes labels, the label `diagnosis` beside it names the
+  /// withdrawn diagnosis.
   public static let withdrawn = "diagnosis_withdrawn"
 
   public static let maximumCount = 64
   public static let maximumKeyBytes = 64
   public static let maximumValueBytes = 1024
-  /// Longer reports are cut, because each record of a study comes with its labels.
+  /// The size limit for the text of the label `report`, in bytes. Longer reports are cut, because
+  /// masters send a study's labels with the record of each of its objects.
   public static let maximumReportBytes = 8 << 10
-  /// The masters accept 64 KiB for the padded labels of a subject.
+  /// The size limit of all labels of a subject. The masters accept 64 KiB for them after padding.
   static let maximumTotalBytes = 52 << 10
 
-  /// The keys of a diagnosis with its evidence, which change together.
+  /// The label keys of a diagnosis and its evidence, which change together.
   public static var statementKeys: [String] { Statement.keys }
 
-  /// The keys that cannot have several values.
+  /// The label keys that cannot have several values.
   public static let singleValued = Set([patient, study, report, system, source, date, withdrawn])
 
   /// Whether the label marks a frame or a part of one.
   public var hasPlace: Bool { frameNumber > 0 || box != nil }
 
-  /// Whether it has a box on a frame that the file has.
+  /// Whether the label has a box, on a frame that the file has.
   public func isBox(on file: FileMetadata) -> Bool {
     box != nil && frameNumber <= max(1, file.frames)
   }
 
-  /// The marked frame, from 0. A box without a frame lies on the middle one.
+  /// Returns the index of the frame that the label marks, from 0. A box without a frame lies on the
+  /// file's middle frame.
   public func frame(of file: FileMetadata) -> UInt32 {
     frameNumber > 0
       ? frameNumber - 1 : UInt32(file.frameGeometry?.middles.first ?? Int(file.frames / 2))
   }
 
-  /// The same label, as one of a level.
+  /// Returns a copy of the label with the given level.
   public func at(_ level: SubjectLevel) -> Label {
     var label = self
     label.level = level
     return label
   }
 
-  /// The key in lower case, with underscores for spaces, as people write it in a spreadsheet.
+  /// Converts a text as people write it in a spreadsheet into a label key: lower case, with
+  /// underscores for spaces.
   public static func key(from text: String) -> String {
     text.lowercased().split(whereSeparator: \.isWhitespace).joined(separator: "_")
   }
 
-  /// YYYYMMDD, with or without hhmmss.
+  /// Whether the text is a valid date of the form YYYYMMDD, with or without hhmmss.
   static func isDate(_ text: String) -> Bool {
     UInt64(text) != nil && [8, 14].contains(text.count) && CalendarDay(text) != nil
   }
 
-  /// A label as a person has written it.
+  /// Creates a label from a key and a value as a person has written them. It normalizes the key, a
+  /// source and a date, and cuts a long report.
   public init(writtenKey: String, value: String) {
     switch Self.key(from: writtenKey) {
     case Self.report: self.init(report: value)
@@ -73,7 +81,7 @@ extension Label {
     }
   }
 
-  /// A report, cut to the limit.
+  /// Creates the label `report`. A text longer than ``maximumReportBytes`` is cut.
   public init(report text: String) {
     // Leave room for the mark of the cut, so that the text is cut only once.
     let fits = text.utf8.count <= Self.maximumReportBytes
@@ -83,17 +91,19 @@ extension Label {
 }
 
 extension [Label] {
-  /// The first value of a key.
+  /// The value of the first label with the given key, or nil if there is none.
   public subscript(key: String) -> String? { first { $0.key == key }?.value }
 
-  /// The different values of a key, in their order.
+  /// Returns the distinct values of the labels with the given key, in their order.
   public func values(of key: String) -> [String] {
     var seen: Set<String> = []
     return filter { $0.key == key && seen.insert($0.value).inserted }.map(\.value)
   }
 
-  /// Joins the labels of a narrower level, sorted by key. Its diagnosis hides the system, source
-  /// and date of another one. A label without a value only hides.
+  /// Returns these labels merged with those of a narrower level, such as a study's labels with
+  /// those of one of its series, sorted by key. If both have a key, only the narrower values
+  /// remain. A narrower diagnosis also hides the wider one's text, coding system, source and date.
+  /// A narrower label without a value only hides its key.
   public func overridden(by narrower: [Label]) -> [Label] {
     if narrower.isEmpty { return self }
     var keys = Set(narrower.map(\.key))
@@ -102,7 +112,8 @@ extension [Label] {
     return joined.sorted { $0.key < $1.key }
   }
 
-  /// The only labels that other sites may get: diagnoses of one word, with system and source.
+  /// The labels that other sites may get: the diagnoses that are codes (one word such as C71.1),
+  /// with their coding system and source. The list is empty if no diagnosis is a code.
   public var codes: [Label] {
     let keys = [Label.diagnosis, Label.system, Label.source]
     let codes = filter { keys.contains($0.key) && $0.value.isCode }
@@ -110,7 +121,8 @@ extension [Label] {
     return keys.sorted().flatMap { key in codes.values(of: key).map { Label(key: key, value: $0) } }
   }
 
-  /// "diagnosis=glioma grade=4", without the labels that have places of their own.
+  /// The labels as one line, such as "diagnosis=glioma grade=4". The patient, the report and the
+  /// details of the diagnosis are left out, because they are shown elsewhere.
   public var text: String {
     let hidden = [Label.patient, Label.report] + Statement.keys.filter { $0 != Label.diagnosis }
     let shown = filter { $0.key == Label.diagnosis } + filter { $0.key != Label.diagnosis }
@@ -118,7 +130,8 @@ extension [Label] {
       .joined(separator: " ")
   }
 
-  /// Throws ``PipelineError/unusableLabels(_:)``.
+  /// Checks the number, keys, values and sizes of the labels. Throws
+  /// ``PipelineError/unusableLabels(_:)`` if one breaks a rule.
   public func check() throws(PipelineError) {
     func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(PipelineError) {
       guard holds else { throw .unusableLabels(rule()) }
@@ -155,8 +168,9 @@ extension [Label] {
 }
 
 extension FileMetadata {
-  /// The labels that may enter the record of another patient: the shared ones, and those with
-  /// these keys.
+  /// Returns the file's labels that may appear in a summary of similar cases, which is filed with
+  /// another patient's images: the diagnoses that are codes, with their coding system and source,
+  /// and the labels with the given keys. Labels whose value identifies the patient are left out.
   public func summaryLabels(adding keys: Set<String>) -> [Label] {
     let harmless = labels.filter { !namesPatient($0.value) }
     let codes = harmless.codes
@@ -165,7 +179,7 @@ extension FileMetadata {
     }
   }
 
-  /// Whether the text contains the patient's name, id or accession number.
+  /// Whether the text contains the patient's name, id or birth date, or the accession number.
   public func namesPatient(_ text: String) -> Bool {
     let dicom = dicom ?? DicomAttributes()
     let names = dicom.patientName.split { !$0.isLetter }.map(String.init)

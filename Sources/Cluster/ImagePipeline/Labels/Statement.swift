@@ -6,7 +6,7 @@ import Messages
 struct Statement {
   let code: String?
   let source: String?
-  /// YYYYMMDD with or without hhmmss, or empty.
+  /// The date as YYYYMMDD with or without hhmmss, or empty.
   let date: String
   /// The ``mark(of:)`` a withdrawn code.
   private let withdrawn: String?
@@ -15,7 +15,7 @@ struct Statement {
   static let keys = [
     Label.diagnosis, Label.words, Label.system, Label.source, Label.date, Label.withdrawn,
   ]
-  /// From the least to the most reliable.
+  /// The sources of a diagnosis, from the least to the most reliable.
   static let sources = ["report", "follow-up", "pathology"]
   /// The source of a diagnosis by which a person has replaced one with a source.
   static let correction = "correction"
@@ -25,10 +25,11 @@ struct Statement {
     (date, withdrawn) = (labels[Label.date] ?? "", labels[Label.withdrawn])
   }
 
-  /// Stands for a withdrawn code, which no search must find any more.
+  /// Returns a short hash that stands for a withdrawn code, which no search must find any more.
   static func mark(of code: String) -> String { String(sha256(Array(code.utf8)).hex.prefix(8)) }
 
-  /// Whether the present statement stays. A person's statement has no source, and always wins.
+  /// Whether this statement loses against the present one. A person's statement has no source, and
+  /// always wins.
   func isOutdated(by present: Statement) -> Bool {
     guard let rank = source.flatMap(Self.sources.firstIndex), present.source != nil else {
       return false
@@ -55,11 +56,13 @@ struct Statement {
 }
 
 extension [Label] {
-  /// The stored labels after a change, sorted by key. A change replaces all values of its keys. A
-  /// label without a value removes its key.
+  /// Applies `changes` to these stored labels, and returns the result sorted by key. A change
+  /// replaces all values of its key. A label without a value removes its key.
   ///
-  /// A new diagnosis replaces system, source and date of the old one. If it is outdated, only
-  /// labels that do not belong to it are changed.
+  /// A new diagnosis also replaces the coding system, the source and the date of the stored one. It
+  /// is ignored, with these details, if the stored diagnosis outranks it by date or by source
+  /// (docs/formats/labels.md#statements). The changes that do not belong to the diagnosis still
+  /// apply.
   public func changed(by changes: [Label]) -> [Label] {
     var labels = Dictionary(grouping: self, by: \.key)
     var changes = changes.map { $0.at(.unspecified) }

@@ -15,7 +15,8 @@ struct AttachedRemainder {
     return (attached.cipher.seal(remainder, entropy: entropy), key)
   }
 
-  /// Nil if the record has the remainder itself.
+  /// Reads the key that the record has in place of the remainder. Returns nil if the record has the
+  /// remainder itself.
   init?(key: [UInt8]) {
     guard key.count == QMS1.keyBytes + 5, key[0] == Self.version,
       let count = UInt32(bigEndian: key, at: 1 + QMS1.keyBytes), count <= Self.maximumBytes
@@ -23,7 +24,8 @@ struct AttachedRemainder {
     cipher = StripeCipher(key: SecretBytes(Array(key[1...QMS1.keyBytes])), fileBytes: Int(count))
   }
 
-  /// A remainder expands to at most 128 MiB, and deflate adds little to that.
+  /// The size limit of an attached remainder. A remainder expands to at most 128 MiB, and deflate
+  /// adds little to that.
   static let maximumBytes = 130 << 20
 
   func open(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {

@@ -1,12 +1,13 @@
 import Base
 
-/// The name under which a file was uploaded. Owners and users check it.
+/// The rules for the name under which a file is uploaded. Both owners and users check them.
 public enum FileName {
   static let maximumBytes = 255
 
-  /// The last component of a path. The rest would reveal the owner's folders.
+  /// Returns the last component of a path, because the rest would reveal the uploader's folders.
   ///
-  /// Empty if the path does not end with a file name.
+  /// The result is empty if the path does not end with a file name. Throws if the name is too long
+  /// or has a control character.
   public static func last(in path: String) throws(PipelineError) -> String {
     let last = path.pathParts.last ?? ""
     let name = String(last)

@@ -4,23 +4,25 @@ import Messages
 import PictureReading
 import Similarity
 
-/// A file that has arrived at an owner.
+/// An uploaded file that has arrived at an owner's daemon, and is not yet analysed.
 public struct IncomingFile: Sendable {
-  /// A spooled file has only its first stripe here.
+  /// The file's bytes, or only the first stripe of a spooled file.
   let bytes: [UInt8]
   let spooled: SpooledFile?
   /// SHA-256 of the file.
   public let digest: [UInt8]
-  /// Whether preparing it inflates the file. That may take seconds even if the file is small.
+  /// Whether the file is deflated DICOM. Preparing it then inflates it, which may take seconds even
+  /// if the file is small.
   public let isDeflated: Bool
   /// The name without folders. It may be empty.
   let fileName: String
   let labels: [Label]
   private let mayBeSlice: Bool
 
-  /// Throws ``PipelineError/unusableLabels(_:)``.
+  /// Creates an uploaded file from bytes in memory. Throws ``PipelineError/unusableLabels(_:)`` if
+  /// its name or labels are invalid.
   ///
-  /// - Parameter path: name or path of the file. Only the last component is stored.
+  /// - Parameter path: the name or path of the file. Only the last component is stored.
   public init(bytes: [UInt8], path: String, labels: [Label]) throws(PipelineError) {
     try self.init(bytes, nil, path: path, labels: labels)
   }
@@ -45,8 +47,11 @@ public struct IncomingFile: Sendable {
 
   public var file: PlainFile { spooled.map { .large($0.file) } ?? .whole(bytes) }
 
-  /// What a reader must find out for ``PreparedFile``. Most slices never need the network, so it
-  /// runs later for them. Other files are decoded only once.
+  /// Returns the job with which a confined reader, the sandboxed process that decodes files,
+  /// analyses this upload. ``PreparedFile`` needs the job's result.
+  ///
+  /// For a small DICOM file the job omits the hash network, because most slices of a series never
+  /// get a hash code. For other files it includes the network, so that they are decoded only once.
   public func job(with model: HashModel) -> ReadJob {
     mayBeSlice ? ReadJob(.indexed) : ReadJob(.indexed, model: model)
   }

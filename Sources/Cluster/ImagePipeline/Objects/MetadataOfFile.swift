@@ -21,15 +21,17 @@ extension FileMetadata {
   /// The value of `noCase` for a note that rejects instances (IHE IOCM).
   static let rejectionNote = "it is a rejection note"
 
-  /// Only the own site knows this.
+  /// Whether the file is a DICOM rejection note (IHE IOCM): a document that asks an archive to
+  /// withdraw other DICOM instances. Only the file's own site knows this.
   public var isRejectionNote: Bool { noCase == Self.rejectionNote }
 
-  /// The Study Instance UID, or else the label `study`, or empty.
+  /// The file's Study Instance UID, or else its label `study`, or else an empty text.
   public var study: String {
     [dicom?.studyUid, labels[Label.study]].compactMap { $0 }.first { !$0.isEmpty } ?? ""
   }
 
-  /// The id in the file and the label `patient`, without placeholders and without repetition.
+  /// The ids of the file's patient: its Patient ID and its label `patient`, without repetition, and
+  /// without placeholders such as ANONYMOUS or 0000.
   public var patientIDs: [String] {
     let ids = [dicom?.patientID, labels[Label.patient]].map { Patient.id(from: $0 ?? "") }
     return (ids[0] == ids[1] ? [ids[0]] : ids).filter { !$0.isEmpty }
@@ -39,10 +41,11 @@ extension FileMetadata {
     Patient(id: patientIDs.first ?? "", birthDate: dicom?.birthDate ?? "", study: study)
   }
 
-  /// The patient's id for people. It is a placeholder if the file has nothing better.
+  /// The patient's id for display: the file's Patient ID, or else its label `patient`. A
+  /// placeholder such as ANONYMOUS is returned only if the file has no real id.
   public var shownPatient: String { patientIDs.first ?? dicom?.patientID ?? "" }
 
-  /// Refuses what a dishonest owner could have sealed.
+  /// Throws if the metadata are invalid, as a dishonest owner could have sealed them.
   ///
   /// - Parameter isOfOneFile: false for what several files have in common.
   func check(isOfOneFile: Bool) throws(PipelineError) {

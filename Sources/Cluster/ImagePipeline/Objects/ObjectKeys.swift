@@ -2,11 +2,12 @@ import Base
 import ImageCipher
 import Messages
 
-/// The keys of an object, and the seals under them (docs/formats/object.md#keys).
+/// The two keys of an object: one for its own site, and one that other sites may get
+/// (docs/formats/object.md#keys).
 package struct ObjectKeys: Sendable {
   /// The random key, which never leaves the site. Other sites have none.
   let own: SecretBytes?
-  /// Opens only what is pseudonymised.
+  /// The key that other sites may get. It opens only the pseudonymised parts of the object.
   package let shared: SecretBytes
 
   package init(own: SecretBytes) {
@@ -19,23 +20,27 @@ package struct ObjectKeys: Sendable {
     self.shared = shared
   }
 
-  /// A large file is encrypted before its id is known. Its description has its digest.
+  /// Derives the key of a file's content. It does not depend on the file's id, because a large file
+  /// is encrypted before its id is known. The file's description has its digest instead.
   func contentKey(number: UInt32, salt: [UInt8]) -> SecretBytes {
     shared.derived(for: "SFMedIR/content/1 \(number) \(salt.hex)")
   }
 }
 
-/// A key for one summary or one description, from either key of an object.
+/// Encrypts and decrypts one piece of an object's metadata: either the summary of what its files
+/// have in common, or the description of one file. The cipher's key is derived from one of the two
+/// ``ObjectKeys``.
 package struct PartCipher {
   private let key: SecretBytes
-  /// Hides the lengths of names and descriptions.
+  /// The step to which sizes are padded, to hide the lengths of names and descriptions.
   private static let step = 128
   private static let ofMessage: [UInt8] = [1]
   private static let ofRemainder: [UInt8] = [2]
 
   package init(summaryUnder key: SecretBytes) { self.key = key.derived(for: "SFMedIR/summary/1") }
 
-  /// A master cannot exchange files, and a file cannot be opened after its salt is deleted.
+  /// Derives the cipher of a file's description from its number, id and salt. So a master cannot
+  /// exchange files, and a file cannot be opened after its salt is deleted.
   init(describing file: ObjectFile, under key: SecretBytes) {
     self.key = key.derived(
       for: "SFMedIR/description/1 \(file.number) \(file.fileID.hex) \(file.salt.hex)")
@@ -46,7 +51,9 @@ package struct PartCipher {
     return PaddedText(message).sealed(to: size, under: key, Self.ofMessage)
   }
 
-  /// - Parameter name: of the part, for the error.
+  /// Decrypts a message.
+  ///
+  /// - Parameter name: the name of the part, for the error.
   func open<Message: WireMessage>(_ sealed: [UInt8], _ name: String) throws(PipelineError)
     -> Message
   {
@@ -73,14 +80,15 @@ package struct PartCipher {
 
 /// The description of a file in plain text (docs/formats/object.md#descriptions).
 struct PlainDescription: Sendable {
-  /// For everyone with a grant. It describes the file in the shadows.
+  /// The metadata for everyone with a grant. They describe the file in the shadows.
   var shared: FileMetadata
-  /// Other sites have none.
+  /// The original metadata and digests, or nil at other sites.
   var identity: FileIdentity?
-  /// Empty if the shadows hold the original file, and in lists.
+  /// The bytes that rebuild the original. Empty if the shadows hold the original file, and in
+  /// lists.
   var remainder: [UInt8] = []
 
-  /// A longer remainder follows the file's content.
+  /// The size limit of a remainder in the description. A longer one follows the file's content.
   static let maximumRemainderBytes = 64 << 10
 
   var metadata: FileMetadata { identity?.metadata ?? shared }

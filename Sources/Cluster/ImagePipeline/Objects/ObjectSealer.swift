@@ -18,7 +18,11 @@ public struct ObjectSealer: Sendable {
     self.keys = keys
   }
 
-  /// - Parameter files: one, or up to 512 different ones of one ``PreparedFile/kind``.
+  /// Encrypts files as one object. First chooses the slices by which the object can be found, and
+  /// lets the decoding processes in `readers` compute the hash codes and descriptors that those
+  /// slices still lack.
+  ///
+  /// - Parameter files: one file, or up to 512 different ones of the same ``PreparedFile/kind``.
   /// - Returns: the object, whose files are in anatomical order.
   public func seal(_ files: [PreparedFile], by readers: ReaderPool) async throws -> SealedObject {
     let byID = files.sorted { $0.id < $1.id }
@@ -79,7 +83,8 @@ public struct ObjectSealer: Sendable {
     summary.recordDigest = record.uploadDigest
     summary.pictureCount = UInt32(pictures.count)
     record.sealedSummary = PartCipher(summaryUnder: key).seal(summary)
-    // The middle frame speaks for a sole file. The ends of a series are often empty.
+    // The remarks on a sole file are those of its middle frame, because the ends of a series are
+    // often empty.
     let middle = pictures.last { $0.0.frame <= files[0].metadata.frames / 2 }?.1
     return SealedObject(
       record: record, key: key, remarks: files.count == 1 ? middle?.remarks ?? [] : [],
@@ -99,17 +104,18 @@ public struct ObjectSealer: Sendable {
   }
 }
 
-/// An encrypted object with its record. Only its key needs a row.
+/// An encrypted object with its record, ready for the masters. Its key must still be sealed in a
+/// row.
 public struct SealedObject: Sendable {
   public var record: ObjectRecord
   public let key: SecretBytes
-  /// Warnings about the picture, for the person who uploads it.
+  /// The warnings about the picture of an object with one file, for the person who uploads it.
   public let remarks: [PictureRemark]
   fileprivate let pieces: [[UInt8]]
-  /// Its content follows the pieces.
+  /// The object's spooled file, if it has one. Its encrypted content follows the pieces.
   fileprivate let spooled: SpooledFile?
 
-  /// Passes on all encrypted bytes.
+  /// Calls `take` with all encrypted bytes of the object, piece by piece and in order.
   public func forEachPiece(_ take: ([UInt8]) async throws -> Void) async throws {
     for piece in pieces { try await take(piece) }
     guard let file = spooled?.file else { return }
@@ -127,14 +133,14 @@ extension ObjectSummary {
       places: SlicePlaces(files.map(\.filePlace)), fileID: files.count == 1 ? first.bytes : [])
   }
 
-  /// One place for each file.
+  /// The position of each of the object's files in its series, by file number.
   public var filePlaces: [SlicePlace] {
     (places ?? SlicePlaces()).decoded(instanceNumbers: instanceNumbers)
   }
 }
 
 extension FileMetadata {
-  /// The metadata without what may differ between the files of an object.
+  /// A copy of the metadata without the fields that may differ between the files of an object.
   package var common: FileMetadata {
     var metadata = self
     metadata.fileName = ""
@@ -149,6 +155,6 @@ extension FileMetadata {
 }
 
 extension PictureDescription {
-  /// Warnings about the picture, for a person.
+  /// The warnings about the picture that a person should see, such as that it is almost uniform.
   public var remarks: [PictureRemark] { isNearlyConstant ? [.nearlyConstant] : [] }
 }

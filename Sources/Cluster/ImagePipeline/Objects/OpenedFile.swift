@@ -4,18 +4,20 @@ import ImageCipher
 import Imaging
 import Messages
 
-/// A stored file whose description has been verified. ``CaseView`` opens it.
+/// A stored file whose metadata have been decrypted and verified, and whose content can now be
+/// read. ``CaseView/open(_:)`` creates it.
 public final class OpenedFile: Sendable {
   public let id: FileID
-  /// With its labels. Original at the own site, and pseudonymised elsewhere.
+  /// The file's metadata with its labels. They are the original ones at the file's own site, and
+  /// pseudonymised elsewhere.
   public let metadata: FileMetadata
-  /// The length of its encrypted content.
+  /// The length of the file's encrypted content.
   public let sealedBytes: UInt64
   let description: PlainDescription
   /// The file in the shadows up to its pixels, if the description has that.
   private let storedHeader: [UInt8]
   private let keys: ObjectKeys
-  /// The place of the file in its object.
+  /// The index of the file in its object, from 0.
   public let number: UInt32
   private let salt: [UInt8]
 
@@ -45,7 +47,7 @@ public final class OpenedFile: Sendable {
     salt = file.salt
   }
 
-  /// Other sites have none.
+  /// The original metadata and digests of the file, or nil at other sites.
   public var identity: FileIdentity? { description.identity }
 
   private var contentBytes: Int {
@@ -56,34 +58,41 @@ public final class OpenedFile: Sendable {
     StripeCipher(key: keys.contentKey(number: number, salt: salt), fileBytes: contentBytes)
   }
 
-  /// Seals what a cache keeps of the file. The erasure of its salt destroys this key too.
+  /// The key that encrypts what a cache keeps of the file. It is derived from the file's salt, 16
+  /// bytes in the object's record. Erasing the file deletes the salt, and so destroys this key too.
   public var cacheKey: SecretBytes {
     (keys.own ?? keys.shared).derived(for: "SFMedIR/cache/1 \(number) \(salt.hex)")
   }
 
-  /// Whether its salt proves its digest. Only such a file may be written anew.
+  /// Whether the file's salt, the 16 bytes from which its keys are derived, is itself derived from
+  /// the file's SHA-256. A daemon that copies the file into a new object then cannot exchange its
+  /// content unnoticed. Only such a file may be copied into a new object.
   public var isBoundToSalt: Bool { identity?.saltSeed.isEmpty == false && identity?.salt == salt }
 
   /// Whether the shadows hold anything but the file that the metadata describe.
   private var needsWork: Bool { description.needsRemainder || description.shared.attachedBytes > 0 }
 
-  /// Whether a daemon with this limit for whole files reads it in parts.
+  /// Whether a daemon reads this file in parts, given the largest size that it reads as a whole.
   public func isLarge(for wholeFileBytes: Int) -> Bool {
     // An original is rebuilt in memory.
     contentBytes > (needsWork ? 512 << 20 : wholeFileBytes)
   }
 
-  /// The memory for the encrypted content, its plain form, and the original of a pseudonymised one.
+  /// Returns the memory that reading the file needs: for the encrypted content, its plain form, and
+  /// the original of a pseudonymised file. `wholeFileBytes` is the largest size that is read as a
+  /// whole.
   public func memoryBytes(for wholeFileBytes: Int) -> Int {
     isLarge(for: wholeFileBytes)
       ? LargeFile.memoryBytes : (needsWork ? 3 : 2) * max(contentBytes, Int(metadata.fileBytes))
   }
 
-  /// Decrypts the file, or prepares to read a large one in parts.
+  /// Decrypts and verifies the file. A file that is too large for memory (``isLarge(for:)``) is not
+  /// read yet; the result then reads it from `source` in parts.
   ///
   /// - Parameters:
   ///   - sealed: the encrypted content, if it has come with the record.
-  ///   - trustsOwner: the owner's MAC may stand in for the digest, which takes longer.
+  ///   - trustsOwner: whether it suffices to verify the MAC that the owner's daemon has computed at
+  ///     the upload. Verifying the file's SHA-256 takes longer.
   public func content(
     sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int,
     trustsOwner: Bool = false
@@ -101,13 +110,14 @@ public final class OpenedFile: Sendable {
       })
   }
 
-  /// Returns the file that the metadata describe. This takes time in proportion to its size, so do
-  /// not call it on an event loop.
+  /// Decrypts a file's encrypted content, and verifies its SHA-256. Returns the original file at
+  /// its own site, and the file as it is stored, usually pseudonymised, at other sites. This takes
+  /// time in proportion to the file's size, so do not call it on an event loop.
   public func decrypt(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {
     try decrypt(sealed, verifying: .all)
   }
 
-  /// What proves a decrypted file. `all` also covers its form for other sites.
+  /// The check of a decrypted file. `all` also covers its form for other sites.
   private enum Proof { case mac, digest, all }
 
   private func decrypt(_ sealed: [UInt8], verifying proof: Proof) throws(PipelineError) -> [UInt8] {
@@ -138,8 +148,9 @@ public final class OpenedFile: Sendable {
     return sha256(file) == digest
   }
 
-  /// Decrypts the first stripe in the beginning of the encrypted content, or the whole file if it
-  /// is complete and small. Do not call it on an event loop.
+  /// Tests that the file can be decrypted, given the beginning of its encrypted content. Decrypts
+  /// the first stripe, or the whole file if it is complete and small. Do not call it on an event
+  /// loop.
   public func verify(beginning sealed: [UInt8]) throws(PipelineError) {
     if sealed.count == sealedBytes, contentBytes <= 8 << 20 {
       _ = try decrypt(sealed)
@@ -157,7 +168,7 @@ public final class OpenedFile: Sendable {
     } catch { throw PipelineError(error) }
   }
 
-  /// Reads the whole encrypted content.
+  /// Reads the file's whole encrypted content from `source`.
   public func sealedContent(from source: @escaping SealedSource) async throws -> [UInt8] {
     let count = try stored(at: source).sealedBytes
     return try await source(0..<count).next(count)
@@ -168,9 +179,12 @@ public final class OpenedFile: Sendable {
     do { return try cipher.open(sealed) } catch { throw PipelineError(error) }
   }
 
-  /// The DICOM file that the metadata describe, up to its pixels or a little further.
+  /// Returns the start of the DICOM file, up to its pixels or a little further: that of the
+  /// original at the file's own site, and that of the stored, usually pseudonymised file at other
+  /// sites.
   ///
-  /// It comes from the remainder or the description. Without these, the first stripes are read.
+  /// The bytes come from the file's encrypted description if they are there. Otherwise they are
+  /// read from `source`.
   public func header(from source: @escaping SealedSource) async throws -> [UInt8] {
     let fileBytes = Int(description.shared.fileBytes)
     if description.needsRemainder {

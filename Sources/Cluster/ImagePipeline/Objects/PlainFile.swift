@@ -16,7 +16,8 @@ public enum PlainFile: Sendable {
     }
   }
 
-  /// The digest of a large file is verified only before its last piece.
+  /// Calls `take` with the file's bytes, piece by piece and in order. The digest of a large file is
+  /// verified only before its last piece.
   public func forEachPiece(_ take: ([UInt8]) async throws -> Void) async throws {
     switch self {
     case .whole(let bytes): try await take(bytes)
@@ -37,18 +38,20 @@ extension ReaderPool {
   }
 }
 
-/// Returns a part of an encrypted file, which is not empty.
+/// A function that returns a reader for a range of an encrypted file's bytes. The range must not be
+/// empty.
 public typealias SealedSource = @Sendable (Range<Int>) -> BulkReader
 
 /// A file that is too large for memory. Its stripes are read and decrypted when they are needed.
 public struct LargeFile: Sendable {
-  /// Where its stripes and frames are. Keeping it saves reading that again.
+  /// The offsets of a large file's stripes and frames, as far as they are known. Keeping the
+  /// outline saves reading them again.
   public struct Outline: Sendable {
     fileprivate let offsets = Locked<[Int]>([])
     fileprivate let frames = Locked<FrameLocator??>(nil)
   }
 
-  /// What a daemon counts for the work on such a file.
+  /// The memory that a daemon reserves for reading a large file in parts.
   public static let memoryBytes = 32 << 20
   private static let keptStripes = 4
 
@@ -58,9 +61,10 @@ public struct LargeFile: Sendable {
   let digest: [UInt8]
   let source: SealedSource
   public var outline = Outline()
-  /// Called if the bytes of the source do not open.
+  /// A function that is called if stored bytes of the large file cannot be decrypted, for instance
+  /// to drop a damaged copy from the cache.
   public var onDamage: @Sendable () -> Void = {}
-  /// The newest last.
+  /// The stripes that were read last, the newest last.
   private let recent = Locked<[(number: Int, bytes: [UInt8])]>([])
 
   init(cipher: StripeCipher, sealedBytes: Int, digest: [UInt8], source: @escaping SealedSource) {
@@ -85,7 +89,7 @@ public struct LargeFile: Sendable {
     SingleFrames(fileBytes: cipher.fileBytes, locator: outline.frames, read: bytes)
   }
 
-  /// - Parameter range: within the file.
+  /// Returns the decrypted bytes of a range, which must lie within the file.
   func bytes(_ range: Range<Int>) async throws -> [UInt8] {
     var result: [UInt8] = []
     func add(_ number: Int, _ bytes: [UInt8]) {

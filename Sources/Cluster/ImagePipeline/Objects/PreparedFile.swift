@@ -7,14 +7,17 @@ import Messages
 import PictureReading
 import Similarity
 
-/// A file before encryption, split into the part for other sites and the part for its own.
+/// An uploaded file that is ready for encryption. It is split into the part that other sites may
+/// get and the part for its own site.
 public struct PreparedFile: Sendable {
   public let id: FileID
-  /// The labels of its upload.
+  /// The labels that were given with the file's upload.
   public let labels: [Label]
-  /// Empty if the file has no SOP Instance UID.
+  /// A keyed hash of the file's SOP Instance UID, by which masters find the file without learning
+  /// the UID. It is empty if the file has no such UID.
   public private(set) var instanceToken: [UInt8] = []
-  /// The tokens of the instances that it removes, if it is a rejection note.
+  /// The keyed hashes of the SOP Instance UIDs that this file withdraws from the archive. Only a
+  /// DICOM rejection note (IHE IOCM) has any.
   public private(set) var rejectedInstances: [[UInt8]] = []
   /// The rejected instances that must not return.
   private(set) var refusedInstances: [[UInt8]] = []
@@ -32,15 +35,16 @@ public struct PreparedFile: Sendable {
   var salt: [UInt8] { spooled?.salt ?? identity.salt }
   public var memoryBytes: Int { bytes.count + description.remainder.count }
 
-  /// The metadata with the labels of the upload.
+  /// The file's metadata, with the labels of its upload applied.
   public var labelledMetadata: FileMetadata {
     var labelled = metadata
     labelled.labels = metadata.labels.changed(by: labels)
     return labelled
   }
 
-  /// Equal for the files of a series that may share an object. A file that is spooled, has many
-  /// frames or rejects others has none, because its record has no room for a second one.
+  /// A grouping key: files of a series may be stored in one object only if their values are equal.
+  /// It is nil for a file that needs an object of its own: one without a Series Instance UID, one
+  /// that is too large for memory, one with several frames, or a DICOM rejection note.
   public var kind: [UInt8]? {
     guard spooled == nil, metadata.frames <= 1, rejectedInstances.isEmpty,
       metadata.dicom?.seriesUid.isEmpty == false
@@ -61,16 +65,18 @@ public struct PreparedFile: Sendable {
     return Array(start.prefix(DicomObject.headerBytes(of: start) ?? 0))
   }
 
-  /// The masters' limit for the instances that one note keeps out.
+  /// The most instances that one rejection note keeps out of the archive; a limit of the masters.
   private static let maximumRejected = 10_000
 
-  /// This is CPU-bound, so do not call it on an event loop.
+  /// Prepares an uploaded file for encryption: derives its id and metadata, and pseudonymises it if
+  /// asked to. This is CPU-bound, so do not call it on an event loop.
   ///
-  /// - Parameter reading: the result of ``IncomingFile/job(with:)``.
+  /// - Parameter reading: what the decoding process has found in the file, for the job of
+  ///   ``IncomingFile/job(with:)``.
   public init(_ file: IncomingFile, _ reading: Reading, naming: SiteNaming, pseudonymises: Bool)
     throws(PipelineError)
   {
-    // A reader must not decide whether a file is pseudonymised, so the format is not its word.
+    // A reader must not decide whether a file is pseudonymised, so the format is detected here.
     let isLarge = file.spooled != nil
     guard let format = ImageFormat.sniffed(from: file.bytes),
       format == .dicom || isLarge || reading.failure == nil
@@ -111,9 +117,10 @@ public struct PreparedFile: Sendable {
     if !isLarge { description.identity?.bind(to: file.bytes) }
   }
 
-  /// A stored file of one frame, for another object. This is CPU-bound too.
+  /// Prepares a stored file of one frame for being written into another object. This is CPU-bound,
+  /// so do not call it on an event loop.
   ///
-  /// - Parameter sealed: its encrypted content.
+  /// - Parameter sealed: the file's encrypted content.
   public init(_ stored: OpenedFile, sealed: [UInt8], naming: SiteNaming) throws(PipelineError) {
     // A master could omit the remainder, which has a seal of its own.
     guard !stored.description.needsRemainder || !stored.description.remainder.isEmpty else {
@@ -196,7 +203,8 @@ public struct PreparedFile: Sendable {
   /// What other sites get, and what rebuilds the original from it.
   private typealias SharedForm = (file: [UInt8], remainder: [UInt8], dicom: DicomAttributes?)
 
-  /// Pictures that may show text are pseudonymised too, so that a later rule can share them.
+  /// Pseudonymises a DICOM file. That includes pictures that may show text, so that a later rule
+  /// can share them.
   private func pseudonymised(_ naming: SiteNaming) throws(StaysAtSite) -> SharedForm {
     let risks = description.shared.burntInText ? BurnedInRisk.allCases : []
     let result = try naming.pseudonymiser(allowing: Set(risks)).pseudonymise(bytes)
@@ -247,14 +255,15 @@ public struct PreparedFile: Sendable {
 }
 
 extension [UInt8] {
-  /// Uses memcmp(3), because `==` compares byte by byte.
+  /// Compares bytes with memcmp(3), because `==` compares byte by byte.
   fileprivate func isEqual(to other: [UInt8]) -> Bool {
     count == other.count && memcmp(self, other, count) == 0
   }
 }
 
 extension DataSet {
-  /// A copy that differs in one of these is a correction, even if its pixels are the same.
+  /// The values of the attributes that a correction may change. A copy that differs in one of them
+  /// is a correction, even if its pixels are the same.
   fileprivate var correctableValues: [String] {
     let laterality = [DicomTag(0x0020, 0x0060, .cs), DicomTag(0x0020, 0x0062, .cs)]
     let orientation = [
@@ -282,7 +291,8 @@ extension FileIdentity {
     fileMac = mac(of: original)
   }
 
-  /// Each seed is random and belongs to one file, so the nonce can be fixed.
+  /// Returns the GMAC of the original file. Each seed is random and belongs to one file, so the
+  /// nonce can be fixed.
   func mac(of original: [UInt8]) -> [UInt8] {
     var key = hmacSHA256(key: saltSeed, parts: [Array("SFMedIR/original/1".utf8)])
     defer { zero(&key) }
@@ -291,7 +301,8 @@ extension FileIdentity {
     return mac.finalize()
   }
 
-  /// Masters let no rewrite change a file's salt. So it binds an owner to the original's digest.
+  /// The file's salt, derived from the seed and the original's digest. Masters let no rewrite
+  /// change a salt, so it binds an owner to that digest.
   var salt: [UInt8] {
     let mac = hmacSHA256(key: saltSeed, parts: [metadata?.fileDigest ?? []])
     return Array(mac.prefix(ObjectLimits.saltBytes))

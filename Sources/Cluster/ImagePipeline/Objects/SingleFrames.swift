@@ -3,14 +3,16 @@ import Dicom
 import PictureReading
 import RPC
 
-/// The frames of a DICOM file, one at a time. The cost of one does not grow with their number.
+/// Reads the frames of a DICOM file one at a time. The cost of one does not grow with their number.
 public struct SingleFrames: Sendable {
   let fileBytes: Int
-  /// The outer nil: the file has not been read yet. The inner one: it has no separate frames.
+  /// The positions of the frames. The outer nil means that the file has not been read yet, the
+  /// inner one that it has no separate frames.
   let locator: Locked<FrameLocator??>
   let read: @Sendable (Range<Int>) async throws -> [UInt8]
 
-  /// A DICOM file that has only this frame, or nil.
+  /// Returns a DICOM file that has only the frame with this index, from 0, or nil if the frame
+  /// cannot be extracted.
   public func file(ofFrame index: Int) async throws -> [UInt8]? {
     try await withFrames { try await $0.file(ofFrame: index, read: read) } ?? nil
   }
@@ -28,7 +30,7 @@ public struct SingleFrames: Sendable {
 }
 
 extension SingleFrames {
-  /// Finds all frames of a file in memory. Nil unless they can be read one by one.
+  /// Locates all frames of a DICOM file in memory. Returns nil unless they can be read one by one.
   public init?(_ file: [UInt8]) async throws {
     self.init(fileBytes: file.count, locator: Locked(nil)) {
       Array(file[$0.clamped(to: file.indices)])
@@ -41,7 +43,7 @@ extension SingleFrames {
 }
 
 extension ReaderPool {
-  /// Sends the reader one frame at a time.
+  /// Runs a job on a DICOM file by sending a confined reader one frame at a time.
   public func read(
     _ source: SingleFrames, _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {

@@ -6,22 +6,24 @@ import Messages
 import PictureReading
 import RPC
 
-/// A file that is too large for memory. It is encrypted while it arrives, and waits in a file
-/// without a name.
+/// An uploaded file that is too large for memory. It is encrypted while it arrives, and waits in an
+/// unlinked temporary file.
 public struct SpooledFile: Sendable {
   public let file: LargeFile
-  /// The file becomes the only one of an object with this key.
+  /// The key of the object whose only file this will be.
   let objectKey: SecretBytes
   let salt: [UInt8]
   let firstStripe: [UInt8]
   let lastMAC: [UInt8]
-  /// Not nil: it is a DICOM object that is not complete.
+  /// The damage of a DICOM object that is not complete, or nil.
   let damage: String?
 
-  /// Space that stays for the audit journal and the keys.
+  /// The disk space that stays free for the audit journal and the keys.
   private static let reserveBytes: UInt64 = 512 << 20
 
-  /// Reads all bytes of the reader. Throws ``PipelineError`` and NoRoomForUpload.
+  /// Reads all bytes of `reader`, and writes them encrypted into a temporary file in `folder`.
+  /// Throws ``PipelineError`` if the format is unknown, and `NoRoomForUpload` if the disk is too
+  /// full.
   public init(from reader: BulkReader, in folder: String, entropy: any Entropy) async throws {
     objectKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
     salt = entropy.bytes(ObjectLimits.saltBytes)

@@ -4,7 +4,9 @@ import ImageCipher
 import Keys
 import Messages
 
-/// Masks hash codes. The masked code is the trapdoor of the paper.
+/// Masks hash codes under the secret index key (K_IDX) before masters get them. Masters can compute
+/// Hamming distances between codes that are masked under the same version of the key. The paper
+/// calls a masked code a trapdoor.
 public struct CodeMasker: Sendable {
   private let codeSpace: String
   private let keys: KeyRing
@@ -13,14 +15,14 @@ public struct CodeMasker: Sendable {
     (self.codeSpace, self.keys) = (codeSpace, keys)
   }
 
-  /// The code masked with the current version of K_IDX, for storing.
+  /// Returns the code masked with the current version of the index key (K_IDX), for storing.
   public func current(_ code: HashCode) throws(PipelineError) -> MaskedCode {
     guard let current = keys.current(.index) else { throw .keyMissing(.index, version: 0) }
     return try masked(code, version: current.version)
   }
 
-  /// The code masked with every version of K_IDX. A search then also finds files that were stored
-  /// before a key rotation.
+  /// Returns the code masked with every version of the index key (K_IDX). A search then also finds
+  /// files that were stored before a key rotation.
   public func all(_ code: HashCode) throws(PipelineError) -> [MaskedCode] {
     let versions = keys.versions(.index)
     guard !versions.isEmpty else { throw .keyMissing(.index, version: 0) }

@@ -7,7 +7,8 @@ import Messages
 public enum KeySlices {
   public static let maximum = 32
 
-  /// A small object keeps some pictures if a person removes others.
+  /// The least number of described slices, so that a small object keeps some pictures if a person
+  /// removes others.
   private static let leastDescribed = 8
 
   /// The files of a new object that get a descriptor and a code. Embeddings are chosen among them.
@@ -15,7 +16,8 @@ public enum KeySlices {
     SeriesGeometry(places).keySlices(leastDescribed...maximum).map(UInt32.init)
   }
 
-  /// The first slices of an object on which a person has drawn a box.
+  /// Returns the slices of an object on which a person has drawn a box, in order; at most the first
+  /// 16.
   public static func marked(in object: CaseView) -> [PictureIndex] {
     let common = object.summary.common ?? FileMetadata()
     let all = object.record.files.filter { !object.hidden.contains($0.number) }.flatMap { file in
@@ -25,7 +27,8 @@ public enum KeySlices {
     return Array(Set(all).sorted().prefix(maximum / 2))
   }
 
-  /// A slice of a series that needs a descriptor: its middle one, or else a marked one.
+  /// Returns a slice of a series that should have a descriptor but lacks one: its middle slice, or
+  /// else one on which a person has drawn a box. Returns nil if there is none.
   public static func undescribed(among objects: [CaseView]) -> (CaseView, PictureIndex)? {
     if let middle = undescribedMiddle(among: objects) { return middle }
     for object in objects {
@@ -37,7 +40,8 @@ public enum KeySlices {
     return nil
   }
 
-  /// An object knows only its own middle.
+  /// Returns the middle slice of the whole series if it lacks a descriptor. An object is written
+  /// with only its own middle.
   private static func undescribedMiddle(among objects: [CaseView]) -> (CaseView, PictureIndex)? {
     let files = objects.flatMap { object in
       zip(UInt32(0)..., object.summary.filePlaces).filter { !object.hidden.contains($0.0) }
@@ -49,7 +53,9 @@ public enum KeySlices {
     return (middle.object, PictureIndex(file: middle.number, frame: 0))
   }
 
-  /// - Parameter isAlone: no other object of the series needs a common origin.
+  /// Returns the object's slices with their places.
+  ///
+  /// - Parameter isAlone: whether no other object of the series needs a common origin.
   private static func slices(of object: CaseView, isAlone: Bool) -> [(PictureIndex, SlicePlace)] {
     guard object.record.fileCount == 1, let file = object.summary.common, file.frames > 1 else {
       return zip(0..., object.summary.filePlaces).map { (PictureIndex(file: $0, frame: 0), $1) }
@@ -72,7 +78,9 @@ public enum KeySlices {
     }
   }
 
-  /// Returns the key slices of each object of a series. Present key slices stay as far as possible,
+  /// Chooses the slices of a series that get embeddings, and returns them for each of the series'
+  /// objects. These key slices are spread over the series, and include the slices on which a person
+  /// has drawn a box. Slices that already have an embedding of `encoder` stay as far as possible,
   /// so that a series that grows is not embedded again.
   public static func chosen(among objects: [CaseView], encoder: UInt64) -> [[PictureIndex]] {
     var chosen = objects.map { _ in [PictureIndex]() }

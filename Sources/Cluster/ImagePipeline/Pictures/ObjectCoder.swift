@@ -7,7 +7,7 @@ import Similarity
 
 /// Computes the codes, descriptors and embeddings of a stored object again.
 public struct ObjectCoder: Sendable {
-  /// Returns the file with a number.
+  /// A function that returns the object's decrypted file with the given number.
   public typealias Files = @Sendable (UInt32) async throws -> PlainFile
 
   private let view: CaseView
@@ -20,9 +20,12 @@ public struct ObjectCoder: Sendable {
     self.files = files
   }
 
-  /// Gives all pictures the codes and descriptors of a model. The record must have its regions.
+  /// Computes the hash codes and descriptors of all the object's pictures with `model`, and returns
+  /// the change for the masters. The object's record must have been fetched with its regions, the
+  /// encrypted features of the parts of each picture, because the change replaces the pictures as a
+  /// whole.
   ///
-  /// Throws ``Unreadable`` if a file is.
+  /// Throws ``Unreadable`` if a file cannot be decoded.
   public func recoded(by model: HashModel, keys: KeyRing) async throws -> RecodedObject {
     var found: [PictureIndex: PictureDescription] = [:]
     for (file, frames) in Self.frames(of: view.record.pictures.map(\.index)) {
@@ -48,7 +51,8 @@ public struct ObjectCoder: Sendable {
     }
   }
 
-  /// Adds a picture for a frame. Throws ``Unreadable`` if the file is.
+  /// Computes the hash code and descriptor of one frame, and returns the change that adds it to the
+  /// object as a picture. Throws ``Unreadable`` if the file cannot be decoded.
   public func describing(_ index: PictureIndex, by model: HashModel, keys: KeyRing) async throws
     -> RecodedObject
   {
@@ -64,9 +68,12 @@ public struct ObjectCoder: Sendable {
     )
   }
 
-  /// Gives the key slices embeddings and regions, and takes them from all other pictures.
+  /// Computes the embeddings of the pictures in `keySlices`, and their regions: the features of the
+  /// parts of each picture. Returns the change for the masters, which also removes both from all
+  /// other pictures of the object.
   ///
-  /// A frame that cannot be decoded gets no embedding, so that it does not stay in the backlog.
+  /// A frame that cannot be decoded gets no embedding, but counts as done, so that it is not tried
+  /// again and again.
   public func embedded(_ keySlices: [PictureIndex], by encoder: PictureEncoder) async throws
     -> RecodedObject
   {
@@ -104,7 +111,10 @@ public struct ObjectCoder: Sendable {
     }
   }
 
-  /// Masks the codes under the current version of K_IDX. The record must have its regions.
+  /// Masks an object's hash codes again, under the current version of the index key (K_IDX), and
+  /// returns the change for the masters. The record must have been fetched with its regions, the
+  /// encrypted features of the parts of each picture, because the change replaces the pictures as a
+  /// whole.
   public static func remasked(_ record: ObjectRecord, _ cipher: PictureCipher, keys: KeyRing) throws
     -> RecodedObject
   {

@@ -4,13 +4,16 @@ import Keys
 import Messages
 import Similarity
 
-/// Seals and opens the parts of one object's pictures. For one thread at a time.
+/// Encrypts and decrypts what searches compare of one object's pictures: descriptors, embeddings,
+/// and regions, which are the features of the parts of a picture. Only one thread at a time may use
+/// it.
 public struct PictureCipher {
   private let cipher: SealedDescriptor
 
   package init(_ keys: ObjectKeys) { cipher = SealedDescriptor(sharedKey: keys.shared) }
 
-  /// For a record that has only its id, its site and the row of its object.
+  /// Creates the cipher from the keys in an object's row. The record needs only its id, its site
+  /// and that row.
   public init(keysOf record: ObjectRecord, ring: KeyRing) throws(PipelineError) {
     guard let row = record.rows.first(where: { $0.name == RowName(.object, record.objectID) })
     else { throw .malformedRecord("it lacks the row of its object") }
@@ -22,21 +25,23 @@ public struct PictureCipher {
     }
   }
 
-  /// Returns nil if the descriptor does not open.
+  /// Decrypts a picture's descriptor. Returns nil if that fails.
   public func descriptor(of picture: SearchablePicture) -> Descriptor? {
     cipher.open(picture.sealedDescriptor, at: descriptorPlace(picture)).flatMap {
       Descriptor(bytes: $0)
     }
   }
 
-  /// Returns nil unless the picture has a valid embedding of this encoder.
+  /// Decrypts a picture's embedding. Returns nil unless the picture has a valid embedding of this
+  /// encoder.
   public func embedding(of picture: SearchablePicture, encoder: UInt64) -> Embedding? {
     guard picture.encoder == encoder, !picture.sealedEmbedding.isEmpty else { return nil }
     let place = place(.embedding, picture.index, String(encoder, radix: 16))
     return cipher.open(picture.sealedEmbedding, at: place).flatMap(Embedding.init(bytes:))
   }
 
-  /// Returns the bytes of the patch cells, or nil if they do not open.
+  /// Decrypts a picture's regions: the features of its parts, which a search for a marked area
+  /// compares. Returns them as the bytes of `PatchCells`, or nil if the decryption fails.
   public func regions(_ regions: DescribedRegions) -> [UInt8]? {
     let index = PictureIndex(file: regions.file, frame: regions.frame)
     return cipher.open(
@@ -54,13 +59,15 @@ public struct PictureCipher {
     return picture
   }
 
-  /// The picture must have its code.
+  /// Encrypts a descriptor and stores it in the picture. The picture must have its masked code
+  /// already, because the seal authenticates it.
   package func add(descriptor: [UInt8], to picture: inout SearchablePicture) {
     picture.sealedDescriptor = cipher.seal(
       descriptor, at: descriptorPlace(picture), entropy: Runtime.entropy)
   }
 
-  /// Changes what the descriptor's seal authenticates. A broken seal stays broken.
+  /// Changes fields that the descriptor's seal authenticates, and seals it again. A broken seal
+  /// stays broken.
   func change(_ picture: inout SearchablePicture, _ body: (inout SearchablePicture) throws -> Void)
     rethrows
   {
@@ -69,7 +76,8 @@ public struct PictureCipher {
     if let descriptor { add(descriptor: descriptor, to: &picture) }
   }
 
-  /// Makes the picture a key slice for its encoder.
+  /// Encrypts an embedding and the features of the picture's parts (`regions`), and stores both in
+  /// the picture. The picture must already name the encoder that has computed them.
   package func add(embedding: [UInt8], regions: [UInt8], to picture: inout SearchablePicture) {
     let encoder = String(picture.encoder, radix: 16)
     change(&picture) {
@@ -80,7 +88,8 @@ public struct PictureCipher {
       regions, at: place(.regions, picture.index, encoder), entropy: Runtime.entropy)
   }
 
-  /// The seal also covers what a master could otherwise change or drop without notice.
+  /// Returns what the descriptor's seal authenticates. That includes the fields that a master could
+  /// otherwise change or drop without notice.
   private func descriptorPlace(_ picture: SearchablePicture) -> SealedDescriptor.Place {
     let code = picture.code ?? MaskedCode()
     return SealedDescriptor.Place(
@@ -99,7 +108,9 @@ public struct PictureCipher {
 }
 
 extension CaseView {
-  /// The key slices that are not removed and have exactly one value of a label.
+  /// Returns the examples for learning a head: the object's pictures that have an embedding of
+  /// `encoder`, each with its class. Only pictures that are not removed and have exactly one value
+  /// of the label `key` count.
   ///
   /// - Parameter classify: returns the class of a value, or nil to omit its pictures.
   public func labelledPictures(by key: String, encoder: UInt64, classify: (String) -> Int?)

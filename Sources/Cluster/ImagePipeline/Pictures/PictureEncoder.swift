@@ -6,7 +6,8 @@ import PictureReading
 import RPC
 import Similarity
 
-/// The encoder of a daemon: a network that its readers run, or one on an inference server.
+/// The network with which a daemon computes embeddings. It runs in the confined readers, or on an
+/// inference server.
 public final class PictureEncoder: Sendable {
   private enum Engine {
     case embedded(EncoderModel)
@@ -14,13 +15,14 @@ public final class PictureEncoder: Sendable {
   }
 
   public let name: String
-  /// SHA-256 in hexadecimal.
+  /// The encoder's version in hexadecimal: the SHA-256 of its model file or, for an inference
+  /// server, of the description of the served model.
   public let version: String
   public let spread: Double
   /// The side of the encoder's input, in pixels.
   public let side: Int
   private let engine: Engine
-  /// The result of the last check of the server.
+  /// The error of the last check of the inference server, if it has failed.
   private let failure = Locked<InferenceError?>(nil)
   /// Bounds the threads and the memory that a slow server can take.
   private let requests = AdmissionGate(name: "inferences", places: 8, bytes: 1, queueLimit: 256)
@@ -28,13 +30,14 @@ public final class PictureEncoder: Sendable {
   private static let querySeconds = 5
   private static let backgroundSeconds = 30
 
-  /// How records name this encoder. Never 0.
+  /// The number by which records name this encoder: the first 64 bits of its version, but never 0.
   public var id: UInt64 { max(1, UInt64(version.prefix(16), radix: 16) ?? 0) }
-  /// The network that readers run; nil for an inference server.
+  /// The network that the confined readers run, or nil if an inference server runs it.
   public var embedded: EncoderModel? {
     if case .embedded(let model) = engine { model } else { nil }
   }
-  /// Why the server cannot be used now. No picture is sent meanwhile.
+  /// The reason why the inference server cannot be used now, or nil. No picture is sent to the
+  /// server while it has a problem.
   public var problem: InferenceError? { failure.withLock { $0 } }
 
   public init(_ model: EncoderModel) {
@@ -53,7 +56,7 @@ public final class PictureEncoder: Sendable {
     engine = .served(server)
   }
 
-  /// Reads a file of `sfmedir admin model fetch`. Blocks.
+  /// Reads an encoder from a file that `sfmedir admin model fetch` has written. Blocks on the disk.
   public static func reading(_ path: String) throws(EncoderError) -> PictureEncoder {
     do {
       let file = try Runtime.disk.read(path, maximumBytes: EncoderModel.maximumBytes)
@@ -64,7 +67,8 @@ public final class PictureEncoder: Sendable {
     }
   }
 
-  /// Checks the server regularly, and signals when it works again.
+  /// Starts a worker that checks the inference server every 5 seconds, and signals `recovered` when
+  /// it works again. Does nothing for an encoder without a server.
   public func watch(on workers: Workers, recovered: Wakeup? = nil) {
     guard embedded == nil else { return }
     workers.start(Worker("inference server", every: .seconds(5))) { [self] in
@@ -75,7 +79,8 @@ public final class PictureEncoder: Sendable {
     }
   }
 
-  /// Throws ``InferenceError`` if the server is away, or has another model.
+  /// Checks the inference server, if there is one. Throws ``InferenceError`` if it cannot be
+  /// reached or has another model.
   public func verify() async throws { try await verify(seconds: Self.backgroundSeconds) }
 
   private func verify(seconds: Int) async throws {
@@ -90,8 +95,9 @@ public final class PictureEncoder: Sendable {
     if let error { throw error }
   }
 
-  /// Returns nil if the network or its server fails.
-  /// - Parameter input: [3][side][side].
+  /// Runs the encoder on the picture of a query. Returns nil if the network or its server fails.
+  ///
+  /// - Parameter input: the picture's 8-bit samples, in the shape [3][side][side].
   public func encode(query input: [UInt8], by readers: ReaderPool, for caller: Identity?)
     async throws
     -> EncodedPicture?
@@ -108,7 +114,7 @@ public final class PictureEncoder: Sendable {
     }
   }
 
-  /// Call ``verify()`` before the result is stored.
+  /// Runs the encoder on a stored picture. Call ``verify()`` before the result is stored.
   func encode(stored input: [UInt8], by readers: ReaderPool) async throws -> EncodedPicture {
     switch engine {
     case .embedded(let model):

@@ -20,7 +20,7 @@ extension SlicePlaces {
     if places.count > 1, encoded().count > Self.maximumBytes { self = Self([places[0]]) }
   }
 
-  /// One place for each instance number.
+  /// Decodes the positions of the slices, one for each of the given instance numbers.
   package func decoded(instanceNumbers: [UInt32]) -> [SlicePlace] {
     var normal: UInt32 = 0
     var position: UInt32 = 0
@@ -51,12 +51,13 @@ extension SlicePlaces {
 }
 
 extension FileMetadata {
-  /// The place of a single file in its series.
+  /// The position of the file in its series, if it is taken as a single slice.
   public var filePlace: SlicePlace {
     (places ?? SlicePlaces()).decoded(instanceNumbers: [dicom?.instanceNumber ?? 0])[0]
   }
 
-  /// The places of an enhanced object's frames. Other files have one.
+  /// The position of each frame of an enhanced multi-frame DICOM file. Other files have one
+  /// position.
   public var slicePlaces: [SlicePlace] {
     let places = places ?? SlicePlaces()
     // A few bytes from another site must not claim thousands of places.
@@ -69,7 +70,8 @@ extension FileMetadata {
       instanceNumbers: Array(repeating: dicom?.instanceNumber ?? 0, count: Int(frames)))
   }
 
-  /// The volumes of an enhanced object. Other files have their frames in order.
+  /// The order and the volumes of the frames of an enhanced multi-frame DICOM file. It is nil for
+  /// other files, whose frames are in order.
   public var frameGeometry: SeriesGeometry? {
     guard frames > 1, case let places = slicePlaces, places.count == frames else { return nil }
     return SeriesGeometry(frames: places)

@@ -2,29 +2,35 @@ import Base
 import Keys
 import Messages
 
-/// An object joined with its rows: the one place that says what its files are, who their patient
-/// is, and which labels and consent apply (docs/design/archive.md, section 3).
+/// A decrypted object record, joined with its rows. This is the one place that says what the
+/// object's files are, who their patient is, and which labels and consent apply
+/// (docs/design/archive.md, section 3).
 ///
-/// All values are authentic, with two exceptions. Only ``open(_:)`` verifies the ids in an object
-/// of several files. With a ``flaw``, study and patient may be only what the master says.
+/// All values are authentic, with two exceptions. In an object of several files, a file's id is
+/// verified only by ``open(_:)``. If a row could not be decrypted (``flaw``), the ids of the study
+/// and the patient may be only the master's unverified claim.
 ///
 /// This is a class because a copy of all its arrays is slow.
 public final class CaseView: Sendable {
   public let record: ObjectRecord
   public let id: ObjectID
   public let lineage: Lineage
-  /// Original at the own site, and pseudonymised elsewhere.
+  /// What the object's files have in common, and their positions. The summary is the original one
+  /// at the object's own site, and pseudonymised elsewhere.
   public let summary: ObjectSummary
-  /// The numbers of the files that are removed or gone.
+  /// The numbers, within the object, of the files that must not be shown: those that are removed or
+  /// erased. If the object was opened for a researcher who may not get it, the set has all its
+  /// files.
   public let hidden: Set<UInt32>
   private let joined: JoinedRows
   private let isPseudonymisedView: Bool
-  /// The keys open only pseudonymised files, and these are none. They count as withheld and hidden.
+  /// Whether the keys open only pseudonymised files, and the object has none that qualify. Its
+  /// files then count as withheld and hidden.
   private let isLeftOut: Bool
   /// The study's Patient ID as a label, if the files state none.
   private let patientLabels: [Label]
 
-  /// Opens the record. This is fast enough for an event loop.
+  /// Decrypts and verifies a record and its rows. This is fast enough for an event loop.
   public init(_ record: ObjectRecord, keys ring: KeyRing) throws(PipelineError) {
     guard let id = ObjectID(record.objectID) else {
       throw .malformedRecord("it has an id of \(record.objectID.count) bytes")
@@ -45,8 +51,9 @@ public final class CaseView: Sendable {
     hidden = isLeftOut ? Set(0..<record.fileCount) : Set(numbers.filter { $0 < record.fileCount })
   }
 
-  /// The rules for other sites. If the pixels may show text or a face, an owner's rule must have
-  /// admitted the object to a collection (docs/formats/pseudonym.md).
+  /// Whether a researcher may get the files, by the rules for other sites. If the pixels may show
+  /// text or a face, an owner's rule must have admitted the object to a collection
+  /// (docs/formats/pseudonym.md).
   private static func suitsResearch(_ files: FileMetadata?, _ joined: JoinedRows) -> Bool {
     guard let files, files.pseudonymised, files.staysAtSite.isEmpty, !joined.isWithheld else {
       return false
@@ -54,7 +61,8 @@ public final class CaseView: Sendable {
     return joined.isShared || !files.burntInText && !files.mayShowFace
   }
 
-  /// Fetches newer keys first if the record needs them.
+  /// Decrypts and verifies a record and its rows, after fetching newer keys if the record needs
+  /// them.
   public convenience init(_ record: ObjectRecord, keys source: KeySource)
     async throws(PipelineError)
   {
@@ -81,18 +89,23 @@ public final class CaseView: Sendable {
 
   // MARK: Consent and state
 
-  /// The patient has objected, or that cannot be ruled out because a row is damaged.
+  /// Whether the object's files must not be shared or used for research. This is so if the patient
+  /// has objected, or if a row that could record an objection cannot be decrypted. It is also so if
+  /// the object was opened for a researcher, and is not pseudonymised or may still identify its
+  /// patient.
   public var isWithheld: Bool { joined.isWithheld || isLeftOut }
 
-  /// The collection through which the object is shared now, or else the default one.
+  /// The name of the collection through which other sites can get the object now. If the object is
+  /// not shared, this is the name of the site's default collection, which cannot be granted.
   public var collection: String {
     joined.isShared ? joined.object.collection : CollectionName.defaultName
   }
 
-  /// Why some rows could not be opened. The files can still be read, but have no labels.
+  /// The reason why some of the object's rows could not be decrypted, or nil. The files can still
+  /// be read then, but have no labels.
   public var flaw: PipelineError? { joined.flaw }
 
-  /// The rows that have opened. Other sites have none.
+  /// The object's decrypted rows, by name. Empty at other sites.
   public var rows: [RowName: PlainRow] { joined.plain }
 
   public var visibleFiles: Int { Int(record.fileCount) - hidden.count }
@@ -101,11 +114,16 @@ public final class CaseView: Sendable {
     hidden.isEmpty ? record.pictures : record.pictures.filter { !hidden.contains($0.file) }
   }
 
-  /// Opens and seals the descriptors, embeddings and regions of the object.
+  /// Returns the cipher for the descriptors, embeddings and regions of the object.
   public func pictureCipher() -> PictureCipher { PictureCipher(joined.keys) }
 
-  /// Verifies what reading a file does not need: all rows, the parts for other sites, the tokens,
-  /// and the pictures with their regions. The record must be the first part of an `ObjectSample`.
+  /// Verifies what reading a file does not check: all rows of the object, the encrypted copies for
+  /// other sites, and the descriptors and embeddings of its pictures. Throws if anything is
+  /// damaged.
+  ///
+  /// The record and `recordDigest` must come from a master's `ObjectSample`, because other answers
+  /// omit parts of a record. The digest shows whether the masters still have the ids and lengths
+  /// that were uploaded.
   public func verify(recordDigest: [UInt8], keys ring: KeyRing) throws(PipelineError) {
     if let flaw { throw flaw }
     guard recordDigest == summary.recordDigest || recordDigest.isEmpty && !hidden.isEmpty else {
@@ -129,8 +147,10 @@ public final class CaseView: Sendable {
     }
   }
 
-  /// A row that an earlier record of this object had in a newer version, or with other content. A
-  /// master has then replayed or omitted it, or was restored to an earlier time.
+  /// Detects that a row has gone back in time. Returns the name of a row that `earlier`, a previous
+  /// record of this object, had in a newer version or with other content, or that is missing now.
+  /// Returns nil if there is no such row. Otherwise a master has replayed or omitted the row, or
+  /// was restored to an earlier time.
   public func replayedRow(since earlier: ObjectRecord) -> RowName? {
     let present = Dictionary(record.rows.map { ($0.name, $0) }) { first, _ in first }
     let files = earlier.files.filter { !hidden.contains($0.number) }.map(\.fileID)
@@ -143,17 +163,19 @@ public final class CaseView: Sendable {
 
   // MARK: Labels
 
-  /// The stored labels of patient, study and series, and those of a file, each with its level.
+  /// Returns the stored labels of the patient, the study and the series, and those of `file` if it
+  /// is given, each with its level.
   public func storedLabels(of file: FileID? = nil) -> [Label] { levels(of: file).flatMap { $0 } }
 
-  /// The stored labels, and the patient of a file without DICOM attributes, which only its study
-  /// may know.
+  /// Returns the labels that an export writes for a file: the stored labels of all levels. If the
+  /// file itself names no patient, a label `patient` with the Patient ID of its study is added.
   public func exportedLabels(of file: FileID?) -> [Label] {
     labels().filter { $0.key == Label.patient && $0.level == .unspecified } + storedLabels(of: file)
   }
 
-  /// The labels that apply to a file, or without one to the series. For each key the narrowest
-  /// level counts.
+  /// Returns the labels that apply to `file`, or to the series if `file` is nil. If several levels
+  /// have a key, the narrowest one wins: file before series, series before study, and study before
+  /// patient.
   public func labels(of file: FileID? = nil) -> [Label] {
     var levels = levels(of: file)
     // A report of the whole study must not hide the text of a file that is a report itself.
@@ -167,15 +189,15 @@ public final class CaseView: Sendable {
 
   // MARK: Files
 
-  /// What all files have in common, with the labels of the series.
+  /// The metadata that all files of the object have in common, with the labels of the series.
   public var common: FileMetadata {
     var metadata = summary.common ?? FileMetadata()
     metadata.labels = labels()
     return metadata
   }
 
-  /// What the record says about a file. If the object has several, the file's name, size, digest
-  /// and instance UID are missing.
+  /// Returns a file's metadata as far as the record has them. If the object has several files, the
+  /// file's name, size, digest and instance UID are missing.
   public func metadata(of file: ObjectFile) -> FileMetadata {
     var metadata = summary.common ?? FileMetadata()
     metadata.labels = labels(of: FileID(file.fileID))
@@ -184,7 +206,8 @@ public final class CaseView: Sendable {
     return metadata
   }
 
-  /// Opens a file that has come with its description.
+  /// Decrypts and verifies the metadata of one of the object's files, so that its content can be
+  /// read. The record must have been fetched with the encrypted description of that file.
   public func open(_ file: ObjectFile) throws(PipelineError) -> OpenedFile {
     guard let id = FileID(file.fileID) else { throw .malformedRecord("its file has no id") }
     guard !isLeftOut else { throw .malformedRecord("it has no pseudonymised form") }
@@ -195,7 +218,8 @@ public final class CaseView: Sendable {
     return opened
   }
 
-  /// The entry of a file for a list, with ``metadata(of:)``.
+  /// Returns the list entry of a file, with only the metadata that the record has
+  /// (``metadata(of:)``).
   public func summarisedEntry(of file: ObjectFile) -> FileEntry {
     var entry = FileEntry(of: file, in: record)
     entry.metadata = metadata(of: file)
@@ -210,7 +234,8 @@ public final class CaseView: Sendable {
     return entry
   }
 
-  /// The entry with all metadata. It reports a failure, so that the rest of a list stays usable.
+  /// Returns the list entry of a file with all its metadata. If they cannot be decrypted, the entry
+  /// reports the problem, so that the rest of a list stays usable.
   public func entry(of file: ObjectFile) -> FileEntry {
     var entry = summarisedEntry(of: file)
     if record.fileCount == 1, file.sealed == nil { return entry }
@@ -224,7 +249,8 @@ public final class CaseView: Sendable {
 }
 
 extension FileEntry {
-  /// What masters say about a file, for a record that may not open.
+  /// Creates a list entry from only what the masters know about a file, without decrypting its
+  /// record.
   public init(of file: ObjectFile, in record: ObjectRecord, problem: String = "") {
     self.init(
       fileID: file.fileID, site: record.site,
@@ -236,7 +262,8 @@ extension FileEntry {
 }
 
 extension KeySource {
-  /// The keys, fetched again if rows need newer ones.
+  /// Returns the node's keys for decrypting a site's rows. Fetches the keys again first if the rows
+  /// need newer ones, and ignores a failure of that.
   public func ring(opening rows: [SealedRow], at site: String) async -> KeyRing {
     let known = ring
     let needs = known.missingKeys(for: rows, at: site).map {
@@ -247,7 +274,7 @@ extension KeySource {
 }
 
 extension KeyRing {
-  /// The keys that a site's rows need, and that this ring lacks.
+  /// Returns the keys that a site's rows need, and that this ring lacks.
   package func missingKeys(for rows: [SealedRow], at site: String) -> Set<KeyID> {
     var missing: Set<KeyID> = []
     var last: KeyID?

@@ -64,7 +64,7 @@ struct JoinedRows: Sendable {
     if flaw != nil { labels = [:] }
   }
 
-  /// At the own site: follows the keys of other sites, and compares what they open.
+  /// Verifies at the own site that the parts for other sites decrypt, and agree with the own parts.
   func verifySharedParts(of record: ObjectRecord, _ cipher: RowCipher) throws(PipelineError) {
     let rows = Dictionary(record.rows.map { ($0.name, $0) }) { $1 }
     guard let objectRow = rows[RowName(.object, record.objectID)],

@@ -14,7 +14,8 @@ struct PaddedText<Message: WireMessage> {
     self.keys = keys
   }
 
-  /// Returns nil if the seal is broken, or encloses anything else.
+  /// Decrypts and parses a padded text. Returns nil if the seal is broken, or encloses anything
+  /// else.
   init?(
     opening sealed: [UInt8], under key: SecretBytes, hasKeyVersion: Bool = false, keyCount: Int = 0,
     _ additional: [UInt8]
@@ -36,6 +37,8 @@ struct PaddedText<Message: WireMessage> {
     }
   }
 
+  /// Pads and encrypts the text.
+  ///
   /// - Parameter size: the least number of bytes for the message and the zeros.
   func sealed(to size: Int, under key: SecretBytes, version: UInt32? = nil, _ additional: [UInt8])
     -> [UInt8]

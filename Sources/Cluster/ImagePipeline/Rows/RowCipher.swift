@@ -6,18 +6,19 @@ import Messages
 /// A version of a row in plain text.
 public struct PlainRow: Sendable {
   public let name: RowName
-  /// 0 for a row that does not exist.
+  /// The row's version, from 1, or 0 for a row that does not exist.
   public var version: UInt32 = 0
   public var command: [UInt8] = []
   public var facts = RowFacts()
   public var content = RowContent()
-  /// Invariant: the row of an object has it, and no other row.
+  /// The key from which all other keys of an object are derived, and which only the object's site
+  /// gets. Invariant: the row of an object has this key, and no other row has one.
   public var objectKey: SecretBytes?
 
-  /// A row that does not exist yet.
+  /// Creates a row that has not been stored yet, with version 0.
   public init(_ name: RowName) { self.name = name }
 
-  /// The version that follows this one, with its present values.
+  /// Returns the next version of the row, with its present values, as written by `command` now.
   public func next(by command: Command) -> PlainRow {
     var row = self
     row.version &+= 1
@@ -30,13 +31,16 @@ public struct PlainRow: Sendable {
 }
 
 extension PlainRow {
-  /// One action of a person or a gateway. It may need many commits.
+  /// One action of a person or a gateway that changes rows. It may need many commits.
   public struct Command: Sendable {
     public let id: CommandID
     public let person: String
     public let action: RowAction
 
-    /// - Parameter id: from a client. Unless it has 16 bytes, a random one is used.
+    /// Creates a command for an action of the given person.
+    ///
+    /// - Parameter id: the id that a client has chosen. Unless it has 16 bytes, a random one is
+    ///   used.
     public init(_ action: RowAction, by person: String, id: [UInt8] = []) {
       let count = CommandID.byteCount
       self.id = CommandID(marking: id.count == count ? id : Runtime.entropy.bytes(count))
@@ -46,10 +50,11 @@ extension PlainRow {
   }
 }
 
-/// Seals and opens the rows of one site (docs/formats/rows.md).
+/// Encrypts and decrypts the rows of one site (docs/formats/rows.md).
 ///
-/// Both seals of a row authenticate its site, name, version, command and facts. So a master can
-/// neither exchange rows nor pass an old version off as a newer one.
+/// A row has an encrypted part for its own site, and may have a second one for other sites. Both
+/// parts authenticate the row's site, name, version and command, and the fields that masters can
+/// read. So a master can neither exchange rows nor pass an old version off as a newer one.
 public struct RowCipher: Sendable {
   private let site: String
   private let keys: KeyRing
@@ -59,7 +64,9 @@ public struct RowCipher: Sendable {
     self.keys = keys
   }
 
-  /// Seals rows under the current keys. Without the id secret it seals only lists and settings.
+  /// Encrypts rows under the current keys, and returns them as a commit for the masters. A daemon
+  /// without the secret from which the site derives its ids can encrypt only the rows of consents,
+  /// lists and settings.
   public func commit(of rows: [PlainRow]) throws(PipelineError) -> RowCommit {
     let naming = try? SiteNaming(site: site, keys: keys)
     var commit = RowCommit(commitID: Runtime.entropy.bytes(16))
@@ -70,13 +77,13 @@ public struct RowCipher: Sendable {
     return commit
   }
 
-  /// An upper bound for the size of a row in a commit.
+  /// Returns an upper bound for the size of a row in a commit.
   public static func maximumBytes(of row: PlainRow) -> Int {
     let diagnoses = row.content.labels.count { $0.key == Label.diagnosis }
     return paddedBytes(of: row) + row.facts.encodedByteCount + 48 * diagnoses + 372
   }
 
-  /// Opens a row of this daemon's own site.
+  /// Decrypts and verifies a row of this daemon's own site.
   public func open(_ row: SealedRow) throws(PipelineError) -> PlainRow {
     let text = try openOwn(row)
     var plain = PlainRow(row.name)
@@ -88,7 +95,8 @@ public struct RowCipher: Sendable {
     return plain
   }
 
-  /// The label key in the row of an own object. A user's daemon cannot derive it.
+  /// Returns the label key of the series from the row of an own object. A user's daemon cannot
+  /// derive it.
   func seriesKey(in row: SealedRow) throws(PipelineError) -> SecretBytes {
     try openOwn(row).keys[1]
   }
@@ -133,7 +141,8 @@ public struct RowCipher: Sendable {
     return row
   }
 
-  /// The keys form a chain from the collection through object and series to the study.
+  /// Seals the part of a row for other sites. The keys form a chain from the collection through
+  /// object and series to the study.
   private func sharedPart(of row: PlainRow, _ naming: SiteNaming, _ additional: [UInt8])
     throws(PipelineError) -> [UInt8]
   {
@@ -157,7 +166,8 @@ public struct RowCipher: Sendable {
       .sealed(to: 96 + 48 * max(2, diagnoses), under: key, additional)
   }
 
-  /// Values count in steps of 64 bytes, so that the choice of a word never decides about the size.
+  /// Returns the size to which a row is padded. Values count in steps of 64 bytes, so that the
+  /// choice of a word never decides about the size.
   private static func paddedBytes(of row: PlainRow) -> Int {
     var content = row.content
     let labels = exchange(&content.labels, with: [])

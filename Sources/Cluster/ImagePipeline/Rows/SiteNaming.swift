@@ -5,19 +5,21 @@ import Keys
 import Messages
 import RPC
 
-/// Derives the ids and tokens of a site (docs/formats/ids.md).
+/// Derives the ids of a site's data, and the tokens: keyed hashes by which masters find values
+/// without learning them (docs/formats/ids.md).
 ///
 /// Only the site's owners have its id secret, so others cannot see whether it has a given file or
 /// patient. The secret is never rotated, so ids stay valid.
 public struct SiteNaming: Sendable {
-  /// The values by which masters find objects, besides ids.
+  /// The kinds of values, such as an accession number, for which a site derives tokens: keyed
+  /// hashes by which masters find a value without learning it.
   public enum Attribute: UInt8, Sendable {
     case consent = 1
     case series = 2
     case instance = 3
     case accession = 4
     case caller = 5
-    /// What a correction of an instance may change.
+    /// The DICOM attributes that a correction of an instance may change.
     case description = 6
     case pixels = 7
   }
@@ -26,7 +28,9 @@ public struct SiteNaming: Sendable {
   private let pseudonymKey: SecretBytes
   private let labelRoot: SecretBytes
 
-  /// Throws ``PipelineError/keyMissing(_:version:)`` if the ring lacks the site's id secret.
+  /// Derives the keys for a site's ids, keyed hashes and pseudonyms from the site's id secret, a
+  /// key in the ring that is never rotated. Throws ``PipelineError/keyMissing(_:version:)`` if the
+  /// ring lacks that secret.
   public init(site: String, keys: KeyRing) throws(PipelineError) {
     guard let root = keys.current(.identity(of: site))?.key else {
       throw .keyMissing(.identity(of: site), version: 0)
@@ -36,16 +40,18 @@ public struct SiteNaming: Sendable {
     labelRoot = root
   }
 
+  /// Derives the id of a file from its content.
+  ///
   /// - Parameter fileDigest: SHA-256 of the original file, not of the pseudonymised one.
   public func fileID(fileDigest: [UInt8]) -> FileID { id([fileDigest.hex]) }
 
   public func studyID(uid: String) -> StudyID { id(["uid", uid]) }
 
-  /// The place of a file among the four levels.
+  /// Derives the ids of a file's patient, study and series from its metadata.
   ///
   /// - Parameters:
-  ///   - metadata: with the labels `patient` and `study`, if the file has them.
-  ///   - stored: the series, if the file is stored already.
+  ///   - metadata: the file's metadata, with the labels `patient` and `study` if it has them.
+  ///   - stored: the file's series, if the file is stored already.
   public func lineage(of metadata: FileMetadata, in stored: SeriesID? = nil) -> Lineage {
     let dicom = metadata.dicom ?? DicomAttributes()
     let scope = dicom.studyUid.isEmpty ? ["", dicom.patientID] : [dicom.studyUid]
@@ -63,12 +69,13 @@ public struct SiteNaming: Sendable {
     return Lineage(patient: patientID(patient, in: study), study: study, series: series)
   }
 
-  /// A study without a Patient ID has a patient of its own.
+  /// Derives the id of a patient. A study without a Patient ID has a patient of its own.
   public func patientID(_ patient: Patient, in study: StudyID) -> PatientID {
     id(patient.id.isEmpty ? ["\(study)"] : patient.name)
   }
 
-  /// The 16 bytes that stand for a value. Empty for an empty value.
+  /// Returns the token of a value: a keyed hash of 16 bytes, by which masters find the value
+  /// without learning it. An empty value has an empty token.
   public func token(_ attribute: Attribute, _ value: String) -> [UInt8] {
     value.isEmpty ? [] : token(attribute, [value])
   }
@@ -77,13 +84,16 @@ public struct SiteNaming: Sendable {
     Array(hash(attribute.rawValue, values).prefix(ObjectLimits.tokenBytes))
   }
 
-  /// The key under which readers compute the digests of pixels. It opens nothing.
+  /// The site's key for hashing the pixels of uploaded files. It decrypts nothing, so the sandboxed
+  /// processes that decode files may get it.
   public var pixelDigestKey: [UInt8] { token(.pixels, "key") }
 
-  /// The id of the consent row of all who have this Patient ID.
+  /// Returns the id of the consent row that applies to all patients with this Patient ID.
   public func consentToken(_ id: String) -> [UInt8] { token(.consent, [Patient.id(from: id)]) }
 
-  /// The same for an id that a person has typed. Throws `PlaceholderId`.
+  /// Returns the id of the consent row for a Patient ID that a person has typed. Throws
+  /// `PlaceholderId` if the id is a placeholder such as ANONYMOUS or 0000, which many patients may
+  /// have.
   public func consentToken(typed id: String) throws(RPCError) -> [UInt8] {
     guard !Patient.id(from: id).isEmpty else {
       throw RPCError(.placeholderId, "this id is a placeholder, which many patients may have")
@@ -91,10 +101,10 @@ public struct SiteNaming: Sendable {
     return consentToken(id)
   }
 
-  /// The id of the consent row of a study that names no patient.
+  /// Returns the id of the consent row of a study that names no patient.
   public func consentToken(unnamed study: StudyID) -> [UInt8] { token(.consent, ["", "\(study)"]) }
 
-  /// Seals what other sites learn about a series or a study.
+  /// Derives the key that seals what other sites learn about a series or a study.
   func labelKey(of subject: [UInt8]) -> SecretBytes {
     labelRoot.derived(for: "SFMedIR/labels/1 \(subject.hex)")
   }
@@ -116,7 +126,8 @@ public struct SiteNaming: Sendable {
     return key.withBytes { hmacSHA256(key: $0, parts: [message]) }
   }
 
-  /// Whether the file's attributes name another patient than its study has now.
+  /// Whether the file's DICOM attributes name another patient than the one to whom its study
+  /// belongs now.
   public func namesFormerPatient(_ file: FileEntry) -> Bool {
     let named = FileMetadata(dicom: file.metadata?.dicom).patient
     guard !named.id.isEmpty, let study = StudyID(file.studyID) else { return false }
@@ -124,7 +135,7 @@ public struct SiteNaming: Sendable {
   }
 }
 
-/// The patient, the study and the series of some files.
+/// The ids of the patient, the study and the series to which files belong.
 public struct Lineage: Hashable, Sendable {
   public let patient: PatientID
   public let study: StudyID
@@ -136,6 +147,6 @@ public struct Lineage: Hashable, Sendable {
     self.series = series
   }
 
-  /// From the widest to the narrowest.
+  /// The patient, the study and the series, in this order.
   public var subjects: [Subject] { [.patient(patient), .study(study), .series(series)] }
 }

@@ -9,7 +9,7 @@ public struct SiteRows: Sendable {
   private let keys: KeySource
   private let master: ServiceClient
 
-  /// Bounds the memory that a master can take with one answer.
+  /// The size limit of one answer, which bounds the memory that a master can take.
   private static let maximumBytes = 512 << 20
 
   public init(site: String, keys: KeySource, master: ServiceClient) {
@@ -18,10 +18,13 @@ public struct SiteRows: Sendable {
     self.master = master
   }
 
-  /// Returns the rows, and a cipher with the keys that they need.
+  /// Reads rows from the leader. Returns them encrypted, with a cipher that has the keys that they
+  /// need, and the number of days for which changes can be undone.
   ///
-  /// - Parameter isWanted: gets all versions of a row. Unwanted rows are dropped on arrival,
-  ///   except the first and the last row of each message.
+  /// - Parameter isWanted: a filter that gets the versions of one row, and saves memory by dropping
+  ///   unwanted rows as they arrive. The first and the last row of each reply message are always
+  ///   kept, because their versions may continue in another message. So the result can still have
+  ///   unwanted rows.
   public func read(
     _ request: ReadRowsRequest, _ context: CallContext,
     wanting isWanted: (@Sendable ([SealedRow], RowCipher) -> Bool)? = nil
@@ -44,7 +47,8 @@ public struct SiteRows: Sendable {
     return (rows, cipher, replies.last?.undoDays ?? 0)
   }
 
-  /// Returns all messages of a call, which is repeated after a failure.
+  /// Calls a streaming method of the leader, and returns all its replies. The call is repeated
+  /// after a failure. `reduce` may shrink each reply on arrival.
   public func collect<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, _ context: CallContext,
     reducing reduce: @Sendable (inout Reply) async throws -> Void = { _ in }
@@ -66,13 +70,14 @@ public struct SiteRows: Sendable {
     }
   }
 
-  /// Commits new versions of rows. Throws `RowChanged` if another commit came first.
+  /// Encrypts and commits new versions of rows. Throws `RowChanged` if another commit came first.
   @discardableResult
   public func commit(_ rows: [PlainRow], _ context: CallContext) async throws -> CommitReply {
     try await sealing(rows) { try await send($0, context) }
   }
 
-  /// Sends a commit until the leader answers, or the caller has given up.
+  /// Sends a commit of rows to the leader, and repeats it until the leader answers or the caller
+  /// has given up.
   public func send(_ commit: RowCommit, _ context: CallContext) async throws -> CommitReply {
     try await context.retrying {
       try await context.confirmCallerWaits()
@@ -80,7 +85,8 @@ public struct SiteRows: Sendable {
     }
   }
 
-  /// Seals rows for `send`, and again under newer keys if the masters have closed the present ones.
+  /// Encrypts rows and passes their commit to `send`. If the masters refuse the commit because one
+  /// of its keys has been rotated, fetches the new keys and tries again, up to three times.
   public func sealing<Reply>(_ rows: [PlainRow], _ send: (RowCommit) async throws -> Reply)
     async throws -> Reply
   {

@@ -1,11 +1,12 @@
 import Glibc
 
-/// Writes a file that gets its name when it is complete.
+/// Writes a file under a temporary name, and gives it its final name when it is complete.
 ///
 /// After a crash, the name belongs to the old or to the new content. A crash may leave a temporary
 /// file in the folder.
 public final class AtomicFile {
-  /// The permissions of models, tables and synthetic images, which other users may read.
+  /// The permissions for files that show no patient, such as models and synthetic images: other
+  /// users of the machine may read them.
   public static let sharedMode: FilePermissions = 0o644
 
   public let path: String
@@ -36,13 +37,13 @@ public final class AtomicFile {
 
   deinit { if !isCommitted { try? disk.remove(temporaryPath) } }
 
-  /// Appends the bytes.
+  /// Appends the bytes to the temporary file.
   public func write(_ bytes: [UInt8]) throws(DiskError) {
     do { try file.write(bytes, at: sizeBytes) } catch { throw underFinalName(error) }
     sizeBytes += UInt64(bytes.count)
   }
 
-  /// Gives the file its name. Returns when content and name are durable.
+  /// Renames the temporary file to its final name. Returns when content and name are durable.
   ///
   /// - Parameters:
   ///   - replacing: whether to replace an existing file. Otherwise, the error is EEXIST.
@@ -77,7 +78,8 @@ public final class AtomicFile {
     }
   }
 
-  /// Throws for a link, a device or a pipe, which must never be replaced, least of all by root.
+  /// Whether a regular file exists at the final path. Throws for a link, a device or a pipe, which
+  /// must never be replaced, least of all by root.
   func hasFileToReplace() throws(DiskError) -> Bool {
     guard let found = try disk.status(of: path, followingLinks: false) else { return false }
     guard found.kind == .file else { throw DiskError(.replace, path, code: EEXIST) }

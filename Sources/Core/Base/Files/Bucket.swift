@@ -1,15 +1,18 @@
-/// The objects below one prefix of an object store. Daemons use `S3Bucket`, tests a simulated one.
+/// The contents of an S3-compatible object store below one prefix of its keys. Daemons use
+/// `S3Bucket`, tests a simulated one.
 ///
 /// Keys do not include the prefix. All calls block, and end within a time limit.
 public protocol Bucket: Sendable {
-  /// The address and the prefix, for messages.
+  /// The address and the prefix of the bucket, as messages show them.
   var name: String { get }
-  /// The number of requests so far.
+  /// The number of requests that have been sent to the object store so far.
   var requests: UInt64 { get }
 
-  /// Stores up to 5 GiB. After an error the object may exist, but never a part of it.
+  /// Stores a range of a file, up to 5 GiB, as the object `key`. After an error the whole object
+  /// may exist, but never a part of it.
   func put(_ key: String, from file: any ReadableFile, _ range: Range<UInt64>) throws(BucketError)
-  /// Fills `buffer` with one request. Returns fewer bytes only at the end of the object.
+  /// Fills `buffer` with the object's bytes from `offset` on, in one request. Returns the number of
+  /// bytes read, which is smaller than the buffer only at the end of the object.
   func read(_ key: String, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64)
     throws(BucketError) -> Int
   /// Passes a whole object to `receive` in pieces, with their offsets, and returns its size.
@@ -20,19 +23,19 @@ public protocol Bucket: Sendable {
   ) throws(BucketError) -> UInt64
   /// Lists all objects, with their older versions and delete markers.
   func versions() throws(BucketError) -> [ObjectVersion]
-  /// Removes this version for good. Succeeds if it does not exist.
+  /// Deletes one version of an object permanently. Succeeds if the version does not exist.
   func remove(_ version: ObjectVersion) throws(BucketError)
-  /// Lets Object Lock keep a version at least until then. Returns false, and changes nothing, if
-  /// the version has never had a retention.
+  /// Extends the Object Lock retention of a version at least to a time in milliseconds since 1970.
+  /// Returns false, and changes nothing, if the version has never had a retention.
   func extendLock(of version: ObjectVersion, untilMilliseconds: UInt64) throws(BucketError) -> Bool
-  /// Makes the calls fail that are running now.
+  /// Makes all running calls to the bucket fail.
   func interrupt()
 }
 
-/// One entry of a bucket's listing.
+/// One entry of a bucket's listing: a version of an object, or a delete marker.
 public struct ObjectVersion: Hashable, Sendable {
   public var key: String
-  /// Nil if the store has no versions.
+  /// The id of the version, or nil if the object store does not keep versions.
   public var id: String?
   public var sizeBytes: UInt64
   /// Whether a read of the key returns this version.
@@ -45,17 +48,19 @@ public struct ObjectVersion: Hashable, Sendable {
 
 /// Why a call to a bucket failed.
 public struct BucketError: Error, Equatable, Sendable, CustomStringConvertible {
+  /// The cause of a failed call to a bucket.
   public enum Kind: Equatable, Sendable {
     /// The bucket exists and has no such object.
     case missing
-    /// Object Lock keeps the version. The time is that of ISO 8601, or nil for a legal hold.
+    /// Object Lock forbids the deletion of the version. `until` is a time in ISO 8601, or nil for a
+    /// legal hold.
     case locked(until: String?)
-    /// It says nothing about the objects.
+    /// The call failed for another reason, which does not show whether an object exists.
     case unavailable
   }
 
   public let kind: Kind
-  /// Names the bucket, and never has a secret.
+  /// The message for people. It names the bucket, and never contains a secret.
   public let description: String
 
   public init(_ kind: Kind = .unavailable, _ bucket: String, _ problem: String) {
@@ -67,14 +72,15 @@ extension BucketError: ExitStatusConvertible {
   public var exitStatus: ExitStatus { .unavailable }
 }
 
-/// The table `[bucket]` of a configuration.
+/// The address, region and credentials of an S3 bucket, from the table `[bucket]` of a
+/// configuration file.
 public struct BucketSettings: Sendable {
-  /// Without a last slash.
+  /// The URL of the bucket, without a trailing slash.
   public var url: String
-  /// Without a slash at its ends.
+  /// The prefix of all keys in the bucket, without a leading or trailing slash.
   public var prefix: String
   public var region: String
-  /// Nil takes the role of the EC2 instance.
+  /// The path of the file with the credentials, or nil to use the role of the EC2 instance.
   public var credentialsFile: String?
   public var authorityFile: String?
 
@@ -88,7 +94,7 @@ extension Bucket {
     try put(key, from: BytesFile(bytes), 0..<UInt64(bytes.count))
   }
 
-  /// Nil if the object does not exist.
+  /// Returns all bytes of an object, or nil if the object does not exist.
   public func contents(of key: String, maximumBytes: Int) throws(BucketError) -> [UInt8]? {
     var bytes: [UInt8] = []
     do {

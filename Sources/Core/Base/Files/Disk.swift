@@ -1,8 +1,8 @@
 /// How a file is opened.
 public enum DiskOpenMode: Sendable, Equatable {
-  /// For reading. The file must exist, and be no pipe or device, which might never end.
+  /// Opens an existing file for reading. Refuses a pipe or a device, which might never end.
   case readOnly
-  /// For reading and writing. The file must exist.
+  /// Opens an existing file for reading and writing.
   case readWrite
   /// Creates an empty file. The file must not exist.
   case create(FilePermissions)
@@ -18,7 +18,7 @@ public protocol ReadableFile: AnyObject, Sendable {
   func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int
 }
 
-/// Bytes in memory.
+/// A ``ReadableFile`` whose bytes are in memory.
 public final class BytesFile: ReadableFile {
   private let bytes: [UInt8]
 
@@ -38,12 +38,12 @@ public final class BytesFile: ReadableFile {
 public protocol DiskFile: ReadableFile {
   /// Writes all of `buffer` at `offset`. After an error, any part of it may have been written.
   func write(_ buffer: UnsafeRawBufferPointer, at offset: UInt64) throws(DiskError)
-  /// Returns when the data, and the size needed to read it again, are on stable storage.
+  /// Flushes the file's data, and the size needed to read it again, to stable storage.
   ///
   /// After an error, the bytes written since the last success may be lost, even if a later call
   /// succeeds.
   func synchronizeData() throws(DiskError)
-  /// Does the same for all other metadata of the file too.
+  /// Flushes the file's data and all its metadata to stable storage, as fsync(2) does.
   func synchronize() throws(DiskError)
   func truncate(toSizeBytes sizeBytes: UInt64) throws(DiskError)
   func sizeBytes() throws(DiskError) -> UInt64
@@ -56,7 +56,8 @@ public protocol DiskLock: AnyObject, Sendable {
   func release()
 }
 
-/// The files of a node, as ``Runtime/disk``: the machine's in daemons, simulated ones in tests.
+/// The file system of a node, which code reaches as ``Runtime/disk``. Daemons use the machine's,
+/// and tests a simulated one.
 ///
 /// All calls block the calling thread.
 public protocol Disk: Sendable {
@@ -66,12 +67,12 @@ public protocol Disk: Sendable {
   func rename(_ source: String, to target: String) throws(DiskError)
   /// Renames a file, but throws EEXIST if the new name is taken.
   func renameExclusively(_ source: String, to target: String) throws(DiskError)
-  /// Gives a file a second name.
+  /// Gives a file a second name (a hard link).
   func link(_ source: String, to target: String) throws(DiskError)
   func remove(_ path: String) throws(DiskError)
   /// Removes an empty directory.
   func removeDirectory(_ path: String) throws(DiskError)
-  /// Returns nil if the name does not exist.
+  /// Returns the kind, permissions and identity of what is at `path`, or nil if nothing is there.
   func status(of path: String, followingLinks: Bool) throws(DiskError) -> FileStatus?
   /// Returns the names in the directory, without `.` and `..`, in no particular order.
   func listDirectory(_ path: String) throws(DiskError) -> [String]

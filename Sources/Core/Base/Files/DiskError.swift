@@ -2,16 +2,17 @@ import Glibc
 
 /// A failed operation on a file, with its path and error number.
 public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
+  /// The operation that has failed.
   public enum Operation: String, Sendable {
     case open, read, write, synchronize, truncate, size, examine, rename, remove, lock
     case listDirectory, createDirectory, synchronizeDirectory, freeSpace, create, replace
-    /// Of processes.
+    /// The operations on a process instead of a file.
     case start, signal, end
   }
 
   public let operation: Operation
   public let path: String
-  /// The `errno` value.
+  /// The `errno` value of the failed operation.
   public let code: Int32
 
   /// Completes a sentence about the file, if the error number would not explain it.
@@ -21,7 +22,8 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
     (self.operation, self.path, self.code) = (operation, path, code)
   }
 
-  /// By default the error of a system call that has just failed.
+  /// Creates an error with an `errno` value, by default that of the system call that has just
+  /// failed.
   public init(_ operation: Operation, _ path: String, code: Int32 = errno) {
     self.init(operation: operation, path: path, code: code)
   }
@@ -41,7 +43,7 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
     Self(.read, path, EINVAL, "is not a regular file")
   }
 
-  /// Other users than the owner may read or write the file.
+  /// Returns the error for a file that other users than its owner may read or write.
   public static func exposed(path: String) -> Self {
     Self(.open, path, EPERM, "is accessible to other users; run: chmod go= \(path)")
   }
@@ -50,7 +52,7 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
     Self(.read, path, EFBIG, "has more than \(maximumBytes) bytes")
   }
 
-  /// The file is in a bucket that cannot be read now.
+  /// Returns the error for a file whose bytes are in a bucket that cannot be read now.
   public static func remote(path: String, _ problem: String) -> Self {
     Self(.read, path, EREMOTE, problem)
   }
@@ -63,7 +65,7 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
     problem.map { path.isEmpty ? $0 : "\(path) \($0)" } ?? "cannot \(verb) \(path): \(reason)"
   }
 
-  /// For messages that name the file themselves.
+  /// The cause of the failure without the path, for messages that name the file themselves.
   public var reason: String { problem.map { "it \($0)" } ?? systemErrorText(code) }
 
   private var verb: String {

@@ -4,14 +4,15 @@ import Glibc
 /// Ways to rename a file without replacing another one. File systems differ: FAT, exFAT and SMB
 /// shares have no hard links, and some others no exclusive rename.
 public enum ExclusiveRename: CaseIterable, Sendable {
-  /// Atomic.
+  /// Uses the kernel's rename that refuses to replace a file. This is atomic.
   case renameWithoutReplacing
-  /// Atomic.
+  /// Creates a hard link under the new name, which is atomic, and then removes the old name.
   case link
   /// Creates an empty file under the new name first, then replaces it.
   case reserve
 
-  /// Renames `temporary` to `path` in the first way that the file system supports.
+  /// Renames the file `temporary` to `path` without replacing an existing file. Tries the methods
+  /// in `ways` in their order, because file systems support different ones.
   ///
   /// - Returns: 0 or an `errno` value; EEXIST if the name is taken. After an error, the file keeps
   ///   its old name.

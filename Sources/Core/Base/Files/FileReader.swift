@@ -6,7 +6,7 @@ public final class FileReader: Sendable {
   public static let pieceBytes = 256 << 10
 
   public let path: String
-  /// The size when the file was opened.
+  /// The size of the file at the time when it was opened.
   public let sizeBytes: Int
   let file: any DiskFile
   private let offset = Locked<UInt64>(0)

@@ -1,5 +1,6 @@
-/// What a ``Disk`` knows about a name.
+/// The kind, permissions and identity of a file, as a ``Disk`` reports them.
 public struct FileStatus: Sendable {
+  /// The type of an entry of a folder.
   public enum Kind: Sendable {
     case file, directory
     /// A link, a pipe, a socket or a device.
@@ -10,7 +11,7 @@ public struct FileStatus: Sendable {
   public let permissions: FilePermissions
   /// Whether the file belongs to the user of this process.
   public let isOwn: Bool
-  /// Equal for all names of one file.
+  /// The device and inode numbers of the file. They are equal for all names of one file.
   public let identity: (device: UInt64, inode: UInt64)
 
   public init(
@@ -23,9 +24,9 @@ public struct FileStatus: Sendable {
     self.identity = identity
   }
 
-  /// Whether other users than the owner have any access.
+  /// Whether other users than the owner have any access to the file.
   public var isExposed: Bool { permissions & 0o077 != 0 }
 }
 
-/// The bits of chmod(2). A new file gets them less those that the umask forbids.
+/// The permission bits of chmod(2). A new file gets them, except those that the umask forbids.
 public typealias FilePermissions = UInt32

@@ -5,7 +5,7 @@ import Glibc
 /// Administrators run commands as root. Files that such a command creates in a daemon's state
 /// folder must belong to the daemon's user, or the daemon cannot read them.
 public struct FolderOwner: Sendable {
-  /// Root's own group; nil if this process did not switch.
+  /// The group that root had before the switch, or nil if this process did not switch.
   private let rootGroup: gid_t?
 
   /// Switches the whole process to the folder's owner and group. Does nothing if this process is
@@ -24,7 +24,7 @@ public struct FolderOwner: Sendable {
     return FolderOwner(rootGroup: group)
   }
 
-  /// Makes this process root again.
+  /// Switches this process back from the folder's owner to root.
   public func stop() {
     guard let rootGroup else { return }
     let isRoot = seteuid(0) == 0 && setegid(rootGroup) == 0

@@ -5,12 +5,13 @@ import Glibc
 extension StringProtocol {
   private static var slash: UInt8 { UInt8(ascii: "/") }
 
-  /// The names between slashes, without empty ones.
+  /// The components of the path: the names between its slashes, without empty ones.
   public var pathParts: [Substring] {
     Substring(self).utf8.split(separator: Self.slash).map { Substring($0) }
   }
 
-  /// "/a/b" for "/a/b/c" and "/a/b/c/"; "." for "c"; "/" for "/a" and "/".
+  /// The path without its last component: "/a/b" for "/a/b/c" and "/a/b/c/"; "." for "c"; "/" for
+  /// "/a" and "/".
   public var parentFolder: String {
     var path = Substring(self).utf8
     while path.count > 1, path.last == Self.slash { path.removeLast() }
@@ -18,7 +19,7 @@ extension StringProtocol {
     return slash == path.startIndex ? "/" : String(Substring(path[..<slash]))
   }
 
-  /// "c" for "/a/b/c" and "/a/b/c/"; empty for "/".
+  /// The last component of the path: "c" for "/a/b/c" and "/a/b/c/"; empty for "/".
   public var lastPathPart: String { String(pathParts.last ?? "") }
 
   /// The absolute path on this machine, with links resolved as far as the path exists.

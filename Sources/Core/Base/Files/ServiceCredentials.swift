@@ -4,6 +4,8 @@ import Glibc
 public struct ServiceCredentials: Sendable {
   private let folder: String?
 
+  /// Refers to the credentials in a folder, by default the one that systemd names.
+  ///
   /// - Parameter folder: the folder with the credentials; nil if the service has none.
   public init(
     folder: String? = getenv("CREDENTIALS_DIRECTORY").map { String(cString: $0) }
@@ -17,7 +19,8 @@ public struct ServiceCredentials: Sendable {
     return path
   }
 
-  /// Whether the file is a credential. The service cannot remove it.
+  /// Whether the path is in the folder of systemd's credentials. The service cannot remove such a
+  /// file.
   public func contain(_ path: String) -> Bool {
     folder.map { path.hasPrefix("\($0)/") } ?? false
   }

@@ -99,7 +99,9 @@ public struct SystemDisk: Disk {
     return try Self.names(in: path, from: directory)
   }
 
-  /// - Parameter directory: the open folder.
+  /// Reads the names of an open directory, without `.` and `..`.
+  ///
+  /// - Parameter directory: the result of opendir(3) for `path`.
   package static func names(
     in path: String, from directory: OpaquePointer
   ) throws(DiskError) -> [String] {
@@ -143,7 +145,10 @@ public struct SystemDisk: Disk {
     return overflow ? UInt64.max : bytes
   }
 
-  /// Also locks an existing lock file on a read-only file system, so that its store can be read.
+  /// Locks the file at `path` and creates it if necessary. Returns nil if the lock is taken.
+  ///
+  /// An existing lock file can be locked on a read-only file system too, so that its store can be
+  /// read.
   public func lock(_ path: String) throws(DiskError) -> (any DiskLock)? {
     let descriptor: Int32
     do {

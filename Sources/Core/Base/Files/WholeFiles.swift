@@ -1,13 +1,15 @@
 import Glibc
 
-/// Work with whole files and folders, made of the operations of any disk. All calls block.
+/// Operations on whole files and folders, built from the basic operations of any disk. All calls
+/// block.
 extension Disk {
   // MARK: Questions
 
-  /// Whether the name exists. False also if this process may not examine it.
+  /// Whether anything exists at `path`. The result is also false if this process may not examine
+  /// the path.
   public func exists(_ path: String) -> Bool { (try? contains(path)) == true }
 
-  /// Whether the name exists. Throws if this process may not examine it.
+  /// Whether anything exists at `path`. Throws if this process may not examine the path.
   public func contains(_ path: String) throws(DiskError) -> Bool {
     try status(of: path, followingLinks: false) != nil
   }
@@ -44,7 +46,7 @@ extension Disk {
     return try reader.contents(maximumBytes: maximumBytes)
   }
 
-  /// The SHA-256 and the size of a file.
+  /// Reads a file, and returns its SHA-256 and its size.
   public func digest(of path: String) throws(DiskError) -> (digest: [UInt8], sizeBytes: UInt64) {
     let reader = try FileReader(path, on: self)
     let digest = RunningDigest()
@@ -56,7 +58,8 @@ extension Disk {
     return (digest.finish(), count)
   }
 
-  /// Writes a whole ``AtomicFile``, whose methods explain the parameters.
+  /// Writes a whole file atomically and durably. The methods of ``AtomicFile`` explain the
+  /// parameters.
   public func write(
     _ bytes: [UInt8], to path: String, mode: FilePermissions = 0o600, replacing: Bool = true,
     keepingPrevious: String? = nil
@@ -66,7 +69,8 @@ extension Disk {
     try file.commit(replacing: replacing, keepingPrevious: keepingPrevious)
   }
 
-  /// Throws if the file could not be written. Call this before long work, not after it.
+  /// Throws if no file can be written at `path`. Call this before long work, so that the work is
+  /// not lost.
   public func checkCanWrite(_ path: String) throws(DiskError) {
     _ = try AtomicFile(path, on: self).hasFileToReplace()
   }
@@ -79,12 +83,12 @@ extension Disk {
 
   // MARK: Folders
 
-  /// The names in a folder, sorted by their bytes.
+  /// Returns the names in a folder, sorted by their bytes.
   public func names(in directory: String) throws(DiskError) -> [String] {
     try listDirectory(directory).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
   }
 
-  /// Creates one private directory. Returns false if it exists.
+  /// Creates one directory that only its owner can access. Returns false if it exists.
   public func createDirectory(_ path: String) throws(DiskError) -> Bool {
     try createDirectory(path, mode: 0o700)
   }
@@ -99,8 +103,9 @@ extension Disk {
     }
   }
 
-  /// Creates the folder if it does not exist. Refuses one that other users may access, or in which
-  /// names cannot be made durable. Each daemon has such a folder in its state directory.
+  /// Creates a folder for secrets if it does not exist. Throws if other users may access the
+  /// folder, or if the file system cannot flush the folder's entries to disk. Each daemon has such
+  /// a folder in its state directory.
   public func createSecretDirectory(_ path: String) throws(DiskError) {
     try createDirectories(path)
     guard try status(of: path, followingLinks: true)?.isExposed == false else {

@@ -4,6 +4,8 @@ public struct Backoff: Sendable {
   private let longest: Duration
   private let factor: Double
 
+  /// Creates a backoff whose delays grow from `first` to `longest`.
+  ///
   /// - Parameter factor: how much longer each delay is than the one before.
   public init(first: Duration, longest: Duration, factor: Double = 2) {
     self.first = first
@@ -11,8 +13,8 @@ public struct Backoff: Sendable {
     self.factor = factor
   }
 
-  /// The pause after this number of failures in a row. It varies by a fifth in both directions, so
-  /// that nodes that failed together do not retry together.
+  /// Returns the pause to make after this number of failures in a row. It varies by a fifth in both
+  /// directions, so that nodes that failed together do not retry together.
   ///
   /// - Parameter jitter: from 0 for the shortest pause to 1 for the longest.
   public func delay(
@@ -36,7 +38,7 @@ public struct Backoff: Sendable {
     }
   }
 
-  /// Repeats `body` for a caller that bounds the pauses.
+  /// Repeats `body` until it succeeds, and lets the caller choose each pause or give up.
   ///
   /// - Parameter pause: sees each error with the next delay. It returns the pause to make, or nil
   ///   to throw the error.

@@ -17,11 +17,13 @@ public func blocking<Value: Sendable, Failure: Error>(
 /// A queue borrows its threads from the runtime while it has jobs, so it needs no shutdown and
 /// loses no job. A queue of width 1 can be the executor of an actor that owns a file or a database.
 public final class BlockingQueue: SerialExecutor, TaskExecutor {
+  /// Work that may block its thread.
   public typealias Job = @Sendable () -> Void
 
   private struct State {
     var waiting: ArraySlice<Job> = []
-    /// The borrowed threads. Invariant: at most `width`, and at least 1 while jobs wait.
+    /// The number of threads that run this queue's jobs. Invariant: at most `width`, and at least 1
+    /// while jobs wait.
     var running = 0
   }
 
@@ -42,32 +44,34 @@ public final class BlockingQueue: SerialExecutor, TaskExecutor {
     self.threads = threads
   }
 
-  /// A queue that hosts a command, or the start and the stop of a daemon. Child tasks can use all
-  /// processors while one of them waits.
+  /// Returns a queue for the main code of a program, which may block: a command of the command
+  /// line, or the start and the stop of a daemon. The queue has one thread more than there are
+  /// processors, so child tasks can use all processors while one task waits.
   public static func forProgram() -> BlockingQueue {
     BlockingQueue(width: max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) + 1)
   }
 
-  /// Adds a job without waiting for it. The job has the caller's runtime.
+  /// Adds a job to the queue without waiting for it. The job runs with the caller's ``Runtime``.
   public func submit(_ job: @escaping Job) {
     let runtime = Runtime.current
     add { runtime.run(job) }
   }
 
-  /// Adds a job after a delay, which a busy pool of Swift does not lengthen.
+  /// Adds a job to the queue after a delay. The timer has its own thread, so it is not late when
+  /// Swift's thread pool is busy.
   public func submit(after delay: Duration, _ job: @escaping Job) {
     let runtime = Runtime.current
     threads.schedule(after: delay) { self.add { runtime.run(job) } }
   }
 
-  /// Adds a job and returns its result. Cancellation does not interrupt it.
+  /// Runs `body` on the queue and returns its result. Cancellation does not interrupt it.
   public func run<Value: Sendable, Failure: Error>(
     _ body: @escaping @Sendable () throws(Failure) -> Value
   ) async throws(Failure) -> Value {
     // The result passes through a lock, because the thread sanitizer does not know that resuming a
     // continuation happens before its task continues.
     let outcome = Locked<Result<Value, Failure>?>(nil)
-    // The job lets go of `body` before the caller continues, and with it of files and locks.
+    // The job releases `body`, and the files and locks that it holds, before the caller continues.
     let work = Locked<(@Sendable () -> Result<Value, Failure>)?>({ Result(catching: body) })
     await withCheckedContinuation { continuation in
       submit {
@@ -81,8 +85,8 @@ public final class BlockingQueue: SerialExecutor, TaskExecutor {
     return try outcome.withLock { $0.take()! }.get()
   }
 
-  /// Runs asynchronous code that blocks between its awaits, such as a command or the start of a
-  /// daemon. Its child tasks run here too; a new `Task` does not.
+  /// Runs asynchronous code on the queue's threads, so that it may block between its awaits, as a
+  /// command or the start of a daemon does. Its child tasks run there too; a new `Task` does not.
   public func host<Value>(
     isolation: isolated (any Actor)? = #isolation, _ body: () async throws -> Value
   ) async rethrows -> Value {
@@ -152,8 +156,8 @@ public func assertMayBlock(_ what: @autoclosure () -> String) {
   #endif
 }
 
-/// Exempts calls from ``assertMayBlock(_:)`` that do not wait for a device, such as reads of
-/// `/proc`. Each use must say why.
+/// Runs `body` with the check of ``assertMayBlock(_:)`` switched off. Use it for calls that look
+/// blocking but never wait for a device, such as reads of `/proc`. Each use must say why.
 public func withoutWaiting<Value>(_ body: () throws -> Value) rethrows -> Value {
   let before = sfm_thread_set_may_block(1)
   defer { sfm_thread_set_may_block(before) }

@@ -1,8 +1,9 @@
-/// Ends the pauses of any number of waiters.
+/// A signal that wakes any number of waiting tasks.
 public final class Broadcast: Sendable {
   private struct State {
     var count: UInt64 = 0
-    /// In the order of their arrival, so that a simulation does not depend on addresses.
+    /// The waiters in the order of their arrival, so that a simulation does not depend on
+    /// addresses.
     var waiters: [Wakeup] = []
   }
 
@@ -10,7 +11,8 @@ public final class Broadcast: Sendable {
 
   public init() {}
 
-  /// The signals so far. Read it before the condition for which you wait.
+  /// The number of signals so far. Read it before you check the condition for which you wait, and
+  /// pass it to ``wait(after:atMost:)``, so that no signal is missed.
   public var count: UInt64 { state.withLock { $0.count } }
 
   public func signal() {

@@ -6,15 +6,17 @@ public func compute<Value: Sendable>(
   try await withTaskExecutorPreference(globalConcurrentExecutor) { try body() }
 }
 
-/// Runs arithmetic over this many bytes. Small work stays on the calling thread, because two
-/// changes of threads would take longer.
+/// Runs a computation over `sizeBytes` bytes on Swift's thread pool. Work on at most 128 KiB stays
+/// on the calling thread, because two changes of threads would take longer.
 public func compute<Value: Sendable>(
   sizeBytes: Int, _ body: @escaping @Sendable () throws -> Value
 ) async throws -> Value {
   sizeBytes <= 128 << 10 ? try body() : try await compute(body)
 }
 
-/// Runs arithmetic that awaits its input piece by piece. Its child tasks run on the pool too.
+/// Runs an asynchronous computation on Swift's thread pool instead of an event loop. Use it for
+/// work that alternates between computing and awaiting the next piece of its input. Its child tasks
+/// run on the pool too.
 public func computeStream<Value: Sendable>(
   _ body: @Sendable () async throws -> Value
 ) async throws -> Value {

@@ -27,7 +27,7 @@ extension Entropy {
   }
 }
 
-/// The kernel's generator, getrandom(2).
+/// Random bytes from the kernel's generator, getrandom(2).
 public struct SystemEntropy: Entropy {
   public init() {}
 
@@ -36,7 +36,7 @@ public struct SystemEntropy: Entropy {
   }
 }
 
-/// An ``Entropy`` as a generator of the standard library.
+/// Adapts an ``Entropy`` to the standard library's `RandomNumberGenerator`.
 public struct EntropyGenerator: RandomNumberGenerator, Sendable {
   let entropy: any Entropy
 

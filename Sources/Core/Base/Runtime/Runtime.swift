@@ -1,5 +1,5 @@
 /// What a node takes from its machine: time, files, random bytes and threads
-/// (`docs/design/runtime.md`).
+/// (`docs/design/daemons.md#the-runtime`).
 ///
 /// A runtime is passed in once, with ``run(_:)``. All tasks, blocking jobs and event loops that
 /// start from there inherit it, so nodes in one process can each have their own. Programs pass
@@ -16,7 +16,7 @@ public final class Runtime: Sendable {
   private static let system = Runtime()
   @TaskLocal private static var passed: Runtime?
 
-  /// Each part that is left out is the machine's own.
+  /// Creates a runtime. For each part that is left out, it uses the machine's own.
   public init(
     clock: (any Clock)? = nil, disk: any Disk = SystemDisk(),
     entropy: any Entropy = SystemEntropy(), threads: any Threads = SystemThreads.shared
@@ -38,20 +38,21 @@ public final class Runtime: Sendable {
   public static var disk: any Disk { current.disk }
   public static var entropy: any Entropy { current.entropy }
 
-  /// The current entropy for the standard library, as in `list.shuffled(using: &Runtime.random)`.
+  /// A generator that draws from the current runtime's entropy, for calls such as
+  /// `list.shuffled(using: &Runtime.random)`.
   public static var random: EntropyGenerator {
     get { EntropyGenerator(entropy: entropy) }
     // The state is in the entropy, so there is nothing to store.
     set {}
   }
 
-  /// Runs `body` with this runtime.
+  /// Runs `body` with this runtime as ``current``.
   public func run<Value>(_ body: () throws -> Value) rethrows -> Value {
     // A binding would be copied into each new task, which daemons need not pay for.
     self === Self.current ? try body() : try Self.$passed.withValue(self, operation: body)
   }
 
-  /// Runs asynchronous code with this runtime.
+  /// Runs asynchronous code with this runtime as ``current``.
   public func run<Value>(
     isolation: isolated (any Actor)? = #isolation, _ body: () async throws -> Value
   ) async rethrows -> Value {

@@ -1,10 +1,10 @@
-/// Measures how long the date has advanced without a jump, also over restarts.
+/// Measures for how long the machine's date has advanced without a jump, also across restarts.
 ///
-/// A daemon cannot distinguish a wrong date from a long downtime. So it destroys something because
-/// of the date only after that date has been steady for some days.
+/// A daemon cannot distinguish a wrongly set clock from a long downtime. So it deletes expired data
+/// only after the date has advanced without a jump for some days.
 public struct SteadyDate: Sendable {
   private static let longestStepMilliseconds: UInt64 = 86_400_000
-  /// The file has two dates in milliseconds: the last jump, and the last observation.
+  /// The path of a file with two dates in milliseconds: the last jump, and the last observation.
   private let path: String
   private let disk: any Disk
 
@@ -13,7 +13,8 @@ public struct SteadyDate: Sendable {
     self.disk = disk
   }
 
-  /// Notes the date, and returns the milliseconds since its last jump. Blocks.
+  /// Records the date `now` (milliseconds since 1970) in a file, and returns the milliseconds since
+  /// the date last jumped. Blocks.
   ///
   /// A pause of more than a day between two calls counts as a jump, and so does a lost file.
   public func observe(_ now: UInt64) -> UInt64 {

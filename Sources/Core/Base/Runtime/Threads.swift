@@ -1,6 +1,7 @@
 import CSystem
 
-/// The threads of each ``BlockingQueue``: the machine's in daemons, a scheduler in simulations.
+/// Provides the threads of each ``BlockingQueue``. Daemons use the machine's threads, and
+/// simulations a scheduler.
 public protocol Threads: Sendable {
   /// Starts a job that may block, without waiting for other jobs.
   func run(_ job: @escaping @Sendable () -> Void)
@@ -8,18 +9,18 @@ public protocol Threads: Sendable {
   func schedule(after delay: Duration, _ action: @escaping @Sendable () -> Void)
 }
 
-/// Threads of the machine. A new one starts if none is idle, so the widths of the queues bound
-/// their number.
+/// A pool of the machine's threads. A new thread starts if none is idle, so the widths of the
+/// blocking queues bound their number.
 ///
-/// Idle threads stay, because the kernel kills a confined child when the thread ends that has
-/// started it.
+/// Idle threads never end, because the kernel kills a confined child process when the thread that
+/// has started it ends.
 public final class SystemThreads: Threads {
   private typealias Job = @Sendable () -> Void
   /// Where an idle thread waits for its next job.
   private typealias Mailbox = Monitor<Job?>
 
   private struct State {
-    /// The thread that was used last comes first again, because its caches are warm.
+    /// The idle threads. The one that was used last gets the next job, because its caches are warm.
     var idle: [Mailbox] = []
     /// Jobs for which the system refused a thread. They wait for another job's end.
     var refused: [Job] = []
@@ -70,7 +71,7 @@ public final class SystemThreads: Threads {
 
 /// Calls actions at times of the monotonic clock. A daemon has only a few at a time.
 private final class TimerThread: Sendable {
-  /// The earliest is the last.
+  /// The pending timers. The earliest is the last element.
   private let timers = Monitor<[(due: UInt64, action: @Sendable () -> Void)]>([])
 
   init() {

@@ -2,13 +2,13 @@ import Glibc
 
 /// A source of time: the machine's clocks in daemons, a simulated time in tests.
 public protocol Clock: Sendable {
-  /// Nanoseconds from an arbitrary start. They never decrease.
+  /// Returns the nanoseconds since an arbitrary start. The result never decreases.
   func monotonicNanoseconds() -> UInt64
-  /// Milliseconds since 1970.
+  /// Returns the date in milliseconds since 1970.
   func wallMilliseconds() -> UInt64
   /// Returns when this much of the clock's time has passed. Throws if the task is cancelled.
   func sleep(for duration: Duration) async throws
-  /// Blocks the calling thread for this much of the clock's time. Only for blocking jobs.
+  /// Blocks the calling thread for this much of the clock's time. Only blocking jobs may call it.
   func block(for duration: Duration)
 }
 
@@ -34,8 +34,8 @@ private func read(_ clock: clockid_t) -> UInt64 {
   return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
 }
 
-/// Like ``SystemClock``, but its monotonic clock continues while the machine is suspended. For
-/// promises that expire.
+/// The machine's clocks, with a monotonic clock that continues while the machine is suspended.
+/// Leases need such a clock.
 struct BootClock: Clock {
   func monotonicNanoseconds() -> UInt64 { read(CLOCK_BOOTTIME) }
   func wallMilliseconds() -> UInt64 { SystemClock().wallMilliseconds() }
@@ -44,7 +44,7 @@ struct BootClock: Clock {
 }
 
 extension Duration {
-  /// Limited to the range from 0 to a century.
+  /// The duration in whole nanoseconds, limited to the range from 0 to about a century.
   public var wholeNanoseconds: UInt64 {
     let (seconds, attoseconds) = components
     guard seconds >= 0, attoseconds >= 0 else { return 0 }

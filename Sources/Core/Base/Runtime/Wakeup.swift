@@ -1,5 +1,5 @@
-/// Ends the pause of one waiter, usually a ``Worker``. A signal during a step ends the pause that
-/// follows it.
+/// A signal that wakes one waiting task, usually a ``Worker``. A signal that comes while the task
+/// is not waiting ends its next wait at once.
 public final class Wakeup: Sendable {
   private let state = Locked<(isSet: Bool, pause: Task<Void, Never>?)>((false, nil))
 
@@ -12,7 +12,7 @@ public final class Wakeup: Sendable {
     }?.cancel()
   }
 
-  /// Returns at a signal, after the duration, or when the task is cancelled.
+  /// Waits until a signal comes, the duration has passed, or the task is cancelled.
   public func wait(atMost duration: Duration, on clock: any Clock) async {
     let pause = state.withLock { state -> Task<Void, Never>? in
       if !state.isSet { state.pause = Task { try? await clock.sleep(for: duration) } }

@@ -1,29 +1,31 @@
 import Logging
 
-/// A background job of a daemon: when its step runs. ``Workers`` runs it.
+/// The name and the schedule of a daemon's background job. ``Workers`` runs the job's steps.
 public struct Worker: Sendable {
-  /// When the step must run again.
+  /// The result of a worker's step, which says when the next step must run.
   public enum Next: Sendable {
-    /// After the worker's interval.
+    /// The next step runs after the worker's interval.
     case idle
-    /// At once.
+    /// The next step runs at once.
     case busy
     case after(Duration)
-    /// Never.
+    /// The worker has finished, and no further step runs.
     case done
   }
 
-  /// What an operator sees of a worker.
+  /// The state of a daemon's background job, as operators see it: whether it is busy, its numbers
+  /// of steps and failures, and its last error.
   public struct Status: Sendable, Equatable {
     public let name: String
-    /// Whether a step is running.
+    /// Whether a step of the worker is running.
     public var isBusy = false
-    /// Ended steps, including the failed ones.
+    /// The number of the worker's steps that have ended, including the failed ones.
     public var steps: UInt64 = 0
     public var failures: UInt64 = 0
-    /// The error of the last step; empty if it succeeded.
+    /// The error of the worker's last step; empty if that step succeeded.
     public var problem = ""
-    /// When the present series of failures began, in milliseconds since 1970; 0 without one.
+    /// The time of the first of the worker's consecutive failures, in milliseconds since 1970; 0 if
+    /// the last step succeeded.
     public var failingSinceMilliseconds: UInt64 = 0
   }
 
@@ -35,6 +37,8 @@ public struct Worker: Sendable {
   let priority: TaskPriority?
   let severity: Logger.Level
 
+  /// Describes a background job whose step runs once in each `interval`.
+  ///
   /// - Parameters:
   ///   - name: unique in the daemon. Logs, metrics and `sfmedir status` show it.
   ///   - delay: the pause before the first step.
@@ -60,7 +64,7 @@ public struct Worker: Sendable {
 public final class Workers: Sendable {
   public let clock: any Clock
   public let logger: Logger
-  /// All groups of a daemon share it.
+  /// The status of each running worker, by name. All groups of a daemon share this table.
   private let board: Locked<[String: Worker.Status]>
   private let tasks = Locked<[Task<Void, Never>]>([])
 
@@ -72,15 +76,17 @@ public final class Workers: Sendable {
     (self.clock, self.logger, self.board) = (clock, logger, board)
   }
 
-  /// Makes a group of workers that needs its own ``stop()``.
+  /// Returns a new group of workers, which shares the clock, the log and ``statuses`` with this
+  /// one, but needs its own ``stop()``.
   public func group() -> Workers { Workers(clock, logger, board) }
 
-  /// The running workers of all groups, sorted by name.
+  /// The status of each running worker of the daemon, in all groups, sorted by name.
   public var statuses: [Worker.Status] {
     board.withLock { $0.values }.sorted { $0.name < $1.name }
   }
 
-  /// Repeats the step until it returns `.done`, or until ``stop()``. Steps never overlap.
+  /// Starts a worker, which repeats `step` until that returns `.done`, or until ``stop()``. Steps
+  /// never overlap.
   public func start(_ worker: Worker, _ step: sending @escaping () async throws -> Worker.Next) {
     board.withLock { $0[worker.name] = Worker.Status(name: worker.name, isBusy: true) }
     let task = Task(priority: worker.priority) {

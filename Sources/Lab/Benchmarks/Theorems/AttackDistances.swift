@@ -4,12 +4,14 @@ import ModelCommands
 import Terminal
 import TrainingSteps
 
-/// Theorem 5: the Hamming distances of queries with and without an attack.
+/// The experiment for theorem 5 of the paper: the Hamming distances from queries to stored
+/// pictures, with and without an attack.
 struct AttackDistances: Sendable {
   enum Training: String, CaseIterable, Sendable {
     case clean, adversarial
 
-    /// The claim is about the adversarial models, so they get most of the time.
+    /// The number of attacked queries. The theorem is about adversarially trained models, so they
+    /// get most of the time.
     var queryCount: Int { self == .clean ? 100 : 500 }
   }
 
@@ -18,11 +20,12 @@ struct AttackDistances: Sendable {
     case targeted, away
   }
 
+  /// The distances and the precision of one model's queries under one attack.
   struct Queries: Sendable {
     let attack: Attack
     let relevant: DistanceDistribution
     let others: DistanceDistribution
-    /// mAP@100.
+    /// The mean average precision of the first 100 results (mAP@100), from 0 to 1.
     let precision: Double
 
     init(_ attack: Attack, _ codes: LabelledCodes, among stored: LabelledCodes) {
@@ -43,7 +46,9 @@ struct AttackDistances: Sendable {
   let dataset: String
   var models: [Model] = []
 
+  /// The largest Hamming distance, in bits, at which a picture counts as found.
   private static let tau = 4
+  /// The accuracy of retrieval that the paper claims under attack.
   private static let claimed = 0.75
   private static let steps = 20
 
@@ -79,6 +84,7 @@ struct AttackDistances: Sendable {
 }
 
 extension AttackDistances {
+  /// Where the 95 % interval of a measured share lies, compared with the claimed one.
   private enum Position: String, CaseIterable {
     case above, below
     case near = "within sampling error of"

@@ -2,14 +2,16 @@ import Base
 import Shadows
 import Terminal
 
-/// Theorem 4: the probability that an image cannot be read if each slave fails with probability p.
+/// The experiment for theorem 4 of the paper: the probability that a file cannot be read if each
+/// slave fails with probability p.
 struct Availability: Sendable {
   /// The outcomes for one (r, s).
   struct Experiment: Sendable {
     let sharing: Sharing
     /// Whether a join fails, for each bit mask of lost shadows.
     let joinFails: [Bool]
-    /// For each number of slaves that are down.
+    /// How often reads from real slaves failed, for each number of slaves that are down, from 0 to
+    /// s.
     let failedReads: [Frequency]
   }
 
@@ -23,13 +25,15 @@ struct Availability: Sendable {
     let simulated: Frequency
     let real: Double
 
+    /// Returns whether the simulation, the enumeration and the real slaves all agree with a
+    /// probability.
     func confirms(_ value: Double) -> Bool {
       simulated.agrees(with: value) && [enumerated, real].allSatisfy { abs($0 / value - 1) < 1e-9 }
     }
   }
 
   private let experiments: [Experiment]
-  /// For each experiment, for each p.
+  /// The estimates, indexed by the experiment and then by the probability p.
   let estimates: [[Estimate]]
 
   init(_ experiments: [Experiment], draws: Int, seed: UInt64) {

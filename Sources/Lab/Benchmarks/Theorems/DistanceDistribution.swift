@@ -3,9 +3,12 @@ import HashTraining
 
 /// The Hamming distances from queries to stored pictures. Each query has the same weight.
 struct DistanceDistribution: Sendable {
-  /// [query][distance]: the share of the stored pictures.
+  /// The share of the counted stored pictures at each distance, indexed by query and then by
+  /// distance.
   private let shares: [[Double]]
 
+  /// Computes the distances from each query to one part of the stored pictures.
+  ///
   /// - Parameter relevant: whether to count the pictures of the query's class, or all others.
   init(from queries: LabelledCodes, to stored: LabelledCodes, relevant: Bool) {
     shares = zip(queries.codes, queries.labels).map { query, label in
@@ -27,7 +30,8 @@ struct DistanceDistribution: Sendable {
 
   func probability(within radius: Int) -> Double { probabilities[...radius].reduce(0, +) }
 
-  /// Wilson's 95 % interval. The pairs of one query are not independent, so a query is one trial.
+  /// Returns Wilson's 95 % interval for the probability of a distance of at most `radius`. The
+  /// pairs of one query are not independent, so each query counts as one trial.
   func interval(within radius: Int) -> ClosedRange<Double> {
     let share = probability(within: radius)
     let weight = 1.96 * 1.96 / Double(queryCount)

@@ -7,15 +7,16 @@ struct FieldBlock: Equatable {
   /// The index of the attacked block. Block 0 has the public header of the encryption.
   static let attacked = 1
 
-  /// Row by row. Invariant: 0 <= word < prime.
+  /// The words of the matrix, row by row. Invariant: 0 <= word < prime.
   private(set) var words = [Int](repeating: 0, count: wordCount)
 
-  /// Reads the words of one block.
+  /// Reads the little-endian 16-bit words of one block, if each block has `count` words.
   static func words(in bytes: [UInt8], block: Int, perBlock count: Int) -> [Int] {
     (block * count..<(block + 1) * count).map { Int(bytes[2 * $0]) | Int(bytes[2 * $0 + 1]) << 8 }
   }
 
-  /// The projection onto the span of the vectors, which may be dependent (Gram and Schmidt).
+  /// Returns the matrix that projects onto the span of the vectors, by the method of Gram and
+  /// Schmidt. The vectors may be linearly dependent.
   static func projection(onto vectors: [[Int]]) -> FieldBlock {
     var result = FieldBlock()
     // One direction in 65537 is orthogonal to itself. A second pass adds it after the others.
@@ -64,14 +65,15 @@ struct FieldBlock: Equatable {
     zip(left, right).reduce(0) { $0 + $1.0 * $1.1 } % prime
   }
 
-  /// Fermat: the power p - 2, which has 16 bits that are all 1.
+  /// Returns the inverse modulo the prime p. By Fermat's little theorem it is the power p - 2, and
+  /// that exponent has 16 bits that are all 1.
   private static func inverse(_ value: Int) -> Int {
     (0..<16).reduce(1) { power, _ in power * power * value % prime }
   }
 }
 
 extension FieldBlock {
-  /// The attacked block of a secret or of a remainder.
+  /// Reads the attacked block from the bytes of a secret or of a remainder.
   init(in bytes: [UInt8]) {
     words = Self.words(in: bytes, block: Self.attacked, perBlock: Self.wordCount)
   }

@@ -48,14 +48,14 @@ struct Finding: Sendable {
   let verdict: Verdict
   /// The rest of the verdict's sentence, after a colon and without the full stop.
   let reason: String
-  /// Paragraphs.
+  /// The paragraphs that describe the experiment.
   let method: [String]
   let tables: [Results]
   var curves: Curves?
   var picture: Picture?
   /// The measured numbers, for programs.
   var figures = JSONObject()
-  /// Why the verdict may be misleading.
+  /// A reason why the verdict may be misleading, or nil if there is none.
   var warning: String?
 
   var sentence: String {
@@ -63,6 +63,8 @@ struct Finding: Sendable {
     return "\(verdict.rawValue)\(remark): \(reason)."
   }
 
+  /// Returns the finding as its line of `--json`.
+  ///
   /// - Parameter picturePath: The file to which the picture was written, if any.
   func json(picturePath: String?) -> JSONObject {
     var line: JSONObject = [
@@ -107,7 +109,7 @@ struct Finding: Sendable {
 }
 
 extension Finding.Results {
-  /// Columns of numbers are aligned to the right.
+  /// The results as a table for the terminal, with columns of numbers aligned to the right.
   fileprivate var table: Table {
     var table = Table(
       header.enumerated().map { index, title in

@@ -7,7 +7,7 @@ extension [Float] {
 
   var norm: Float { Float(sfmedir_sum_of_squares(self, count).squareRoot()) }
 
-  /// The vector with length 1. Zero stays zero.
+  /// The vector scaled to length 1. The zero vector stays zero.
   var normalized: [Float] { scaled(by: 1 / Swift.max(norm, .leastNormalMagnitude)) }
 
   func scaled(by factor: Float) -> [Float] { Self(zeros: count).adding(self, times: factor) }
@@ -21,7 +21,7 @@ extension [Float] {
 
   func subtracting(_ other: [Float]) -> [Float] { adding(other, times: -1) }
 
-  /// Pearson's correlation.
+  /// Returns Pearson's correlation with another vector of the same length.
   func correlation(with other: [Float]) -> Float {
     zip(centered.normalized, other.centered.normalized).reduce(0) { $0 + $1.0 * $1.1 }
   }
@@ -36,7 +36,8 @@ extension [Float] {
     return indices.map { self[$0 % rows * columns + $0 / rows] }
   }
 
-  /// The dot products of all rows with all rows of another matrix: [own row][other row].
+  /// Returns the dot products of all rows with all rows of another matrix. The result has one row
+  /// for each row of this matrix, and one column for each row of `other`.
   func products(with other: [Float], columns: Int) -> [Float] {
     let (rows, outputs) = (count / columns, other.count / columns)
     var result = Self(zeros: rows * outputs)

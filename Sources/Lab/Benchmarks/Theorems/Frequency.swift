@@ -16,7 +16,8 @@ struct Frequency: Sendable, Equatable {
     if isHit { hits += 1 }
   }
 
-  /// The largest deviation from a probability that counts as chance: five standard deviations.
+  /// Returns the largest deviation of the rate from a probability that still counts as chance: five
+  /// standard deviations.
   ///
   /// Two more hits are allowed, because rare events are not normally distributed.
   func margin(around probability: Double) -> Double {
@@ -29,8 +30,9 @@ struct Frequency: Sendable, Equatable {
 
   func exceeds(_ probability: Double) -> Bool { rate > probability && !agrees(with: probability) }
 
-  /// The exact probability of at least as many hits. It is for a few trials, where `margin` is too
-  /// wide, and overflows beyond 1,000.
+  /// Returns the exact probability of at least `hits` hits, if each trial hits with `chance`.
+  ///
+  /// Use it for a few trials, where `margin` is too wide. It overflows beyond 1,000 trials.
   func upperTail(each chance: Double) -> Double {
     (hits...trials).map { Probability.binomial($0, of: trials, each: chance) }.reduce(0, +)
   }
@@ -48,7 +50,7 @@ enum Probability {
     ways(hits, of: count) * pow(chance, Double(hits)) * pow(1 - chance, Double(count - hits))
   }
 
-  /// "0.00163", "2.3e-10"
+  /// Formats a probability as "0.00163", or below 0.0001 as "2.3e-10".
   static func text(_ value: Double) -> String {
     guard value > 0, value < 1e-4 else { return Units.fixed(value, digits: 5) }
     let exponent = log10(value).rounded(.down)

@@ -21,6 +21,8 @@ struct GradientInversion {
   /// The length of the change of parameters in the difference quotient.
   private static let differenceStep: Float = 0.003
 
+  /// Prepares the attack on one update of a network with these parameters.
+  ///
   /// - Parameter update: a gradient, or the old minus the new parameters.
   init(
     _ configuration: NetworkConfiguration, parameters: [Float], side: Int, update: [Float],
@@ -35,7 +37,9 @@ struct GradientInversion {
     errorSum = isFromAdam ? nil : update.suffix(configuration.bits)
   }
 
-  /// Improves the first guesses of the pictures.
+  /// Optimizes the first guesses of the pictures for `steps` steps, and returns the
+  /// reconstructions.
+  ///
   /// - Parameter codes: the code of each picture's class.
   func run(from guesses: [[Float]], codes: [[Float]], steps: Int, seed: UInt64) throws -> [[Float]]
   {
@@ -47,7 +51,8 @@ struct GradientInversion {
     for step in 0..<steps {
       if Interruption.happened { throw CancellationError() }
       let slopes = slopes(pixels: pixels.values, errors: errors.values)
-      // The prior fades as the match improves. An update of AdamW never matches well.
+      // The weight of the smoothness prior falls as the match improves. An update of AdamW never
+      // matches well.
       let prior: Float = 0.1 + (errorSum == nil ? 1 : 3) * slopes.distance
       let remaining = 1 - Float(step) / Float(steps)
       pixels.descend(
@@ -119,7 +124,7 @@ struct GradientInversion {
   }
 }
 
-/// Values that Adam optimizes.
+/// A vector of unknowns, with the moments of the Adam optimizer that changes it.
 private struct Unknowns {
   var values: [Float]
   private var first: [Float]

@@ -5,20 +5,22 @@ struct LayerTarget {
   /// How a gradient is transformed before the comparison.
   private enum Transform {
     case identity
-    /// A few directions dominate a gradient and are alike for all pictures. Whitening gives the
-    /// others the same weight; the attack on a trained network needs that.
+    /// Multiplies the gradient by a whitening matrix. A few directions dominate a gradient and are
+    /// alike for all pictures. Whitening gives the others the same weight; the attack on a trained
+    /// network needs that.
     case whitening([Float], transposed: [Float])
-    /// The first steps of AdamW keep little more than the signs of the gradient.
+    /// Replaces each value by a smooth approximation of its sign. The first steps of AdamW keep
+    /// little more than the signs of the gradient.
     case softSign
   }
 
   let range: Range<Int>
   private let columns: Int
   private let transform: Transform
-  /// Invariant: its length is 1 or 0.
+  /// The observed update, whitened if the gradients are. Invariant: its length is 1 or 0.
   private let target: [Float]
 
-  /// Wider matrices take too long.
+  /// The width of the widest matrix that is whitened. Wider matrices take too long.
   private static let maximumWhitenedColumns = 256
 
   init(_ entry: ParameterLayout.Entry, of update: [Float], isFromAdam: Bool) {
@@ -62,7 +64,8 @@ struct LayerTarget {
     return (distance, slope)
   }
 
-  /// The inverse Cholesky factor of M^T M plus a tenth of its mean eigenvalue. M has the norm 1.
+  /// Returns the whitening matrix for a matrix M with the norm 1: the inverse Cholesky factor of
+  /// M^T M, after a tenth of the mean eigenvalue is added to its diagonal.
   private static func whitening(of matrix: [Float], columns: Int) -> [Float] {
     let transposed = matrix.transposed(columns: columns)
     // Gaussian elimination, with the identity matrix on the right.

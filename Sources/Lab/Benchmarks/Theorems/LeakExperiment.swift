@@ -7,20 +7,23 @@ import TrainingSteps
 
 /// Lets clients train on secret pictures, attacks their updates and scores the results.
 struct LeakExperiment: Sendable {
-  /// Each scenario is repeated until it has at least this many victims.
+  /// The least number of attacked pictures (victims) in a scenario. The attack is repeated until it
+  /// has that many.
   var minimumVictims = 6
   var steps = 120
   private let model: ModelFile
   private let set: TrainingSet
   /// The clients' pictures in random order. The first ones are the victims.
   private let secret: [Int]
-  /// The edges of the secret pictures: [picture][pixel].
+  /// The edges of all secret pictures, as a matrix with one row for each picture.
   private let gallery: [Float]
   /// The attacker's first guess for each class.
   private let classMeans: [[Float]]
   private let seed: UInt64
 
-  /// - Parameter known: pictures that the attacker has.
+  /// Prepares attacks on the pictures `secret` of a set.
+  ///
+  /// - Parameter known: the numbers of the pictures that the attacker has.
   init(model: ModelFile, set: TrainingSet, secret: [Int], known: [Int], seed: UInt64) {
     (self.model, self.set, self.seed) = (model, set, seed)
     var random = SplitMix64(seed: seed)
@@ -97,7 +100,8 @@ struct LeakExperiment: Sendable {
       ? trainer.state.vectors["first", default: []] : parameters.subtracting(network.parameters)
   }
 
-  /// An update does not reveal the order of its pictures, so each victim gets its best guess.
+  /// Scores the guesses against each victim. An update does not reveal the order of its pictures,
+  /// so each victim gets the guess that correlates best with it.
   private func score(_ guesses: [[Float]], victims: Range<Int>) -> [Leaks.Score] {
     func best(_ values: [Float]) -> Int { values.indices.max { values[$0] < values[$1] } ?? 0 }
     let similarities = guesses.flatMap { Self.edges($0, side: set.side) }
@@ -115,7 +119,8 @@ struct LeakExperiment: Sendable {
     }
   }
 
-  /// Differences of neighbouring pixels. All heads have a similar outline, but different edges.
+  /// Returns the differences of neighbouring pixels, scaled to length 1. All scans of heads have a
+  /// similar outline, but different edges.
   private static func edges(_ pixels: [Float], side: Int) -> [Float] {
     pixels.indices.map { index -> Float in
       guard index >= side, index % side > 0 else { return 0 }

@@ -11,14 +11,15 @@ struct LeakScenario: Sendable, Equatable {
   var view = View.client
   var isTrained = false
   var batchSize = 1
-  /// The steps of AdamW. If it is nil, a client sends one gradient, as in the paper's Eq. 7.
+  /// The number of AdamW steps that a client makes. If it is nil, a client sends one gradient, as
+  /// in the paper's Eq. 7.
   var adamSteps: Int?
 
   static let bestCase = Self()
   static let sum = Self(view: .sum)
   static let trained = Self(isTrained: true)
   static let masked = Self(view: .masked)
-  /// The updates that are nearest to those of a real round.
+  /// The scenarios whose updates are most like those of a real round.
   static let realistic = [false, true].map { Self(isTrained: $0, batchSize: 8, adamSteps: 4) }
   static let all: [Self] =
     [
@@ -31,7 +32,7 @@ struct LeakScenario: Sendable, Equatable {
   /// The number of pictures that one attack tries to recover.
   var victimCount: Int { picturesPerClient * (view == .sum ? clientCount : 1) }
 
-  /// The model, the view and the update.
+  /// The cells that name the scenario in a table: the model, the attacker's view and the update.
   var cells: [String] {
     [
       isTrained ? "trained" : "initial", view.rawValue,

@@ -2,7 +2,7 @@ import Base
 import Imaging
 import Terminal
 
-/// Theorem 1: what gradient inversion has recovered.
+/// The results for theorem 1 of the paper: the pictures that gradient inversion has recovered.
 struct Leaks: Sendable {
   /// The best guess for one victim.
   struct Score: Sendable {
@@ -15,14 +15,14 @@ struct Leaks: Sendable {
   struct Row: Sendable {
     let scenario: LeakScenario
     var attack: [Score] = []
-    /// The guesses without an update.
+    /// The scores of the attacker's first guesses, which use no update.
     var baseline: [Score] = []
     /// The lengths of the clients' updates.
     var norms: [Double] = []
   }
 
   let rows: [Row]
-  /// The first victims. They are the same in all rows.
+  /// The pixels of the first attacked pictures. These pictures are the same in all rows.
   let originals: [[Float]]
   let side: Int
   let gallerySize: Int
@@ -34,6 +34,8 @@ struct Leaks: Sendable {
     rows.first { $0.scenario == scenario } ?? Row(scenario: scenario)
   }
 
+  /// Returns whether the attack identifies significantly more pictures than chance and the first
+  /// guess, and also correlates better than that guess.
   private func leaks(_ scenario: LeakScenario) -> Bool {
     let chance = Double(scenario.victimCount) / Double(gallerySize)
     let row = self[scenario]
@@ -45,8 +47,10 @@ struct Leaks: Sendable {
 
   private var leaksRealisticUpdates: Bool { LeakScenario.realistic.contains(where: leaks) }
 
-  /// The verdict is never "Holds", because a failed attack does not prove secrecy. The proof
-  /// covers every sum of several clients, so one leak from a sum refutes it.
+  /// Returns the finding about theorem 1, or throws if a control has failed.
+  ///
+  /// The verdict is never "Holds", because a failed attack does not prove secrecy. The proof covers
+  /// every sum of several clients, so one leak from a sum refutes it.
   func finding() throws -> Finding {
     guard leaks(.bestCase), !leaks(.masked) else {
       throw CommandFailure(

@@ -3,7 +3,7 @@ import HashTraining
 import ModelCommands
 import Terminal
 
-/// The models for theorems 1 and 5.
+/// The option that names the models for the tests of theorems 1 and 5, and these two tests.
 struct LearningOptions: ParsableArguments, Sendable {
   @Option(
     help: ArgumentHelp(
@@ -13,7 +13,7 @@ struct LearningOptions: ParsableArguments, Sendable {
 
   static let bits = 16
 
-  /// Tests theorem 1. Blocks.
+  /// Tests theorem 1 by gradient inversion on the pictures in the folder `data`. Blocks its thread.
   func inversion(data: String, seed: UInt64, _ output: Output) throws -> Finding {
     let (model, folder) = try read(data, .group, "clean")
     let set = try folder.load(side: model.side) { Interruption.happened }
@@ -24,7 +24,7 @@ struct LearningOptions: ParsableArguments, Sendable {
     return finding
   }
 
-  /// Tests theorem 5. Blocks.
+  /// Tests theorem 5 by attacking queries from the folder `data`. Blocks its thread.
   func distances(data: String, seed: UInt64, _ output: Output) throws -> Finding {
     var distances = AttackDistances(dataset: String(data.split(separator: "/").last ?? "/"))
     var warning: String?

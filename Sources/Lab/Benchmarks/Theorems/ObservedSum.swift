@@ -9,7 +9,8 @@ struct ObservedSum {
   let masked: [Float]
 
   init(of updates: [[Float]]) throws {
-    // The bound of a campaign also follows the norms. No update is clipped.
+    // As in a campaign, the bound is derived from the norms. It is so large that no update is
+    // clipped.
     let bound = updates.reduce(Order.normBounds.lowerBound) { max($0, 2 * $1.norm) }
     let order = try Order(
       mode: .secure, minimumParticipants: updates.count, invited: updates.count,
@@ -50,7 +51,8 @@ struct ObservedSum {
     }
   }
 
-  /// The name of a participant is its index.
+  /// Returns the contexts of the order's participants, with new keys. The name of a participant is
+  /// its index.
   private static func contexts(for order: Order) throws -> [SumParticipant.Context] {
     let entropy = SystemEntropy()
     let secrets = (0..<order.minimumParticipants).map {

@@ -2,7 +2,8 @@ import Base
 import Shadows
 import Terminal
 
-/// Theorem 2: attackers with a few shadows say which of two secrets was split, and rebuild it.
+/// The experiment for theorem 2 of the paper: attackers with a few shadows say which of two secrets
+/// was split, and try to rebuild it.
 struct ShadowGames {
   enum Scheme: String, CaseIterable {
     case vectors = "paper's, no Rd"
@@ -22,10 +23,12 @@ struct ShadowGames {
     var wins = Frequency()
     var differences = Frequency()
     var words = Frequency()
-    /// The words of the other rows, if the attacker knows the first row of the block.
+    /// How often a word of the other rows is rebuilt, if the attacker knows the first row of the
+    /// block.
     var wordsWithKnownRow = Frequency()
 
     var isControl: Bool { stolen == .enough && scheme != .vectors }
+    /// Whether the attacker's results differ from chance.
     var learns: Bool {
       !wins.agrees(with: 0.5)
         || [differences, words].contains { $0.exceeds(1 / Double(FieldBlock.prime)) }
@@ -37,7 +40,7 @@ struct ShadowGames {
   }
   /// The control for the attack on one stored shadow: the same attack without the mask.
   var unmasked = Attacker(scheme: .stored, stolen: .one)
-  /// The games about a black or white picture, with all shadows.
+  /// How often an attacker with all shadows and no key tells a black picture from a white one.
   private(set) var pictureWins = (encrypted: Frequency(), plain: Frequency())
 
   init(count: Int, seed: UInt64) throws {
@@ -105,11 +108,12 @@ extension ShadowGames.Attacker {
 }
 
 extension ShadowGames {
-  /// Eq. 9 for r = 2, where it allows most.
+  /// The advantage that Eq. 9 of the paper allows for r = 2, which is its largest value.
   private static let claimedAdvantage = Probability.text(
     1 / Double(FieldBlock.prime * FieldBlock.prime))
 
-  /// The verdict is never "Holds", because games cannot confirm Eq. 9.
+  /// Returns the finding about theorem 2, or throws if a control has failed. The verdict is never
+  /// "Holds", because games cannot confirm Eq. 9.
   func finding() throws -> Finding {
     let controls = attackers.filter(\.isControl).flatMap { [$0.wins, $0.words] }
     guard (controls + [pictureWins.plain]).allSatisfy({ $0.rate > 0.9 }) else {

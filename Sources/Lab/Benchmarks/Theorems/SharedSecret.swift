@@ -4,14 +4,16 @@ import Shadows
 
 /// A secret that the masters' code has split, and the parts of it that attackers get.
 struct SharedSecret {
-  /// The paper's cluster of ten slaves, without a limit for s / r.
+  /// The allowed pairs (r, s) for the paper's cluster of ten slaves, without a limit for s / r.
   static let policy = ThresholdPolicy(liveSlaveCount: 10)
-  /// With this size, the first shadow has the remainder of the attacked block for every r.
+  /// The size of the test picture. With this size, the first shadow has the remainder of the
+  /// attacked block for every r.
   static let pictureBytes = 8192
 
   let sharing: Sharing
   private(set) var shadows: [Share]
-  /// Rd = S - P of the attacked block, as the paper's Algorithm 2 returns it: without a mask.
+  /// The remainder Rd = S - P of the attacked block S and its projection P, as the paper's
+  /// Algorithm 2 returns it: without a mask.
   let remainder: FieldBlock
 
   /// Splits the secret with a random (r, s).
@@ -71,7 +73,7 @@ struct SharedSecret {
   }
 }
 
-/// A shadow of one short stripe without its tag, which stops no attacker.
+/// A shadow of one short stripe. It lacks its MAC, because a MAC stops no attacker.
 struct Share {
   let index: Int
   var body: [UInt8]
@@ -81,7 +83,8 @@ struct Share {
   /// The vector v_i of the attacked block.
   var vector: [Int] { vector(ofBlock: FieldBlock.attacked) }
 
-  /// The part of the masked remainder, which follows the vectors (docs/formats/shadow.md).
+  /// This shadow's part of the masked remainder, which follows the vectors
+  /// (docs/formats/shadow.md).
   var shard: [UInt8] { Array(body[(blockCount * 2 * FieldBlock.order)...]) }
 
   fileprivate var blockCount: Int { (secretByteCount - 1) / FieldBlock.byteCount + 1 }

@@ -17,7 +17,8 @@ struct SlaveOutages {
   private let cluster: DevCluster
   private let master: Remote
 
-  /// All sets of up to five slaves. More slaves fail one by one, in a few random orders.
+  /// Returns the sets of failed slaves to test, in their order. With up to five slaves, these are
+  /// all sets. More slaves fail one by one, in a few random orders.
   static func sets(slaveCount: Int, using random: inout SplitMix64) -> [Int] {
     guard slaveCount <= 5 else {
       return (0..<randomOrderCount).flatMap { _ in
@@ -66,7 +67,8 @@ struct SlaveOutages {
     }
   }
 
-  /// Throws if the bytes are wrong, or if the read fails for another reason than missing shadows.
+  /// Reads a file through the user's daemon, and returns false if too few shadows are left. Throws
+  /// if the bytes are wrong, or if the read fails for another reason.
   private static func isReadable(
     _ id: [UInt8], as item: UploadItem, over user: Remote
   ) async throws -> Bool {
@@ -80,7 +82,8 @@ struct SlaveOutages {
     throw CommandFailure(.internalError, "image \(id.hex) differs from its original")
   }
 
-  /// Kills last, so that the reads begin before the master knows of the failures.
+  /// Starts and kills slaves until exactly those in the bit mask are down. It kills last, so that
+  /// the reads begin before the master knows of the failures.
   private func bringDown(only set: Int) async throws {
     let slaves = cluster.plan.nodes(.slave)
     let down = slaves.indices.filter { set >> $0 & 1 == 1 }.map { slaves[$0] }

@@ -2,11 +2,14 @@ import Base
 import Shadows
 import Terminal
 
-/// Theorem 3: attackers who do not know (r, s) take shadows from slaves and join them.
+/// The experiment for theorem 3 of the paper: attackers who do not know (r, s) take shadows from
+/// slaves and join them.
 struct ThresholdAttacks {
   enum Strategy: Equatable {
-    /// Wins only with the right r, as the theorem demands.
+    /// Guesses r and takes that many shadows or slaves. It wins only with the right r, as the
+    /// theorem demands.
     case guessing(knowsHolders: Bool)
+    /// Takes the shadows of this many random slaves, and tries each r.
     case slaves(Int)
     /// Gets r - `missing` random shadows.
     case control(missing: Int)
@@ -66,7 +69,7 @@ struct ThresholdAttacks {
     }
   }
 
-  /// The exact rate of success if any r shadows are enough.
+  /// Returns the exact probability that a strategy succeeds, if any r shadows are enough.
   static func expected(_ strategy: Strategy) -> Double {
     func chance(_ count: Int, _ sharing: Sharing) -> Double {
       let enough = (sharing.threshold...sharing.shadowCount).map { held in

@@ -5,6 +5,7 @@
 
 #include <stdint.h>
 
+/// Turns counting on (1) or off (0) for all threads.
 void sfm_allocation_counting(int on);
 /// Returns the number of allocations of the calling thread while counting was on.
 uint64_t sfm_allocations_of_this_thread(void);

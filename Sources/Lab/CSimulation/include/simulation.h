@@ -12,14 +12,16 @@ void sfm_simulation_seed(uint64_t seed);
 /// Sets the monotonic clock and the date of the machine whose job runs next.
 void sfm_simulation_set_time(uint64_t monotonic_nanoseconds, int64_t seconds_since_1970);
 
-/// The offset of the first occurrence, or -1. Swift does not import memmem(3).
+/// Returns the offset of the first occurrence of `needle` in `bytes`, or -1. Swift does not import
+/// memmem(3).
 ssize_t sfm_simulation_find(const void *_Nonnull needle, size_t needle_count,
                             const void *_Nonnull bytes, size_t count);
 
-/// fork(2), which Swift does not import.
+/// Calls fork(2), which Swift does not import. In a build for coverage, the child writes a profile
+/// of its own.
 pid_t sfm_simulation_fork(void);
 
-/// write(2) of the real machine.
+/// Calls the real write(2), which the simulator otherwise replaces.
 ssize_t sfm_simulation_write(int descriptor, const void *_Nonnull bytes, size_t count);
 
 #endif

@@ -2,19 +2,26 @@ import Base
 import Federation
 import Glibc
 
-/// The cost of one session with real cryptography. It includes the serialization of each state
-/// that must be saved, but no disk and no network.
+/// The processor time and the traffic of one session of federated aggregation, with real
+/// cryptography.
+///
+/// The times include the serialization of each state that must be saved, but no disk and no
+/// network.
 public struct SumCost: Sendable {
+  /// The processor time and the traffic of one participant in a session.
   public struct Participant: Sendable {
     public var seconds = 0.0
     public var sentBytes = 0
-    /// Without the common model.
+    /// The bytes of all requests from the coordinator. The download of the common model is not
+    /// counted.
     public var receivedBytes = 0
   }
 
   public private(set) var coordinatorSeconds = 0.0
   public private(set) var participants: [Participant]
 
+  /// Runs and measures one session in this thread: the median if `isMedian` is set, else the secure
+  /// sum. Throws if the round fails.
   public init(participants count: Int, parameters: Int, isMedian: Bool) throws {
     participants = Array(repeating: Participant(), count: count)
     let sites = try SumSites(

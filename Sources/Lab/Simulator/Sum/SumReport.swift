@@ -1,12 +1,13 @@
 import Federation
 
 extension SumSimulation {
-  /// One bug for each invariant of docs/design/federation.md.
+  /// A bug that the simulation of federated rounds can inject. There is one for each invariant of
+  /// docs/design/federation.md.
   public enum Mutant: String, CaseIterable, Sendable {
     case reusesUpdate, signsTwoSets, opensAllSeeds, uploadsBeforeSaving, acceptsStrangers
     case savesWithoutSum, addsRepeatedUpload, acceptsLateUpload, closesWithTooFew
 
-    /// The check that must find this bug.
+    /// The check of the simulation that must find this injected bug.
     public var seenBy: Violation.Kind {
       switch self {
       case .reusesUpdate: .oneUpload
@@ -21,6 +22,8 @@ extension SumSimulation {
       }
     }
 
+    /// The same bug as a switch in the module `Federation`, or nil if the simulation imitates it
+    /// from outside.
     var inner: SumMutant? {
       switch self {
       case .opensAllSeeds: .opensAllSeeds
@@ -33,7 +36,11 @@ extension SumSimulation {
     }
   }
 
+  /// A check that has failed in a simulation of federated rounds, with the seed that repeats the
+  /// failure.
   public struct Violation: Error, Equatable, Sendable, CustomStringConvertible {
+    /// The checks of a simulation of federated rounds. The raw values M1 to M5 and C1 to C4 name
+    /// the invariants of docs/design/federation.md.
     public enum Kind: String, Sendable {
       case oneUpload = "M1"
       case oneSet = "M2"
@@ -44,12 +51,14 @@ extension SumSimulation {
       case addedOnce = "C2"
       case noLateUpload = "C3"
       case quorum = "C4"
-      /// A round failed although enough participants worked.
+      /// A round of training failed although enough participants were honest, or it never ended.
       case progress
-      /// A rollback happened with too few objections, or not with enough.
+      /// A round was rolled back although too few participants objected, or was not rolled back
+      /// although enough did.
       case veto
-      /// An honest participant was named for a fault.
+      /// The coordinator blamed a participant that had given no wrong shares.
       case blame
+      /// The simulation itself has thrown an unexpected error.
       case simulator
     }
 
@@ -59,12 +68,14 @@ extension SumSimulation {
     public var description: String { "seed \(seed), \(kind.rawValue): \(text)" }
   }
 
-  /// What happened in some runs.
+  /// The counts of outcomes and faults, and the failed checks, of simulated federated rounds.
   public struct Report: Equatable, Sendable {
     public var counts: [String: Int] = [:]
     public var violations: [Violation] = []
   }
 
+  /// Simulates federated rounds for each seed in turn, with the bug `mutant` if one is given.
+  ///
   /// - Parameter log: receives a line for each step.
   public static func run(
     seeds: ClosedRange<UInt64>, mutant: Mutant? = nil, log: ((String) -> Void)? = nil

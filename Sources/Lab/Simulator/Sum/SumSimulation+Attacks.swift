@@ -3,7 +3,8 @@ import Federation
 /// A hostile coordinator. It runs several sessions with the same updates, invites a participant
 /// that it made up, proposes different counted sets, and replays and alters its requests.
 extension SumSimulation {
-  /// The site that the participants have not accepted.
+  /// The index of the made-up site that the participants have not accepted; nil if the coordinator
+  /// is honest.
   var stranger: Int? { isHostile ? sites.count - 1 : nil }
 
   func attack() throws {

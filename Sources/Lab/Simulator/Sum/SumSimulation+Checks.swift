@@ -2,7 +2,8 @@ import Base
 import Federation
 import Messages
 
-/// The checks see only what leaves a process or reaches its disk, and compute their own limits.
+/// The checks of the invariants. They see only what leaves a process or reaches its disk, and
+/// compute their own limits.
 extension SumSimulation {
   private func check(
     _ condition: Bool, _ kind: Violation.Kind, _ text: @autoclosure () -> String

@@ -1,8 +1,8 @@
 import Base
 import Federation
 
-/// Rounds of a federation with drop-outs, restarts, and a network that loses, repeats and reorders
-/// messages. In a quarter of the seeds the coordinator is hostile.
+/// A simulation of a federation's rounds with drop-outs, restarts, and a network that loses,
+/// repeats and reorders messages. In a quarter of the seeds the coordinator is hostile.
 public final class SumSimulation {
   enum Event {
     /// The participant calls the coordinator for its request.
@@ -27,16 +27,16 @@ public final class SumSimulation {
     var conduct = Conduct.honest
     var objects = false
     var update: [Float] = []
-    /// What has left the participant in this round.
+    /// The upload that the participant has sent in this round, if any.
     var upload: [UInt8]?
     var signedSet: UInt64?
     var roster: Roster?
-    /// The states to which mutants return.
+    /// The participant's last state in each stage. Injected bugs return to these states.
     var earlier: [SumParticipant.Stage: SumParticipant] = [:]
   }
 
   static let parameters = 4
-  /// Milliseconds for each phase: enough for 30 attempts.
+  /// The time limit of each phase in milliseconds, which is enough for 30 attempts.
   static let timeLimit: UInt64 = 1500
 
   let seed: UInt64
@@ -54,7 +54,8 @@ public final class SumSimulation {
   var sessionSize = 0
   var counts: [String: Int] = [:]
   private var crashesLeft = 0
-  /// Rises with each round and each restart of the coordinator. Both cancel its timers.
+  /// A counter that invalidates the coordinator's earlier timers. It rises with each round and each
+  /// restart of the coordinator.
   private var epoch = 0
   private var queue = EventQueue<Event>()
   private var now: UInt64 = 0
@@ -97,6 +98,7 @@ public final class SumSimulation {
     }
   }
 
+  /// Returns true in one of `oneIn` calls on average.
   func chance(_ oneIn: UInt64) -> Bool { random.next() % oneIn == 0 }
 
   func tally(_ what: String) {

@@ -1,11 +1,12 @@
 import Base
 import Federation
 
-/// Sites that have accepted one another, for simulations, measurements and tests.
+/// The keys and consents of the sites of a made-up campaign, which have all accepted one another.
+/// Simulations, measurements and tests use them.
 package struct SumSites {
   package static let weightCap = 2000
 
-  /// In order of names.
+  /// The context of each site's participant, in the order of the sites' numbers and names.
   package var contexts: [SumParticipant.Context] = []
   package let aggregation: Round.Aggregation
   private let consent: Consent
@@ -30,14 +31,19 @@ package struct SumSites {
     }
   }
 
+  /// Returns the name of the site with this number, such as "mo-07".
   package static func name(_ site: Int) -> String { site < 10 ? "mo-0\(site)" : "mo-\(site)" }
 
+  /// Returns made-up statistics of a round for the site with this number. Each site has another
+  /// weight.
   package static func statistics(of site: Int) -> RoundStatistics {
     RoundStatistics(
       weight: 700 + 13 * site, steps: 93, loss: Double(site) - 4, clean: .init(queries: 10, sum: 9),
       attacked: .init(queries: 4, sum: 1), pictures: [300, 400])
   }
 
+  /// Returns the coordinator's order for a round with all sites. `model` selects the digest of a
+  /// made-up model.
   package func order(round: Int = 1, parameters: Int, model: UInt8 = 0) throws -> Order {
     try Order(
       mode: consent.mode, minimumParticipants: 3, invited: contexts.count,
@@ -47,6 +53,8 @@ package struct SumSites {
       termsDigest: consent.termsDigest)
   }
 
+  /// Returns the coordinator's state at the start of a round, which invites the sites with the
+  /// given numbers, or all sites for nil.
   package func round(
     _ order: Order, inviting sites: [Int]? = nil, mayRollBack: Bool = true
   ) throws -> Round {
@@ -60,7 +68,8 @@ package struct SumSites {
 }
 
 extension [SumParticipant.Action] {
-  /// The message that these actions send.
+  /// The message that a participant sends with the last of these actions, or nil if that action
+  /// sends none.
   package var message: [UInt8]? {
     switch last {
     case .send(let bytes), .upload(let bytes): bytes
@@ -69,7 +78,9 @@ extension [SumParticipant.Action] {
   }
 }
 
-/// Binds texts to keys as signatures and seals do, at the cost of one hash. It hides nothing.
+/// A fast and insecure substitute for the cryptography of the secure sum, for simulations.
+///
+/// It binds texts to keys as signatures and seals do, at the cost of one hash. It hides nothing.
 package struct ImitatedCryptography: SumCryptography {
   package init() {}
 

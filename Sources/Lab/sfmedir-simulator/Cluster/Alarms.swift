@@ -20,12 +20,15 @@ struct Alarms {
     }
   }
 
-  /// The installation appoints the first officers.
+  /// The actions of the alarms that have a known cause so far. The first one is expected because
+  /// the installation appoints the first officers.
   private var expected: Set = ["officer appointed"]
   private(set) var withoutCause: [String] = []
 
   mutating func expect(after cause: Cause) { expected.formUnion(cause.actions) }
 
+  /// Counts an alarm, and records it as a false alarm if no expected cause explains it.
+  ///
   /// - Parameter alarm: a line of `status --json`.
   mutating func add(_ alarm: JSONObject) {
     let action = alarm.string("action") ?? ""

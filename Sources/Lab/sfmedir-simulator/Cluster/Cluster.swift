@@ -14,11 +14,11 @@ final class Cluster: @unchecked Sendable {
     var slaves = 5
     var hasThreeVoters = true
     var hasStandby = false
-    /// The owners of the first site. It has as many users.
+    /// The number of owners' daemons at the first site. That site has as many users' daemons.
     var owners = 1
     var hasEncoder = false
     var undoDays = 14
-    /// Further lines for the configurations.
+    /// Further lines for the configuration files of each role.
     var settings: [Role: [String]] = [:]
 
     static let small = Layout(sites: ["main"], slaves: 3, hasThreeVoters: false)
@@ -36,7 +36,8 @@ final class Cluster: @unchecked Sendable {
   private(set) var daemons: [Daemon] = []
   /// The KCE that makes changes.
   var primary: Daemon
-  /// For each site, the desk of a person who has all roles.
+  /// The command line of a person at each site. That person has all roles but `researcher`, and is
+  /// an `operator` only at the site `main`.
   private(set) var desks: [String: Shell] = [:]
   private(set) var recoverySheet: [UInt8] = []
   /// Whether a slave has lost data that may not be repaired yet.
@@ -49,7 +50,7 @@ final class Cluster: @unchecked Sendable {
 
   private static let joinFile = "/simulated/member.join"
 
-  /// The operator's desk.
+  /// The command line of the operator, at the site `main`.
   var sfmedir: Shell { desks["main"]! }
   var voters: [Daemon] { self[.master] + self[.witness] }
 
@@ -150,6 +151,7 @@ final class Cluster: @unchecked Sendable {
     if let path = planner.encoder { daemon.host.put(Models.encoder, at: path) }
   }
 
+  /// Admits a person with these roles, and returns that person's command line on a new host.
   func makeDesk(for person: String, as roles: Set<Role>) async -> Shell {
     let host = Host(person.pathParts.joined(separator: "-"))
     let text = Planner(cluster: "simulated", keyControl: primary.address)

@@ -19,11 +19,13 @@ final class Daemon: @unchecked Sendable {
   let name: String
   let role: Role
   let host: Host
-  /// False while an administrator works on the machine. Faults then leave it alone.
+  /// Whether the node should run. It is false while an administrator works on the machine, and
+  /// faults then leave the machine alone.
   private(set) var isEnabled = false
-  /// The running time at which it has stopped serving; nil while it serves.
+  /// The scheduler's running time at which the daemon stopped serving; nil while it serves.
   private(set) var downSince: Duration? = .zero
-  /// The error with which its last process has ended.
+  /// The error with which the daemon's last process has ended; empty if none has failed since
+  /// `start`.
   private(set) var lastError = ""
   private var supervisor: Task<Void, Never>?
   private var requestStop: () -> Void = {}
@@ -71,7 +73,7 @@ final class Daemon: @unchecked Sendable {
     host.powerOn()
   }
 
-  /// Shuts the process down in order, as SIGTERM does.
+  /// Shuts the process down in order, as SIGTERM does. A new process starts a second later.
   func restart() { requestStop() }
 
   @Sendable private func serve(in process: SimulatedProcess) async throws {

@@ -17,7 +17,8 @@ struct Outcome: CustomStringConvertible {
 
   var summary: JSONObject { self["summary"].last ?? JSONObject() }
 
-  /// Whether the answer says that it is from before an outage.
+  /// Whether the answer has `as_of_milliseconds`, which means that it comes from a state before an
+  /// outage.
   var isStale: Bool { lines.contains { $0.integer("as_of_milliseconds") ?? 0 > 0 } }
 
   var description: String {
@@ -39,6 +40,8 @@ struct Shell {
 
   let host: Host
 
+  /// Runs one command with `--json` in a new process, and returns its outcome.
+  ///
   /// - Parameter line: the words after `sfmedir`, separated by spaces.
   @discardableResult func callAsFunction(_ line: String) async -> Outcome {
     trace(host.name, "$ sfmedir \(line)")
@@ -72,7 +75,7 @@ struct Shell {
     return outcome
   }
 
-  /// Runs a command once. Any other exit code is a violation.
+  /// Runs a command once. An exit code other than `status` is a violation.
   @discardableResult func expect(_ line: String, _ status: ExitStatus = .success) async -> Outcome {
     let outcome = await self(line)
     trace.expect(outcome.status == status, .story, "sfmedir \(line): \(outcome)")
@@ -113,7 +116,8 @@ struct NotYet: Error, CustomStringConvertible {
   init(_ reason: String) { description = reason }
 }
 
-/// Repeats an attempt until it throws no error. All faults end long before the deadline.
+/// Repeats an attempt until it throws no error. After 400 simulated seconds it reports a violation;
+/// all faults end long before that.
 func eventually<Value>(_ what: String, _ attempt: () async throws -> Value) async -> Value {
   let deadline = scheduler.runningTime + .seconds(400)
   var pause = Duration.milliseconds(500)

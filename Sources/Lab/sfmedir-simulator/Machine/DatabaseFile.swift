@@ -17,14 +17,15 @@ final class DatabaseFile {
   }
 
   private let process: SimulatedProcess
-  /// Nil for a temporary file.
+  /// The path on the process's disk, or nil for a temporary file.
   private let path: String?
   private let file: any DiskFile
-  /// SQLite flushes the folder together with a new file.
+  /// Whether the file's entry in its folder is durable. SQLite flushes the folder together with a
+  /// new file.
   private var isNameDurable: Bool
   private var lockLevel = SQLITE_LOCK_NONE
   private var memory: SharedMemory?
-  /// One bit for each lock in the shared memory.
+  /// The locks in the shared memory that this connection holds as a reader, with one bit for each.
   private var sharedLocks = 0
   private var exclusiveLocks = 0
 
@@ -143,7 +144,8 @@ final class DatabaseFile {
     return pointer
   }()
 
-  /// Makes this the default VFS, on which the product's own ones are built.
+  /// Registers the simulated files as SQLite's default VFS, on which the product's own VFSs are
+  /// built.
   static func register() {
     let vfs = UnsafeMutablePointer<sqlite3_vfs>.allocate(capacity: 1)
     vfs.initialize(to: sqlite3_vfs_find(nil).pointee)
@@ -173,7 +175,7 @@ final class DatabaseFile {
       Runtime.entropy.fill(UnsafeMutableRawBufferPointer(start: bytes, count: Int(count)))
       return count
     }
-    // The holder of a lock cannot run while this connection waits.
+    // Return at once: the holder of a lock cannot run while this connection waits.
     vfs.pointee.xSleep = { _, microseconds in microseconds }
     sqlite3_vfs_register(vfs, 1)
   }

@@ -4,10 +4,10 @@ import Transport
 
 /// An object of the simulated kernel that a process has opened.
 class Descriptor {
-  /// The epoll that watches it, with the wanted events and the number that it reports.
+  /// The epoll that watches this descriptor, with the wanted events and the number that it reports.
   var watch: (epoll: Epoll, events: UInt32, mark: UInt64)?
 
-  /// The bits of epoll(7) that hold now.
+  /// The event bits of epoll(7) for which the descriptor is ready now.
   var events: UInt32 { 0 }
 
   final var wantedEvents: UInt32 { events & (watch?.events ?? 0) }
@@ -17,14 +17,14 @@ class Descriptor {
   func close() {}
 }
 
-/// An eventfd(2).
+/// A simulated eventfd(2).
 final class EventFlag: Descriptor {
   var isSet = false { didSet { notify() } }
 
   override var events: UInt32 { isSet ? EPOLLIN.rawValue : 0 }
 }
 
-/// A level-triggered epoll(7). It runs its event loop when there is work.
+/// A simulated, level-triggered epoll(7). It runs its event loop when there is work.
 final class Epoll: Descriptor {
   var watched: [Descriptor] = []
 

@@ -6,7 +6,7 @@ final class Host: @unchecked Sendable {
   nonisolated(unsafe) private(set) static var all: [Host] = []
 
   let name: String
-  /// The last part of its IP address.
+  /// The number of the host, from 1. It is the last part of the host's IP address.
   let number = Host.all.count + 1
   private(set) var disk = SimulatedDisk()
   private(set) var isOn = true
@@ -14,14 +14,15 @@ final class Host: @unchecked Sendable {
   var listener: ListeningSocket?
   private var awaitedFlush: (number: Int, timer: Task<Void, Never>)?
 
-  /// How far its date is ahead.
+  /// The amount by which this host's date is ahead; negative if the date is behind.
   var clockErrorMilliseconds: Int64 = 0
-  /// No job of this machine runs before this monotonic time, in nanoseconds.
+  /// The monotonic time, in nanoseconds, before which no job of this machine runs.
   var frozenUntil: UInt64 = 0
   /// The numbers of the hosts that get no packets from this one. Each fault adds its own entry.
   var blocked: [Int] = []
-  /// The longest times of a packet and of a blocking job, in nanoseconds.
+  /// The longest delay of a packet, in nanoseconds.
   var networkDelay = Host.usualDelay
+  /// The longest delay of a blocking job, in nanoseconds.
   var diskDelay = Host.usualDelay
   var capacityBytes = Host.usualCapacity { didSet { disk.limitCapacity(capacityBytes) } }
 
@@ -42,7 +43,8 @@ final class Host: @unchecked Sendable {
     mount(disk.afterCrash(.keepAll, &scheduler.random))
   }
 
-  /// Ends all processes without a word to their peers. Unflushed writes are lost or torn.
+  /// Cuts the power: ends all processes without notice to their peers. Unflushed writes are lost or
+  /// torn.
   func powerOff() {
     isOn = false
     for process in processes { process.end() }
@@ -52,7 +54,8 @@ final class Host: @unchecked Sendable {
 
   func powerOn() { isOn = true }
 
-  /// Completes a power failure in the middle of the last job, and reports that job's flushes.
+  /// Switches the host off if its disk lost power during the job that has just run, and ends
+  /// `waitForFlushes` if enough flushes have happened.
   func finishJob() {
     if disk.isWithoutPower { powerOff() }
     guard let awaited = awaitedFlush, disk.synchronizations >= awaited.number else { return }

@@ -25,14 +25,15 @@ final class Scheduler: TaskExecutor, ExecutorFactory, @unchecked Sendable {
 
   /// The monotonic time of all machines, in nanoseconds.
   private(set) var now: UInt64 = 1_000_000_000
-  /// The process whose job runs; nil for the workload and the network.
+  /// The process whose job runs now; nil while a job of the workload or the network runs.
   private(set) var current: SimulatedProcess?
   private(set) var jobCount = 0
   var random = SplitMix64(seed: 0)
 
   private var skippedNanoseconds: UInt64 = 0
   private var events = ObjectQueue()
-  /// The jobs of ended processes. Releasing them would run their destructors.
+  /// The jobs of ended processes. They are kept, because releasing them would run their
+  /// destructors.
   private var dropped: [Event] = []
 
   /// The simulated time without the parts that ``skip(_:)`` has left out.
@@ -108,7 +109,7 @@ final class Scheduler: TaskExecutor, ExecutorFactory, @unchecked Sendable {
 
 var scheduler: Scheduler { .shared }
 
-/// Choices that depend only on the seed.
+/// Random choices that depend only on the seed of the run.
 enum Random {
   static func chance(_ probability: Double) -> Bool {
     SplitMix64.unit(scheduler.random.next()) < probability
@@ -122,7 +123,8 @@ enum Random {
     elements.randomElement(using: &scheduler.random)
   }
 
-  /// A duration up to the limit. Each of the five powers of two below it is equally likely.
+  /// Returns a random duration up to the limit. It lies between 1/2^(k+1) and 1/2^k of the limit,
+  /// where each k from 0 to 4 is equally likely.
   static func duration(upTo limit: Duration) -> Duration {
     limit * number(512...1024) / (1024 << number(0...4))
   }

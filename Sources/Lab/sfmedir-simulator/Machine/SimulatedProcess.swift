@@ -8,7 +8,7 @@ final class SimulatedProcess: Clock, LoopHost, ReaderHost, @unchecked Sendable {
   let host: Host
   let disk: SimulatedDisk
   private(set) var isAlive = true
-  /// What it has written to standard output and standard error.
+  /// The bytes that the process has written to standard output and standard error.
   var output: [UInt8] = []
   var onEnd: (() -> Void)?
   /// The open files of SQLite.
@@ -18,7 +18,7 @@ final class SimulatedProcess: Clock, LoopHost, ReaderHost, @unchecked Sendable {
   /// The blocking jobs that have not begun.
   private var waitingJobs: [@Sendable () -> Void] = []
 
-  /// The first of January 2030.
+  /// The date at which each simulation starts, 1 January 2030, in milliseconds since 1970.
   private static let startMilliseconds: Int64 = 1_893_456_000_000
 
   init(on host: Host) {
@@ -55,7 +55,7 @@ final class SimulatedProcess: Clock, LoopHost, ReaderHost, @unchecked Sendable {
     return descriptor
   }
 
-  /// Returns the lowest free number, as Linux does.
+  /// Registers a descriptor under the lowest free number, as Linux does, and returns that number.
   func open(_ descriptor: Descriptor) -> Int32 {
     let number = descriptors.firstIndex { $0 == nil } ?? descriptors.count
     if number == descriptors.count { descriptors.append(nil) }
@@ -78,7 +78,7 @@ final class SimulatedProcess: Clock, LoopHost, ReaderHost, @unchecked Sendable {
     try Task.checkCancellation()
   }
 
-  /// A job cannot be interrupted, so throttled work runs at full speed.
+  /// Returns at once. A job cannot be interrupted, so throttled work runs at full speed.
   func block(for duration: Duration) {}
 
   // MARK: Threads

@@ -35,10 +35,11 @@ final class Socket: Descriptor {
   private var isClosed = false
   private var hasPeerEnded = false
   private var input: [UInt8] = []
-  /// Invariant: a transmission is scheduled while this is not empty.
+  /// The segments that have not reached the peer. Invariant: a transmission is scheduled while this
+  /// list is not empty.
   private var output: [Segment] = []
 
-  /// Linux gives up after 15 retransmissions.
+  /// The number of retransmissions after which a connection fails, as on Linux.
   private static let maximumLosses = 15
 
   private init(on host: Host, to remote: Host) {
@@ -57,7 +58,7 @@ final class Socket: Descriptor {
     return (isReadable ? EPOLLIN.rawValue : 0) | (isConnected ? EPOLLOUT.rawValue : 0)
   }
 
-  /// Returns the number of bytes, or -1 and sets `errno`.
+  /// Moves received bytes into the buffer. Returns their number, or -1 and sets `errno`.
   func read(into buffer: UnsafeMutableRawBufferPointer) -> Int {
     guard !input.isEmpty || hasPeerEnded else {
       errno = error == 0 ? EAGAIN : error
@@ -69,7 +70,7 @@ final class Socket: Descriptor {
     return count
   }
 
-  /// Returns the number of bytes, or -1 and sets `errno`.
+  /// Sends bytes to the peer. Returns their number, or -1 and sets `errno`.
   func write(_ bytes: UnsafeRawBufferPointer) -> Int {
     guard error == 0 else {
       errno = EPIPE

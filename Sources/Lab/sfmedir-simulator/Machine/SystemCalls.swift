@@ -60,7 +60,8 @@ public func setEventFlag(_ number: Int32) { process[number, as: EventFlag.self].
 @_cdecl("__wrap_sfm_eventfd_drain")
 public func clearEventFlag(_ number: Int32) { process[number, as: EventFlag.self].isSet = false }
 
-/// A job that waits for another thread runs the jobs of the other threads itself.
+/// Replaces pthread_cond_wait(3) in the simulator: it runs one waiting blocking job of the current
+/// process, because the simulation has no other thread to wait for.
 @_cdecl("__wrap_pthread_cond_wait")
 public func waitForThread(_: UnsafeRawPointer, _ mutex: UnsafeMutablePointer<pthread_mutex_t>)
   -> Int32
@@ -72,7 +73,8 @@ public func waitForThread(_: UnsafeRawPointer, _ mutex: UnsafeMutablePointer<pth
 
 // MARK: Sockets
 
-/// The field `length` of the address carries the host's number.
+/// Resolves the name of a simulated host, in place of `sfm_resolve`. It writes the host's number
+/// into the field `length` of the address, and returns 1, or 0 for an unknown name.
 @_cdecl("__wrap_sfm_resolve")
 public func resolveHost(
   _ text: UnsafePointer<CChar>, _: UInt16, _: Int32, _: Int32,
@@ -159,6 +161,7 @@ public func examineFile(_ path: UnsafePointer<CChar>, _ status: UnsafeMutablePoi
   return 0
 }
 
-/// Simulated programs run as an ordinary user, even if root has started the simulation.
+/// Replaces geteuid(2) in the simulator, so that simulated programs run as an ordinary user even if
+/// root has started the simulation.
 @_cdecl("__wrap_geteuid")
 public func effectiveUser() -> uid_t { 1000 }

@@ -1,4 +1,4 @@
-/// Keys, grants and revocations, while key control entities fail.
+/// Fixed scenarios about keys, grants and revocations, in which key control entities fail.
 enum KeyStories {
   private static let withStandby = Cluster.Layout(
     sites: ["main"], slaves: 3, hasThreeVoters: false, hasStandby: true)
@@ -38,7 +38,8 @@ enum KeyStories {
     await archive.cluster.desks["north"]?.expect(view, .notFound)
   }
 
-  /// The primary reaches the follower and the slaves, which is enough only for a restore.
+  /// Checks that a change of a grant is not confirmed while the primary KCE reaches only the
+  /// follower and the slaves. These are enough only for a restore.
   static func aMinorityConfirmsNoGrant() async {
     let archive = await Archive(Cluster.Layout(slaves: 3, hasStandby: true))
     let cluster = archive.cluster
@@ -65,7 +66,8 @@ enum KeyStories {
     await Checks(archive: archive).all()
   }
 
-  /// The desk's disk is full, so it keeps the directory from before the promotion.
+  /// Checks that `status` finds the new primary KCE although the operator's disk is full, so that
+  /// the command line keeps the addresses from before the promotion.
   static func theStatusFindsThePrimaryAfterAPromotion() async {
     let archive = await Archive(withStandby)
     let former = archive.cluster.primary
@@ -97,6 +99,7 @@ enum KeyStories {
     await cluster.sfmedir.insist("admin keys rotate image")
   }
 
+  /// Checks that the primary KCE takes changes after it has restarted together with its standby.
   /// Both number their bulletins by the time, and the masters reach the standby first.
   static func aPrimaryThatStartsWithItsStandbyTakesChanges() async {
     let cluster = await Cluster(withStandby)
@@ -169,7 +172,8 @@ enum KeyStories {
     trace.expect(failed.map { $0.string("node") } == ["kce-2"])
   }
 
-  /// The primary stores a change and stops, before any other daemon has learned of it.
+  /// Checks that no command succeeds if the primary KCE stores its change and stops, before any
+  /// other daemon has learned of the change.
   static func aLaggingStandbyConfirmsNoChange() async {
     var layout = withStandby
     layout.sites.append("north")
@@ -190,7 +194,8 @@ enum KeyStories {
       codes == [.temporary, .temporary, .unavailable], .status, "the exit codes are \(codes)")
   }
 
-  /// The primary reaches one slave, which a promotion does not ask.
+  /// Checks that no revocation is confirmed while the primary KCE reaches only one slave. A
+  /// promotion does not ask that slave.
   static func anIsolatedPrimaryConfirmsNoRevocation() async {
     let cluster = await Archive(withStandby).cluster
     let thief = await cluster.makeDesk(for: "thief", as: [.reader])
@@ -207,7 +212,8 @@ enum KeyStories {
     trace.expect(await !thief("ls").isSuccess)
   }
 
-  /// The former primary has not heard of the promotion. It takes a change, and stops.
+  /// Checks that a change is not confirmed if a former primary KCE, which has not heard of the
+  /// promotion, takes it and stops.
   static func aNewPrimaryConfirmsNoChangeOfTheFormer() async {
     var layout = withStandby
     layout.sites.append("north")
@@ -267,7 +273,8 @@ enum KeyStories {
     trace.expect("\(refusal)".contains("key-store: No space left"))
   }
 
-  /// The follower writes the new primary's root, while the leader still asks the former one.
+  /// Checks that no alarm is raised if the follower writes the new primary KCE's root, while the
+  /// leader still asks the former primary.
   static func aPromotionInAPartitionRaisesNoAlarm() async {
     var layout = Cluster.Layout.replicated
     layout.hasStandby = true

@@ -1,6 +1,6 @@
 import Base
 
-/// Leadership, outages, and the masters' own rules.
+/// Fixed scenarios about leadership, outages, and the masters' own rules.
 enum MasterStories {
   static func masters(of cluster: Cluster) async -> (leader: Daemon, follower: Daemon) {
     let leader = await cluster.sfmedir("status")["daemon"].first { $0.bool("leads") == true }
@@ -18,7 +18,8 @@ enum MasterStories {
     await cluster.sfmedir.expect("admin node transfer")
   }
 
-  /// The first owner has a command and is cut off. The person works on with its stand-in.
+  /// Cuts off the first owner while it has a command, lets the person work on through the second
+  /// owner, and checks that the old command overwrites no later change.
   static func anOwnerThatReturnsOverwritesNoLaterChange() async {
     var layout = Cluster.Layout.small
     layout.owners = 2

@@ -1,6 +1,7 @@
 import ArgumentParser
 
-/// What happens in a run. All but `random` are fixed stories, in which the seed chooses the timing.
+/// A named workload for a simulated cluster. All but `random` are fixed stories, in which the seed
+/// chooses the timing.
 struct Scenario: ExpressibleByArgument {
   let name: String
   let play: @Sendable () async -> Void
@@ -61,7 +62,8 @@ struct Scenario: ExpressibleByArgument {
     let cluster = archive.cluster
     await archive.setShared(true, archive.store())
     await archive.setGranted(true)
-    // Each seed leaves some kinds out, so that the others meet more often (swarm testing).
+    // Each seed leaves some kinds of faults out, so that the others coincide more often (swarm
+    // testing).
     let kinds = Fault.allCases.filter { _ in Random.chance(0.5) }
     for round in 1...2 {
       await withTaskGroup { group in

@@ -2,7 +2,7 @@ import Base
 import Enrollment
 import Simulator
 
-/// Slaves that are drained, lost or corrupt.
+/// Fixed scenarios about slaves that are drained, lost or corrupt.
 enum SlaveStories {
   private static func archive(slaves: Int, threshold: Int, shadows: Int, repairs: Bool) async
     -> Archive
@@ -21,7 +21,8 @@ enum SlaveStories {
     return archive
   }
 
-  /// The erasure's checkpoint drops the blocks that the leader is copying to a new slave.
+  /// Checks that no alarm is raised if an erasure's checkpoint drops the blocks that the leader is
+  /// copying to a new slave.
   static func anErasureDuringAJoinRaisesNoAlarm() async {
     var layout = Cluster.Layout.small
     layout.undoDays = 0
@@ -71,7 +72,7 @@ enum SlaveStories {
     await cluster.sfmedir.expect("admin node drain scs-1 --wait")
   }
 
-  /// The slaves' disks hang, so no repair pass ends.
+  /// Checks that `drain --wait` gives up if the slaves' disks hang, so that no repair pass ends.
   static func theWaitForAStalledDrainEnds() async {
     let cluster = await archive(slaves: 4, threshold: 2, shadows: 3, repairs: true).cluster
     for slave in cluster[.slave] { slave.host.diskDelay = Duration.seconds(600).wholeNanoseconds }
@@ -80,7 +81,8 @@ enum SlaveStories {
     trace.expect("\(outcome)".contains("no progress"))
   }
 
-  /// The lost shadows raise an alarm, which keeps the masters from purging.
+  /// Checks that the retirement of a key names the alarm about lost shadows that keeps the masters
+  /// from purging.
   static func aRetirementNamesTheAlarmThatHoldsIt() async {
     let archive = await archive(slaves: 3, threshold: 2, shadows: 3, repairs: true)
     let cluster = archive.cluster
@@ -136,8 +138,8 @@ enum SlaveStories {
     await Checks(archive: archive).allFilesOpen()
   }
 
-  /// Table 13 of the paper: with r = 6 of 10, all files survive the loss of 40 % of their shadows,
-  /// and none survives 50 %.
+  /// Repeats table 13 of the paper: with r = 6 of 10, all files survive the loss of 40 % of their
+  /// shadows, and none survives 50 %.
   static func filesSurviveTheLossOf40Percent(corrupts: Bool) async {
     let archive = await archive(slaves: 10, threshold: 6, shadows: 10, repairs: false)
     for (lost, slave) in archive.cluster[.slave].prefix(5).enumerated() {

@@ -5,9 +5,11 @@ import Messages
 import RPC
 import Transport
 
-/// A thief with the key of a master. The random runs have no thieves.
+/// Fixed scenarios with a thief who has the key of a master. The random runs have no thieves.
 enum TheftStories {
-  /// Beside a standby, a later root is doubted for a while. Meanwhile the true roots overtake it.
+  /// Checks that an alarm is raised if a thief deletes a slave's root and writes a false one with a
+  /// later number. With a standby, the alarm about a later root is delayed, and meanwhile true
+  /// roots get still later numbers.
   static func aFalseRootHidesNoDeletion() async {
     var layout = Cluster.Layout.small
     layout.hasStandby = true

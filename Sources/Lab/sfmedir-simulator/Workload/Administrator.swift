@@ -4,7 +4,8 @@ import Messages
 import RPC
 import Simulator
 
-/// Changes keys, grants and machines, and follows the runbooks after losses.
+/// A simulated administrator, who changes keys, grants and machines, and follows the runbooks after
+/// losses.
 struct Administrator {
   enum Job: String, CaseIterable {
     case grant, rotation, retirement, transfer, status, drain, promotion, merge
@@ -16,7 +17,7 @@ struct Administrator {
     case lostMasters = "lost masters"
     case lostBoth = "lost key store and masters"
 
-    /// Short jobs are chosen more often.
+    /// The list from which random jobs are drawn. Short jobs are in it several times.
     static let weighted = allCases + [.grant, .grant, .rotation, .rotation, .retirement, .status]
   }
 
@@ -71,6 +72,8 @@ struct Administrator {
     await Checks(archive: archive).read(slice: 0, of: shared.number, at: "north", around: toggle)
   }
 
+  /// Rotates a key, and then retires its previous version if `retires` is set.
+  ///
   /// - Parameter key: a kind of key, and its options.
   func rotate(_ key: String, retires: Bool) async {
     let rotated = await sfmedir.insist("admin keys rotate \(key)")["key"]
@@ -84,7 +87,8 @@ struct Administrator {
     // The KCE must refuse while a record needs the key.
     if await sfmedir("admin keys retire \(key) \(version - 1)").isSuccess { return }
     await sfmedir.insist("admin keys rewrap \(key)")
-    // After an attempt that has worked, only another collection's current key has this number.
+    // If an earlier attempt has retired the key, only another collection's current key has this
+    // version.
     let isInUse = rotated.contains { $0.integer("version") == version - 1 }
     await sfmedir.insist("admin keys retire \(key) \(version - 1)") {
       $0.isGone || isInUse && $0.lines.last?.string("reason") == "KeyIsCurrent"
@@ -203,7 +207,7 @@ struct Administrator {
     }
     if keyStore { cluster.alarms.expect(after: .lostKeyStore) }
     if masters { cluster.alarms.expect(after: .lostMasters) }
-    // A person needs longer than any packet that is under way.
+    // Wait until all packets that are under way have arrived. A real person would need longer.
     await scheduler.sleep(for: .seconds(2))
     if keyStore {
       cluster.configure(cluster.primary)

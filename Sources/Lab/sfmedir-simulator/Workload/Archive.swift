@@ -47,6 +47,8 @@ final class Archive: @unchecked Sendable {
     }
   }
 
+  /// Gives a case a new diagnosis.
+  ///
   /// - Parameter regrets: takes the new label back with `undo`.
   func label(_ number: Int, regrets: Bool = false) async {
     diagnoses += 1
@@ -90,6 +92,8 @@ final class Archive: @unchecked Sendable {
     remains.add(samples)
   }
 
+  /// Runs a command `rm`, and repeats it until it has taken effect.
+  ///
   /// - Parameter mayBeGone: a repetition may find nothing, because the first attempt has worked.
   private func remove(_ line: String, mayBeGone: Bool, _ sfmedir: Shell) async {
     if await sfmedir(line).isSuccess { return }

@@ -10,6 +10,8 @@ struct Checks {
 
   private var cluster: Cluster { archive.cluster }
 
+  /// Fetches one slice of a case at a site, and checks the access and the bytes. Returns whether
+  /// the answer could be judged.
   @discardableResult func get(slice: Int, of number: Int, at site: String) async -> Bool {
     let before = archive.model
     let file = before.cases[number].files[slice]
@@ -35,7 +37,8 @@ struct Checks {
     return true
   }
 
-  /// A frame does not state its age, so access is judged only at another site.
+  /// Requests the frame or thumbnail of a slice at a site, and checks the pixels and the access. A
+  /// frame does not state its age, so access is judged only at another site than the case's own.
   ///
   /// - Parameter mayLag: whether the answer may be 5 s old (docs/design/cache.md#uses).
   func view(slice: Int, of number: Int, at site: String, asThumbnail: Bool, mayLag: Bool = true)
@@ -82,7 +85,7 @@ struct Checks {
     await read()
   }
 
-  /// Each file must open at the first attempt.
+  /// Checks that each file gives the right answer at its own site at the first attempt.
   func allFilesOpen() async {
     for one in archive.model.cases {
       for slice in one.files.indices {
@@ -92,6 +95,8 @@ struct Checks {
     }
   }
 
+  /// Lists the files at a site, and checks them with their labels and consents. Returns whether the
+  /// answer was current.
   @discardableResult func list(at site: String) async -> Bool {
     let before = archive.model
     let outcome = await cluster.desks[site]!("ls --files")
@@ -118,7 +123,8 @@ struct Checks {
     return true
   }
 
-  /// Returns whether it has found a file.
+  /// Queries with a file at a site, and checks that the site may open each result. Returns whether
+  /// there was a result.
   @discardableResult func query(with file: Model.File, at site: String) async -> Bool {
     let before = archive.model
     let sfmedir = cluster.desks[site]!
@@ -178,7 +184,7 @@ struct Checks {
     return table.map { Dictionary(uniqueKeysWithValues: zip(header.fields, $0.fields)) }
   }
 
-  /// A status that is healthy apart from its alarms promises that all daemons serve.
+  /// Checks that all daemons serve if the status is healthy apart from its alarms.
   func status() async {
     let start = scheduler.runningTime
     guard await cluster.sfmedir("status")["cluster"].first?.bool("works") == true else { return }
@@ -231,11 +237,12 @@ struct Checks {
         throw NotYet(open.line)
       }
     }
-    // The receipt names damaged files.
+    // Leave out the slave with flipped bits: the receipt names its damaged files.
     archive.remains.expectNone(on: cluster.daemons.filter { $0 !== cluster.rotten })
   }
 
-  /// After a scrub, all shadows must become good without a read by a person.
+  /// Checks that a scrub of the slave with flipped bits makes all shadows good again, without a
+  /// read by a person.
   func rotIsRepaired() async {
     guard let slave = cluster.rotten else { return }
     if slave.isEnabled { await cluster.sfmedir.insist("admin node scrub \(slave.name)") }

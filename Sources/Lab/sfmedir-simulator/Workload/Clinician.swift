@@ -19,7 +19,8 @@ struct Clinician {
       } else {
         number = await archive.store(slices: Random.number(1...3), at: site)
       }
-      // The moment after an acknowledgement is the hardest one for both promises.
+      // The promises `durability` and `restore` are most likely to break right after an
+      // acknowledgement.
       if Random.chance(0.2) { await checks.restore() }
       await read(archive.model.cases[number!])
     }

@@ -34,6 +34,8 @@ enum Fault: String, CaseIterable {
     }
   }
 
+  /// Applies this fault to a daemon's machine for a duration, unless an administrator has stopped
+  /// that daemon.
   func strike(_ daemon: Daemon, of cluster: Cluster, for duration: Duration) async {
     guard daemon.isEnabled else { return }
     trace.count("faults: \(rawValue)")
@@ -43,7 +45,7 @@ enum Fault: String, CaseIterable {
     end()
   }
 
-  /// Returns the action that ends the fault.
+  /// Starts this fault at a daemon's machine, and returns the action that ends it.
   private func begin(at daemon: Daemon, of cluster: Cluster, for duration: Duration) async
     -> () -> Void
   {

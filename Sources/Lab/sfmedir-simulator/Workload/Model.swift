@@ -1,14 +1,15 @@
 import Base
 import Dicom
 
-/// What the cluster has acknowledged, and therefore must serve or must refuse.
+/// The expected content of the archive: what the cluster has acknowledged, and therefore must serve
+/// or must refuse.
 struct Model {
   struct File {
     enum State { case stored, removed, erased }
 
     let bytes: [UInt8]
     let digest: String
-    /// The values that end the file, with two bytes for each.
+    /// The pixel values, which are the end of the file with two bytes for each.
     let pixels: [Int]
     var id = ""
     var state = State.stored
@@ -30,7 +31,8 @@ struct Model {
     var stored: [File] { files.filter { $0.state == .stored } }
   }
 
-  /// Counts the starts and the ends of changes. During a change, both outcomes are right.
+  /// A counter of the starts and the ends of changes. During a change, a read may see the old or
+  /// the new state.
   struct Version: Equatable {
     private var count = 0
 
@@ -47,7 +49,8 @@ struct Model {
   var isGranted = false
   var grantVersion = Version()
 
-  /// The cases that a read can be compared with, if it has begun at the state `earlier`.
+  /// Returns the cases that a read at a site can be checked against: those that no change has
+  /// touched since the read began at the state `earlier`.
   func steadyCases(since earlier: Model, for site: String) -> [Case] {
     zip(cases, earlier.cases).filter { now, before in
       now.version.isSteady(since: before.version)

@@ -48,14 +48,18 @@ typedef struct Sfmedir__V1__StoredCommit Sfmedir__V1__StoredCommit;
 
 /* --- enums --- */
 
+/*
+ * The states of a campaign.
+ */
 typedef enum _Sfmedir__V1__CampaignState {
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_UNSPECIFIED = 0,
   /*
-   * Waits for the participants that the terms name. If they name none, it waits for an officer.
+   * The campaign waits for the participants that its terms name. If they name none, it waits for an
+   * officer.
    */
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_REGISTERED = 1,
   /*
-   * Has a round, or waits for enough participants.
+   * The campaign has a round, or waits for enough participants.
    */
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_RUNNING = 2,
   /*
@@ -67,29 +71,38 @@ typedef enum _Sfmedir__V1__CampaignState {
    */
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_HALTED = 4,
   /*
-   * The last two states are final.
+   * The campaign has completed all its stages. This state is final.
    */
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_FINISHED = 5,
+  /*
+   * The campaign has ended early. This state is final.
+   */
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_STOPPED = 6
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__CAMPAIGN_STATE)
 } Sfmedir__V1__CampaignState;
+/*
+ * The ways in which a round can end.
+ */
 typedef enum _Sfmedir__V1__RoundResult {
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_UNSPECIFIED = 0,
   /*
-   * The mean update is in the common model.
+   * The round's mean update was added to the common model.
    */
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_APPLIED = 1,
+  /*
+   * The round has left the common model unchanged, for example because too few took part.
+   */
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_FAILED = 2,
   /*
-   * It was applied, and then participants objected to the model.
+   * The round was applied, and then taken back because participants objected to the model.
    */
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_ROLLED_BACK = 3,
   /*
-   * It ended early, because its model was rolled back or the campaign was stopped.
+   * The round ended early, because its model was rolled back or the campaign was stopped.
    */
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_CANCELLED = 4,
   /*
-   * A closing order: the participants accepted the result of the stage.
+   * The round had a closing order, and the participants accepted the result of the stage.
    */
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_CHECKED = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROUND_RESULT)
@@ -98,14 +111,17 @@ typedef enum _Sfmedir__V1__RoundResult {
 /* --- messages --- */
 
 /*
- * mAP@100 on the participants' held-out pictures.
+ * The mean average precision (mAP@100) of a model on pictures that were held out of training.
  */
 struct  Sfmedir__V1__HeldOutPrecision
 {
   ProtobufCMessage base;
+  /*
+   * The number of queries that were measured.
+   */
   uint64_t queries;
   /*
-   * The bits of a float64.
+   * The precision from 0 to 1, as the bits of a float64.
    */
   uint64_t mean;
 };
@@ -115,34 +131,40 @@ struct  Sfmedir__V1__HeldOutPrecision
 
 
 /*
- * A round that has ended.
+ * The record of a round that has ended.
  */
 struct  Sfmedir__V1__RoundRecord
 {
   ProtobufCMessage base;
   uint32_t round;
   /*
-   * As in CampaignOrder.
+   * The place of the round's stage in the terms, counted from 0.
    */
   uint32_t stage;
+  /*
+   * The number of rounds that were applied in the stage before this one.
+   */
   uint32_t position;
   Sfmedir__V1__RoundResult result;
   /*
-   * Why the round failed or was cancelled.
+   * Why the round failed or was cancelled; otherwise empty.
    */
   char *reason;
   /*
-   * The participants in the sum.
+   * The names of the participants whose updates are in the sum.
    */
   size_t n_counted;
   char **counted;
   /*
-   * SHA-256 of the parameters after the round; for a closing order that of the stage's result.
+   * The SHA-256 of the parameters after the round; for a closing order, that of the stage's result.
    */
   ProtobufCBinaryData model_digest;
+  /*
+   * When the round ended, in milliseconds since 1970.
+   */
   uint64_t ended_at_milliseconds;
   /*
-   * From the end of the training to the result.
+   * The time from the end of the training to the result of the sum.
    */
   uint64_t session_milliseconds;
   /*
@@ -151,21 +173,34 @@ struct  Sfmedir__V1__RoundRecord
   size_t n_objectors;
   char **objectors;
   /*
-   * Sums over the counted participants.
+   * The sum of the counted participants' weights: their numbers of pictures, up to `weight_cap`.
    */
   uint64_t weight;
+  /*
+   * The sum of the counted participants' training steps.
+   */
   uint64_t steps;
+  /*
+   * The number of updates that were scaled down to the bound on their length.
+   */
   uint32_t clipped;
   /*
-   * Means over the counted participants, as the bits of a float64.
+   * The mean length of the counted updates before clipping, as the bits of a float64.
    */
   uint64_t norm;
+  /*
+   * The mean training loss of the counted participants, as the bits of a float64.
+   */
   uint64_t loss;
   /*
-   * Of the model with which the round began. Absent if no participant has measured it.
-   * For a head they are the precision with it and without it.
+   * The precision of the model with which the round began; absent if no participant has measured
+   * it. In a campaign for a head, it is the precision with the head.
    */
   Sfmedir__V1__HeldOutPrecision *clean;
+  /*
+   * The same precision under attack. In a campaign for a head, it is the precision without the
+   * head.
+   */
   Sfmedir__V1__HeldOutPrecision *attacked;
 };
 #define SFMEDIR__V1__ROUND_RECORD__INIT \
@@ -173,11 +208,15 @@ struct  Sfmedir__V1__RoundRecord
     , 0, 0, 0, SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_UNSPECIFIED, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, 0, 0,NULL, 0, 0, 0, 0, 0, NULL, NULL }
 
 
+/*
+ * The name, the state and the progress of a campaign.
+ */
 struct  Sfmedir__V1__CampaignSummary
 {
   ProtobufCMessage base;
   /*
-   * 16 random bytes. Orders and the calls of participants name the campaign by them.
+   * The id of the campaign, 16 random bytes. Orders and the calls of participants name it by this
+   * id.
    */
   ProtobufCBinaryData id;
   char *name;
@@ -202,7 +241,13 @@ struct  Sfmedir__V1__CampaignSummary
    * The step of the present round, such as "training"; empty if there is no round.
    */
   char *step;
+  /*
+   * The number of parameters of the trained model.
+   */
   uint32_t parameter_count;
+  /*
+   * The officer who has started the campaign.
+   */
   char *started_by;
 };
 #define SFMEDIR__V1__CAMPAIGN_SUMMARY__INIT \
@@ -210,11 +255,14 @@ struct  Sfmedir__V1__CampaignSummary
     , {0,NULL}, (char *)protobuf_c_empty_string, SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_UNSPECIFIED, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The campaigns of a coordinator.
+ */
 struct  Sfmedir__V1__ListCampaignsReply
 {
   ProtobufCMessage base;
   /*
-   * In the order of their names.
+   * The campaigns, in the order of their names.
    */
   size_t n_campaigns;
   Sfmedir__V1__CampaignSummary **campaigns;
@@ -224,6 +272,9 @@ struct  Sfmedir__V1__ListCampaignsReply
     , 0,NULL }
 
 
+/*
+ * The name of a campaign, as its terms state it.
+ */
 struct  Sfmedir__V1__CampaignName
 {
   ProtobufCMessage base;
@@ -235,32 +286,33 @@ struct  Sfmedir__V1__CampaignName
 
 
 /*
- * A participant that has a valid key in the register.
+ * A participant with a valid key in the register, and its part in one campaign.
  */
 struct  Sfmedir__V1__CampaignParticipant
 {
   ProtobufCMessage base;
   char *name;
   /*
-   * The uncompressed P-256 point, 65 bytes.
+   * The participant's public key: an uncompressed P-256 point of 65 bytes.
    */
   ProtobufCBinaryData node_key;
   protobuf_c_boolean has_consented;
   /*
-   * It is in the present round, or would be in the next one.
+   * Whether the participant is in the present round, or would be in the next one.
    */
   protobuf_c_boolean is_invited;
   /*
-   * The participants that have not accepted it with this key; at most 16.
+   * The other participants that have not accepted this one with this key; at most 16.
    */
   size_t n_waits_for;
   char **waits_for;
   /*
-   * The present step waits for it.
+   * Whether the present step of the round waits for this participant.
    */
   protobuf_c_boolean is_awaited;
   /*
-   * Why it declined, until it is counted again. Participants do not get this.
+   * Why the participant has declined a round; empty once it is counted again. Participants do not
+   * get this field.
    */
   char *declined;
 };
@@ -269,21 +321,26 @@ struct  Sfmedir__V1__CampaignParticipant
     , (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string }
 
 
+/*
+ * All that a coordinator shows about a campaign.
+ */
 struct  Sfmedir__V1__CampaignDescription
 {
   ProtobufCMessage base;
   Sfmedir__V1__CampaignSummary *summary;
   /*
-   * The exact bytes of the terms.
+   * The exact bytes of the campaign's terms, which are JSON.
    */
   ProtobufCBinaryData terms;
   /*
-   * Also those that have not consented; at most 256, in the order of their names.
+   * The participants, including those that have not consented; at most 256, in the order of their
+   * names.
    */
   size_t n_participants;
   Sfmedir__V1__CampaignParticipant **participants;
   /*
-   * The newest rounds, ascending. A participant gets this and the next field once it was invited.
+   * The newest rounds, ascending. A participant gets `rounds` and `pictures` only once it was
+   * invited.
    */
   size_t n_rounds;
   Sfmedir__V1__RoundRecord **rounds;
@@ -293,7 +350,7 @@ struct  Sfmedir__V1__CampaignDescription
   size_t n_pictures;
   uint64_t *pictures;
   /*
-   * Until the time limit of the present step.
+   * The time that is left until the limit of the present step.
    */
   uint64_t remaining_milliseconds;
 };
@@ -302,12 +359,15 @@ struct  Sfmedir__V1__CampaignDescription
     , NULL, {0,NULL}, 0,NULL, 0,NULL, 0,NULL, 0 }
 
 
+/*
+ * A participant with which a site agrees to train.
+ */
 struct  Sfmedir__V1__AcceptedParticipant
 {
   ProtobufCMessage base;
   char *name;
   /*
-   * 65 bytes.
+   * The participant's public key: an uncompressed P-256 point of 65 bytes.
    */
   ProtobufCBinaryData node_key;
 };
@@ -317,19 +377,24 @@ struct  Sfmedir__V1__AcceptedParticipant
 
 
 /*
- * Replaces an earlier consent of the caller. It counts from the next order on.
+ * A participant's consent to a campaign's terms and to the other participants. It replaces an
+ * earlier consent of the caller, and counts from the next order on.
  */
 struct  Sfmedir__V1__ConsentRequest
 {
   ProtobufCMessage base;
+  /*
+   * The id of the campaign.
+   */
   ProtobufCBinaryData campaign;
   /*
-   * With the caller itself; at most 64, in the order of the names' bytes.
+   * The accepted participants, including the caller; at most 64, in the order of the names' bytes.
    */
   size_t n_participants;
   Sfmedir__V1__AcceptedParticipant **participants;
   /*
-   * By the node key, r ‖ s, over H(terms) and the participants (`Consent.text`).
+   * The caller's signature with its node key, as r ‖ s, over the digest of the terms and the
+   * participants (`Consent.text` in the Swift code).
    */
   ProtobufCBinaryData signature;
 };
@@ -338,6 +403,9 @@ struct  Sfmedir__V1__ConsentRequest
     , {0,NULL}, 0,NULL, {0,NULL} }
 
 
+/*
+ * A participant's notice that it leaves the campaign with this id.
+ */
 struct  Sfmedir__V1__LeaveRequest
 {
   ProtobufCMessage base;
@@ -348,12 +416,18 @@ struct  Sfmedir__V1__LeaveRequest
     , {0,NULL} }
 
 
+/*
+ * A participant's request for news about a campaign.
+ */
 struct  Sfmedir__V1__FollowRequest
 {
   ProtobufCMessage base;
+  /*
+   * The id of the campaign.
+   */
   ProtobufCBinaryData campaign;
   /*
-   * That of the last view. With 0 the reply comes at once.
+   * The `sequence` of the last view that the caller has. With 0 the reply comes at once.
    */
   uint64_t sequence;
 };
@@ -369,7 +443,8 @@ struct  Sfmedir__V1__CampaignOrder
 {
   ProtobufCMessage base;
   /*
-   * The 108 bytes. Rounds are numbered through failed, cancelled and closing ones.
+   * The encoded order, 108 bytes (docs/design/federation.md, section 3.1). Its round number also
+   * counts failed, cancelled and closing rounds.
    */
   ProtobufCBinaryData order;
   /*
@@ -381,12 +456,13 @@ struct  Sfmedir__V1__CampaignOrder
    */
   uint32_t position;
   /*
-   * The stage has all its rounds. The model is its result, and the order has P = 0: the participant
-   * judges the model, does not train, and adds only its figures to the sum.
+   * Whether this is a closing order: the stage has all its rounds, and the common model is its
+   * result. The order then has no parameters to sum: the participant judges the model, does not
+   * train, and adds only its figures to the sum.
    */
   protobuf_c_boolean is_closing;
   /*
-   * The coordinator has the participant's verdict.
+   * Whether the coordinator has this participant's verdict on the model.
    */
   protobuf_c_boolean has_judged;
   /*
@@ -399,11 +475,15 @@ struct  Sfmedir__V1__CampaignOrder
     , {0,NULL}, 0, 0, 0, 0, {0,NULL} }
 
 
+/*
+ * A campaign, as one participant sees it.
+ */
 struct  Sfmedir__V1__CampaignView
 {
   ProtobufCMessage base;
   /*
-   * Identifies the content of this view, without the remaining time. Never 0, and not ascending.
+   * A number that identifies the content of this view, apart from the remaining time. It is never
+   * 0, and does not ascend.
    */
   uint64_t sequence;
   Sfmedir__V1__CampaignSummary *summary;
@@ -412,11 +492,13 @@ struct  Sfmedir__V1__CampaignView
    */
   ProtobufCBinaryData consent_signature;
   /*
-   * Absent if there is no round, if the caller is not invited, or if it has declined.
+   * The present round. Absent if there is none, if the caller is not invited, or if it has
+   * declined.
    */
   Sfmedir__V1__CampaignOrder *order;
   /*
-   * Until the time limit of the present step. A restart of the coordinator renews the limit.
+   * The time that is left until the limit of the present step. A restart of the coordinator renews
+   * the limit.
    */
   uint64_t remaining_milliseconds;
   /*
@@ -430,6 +512,9 @@ struct  Sfmedir__V1__CampaignView
     , 0, NULL, {0,NULL}, NULL, 0, 0,NULL }
 
 
+/*
+ * A request for the common model with which a round begins.
+ */
 struct  Sfmedir__V1__CommonModelRequest
 {
   ProtobufCMessage base;
@@ -441,12 +526,15 @@ struct  Sfmedir__V1__CommonModelRequest
     , {0,NULL}, 0 }
 
 
+/*
+ * The announcement of a model's parameters, which follow as bulk.
+ */
 struct  Sfmedir__V1__ParametersHeader
 {
   ProtobufCMessage base;
   uint64_t size_bytes;
   /*
-   * SHA-256 of the bulk.
+   * The SHA-256 of the bulk.
    */
   ProtobufCBinaryData digest;
 };
@@ -464,6 +552,9 @@ struct  Sfmedir__V1__JudgeRequest
   ProtobufCMessage base;
   ProtobufCBinaryData campaign;
   uint32_t round;
+  /*
+   * Whether the participant objects to the model, because it has become worse.
+   */
   protobuf_c_boolean objects;
 };
 #define SFMEDIR__V1__JUDGE_REQUEST__INIT \
@@ -472,7 +563,8 @@ struct  Sfmedir__V1__JudgeRequest
 
 
 /*
- * The participant takes no further part in this round, so the round does not wait for it.
+ * A participant's notice that it takes no further part in this round, so that the round does not
+ * wait for it.
  */
 struct  Sfmedir__V1__DeclineRequest
 {
@@ -480,7 +572,7 @@ struct  Sfmedir__V1__DeclineRequest
   ProtobufCBinaryData campaign;
   uint32_t round;
   /*
-   * For officers; at most 200 bytes, without patient data.
+   * Why the participant declines, for officers; at most 200 bytes, without patient data.
    */
   char *reason;
 };
@@ -489,14 +581,17 @@ struct  Sfmedir__V1__DeclineRequest
     , {0,NULL}, 0, (char *)protobuf_c_empty_string }
 
 
+/*
+ * A participant's answer to a prompt of the round.
+ */
 struct  Sfmedir__V1__AnswerRequest
 {
   ProtobufCMessage base;
   ProtobufCBinaryData campaign;
   uint32_t round;
   /*
-   * Any message of a participant to the round but its upload, encoded by the module Federation; at most
-   * 320 KiB.
+   * The message, encoded by the module Federation; at most 320 KiB. An upload uses the method
+   * Upload instead.
    */
   ProtobufCBinaryData answer;
 };
@@ -505,13 +600,16 @@ struct  Sfmedir__V1__AnswerRequest
     , {0,NULL}, 0, {0,NULL} }
 
 
+/*
+ * The announcement of a participant's upload, whose bytes follow as bulk.
+ */
 struct  Sfmedir__V1__UpdateHeader
 {
   ProtobufCMessage base;
   ProtobufCBinaryData campaign;
   uint32_t round;
   /*
-   * The order determines it.
+   * The size of the upload, which the round's order determines.
    */
   uint64_t size_bytes;
 };
@@ -520,12 +618,18 @@ struct  Sfmedir__V1__UpdateHeader
     , {0,NULL}, 0, 0 }
 
 
+/*
+ * The terms of a new campaign. Its first parameters follow as bulk.
+ */
 struct  Sfmedir__V1__StartCampaignHeader
 {
   ProtobufCMessage base;
+  /*
+   * The exact bytes of the campaign's terms, which are JSON.
+   */
   ProtobufCBinaryData terms;
   /*
-   * Of the first parameters.
+   * The size of the first parameters.
    */
   uint64_t size_bytes;
 };
@@ -534,13 +638,17 @@ struct  Sfmedir__V1__StartCampaignHeader
     , {0,NULL}, 0 }
 
 
+/*
+ * A request for the parameters that a stage of a campaign has produced.
+ */
 struct  Sfmedir__V1__ExportCampaignRequest
 {
   ProtobufCMessage base;
   char *name;
   /*
-   * The place of a stage in the terms. For the stage in which a campaign is or was stopped, the
-   * reply is the moving average up to the last model that the participants have judged.
+   * The place of the stage in the terms, counted from 0. For the stage in which a campaign is or
+   * was stopped, the reply is the moving average up to the last model that the participants have
+   * judged.
    */
   uint32_t stage;
 };
@@ -549,6 +657,9 @@ struct  Sfmedir__V1__ExportCampaignRequest
     , (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The consent of one participant, in the coordinator's files.
+ */
 struct  Sfmedir__V1__StoredConsent
 {
   ProtobufCMessage base;
@@ -560,13 +671,16 @@ struct  Sfmedir__V1__StoredConsent
     , (char *)protobuf_c_empty_string, NULL }
 
 
+/*
+ * The coordinator's file with the consents to a campaign.
+ */
 struct  Sfmedir__V1__StoredConsents
 {
   ProtobufCMessage base;
   size_t n_consents;
   Sfmedir__V1__StoredConsent **consents;
   /*
-   * The participants of the last order.
+   * The names of the participants that were invited to the last order.
    */
   size_t n_invited;
   char **invited;
@@ -576,6 +690,9 @@ struct  Sfmedir__V1__StoredConsents
     , 0,NULL, 0,NULL }
 
 
+/*
+ * The coordinator's file with the ended rounds of a campaign.
+ */
 struct  Sfmedir__V1__StoredHistory
 {
   ProtobufCMessage base;
@@ -587,18 +704,27 @@ struct  Sfmedir__V1__StoredHistory
     , 0,NULL }
 
 
+/*
+ * What the coordinator stores about a common model, besides its parameters.
+ */
 struct  Sfmedir__V1__StoredModel
 {
   ProtobufCMessage base;
   /*
-   * The round that made it, or that ended the stage before.
+   * The round that has made the model, or that has ended the stage before.
    */
   uint32_t round;
+  /*
+   * The number of rounds that are applied in the model's stage.
+   */
   uint32_t position;
   /*
-   * The bits of a float32.
+   * The bound on the length of updates in the next round, as the bits of a float32.
    */
   uint32_t norm_bound;
+  /*
+   * The number of pictures of each class in the last round that was applied.
+   */
   size_t n_pictures;
   uint64_t *pictures;
 };
@@ -607,6 +733,9 @@ struct  Sfmedir__V1__StoredModel
     , 0, 0, 0, 0,NULL }
 
 
+/*
+ * Why a participant has declined a round, in the coordinator's files.
+ */
 struct  Sfmedir__V1__StoredDecline
 {
   ProtobufCMessage base;
@@ -618,18 +747,24 @@ struct  Sfmedir__V1__StoredDecline
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
+/*
+ * What the coordinator stores about the attendance in the present round.
+ */
 struct  Sfmedir__V1__StoredOrder
 {
   ProtobufCMessage base;
+  /*
+   * The participants that have sent their verdict.
+   */
   size_t n_judged;
   char **judged;
   /*
-   * Participants that declined, left or were revoked.
+   * The participants that have declined, have left or were revoked.
    */
   size_t n_gone;
   char **gone;
   /*
-   * When the session began.
+   * When the training ended and the first session began, in milliseconds since 1970; 0 before.
    */
   uint64_t trained_at_milliseconds;
 };
@@ -638,15 +773,24 @@ struct  Sfmedir__V1__StoredOrder
     , 0,NULL, 0,NULL, 0 }
 
 
+/*
+ * The state of a campaign, in the coordinator's files.
+ */
 struct  Sfmedir__V1__StoredCampaign
 {
   ProtobufCMessage base;
   Sfmedir__V1__CampaignSummary *summary;
+  /*
+   * The number of rounds that have failed in a row.
+   */
   uint32_t failures;
+  /*
+   * The number of rollbacks that count towards the next halt.
+   */
   uint32_t rollbacks;
   Sfmedir__V1__StoredModel *model;
   /*
-   * The model to which a rollback returns.
+   * The model to which a rollback returns; absent if there is none.
    */
   Sfmedir__V1__StoredModel *previous;
   Sfmedir__V1__StoredOrder *order;
@@ -659,7 +803,8 @@ struct  Sfmedir__V1__StoredCampaign
 
 
 /*
- * What an invited participant has done in a round.
+ * What an invited participant has done in a round, in the coordinator's files. Each of its answers
+ * belongs to the present session, and is empty until it is given.
  */
 struct  Sfmedir__V1__StoredTurn
 {
@@ -669,15 +814,34 @@ struct  Sfmedir__V1__StoredTurn
   protobuf_c_boolean in_session;
   protobuf_c_boolean withdrawn;
   protobuf_c_boolean judged;
+  /*
+   * Whether the participant's verdict is an objection.
+   */
   protobuf_c_boolean objects;
   /*
-   * Its answers in this session; empty if it has not given them.
+   * The answer in the step "join", with the participant's key for the session.
    */
   ProtobufCBinaryData join;
+  /*
+   * The answer in the step "share", with the sealed seeds and shares.
+   */
   ProtobufCBinaryData dealing;
+  /*
+   * The SHA-256 of the participant's upload.
+   */
   ProtobufCBinaryData upload_digest;
+  /*
+   * The participant's signature of the counted set.
+   */
   ProtobufCBinaryData signature;
+  /*
+   * The shares that the participant has opened.
+   */
   ProtobufCBinaryData opening;
+  /*
+   * Whether the participant is not asked again, because it has refused a share or given a wrong
+   * one.
+   */
   protobuf_c_boolean dismissed;
 };
 #define SFMEDIR__V1__STORED_TURN__INIT \
@@ -685,11 +849,17 @@ struct  Sfmedir__V1__StoredTurn
     , (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, 0, 0, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
 
 
+/*
+ * A report that a participant has not followed the protocol, in the coordinator's files.
+ */
 struct  Sfmedir__V1__StoredFault
 {
   ProtobufCMessage base;
   char *participant;
   char *reason;
+  /*
+   * The participant that claims the fault; empty if the coordinator has seen it itself.
+   */
   char *reporter;
 };
 #define SFMEDIR__V1__STORED_FAULT__INIT \
@@ -698,7 +868,8 @@ struct  Sfmedir__V1__StoredFault
 
 
 /*
- * A round without its vector, which is the masked sum or the result.
+ * The present round in the coordinator's files, without its vector, which is the masked sum or the
+ * result.
  */
 struct  Sfmedir__V1__StoredRound
 {
@@ -707,20 +878,33 @@ struct  Sfmedir__V1__StoredRound
   size_t n_turns;
   Sfmedir__V1__StoredTurn **turns;
   /*
-   * 1 more than the number of values that the mean leaves out at each end; 0 for no such mean.
+   * For a trimmed mean, 1 more than the number of values that it leaves out at each end; otherwise
+   * 0.
    */
   uint32_t trim;
   protobuf_c_boolean may_roll_back;
+  /*
+   * The number of the present attempt to sum the updates, counted from 1.
+   */
   uint32_t session;
   size_t n_faults;
   Sfmedir__V1__StoredFault **faults;
+  /*
+   * The step that the round has reached, such as "uploading".
+   */
   char *phase;
+  /*
+   * The encoded list of the participants that have joined the session; empty before that.
+   */
   ProtobufCBinaryData roster;
   /*
-   * Of a round that has ended.
+   * The participants in the sum of a round that has ended.
    */
   size_t n_counted;
   char **counted;
+  /*
+   * The name of the error with which the round has failed, or empty.
+   */
   char *failure_reason;
   char *failure_text;
 };
@@ -730,14 +914,14 @@ struct  Sfmedir__V1__StoredRound
 
 
 /*
- * A file that never changes.
+ * The name of one of a campaign's files at the coordinator. Such a file never changes.
  */
 struct  Sfmedir__V1__StoredPart
 {
   ProtobufCMessage base;
   char *name;
   /*
-   * The number of the commit that wrote it.
+   * The number of the StoredCommit that wrote the file.
    */
   uint64_t commit;
 };
@@ -747,7 +931,7 @@ struct  Sfmedir__V1__StoredPart
 
 
 /*
- * The file whose replacement commits a change.
+ * The coordinator's main file of a campaign. Its replacement commits a change.
  */
 struct  Sfmedir__V1__StoredCommit
 {
@@ -758,7 +942,7 @@ struct  Sfmedir__V1__StoredCommit
   Sfmedir__V1__StoredPart **parts;
   Sfmedir__V1__StoredRound *round;
   /*
-   * Of the folder's format.
+   * The version of the folder's format.
    */
   uint32_t version;
 };

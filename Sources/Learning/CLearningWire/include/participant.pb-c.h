@@ -27,6 +27,9 @@ typedef struct Sfmedir__V1__ModelMeasurement Sfmedir__V1__ModelMeasurement;
 
 /* --- enums --- */
 
+/*
+ * The states of a site's part in a campaign.
+ */
 typedef enum _Sfmedir__V1__Participation {
   SFMEDIR__V1__PARTICIPATION__PARTICIPATION_UNSPECIFIED = 0,
   SFMEDIR__V1__PARTICIPATION__PARTICIPATION_ACTIVE = 1,
@@ -44,17 +47,23 @@ typedef enum _Sfmedir__V1__Participation {
 
 /* --- messages --- */
 
+/*
+ * A participant of a campaign, as it is shown to a person who decides whether to accept it.
+ */
 struct  Sfmedir__V1__ShownParticipant
 {
   ProtobufCMessage base;
   char *name;
+  /*
+   * The start of the SHA-256 of the participant's key, in eight groups of four hexadecimal digits.
+   */
   char *fingerprint;
   /*
-   * This site has accepted the participant with this key.
+   * Whether this site has accepted the participant with this key.
    */
   protobuf_c_boolean is_accepted;
   /*
-   * According to the coordinator.
+   * Whether the participant has consented to the campaign, according to the coordinator.
    */
   protobuf_c_boolean has_consented;
 };
@@ -63,10 +72,16 @@ struct  Sfmedir__V1__ShownParticipant
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
 
 
+/*
+ * A campaign, as it is shown to a person who decides whether to accept it.
+ */
 struct  Sfmedir__V1__ShownCampaign
 {
   ProtobufCMessage base;
   Sfmedir__V1__CampaignState state;
+  /*
+   * The exact bytes of the campaign's terms, which are JSON.
+   */
   ProtobufCBinaryData terms;
   size_t n_participants;
   Sfmedir__V1__ShownParticipant **participants;
@@ -80,9 +95,15 @@ struct  Sfmedir__V1__ShownCampaign
     , SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_UNSPECIFIED, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The campaigns that the coordinator offers.
+ */
 struct  Sfmedir__V1__ShowCampaignsReply
 {
   ProtobufCMessage base;
+  /*
+   * The node name of the participant that answers.
+   */
   char *node;
   size_t n_campaigns;
   Sfmedir__V1__ShownCampaign **campaigns;
@@ -92,16 +113,23 @@ struct  Sfmedir__V1__ShowCampaignsReply
     , (char *)protobuf_c_empty_string, 0,NULL }
 
 
+/*
+ * A person's decision that the site takes part in a campaign.
+ */
 struct  Sfmedir__V1__AcceptCampaignRequest
 {
   ProtobufCMessage base;
+  /*
+   * The name of the campaign.
+   */
   char *name;
   /*
-   * That of the ShownCampaign which the person has checked.
+   * The `code` of the ShownCampaign that the person has checked.
    */
   char *code;
   /*
-   * Empty: the participants that the terms name, or else all participants that were shown.
+   * The names of the participants to accept. Empty: those that the terms name, or else all that
+   * were shown.
    */
   size_t n_participants;
   char **participants;
@@ -111,10 +139,19 @@ struct  Sfmedir__V1__AcceptCampaignRequest
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
+/*
+ * What a site has accepted, and the pictures that it has for the campaign.
+ */
 struct  Sfmedir__V1__AcceptCampaignReply
 {
   ProtobufCMessage base;
+  /*
+   * The SHA-256 of the accepted terms.
+   */
   ProtobufCBinaryData terms_digest;
+  /*
+   * The names of the accepted participants.
+   */
   size_t n_participants;
   char **participants;
   Sfmedir__V1__SitePictures *pictures;
@@ -124,6 +161,10 @@ struct  Sfmedir__V1__AcceptCampaignReply
     , {0,NULL}, 0,NULL, NULL }
 
 
+/*
+ * The numbers of a site's pictures of one class: those for training, and those that are held out to
+ * judge models.
+ */
 struct  Sfmedir__V1__ClassPictures
 {
   ProtobufCMessage base;
@@ -137,24 +178,37 @@ struct  Sfmedir__V1__ClassPictures
 
 
 /*
- * What a site has to train on.
+ * The counts of the pictures that a site has to train on.
  */
 struct  Sfmedir__V1__SitePictures
 {
   ProtobufCMessage base;
   size_t n_classes;
   Sfmedir__V1__ClassPictures **classes;
+  /*
+   * The number of pictures with the same pixels as an earlier one. They are not left out.
+   */
   uint64_t duplicates;
+  /*
+   * The number of pictures that are left out because they belong to none of the classes. In a
+   * campaign for a head, it counts objects.
+   */
   uint64_t unlabelled;
   /*
-   * Of withheld and erased patients.
+   * The number of pictures that are left out because their patients are withheld or erased.
    */
   uint64_t excluded;
+  /*
+   * The number of files that cannot be read.
+   */
   uint64_t unreadable;
+  /*
+   * The paths of at most 10 of the unreadable files.
+   */
   size_t n_first_unreadable;
   char **first_unreadable;
   /*
-   * An estimate for each stage.
+   * The estimated time of one epoch, for each stage of the campaign.
    */
   size_t n_epoch_milliseconds;
   uint64_t *epoch_milliseconds;
@@ -162,6 +216,9 @@ struct  Sfmedir__V1__SitePictures
    * Why the site cannot train; empty if it can.
    */
   char *obstacle;
+  /*
+   * Whether one class dominates: it has more than half of the pictures, and no other has a tenth.
+   */
   protobuf_c_boolean has_one_class;
 };
 #define SFMEDIR__V1__SITE_PICTURES__INIT \
@@ -169,27 +226,36 @@ struct  Sfmedir__V1__SitePictures
     , 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * One round, as this participant has recorded it.
+ */
 struct  Sfmedir__V1__ParticipantRound
 {
   ProtobufCMessage base;
   uint32_t round;
   /*
-   * What the coordinator reports; absent until the round has ended.
+   * The coordinator's record of the round; absent until the round has ended.
    */
   Sfmedir__V1__RoundRecord *record;
   /*
-   * The counted set that this participant has signed.
+   * The names in the counted set that this participant has signed; empty if it has signed none.
    */
   size_t n_signed_set;
   char **signed_set;
   /*
-   * Messages and bulk, without the framing of the RPC and of TLS.
+   * The bytes of messages and bulk that were sent, without the framing of the RPC and of TLS.
    */
   uint64_t sent_bytes;
+  /*
+   * The bytes that were received, counted in the same way.
+   */
   uint64_t received_bytes;
+  /*
+   * Whether this participant has objected to the round's model.
+   */
   protobuf_c_boolean objected;
   /*
-   * Why this participant declined the round.
+   * Why this participant has declined the round; empty if it has not.
    */
   char *declined;
 };
@@ -198,21 +264,36 @@ struct  Sfmedir__V1__ParticipantRound
     , 0, NULL, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The state of a site's part in one campaign.
+ */
 struct  Sfmedir__V1__MembershipStatus
 {
   ProtobufCMessage base;
+  /*
+   * The name of the campaign.
+   */
   char *name;
   Sfmedir__V1__Participation participation;
+  /*
+   * The person who has accepted the terms.
+   */
   char *accepted_by;
+  /*
+   * When the terms were accepted, in milliseconds since 1970.
+   */
   uint64_t accepted_at_milliseconds;
+  /*
+   * The names of the accepted participants.
+   */
   size_t n_participants;
   char **participants;
   /*
-   * As counted when the terms were accepted.
+   * The site's pictures, as they were counted when the terms were accepted.
    */
   Sfmedir__V1__SitePictures *pictures;
   /*
-   * The last one that the coordinator has sent.
+   * The last summary of the campaign that the coordinator has sent.
    */
   Sfmedir__V1__CampaignSummary *summary;
   /*
@@ -221,14 +302,21 @@ struct  Sfmedir__V1__MembershipStatus
   size_t n_rounds;
   Sfmedir__V1__ParticipantRound **rounds;
   /*
-   * For a head: the round in which this site has uploaded its sums, or 0.
+   * In a campaign for a head: the round in which this site has uploaded its sums, or 0. A site
+   * uploads them only once.
    */
   uint32_t spent_round;
   /*
-   * The next fields describe the present moment, and are not stored.
+   * The participant's present step in the round's sum. It is not stored.
    */
   char *step;
+  /*
+   * What the participant is doing now, for people. It is not stored.
+   */
   char *activity;
+  /*
+   * The participant's last error, or empty. It is not stored.
+   */
   char *problem;
 };
 #define SFMEDIR__V1__MEMBERSHIP_STATUS__INIT \
@@ -237,7 +325,7 @@ struct  Sfmedir__V1__MembershipStatus
 
 
 /*
- * The file "membership" of a campaign in the participant's state folder.
+ * The content of the file "membership" of a campaign in the participant's state folder.
  */
 struct  Sfmedir__V1__StoredMembership
 {
@@ -245,6 +333,9 @@ struct  Sfmedir__V1__StoredMembership
   Sfmedir__V1__MembershipStatus *status;
   ProtobufCBinaryData terms;
   Sfmedir__V1__ConsentRequest *consent;
+  /*
+   * The seed of the site's training; 0 once the site no longer takes part.
+   */
   uint64_t seed;
 };
 #define SFMEDIR__V1__STORED_MEMBERSHIP__INIT \
@@ -252,6 +343,9 @@ struct  Sfmedir__V1__StoredMembership
     , NULL, {0,NULL}, NULL, 0 }
 
 
+/*
+ * The announcement of a model file, whose bytes follow as bulk.
+ */
 struct  Sfmedir__V1__MeasureModelHeader
 {
   ProtobufCMessage base;
@@ -263,7 +357,7 @@ struct  Sfmedir__V1__MeasureModelHeader
 
 
 /*
- * How well a model searches the site's held-out pictures.
+ * How well a model searches the site's held-out pictures, without and with an attack.
  */
 struct  Sfmedir__V1__ModelMeasurement
 {

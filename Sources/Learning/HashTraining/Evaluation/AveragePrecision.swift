@@ -1,18 +1,22 @@
-/// Average precision of a ranking, cut at k, in the two common conventions.
+/// Computes the average precision of the first k results of a ranking: the precisions at the ranks
+/// of the relevant results are summed, and then divided. Papers on hashing divide by the number of
+/// relevant results among the first k. Information retrieval divides by the smaller of k and the
+/// number of all relevant items.
 public enum AveragePrecision {
-  /// The divisor of the sum of precisions.
+  /// The choice of the number by which average precision divides its sum of precisions.
   public enum Convention: String, Sendable, CaseIterable {
-    /// The number of hits among the first k, as in papers on deep hashing (`cal_map` of SAAT). The
-    /// result is 0 if there are none.
+    /// Divides by the number of relevant results among the first k, as papers on deep hashing do
+    /// (`cal_map` of SAAT). The average precision is 0 if there are none.
     case hashing
-    /// The smaller of k and the number of relevant items in the database, as in information
-    /// retrieval.
+    /// Divides by the smaller of k and the number of relevant items in the database, as is usual in
+    /// information retrieval.
     case retrieval
   }
 
-  /// - Parameters:
-  ///   - relevance: whether each item is relevant, in the order of the ranking.
-  ///   - relevant: number of relevant items in the database.
+  /// Returns the average precision of the first `k` items of a ranking.
+  ///
+  /// `relevance` says whether each item is relevant, in the order of the ranking. `relevant` is the
+  /// number of relevant items in the database.
   public static func ranked(
     _ relevance: some Sequence<Bool>, at k: Int, relevant: Int, _ convention: Convention
   ) -> Double {
@@ -29,9 +33,11 @@ public enum AveragePrecision {
     return divisor == 0 ? 0 : sum / Double(divisor)
   }
 
-  /// The expected value over all orders of items with equal distance (McSherry and Najork, ECIR
-  /// 2008), with the divisor of information retrieval.
-  /// - Parameter groups: number of items and of relevant items at each distance, the nearest first.
+  /// Returns the expected average precision at `k` over all orders of items with equal distance
+  /// (McSherry and Najork, ECIR 2008), with the smaller of `k` and `relevant` as the divisor.
+  ///
+  /// `groups` has the numbers of items and of relevant items at each distance, the nearest first.
+  /// `relevant` is the number of relevant items in the database.
   public static func tied(
     _ groups: some Sequence<(items: Int, relevant: Int)>, at k: Int, relevant: Int
   ) -> Double {

@@ -7,24 +7,23 @@ import TrainingSteps
 /// If neighbouring slices of one person are on both sides of a split, this baseline is almost
 /// perfect.
 public struct NearestPixels: Sendable {
-  /// Share of queries whose nearest picture has the same class.
+  /// The share of the queries whose nearest picture has the same class.
   public private(set) var accuracy = 0.0
-  /// The scores at each k. Distances are ties only between identical pictures, so the tie-aware
-  /// score is the plain one.
+  /// The retrieval scores of the ranking by pixels, for each length k of the result list. Only
+  /// identical pictures have equal distances, so `tieAware` is simply a copy of `retrieval`.
   public private(set) var cuts: [RetrievalScores.Cut]
 
   public func cut(_ k: Int) -> RetrievalScores.Cut? { cuts.first { $0.k == k } }
 
-  /// Side to which pictures are reduced, if it divides theirs.
+  /// The side in pixels to which pictures are reduced, if it divides their side.
   private static let side = 32
 
-  /// Ranks by the Euclidean distance between means of blocks.
-  /// - Parameters:
-  ///   - queries: indices of pictures in the set.
-  ///   - database: indices of pictures in the set.
-  ///   - ks: lengths of the result list.
-  ///   - isCancelled: called between blocks of queries. If it returns true, the result is
-  ///     incomplete.
+  /// Measures retrieval when pictures are ranked by the Euclidean distance of their pixels.
+  /// Pictures whose side is a multiple of 32 are first reduced to 32 x 32 pixels.
+  ///
+  /// `queries` and `database` are indices of pictures in the set, and `ks` the lengths of the
+  /// result list. `isCancelled` is called between blocks of queries; if it returns true, the result
+  /// is incomplete.
   public init(
     set: TrainingSet, queries: [Int], database: [Int], ks: [Int],
     isCancelled: () -> Bool = { false }

@@ -12,7 +12,7 @@ public struct LabelledCodes: Sendable {
     self.labels = labels
   }
 
-  /// - Parameter outputs: outputs of a network: [image][l].
+  /// Creates hash codes from the signs of a network's outputs, which have the shape [picture][bit].
   public init(outputs: [Float], bits: Int, labels: [Int]) {
     self.init(
       codes: labels.indices.map { HashCode(outputs: outputs[$0 * bits..<($0 + 1) * bits]) },
@@ -22,14 +22,17 @@ public struct LabelledCodes: Sendable {
 
 /// How well codes retrieve relevant items. An item is relevant if it has the label of the query.
 public struct RetrievalScores: Sendable {
-  /// Scores at one k, as means over all queries.
+  /// The retrieval scores of the first k results, as means over all queries.
   public struct Cut: Sendable {
     public let k: Int
-    /// mAP@k divided by the number of hits. A keyed hash of the item's index breaks ties.
+    /// The mAP@k as papers on hashing compute it: each query's sum of precisions is divided by its
+    /// number of relevant results. A keyed hash of the item's index breaks ties.
     public var hashing = 0.0
-    /// mAP@k with the divisor of information retrieval. Ties are broken in the same way.
+    /// The mAP@k as information retrieval computes it: the divisor is the smaller of k and the
+    /// number of relevant items. A keyed hash of the item's index breaks ties.
     public var retrieval = 0.0
-    /// mAP@k as the expected value over all orders of ties.
+    /// The mean average precision of the first k results (mAP@k), as the expected value over all
+    /// orders of items with equal Hamming distance. Its divisor is that of ``retrieval``.
     public var tieAware = 0.0
     public var precision = 0.0
     public var recall = 0.0
@@ -58,7 +61,7 @@ public struct RetrievalScores: Sendable {
     }
   }
 
-  /// Scores within one Hamming radius, as means over all queries.
+  /// The precision and recall of all items within one Hamming radius, as means over the queries.
   public struct Radius: Sendable {
     public let radius: Int
     public var precision = 0.0
@@ -66,7 +69,7 @@ public struct RetrievalScores: Sendable {
   }
 
   public var cuts: [Cut]
-  /// Precision and recall of all items within each radius.
+  /// The precision and recall of the items within each Hamming radius of the query.
   ///
   /// Queries without any item in the radius do not count towards the precision: 1 would be too good
   /// and 0 too bad. A radius in which no query finds anything is omitted.
@@ -74,7 +77,8 @@ public struct RetrievalScores: Sendable {
 
   public func cut(_ k: Int) -> Cut? { cuts.first { $0.k == k } }
 
-  /// - Parameter ks: lengths of the result list.
+  /// Ranks the database by Hamming distance for each query, and computes the scores for each length
+  /// of the result list in `ks`.
   public init(queries: LabelledCodes, database: LabelledCodes, ks: [Int]) {
     let bits = queries.codes.first?.length ?? 1
     cuts = ks.map { Cut(k: $0) }

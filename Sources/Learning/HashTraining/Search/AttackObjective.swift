@@ -5,7 +5,7 @@ import Similarity
 import TrainingSteps
 
 /// The gradients, with respect to a query's pixels, that bring pictures of other classes nearer and
-/// push those of its own class away. For one thread.
+/// push those of its own class away. Only one thread may use a value.
 struct AttackObjective {
   /// A stored picture of another patient.
   private struct Target {
@@ -21,7 +21,7 @@ struct AttackObjective {
   /// The share of each channel in the grey picture.
   private let lumas: [Float]
 
-  /// Of each side, right and wrong.
+  /// The number of targets of the query's own class, and again of other classes.
   private static let targetCount = 300
   /// The sharpness of the soft minimum over the logarithms of the distances.
   private static let sharpness: Float = 6
@@ -67,8 +67,8 @@ struct AttackObjective {
     return zip(targets, weights).map { $0.isRight ? $1 / sums[1] : -$1 / sums[0] }
   }
 
-  /// - Parameter contentWeight: multiplies the part that passes through the hash network.
-  /// - Returns: also the slope of each target.
+  /// Returns the gradient through the descriptors, and the slope of each target. `contentWeight`
+  /// multiplies the part that passes through the hash network.
   func descriptorGradient(at pixels: [Float], contentWeight: Float) -> (
     gradient: [Float], slopes: [Float]
   ) {
@@ -116,8 +116,9 @@ struct AttackObjective {
     return (lumas.flatMap { luma in byGrey.map { luma * $0 } }, targetSlopes)
   }
 
-  /// - Parameter slopes: those of the descriptors. The guard accepts wrong results best if they are
-  ///   near by descriptors too.
+  /// Returns the gradient through the encoder. It uses the `slopes` of the descriptors, because the
+  /// search's guard against manipulation accepts wrong results best if they are near by descriptors
+  /// too.
   func encoderGradient(
     at pixels: [Float], _ slopes: [Float], head: HeadWeights?, _ transformer: TransformerGradient
   ) -> [Float] {
@@ -170,7 +171,7 @@ struct AttackObjective {
 private struct Fitting {
   private let size: (width: Int, height: Int)
   private let side: Int
-  /// [side][width] and [side][height]
+  /// The resampling matrices, with the shapes [side][width] and [side][height].
   private let (across, down): ([Float], [Float])
 
   init(_ size: (width: Int, height: Int), into side: Int) {

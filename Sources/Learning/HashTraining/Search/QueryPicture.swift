@@ -6,12 +6,12 @@ import Similarity
 /// A picture as the two networks get it, and the copies that a search should recognize.
 struct QueryPicture: Sendable {
   var measured: GrayImage
-  /// One or three channels.
+  /// The picture's one or three colour channels.
   var planes: [GrayImage]
 
   init(planes: [GrayImage]) { (measured, self.planes) = (ShownImage(planes: planes).gray, planes) }
 
-  /// The middle frame. Nil if the file has no picture that searches find.
+  /// Reads the middle frame of a file. Returns nil if the file has no picture that searches find.
   init?(path: String) throws {
     let bytes = try Runtime.disk.read(path, maximumBytes: 1 << 30)
     guard let file = try? PictureFile(bytes), let frame = try? file.frame(file.middleFrame),
@@ -32,7 +32,7 @@ struct QueryPicture: Sendable {
     map { image in image.made(image.width, image.height) { (image.width - 1 - $0, $1) } }
   }
 
-  /// Its middle, with 80 % of its width and of its height.
+  /// The middle of the picture, with 80 % of its width and of its height.
   var cropped: QueryPicture {
     map { image in
       let (left, top) = ((image.width + 5) / 10, (image.height + 5) / 10)
@@ -42,8 +42,8 @@ struct QueryPicture: Sendable {
     }
   }
 
-  /// Rotated by 3 degrees, cropped by 5 %, with 15 % more contrast and brightness, at 90 % of the
-  /// size, and compressed as JPEG of quality 60.
+  /// Returns a copy that is rotated by 3 degrees, cropped by 5 %, has 15 % more contrast and
+  /// brightness and 90 % of the size, and is compressed as JPEG of quality 60.
   func changed() throws -> QueryPicture {
     try map { image in
       var turned = image.fractions
@@ -60,7 +60,7 @@ struct QueryPicture: Sendable {
 }
 
 extension GrayImage {
-  /// With 8 bits.
+  /// Creates an 8-bit image from values between 0 and 1.
   init(fractions: [Float], width: Int) {
     self.init(
       width: width, height: fractions.count / width, bitsPerSample: 8,

@@ -15,10 +15,10 @@ struct SearchAttack: Sendable {
 
   private static let radius: Float = 8 / 255
   private static let (descriptorSteps, jointSteps) = (50, 16)
-  /// Larger pictures are scaled down first.
+  /// The largest side of an attacked picture in pixels. Larger pictures are scaled down first.
   private static let largestSide = 256
 
-  /// Fails without an embedded encoder.
+  /// Prepares the attack. Returns nil unless the encoder runs in this process.
   init?(on database: SearchDatabase) throws {
     guard let encoder = database.networks.encoder?.model else { return nil }
     self.database = database

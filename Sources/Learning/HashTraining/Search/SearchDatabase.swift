@@ -10,7 +10,7 @@ struct SearchDatabase: Sendable {
   struct Described: Sendable {
     let code: HashCode
     let query: DescriptorQuery
-    /// Of the canvas. Exact copies have the same.
+    /// The SHA-256 of the picture's canvas, which exact copies share.
     let digest: [UInt8]
     let embedding: Embedding?
     let cells: PatchCells?
@@ -25,9 +25,9 @@ struct SearchDatabase: Sendable {
   let networks: SearchNetworks
   private(set) var rows: [SearchManifest.Row] = []
   private(set) var stored: [Described] = []
-  /// By set. Nil if it has too few labels.
+  /// The head of each set, or nil for a set with too few labels.
   private(set) var heads: [Head?] = []
-  /// The frame and the series of an entry are the number of its row.
+  /// The search entries. The frame and the series of an entry are the number of its row.
   private(set) var entries: [DescriptorSet.Entry] = []
   private var pictures = DescriptorSet()
 
@@ -77,7 +77,7 @@ struct SearchDatabase: Sendable {
     query.embedding.flatMap { Head.choose(among: heads.compactMap { $0 }, for: $0, preferring: "") }
   }
 
-  /// The ten nearest other patients.
+  /// Returns the nearest pictures of ten patients other than `patient`.
   func search(
     _ query: Described, _ ranking: Ranking, besides patient: UInt64, isGuarded: Bool = true
   ) -> Search.Result {
@@ -159,7 +159,7 @@ struct SearchDatabase: Sendable {
       / Double(max(1, matches.count))
   }
 
-  /// The same for the masters' ranking: by Hamming distance, then by id.
+  /// Returns the precision of the masters' ranking: by Hamming distance, then by id.
   func precisionByCode(for number: Int) -> Double {
     var (seen, same): (Set, Int) = ([rows[number].patient], 0)
     let distances = stored.map { stored[number].code.hammingDistance(to: $0.code) }
@@ -173,7 +173,7 @@ struct SearchDatabase: Sendable {
     return Double(same) / Double(max(1, seen.count - 1))
   }
 
-  /// The same for random pictures of other patients of its set.
+  /// Returns the precision of random pictures of other patients in the same set.
   func chance(of number: Int) -> Double {
     let others = rows.lazy.filter {
       $0.set == rows[number].set && $0.patient != rows[number].patient
@@ -182,15 +182,16 @@ struct SearchDatabase: Sendable {
   }
 }
 
-/// The hash network, and perhaps an encoder.
+/// The networks with which a search is evaluated: the hash network, and optionally an encoder.
 package struct SearchNetworks: Sendable {
+  /// An encoder for the evaluation, which runs in this process or on an inference server.
   package struct Encoder: Sendable {
     package let name: String
     let version: String
     let side: Int
     let spread: Double
     let encode: @Sendable ([UInt8]) throws -> EncodedPicture?
-    /// The embedded network; nil for an inference server.
+    /// The encoder's model if it runs in this process, or nil if an inference server runs it.
     package private(set) var model: EncoderModel?
 
     package init(
@@ -223,7 +224,8 @@ package struct SearchNetworks: Sendable {
 
   var spread: Double { encoder?.spread ?? 1 }
 
-  /// - Parameter cache: a folder that keeps embeddings for later runs, and attacked pictures.
+  /// Combines the networks. `cache` is a folder that keeps embeddings for later runs, and attacked
+  /// pictures.
   package init(model: HashModel, encoder: Encoder?, cache: String?) {
     self.model = model
     self.encoder = encoder

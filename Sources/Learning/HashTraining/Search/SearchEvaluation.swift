@@ -1,11 +1,13 @@
 import Base
 import Similarity
 
-/// How well a search finds similar cases. It is measured with the code of the user's daemon, but
-/// without a cluster. All sets of the manifest form one database.
+/// A measurement of how well the search finds similar cases. It runs the same ranking as the user's
+/// daemon, but without a cluster. The pictures of all data sets in a ``SearchManifest`` form one
+/// database.
 package struct SearchEvaluation: Sendable {
-  /// Each is a mean over queries. Precisions are the share of the query's class among the ten
-  /// nearest other patients.
+  /// The names of the measurements of a search's quality. Most are means over the queries. Those
+  /// that are precisions give the share of a query's ten nearest other patients that have the
+  /// query's class.
   package enum Figure: String, CaseIterable, Sendable {
     case chance, robust, diagnoses, alarms, changed, cropped, mirrored, region
     case byCode = "by_code"
@@ -32,25 +34,29 @@ package struct SearchEvaluation: Sendable {
     case attackAlarms = "attack_alarms"
   }
 
+  /// The measured quality of the search for the queries from one data set of a ``SearchManifest``.
   package struct SetResult: Sendable {
     package let name: String
     package let (pictures, queries): (Int, Int)
     package let head: Head?
-    /// Without those that do not apply.
+    /// The value of each measurement that applies to this set of pictures.
     package let figures: [Figure: Double]
   }
 
-  /// Queries for each set.
+  /// The numbers of queries that the evaluation runs for each set of pictures.
   package struct Effort: Sendable {
     package var queries = 1000
-    /// For copies and for regions. Each runs the encoder.
+    /// The number of queries of each data set that are repeated with changed, cropped and mirrored
+    /// copies of their picture. It also limits the queries for a marked region. Each such query
+    /// runs the encoder.
     package var copies = 120
     package var attacks = 0
 
     package init() {}
   }
 
-  /// Called with a title, and how much of it is done. An error ends the evaluation.
+  /// A callback that gets the title of a step and how much of it is done. If it throws, the
+  /// evaluation ends.
   package typealias Progress = @Sendable (_ title: String, _ done: Int, _ total: Int) throws -> Void
   private typealias Figures = [Figure: Double]
 
@@ -102,8 +108,8 @@ package struct SearchEvaluation: Sendable {
     }
   }
 
-  /// - Returns: also the nearest embedding of another patient, and the same if its set is not
-  ///   stored.
+  /// Measures one query. Also returns the distance to the nearest embedding of another patient, and
+  /// the same distance if the query's set is not stored.
   private func answer(_ number: Int) -> (figures: Figures, nearest: Float?, nearestAbsent: Float?) {
     let (row, query) = (database.rows[number], database.stored[number])
     func precision(_ result: Search.Result) -> Double {
@@ -135,7 +141,7 @@ package struct SearchEvaluation: Sendable {
     return (figures, plain.nearestEmbedding, absent.nearestEmbedding)
   }
 
-  /// The archive is the labelled part.
+  /// Measures the results grouped by diagnosis, with only the labelled pictures as the archive.
   private func differential(for number: Int) -> Figures {
     let row = database.rows[number]
     let labelled = database.scope(besides: row.patient, where: \.isLabelled)
@@ -156,7 +162,8 @@ package struct SearchEvaluation: Sendable {
     database.stored[Int(match.frame)].digest == database.stored[number].digest
   }
 
-  /// Whether the original is among the first ten pictures.
+  /// Measures whether changed, cropped and mirrored copies find their original among the first ten
+  /// pictures.
   private func copies(of number: Int) throws -> Figures {
     guard let picture = try QueryPicture(path: database.rows[number].path) else { return [:] }
     let copies: [Figure: QueryPicture] = [

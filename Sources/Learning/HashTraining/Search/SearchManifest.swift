@@ -1,11 +1,13 @@
 import Base
 import Similarity
 
-/// The pictures on which a search is measured: a folder with `manifest.csv`, or with such folders.
+/// The pictures on which a search is measured: a folder with a table `manifest.csv`, or with
+/// several such folders.
 ///
-/// Only the column `path` is needed. `class` says what a good result shares with its query; without
-/// it, `modality`, `plane` and `region` do. `group` is the patient. With `split`, the `test` rows
-/// are the queries and the `train` rows have labels. `box` marks a finding: x, y, width and height.
+/// The table needs only the column `path`. A result counts as good if it has the query's value in
+/// the column `class` or, without that column, in `modality`, `plane` and `region`. The column
+/// `group` names the patient. If there is a column `split`, its `test` rows are the queries, and
+/// its `train` rows have labels. The column `box` marks a finding: x, y, width and height.
 package struct SearchManifest: Sendable {
   struct Row: Sendable {
     let path: String

@@ -1,18 +1,25 @@
 import Similarity
 
-/// The share of the exact scan's ten nearest other patients that the search in two stages finds.
+/// A measurement of what the search loses by its two stages, of which the first picks a shortlist
+/// by sketches and the second ranks only that list. The recall is the share of a query's ten
+/// nearest other patients, by a scan of all embeddings, that the two stages find too.
 package struct ShortlistRecall {
   package let pictures: Int
   package let queries: Int
-  /// With the lists that a daemon uses for these pictures, and with the guard.
+  /// The share of a query's ten nearest other patients that the two-stage search finds, as a mean
+  /// over the queries. The first stage keeps as many candidates as a daemon would for this number
+  /// of pictures, and the check for adversarial queries is on.
   package private(set) var usual = 0.0
-  /// With lists that are the same share of the pictures as in a hospital. They still have the
-  /// wanted patients. They are too short for the guard, so it is off in both searches.
+  /// The share of a query's ten nearest other patients that the two-stage search finds, if its
+  /// first stage keeps only the fraction of the pictures that it would keep of a hospital's 7.6
+  /// million. The candidates still include the wanted number of patients. They are too few for the
+  /// check for adversarial queries, so that check is off, also in the exact scan.
   package private(set) var scaled = 0.0
-  /// The mean number of embeddings that such a search reads.
+  /// The mean number of embeddings that the second stage of a search reads, with the short lists of
+  /// candidates that ``scaled`` is measured with.
   package private(set) var scaledReads = 0.0
 
-  /// 400,000 series of 19 key slices.
+  /// The number of pictures in a hospital's archive: 400,000 series of 19 key slices.
   private static let hospital = 7_600_000
 
   package init(

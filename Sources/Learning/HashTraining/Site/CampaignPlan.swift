@@ -3,18 +3,18 @@ import DeepHash
 import Glibc
 import TrainingSteps
 
-/// The network and the recipes that the terms of a campaign describe.
+/// What the terms of a campaign mean for training: the network's configuration, and the
+/// hyperparameters of each stage.
 public struct CampaignPlan: Sendable {
   public let terms: Terms
   public let configuration: NetworkConfiguration
   public let parameterCount: Int
-  /// One for each stage, without the participant's seed.
+  /// The training recipe of each stage of the campaign, without the participant's seed.
   public let recipes: [TrainingRecipe]
   public let layerScale: Float
 
-  /// Checks the network and the recipes of the terms.
-  ///
-  /// - Parameter defaults: for the keys that a stage lacks.
+  /// Builds the network's configuration and the recipes from a campaign's terms, and throws if they
+  /// are invalid. `defaults` supplies the settings that a stage lacks.
   public init(_ terms: Terms, defaults: RecipeSettings = RecipeSettings()) throws(TermsError) {
     let settings = try terms.stages.indices.map { number throws(TermsError) in
       try Self.settings(of: terms.stages[number], named: "stages[\(number)]", defaults)
@@ -73,10 +73,12 @@ public struct CampaignPlan: Sendable {
     }
   }
 
-  /// How strictly a participant judges the model at a position.
+  /// Returns how strictly a participant tests the campaign's model for a loss of retrieval quality,
+  /// after `position` rounds of a stage. `pictures` is the number of its training pictures.
   ///
-  /// A stage that starts from a trained model raises the learning rate again, so the figure falls
-  /// at first. That lasts a tenth of the stage, or twice the warm-up, and at least two rounds.
+  /// A stage that starts from a trained model raises the learning rate again, so retrieval gets
+  /// worse at first. The test is then lenient, or off in an adversarial stage, for the longest of
+  /// these: a tenth of the stage, twice the warm-up, and two rounds.
   package func strictness(stage: Int, position: Int, pictures: Int) -> Veto.Strictness {
     let (rounds, steps) = (terms.stages[stage].rounds, steps(stage: stage, pictures: pictures))
     // A closing order has the moving average. It is worse than the best model if the first half of

@@ -15,7 +15,8 @@ public final class JobControl: Sendable {
 
   public init(send: @escaping @Sendable (TrainerReply) -> Void) { self.send = send }
 
-  /// Takes `pause` and `resume`. Returns false for other requests.
+  /// Pauses or resumes the trainer's job if the request is `pause` or `resume`, and then returns
+  /// true. Returns false for any other request.
   @discardableResult public func handle(_ request: TrainerRequest) -> Bool {
     switch request {
     case .pause: state.withLockSignalling { $0 = .asked }
@@ -25,8 +26,8 @@ public final class JobControl: Sendable {
     return true
   }
 
-  /// Returns when the job may continue. A pause has no deadline here: the daemon owns the clock.
-  /// - Parameter save: writes a checkpoint.
+  /// Reports progress, and blocks while the job is paused. A pause has no deadline here, because
+  /// the daemon decides when it ends. `save` writes a checkpoint before the job halts.
   func proceed(_ progress: TrainerProgress, save: () throws -> Void) rethrows {
     let isDue = reportedAtNanoseconds.withLock { last in
       let now = Runtime.clock.monotonicNanoseconds()

@@ -7,7 +7,7 @@ import Imaging
 /// The files in a site's folder of pictures, with their labels and patients.
 struct SiteFolder {
   struct Picture: Equatable {
-    /// Relative to the folder.
+    /// The path relative to the folder of pictures.
     let path: String
     /// The name of the class, if the picture has a label.
     let name: String?
@@ -21,7 +21,7 @@ struct SiteFolder {
 
   /// What a scan takes from the content of a file.
   private struct Facts {
-    /// Changes when the file does.
+    /// The file's inode, size and time of change, which differ once the file has changed.
     var stamp: [Int]
     var identity: PictureIdentity
     /// The UIDs of instance, series and study.
@@ -35,7 +35,7 @@ struct SiteFolder {
   private static let maximumTextBytes = 256
 
   let setup: TrainerSetup
-  /// Sorted by path.
+  /// The readable pictures, sorted by path.
   private(set) var pictures: [Picture] = []
   private(set) var unreadable: [String] = []
   private var facts: [String: Facts] = [:]
@@ -79,7 +79,7 @@ struct SiteFolder {
     return ModelInput.pixels(image, side: side)
   }
 
-  /// An eighth of the memory.
+  /// The size limit of one file: an eighth of the trainer's memory.
   private var maximumFileBytes: Int { setup.memoryMiB << 17 }
 
   private func contents(_ path: String) -> [UInt8]? {
@@ -155,7 +155,8 @@ struct SiteFolder {
     return entries
   }
 
-  /// The label for each value of the list's first column. It is empty if rows contradict.
+  /// Returns the label for each value of the list's first column. A label is empty if rows
+  /// contradict each other.
   private func labelList() throws(SiteError) -> [String: String] {
     guard case .csv(let file) = setup.labels else { return [:] }
     let bytes: [UInt8]
@@ -188,7 +189,9 @@ struct SiteFolder {
 }
 
 extension TrainerSetup {
-  /// Checks the setup, and resolves the links in the paths of its folders.
+  /// Returns the trainer's setup with the symbolic links in its folders' paths resolved. Throws if
+  /// a folder is missing, if the cores or the memory are out of range, if the work folder lies in
+  /// the folder of pictures, or if the table of labels lies outside it.
   public func resolved() throws(SiteError) -> TrainerSetup {
     func real(_ path: String) throws(SiteError) -> String {
       guard let resolved = realpath(path, nil) else {

@@ -5,7 +5,7 @@ import TrainingSteps
 
 /// A site's pictures of some classes, decoded and split by ``HoldOut``.
 struct SitePictures {
-  /// One for each picture of the set.
+  /// The file of each picture in the set.
   let files: [SiteFolder.Picture]
   let set: TrainingSet
   /// Indices in the set, in the order of the paths. Each index is in one of these three lists.
@@ -16,7 +16,7 @@ struct SitePictures {
   /// Identifies the training pictures and their labels.
   let digest: String
 
-  /// - Parameter files: pictures whose names are among the classes.
+  /// Decodes and splits these files, whose labels must all be among the classes.
   init(
     _ files: [SiteFolder.Picture], of folder: SiteFolder, classes: [String], side: Int,
     control: JobControl

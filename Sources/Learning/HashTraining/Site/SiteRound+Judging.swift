@@ -5,7 +5,8 @@ import DeepHash
 extension SiteRound {
   static let vetoFile = "veto"
 
-  /// Figures are comparable only within a stage, and among the same classes.
+  /// The saved veto, with its stage and classes. Figures are comparable only within a stage, and
+  /// among the same classes.
   private struct StoredVeto: Codable {
     var stage: Int
     var classes: Set<Int>
@@ -56,7 +57,7 @@ extension SiteRound {
     return judgement
   }
 
-  /// The figures of a stage's last model go into its record, so they are measured in full.
+  /// Measures a stage's last model in full, because its figures go into the stage's record.
   private func addFinalFigures(to judgement: inout Judgement) throws {
     let model = ModelFile(configuration: plan.configuration, parameters: common, metadata: [:])
     do {
@@ -70,7 +71,7 @@ extension SiteRound {
     }
   }
 
-  /// Returns nil if an output is not finite.
+  /// Returns the hash codes of these pictures, or nil if an output is not finite.
   private func codes(of images: [Int]) -> LabelledCodes? {
     let outputs = try? network.checkedOutputs(
       of: pictures.set, images: images, isCancelled: control.measuring(images.count))

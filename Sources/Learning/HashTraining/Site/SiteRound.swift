@@ -12,7 +12,7 @@ struct SiteRound {
   let plan: CampaignPlan
   let pictures: SitePictures
   let common: [Float]
-  /// Has the common parameters at first.
+  /// The network to train, which has the common parameters at first.
   let network: TrainableNetwork
   let state: SiteState
   let control: JobControl
@@ -21,7 +21,7 @@ struct SiteRound {
   private struct Finished: Codable {
     var stage: Int
     var position: Int
-    /// Changes the participant's random numbers: the last order that repeated a position, or 0.
+    /// A number mixed into the participant's seed: the last order that repeated a position, or 0.
     var salt: Int
     var optimizerSteps: Int
   }
@@ -76,7 +76,8 @@ struct SiteRound {
     return (result, update)
   }
 
-  /// - Parameter previous: the file of the last order that this participant finished.
+  /// Creates the trainer of this round. `previous` is the file of the last order that this
+  /// participant finished.
   private func makeTrainer(after previous: String?) throws -> (HashTrainer, salt: Int) {
     let last = previous.flatMap { state.read($0, as: Finished.self) }
     // If a participant gave the same update to two sums, their difference could reveal another one.
@@ -143,8 +144,8 @@ extension SitePictures {
 }
 
 extension HashTrainer {
-  /// With fixed class codes, this is all of ``state`` that changes. It does not depend on the
-  /// number of pictures.
+  /// The optimizer's moments. With fixed class codes, they are all of ``state`` that changes. Their
+  /// size does not depend on the number of pictures.
   fileprivate var moments: [String: [Float]] {
     state.vectors.filter { $0.key == "first" || $0.key == "second" }
   }

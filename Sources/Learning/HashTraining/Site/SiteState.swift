@@ -31,8 +31,8 @@ struct SiteState {
     try Runtime.disk.write(writer.encoded(), to: "\(path)/\(name)")
   }
 
-  /// Returns nil if the file is missing or damaged, or belongs to other terms. Training can
-  /// continue without any of the files.
+  /// Reads a file, or returns nil if it is missing or damaged, or belongs to other terms. Training
+  /// can continue without any of the files.
   func read<Header: Decodable>(
     _ name: String, as _: Header.Type
   ) -> (header: Header, vectors: [String: [Float]])? {

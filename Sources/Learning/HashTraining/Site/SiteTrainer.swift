@@ -17,12 +17,13 @@ public final class SiteTrainer {
   private var planned: CampaignPlan?
   private var lastNetwork: TrainableNetwork?
 
-  /// - Parameter defaults: for the keys that a stage of the terms lacks.
+  /// Creates a trainer. `defaults` supplies the training settings that a stage of the terms lacks.
   public init(setup: TrainerSetup, control: JobControl, defaults: RecipeSettings = .init()) {
     (self.setup, self.control, self.defaults) = (setup, control, defaults)
   }
 
-  /// Returns nil if the request has no answer.
+  /// Performs a request, and returns the reply with its raw bytes. An error becomes the reply
+  /// `failed`. Returns nil for `exclude`, which has no reply.
   public func answer(
     _ request: TrainerRequest, bulk: [UInt8] = []
   ) -> (reply: TrainerReply, bulk: [UInt8])? {
@@ -56,7 +57,7 @@ public final class SiteTrainer {
     return plan
   }
 
-  /// - Parameter classes: nil for the site's most frequent labels.
+  /// Returns the decoded pictures of these classes, or of the site's most frequent labels for nil.
   private func pictures(classes: [String]?, side: Int, parameters: Int) throws -> SitePictures {
     let folder = try scanned ?? scan()
     let allowed = folder.pictures.filter { !excluded.contains($0.identity.file) }

@@ -1,17 +1,20 @@
-/// Decides whether a participant objects to a common model, from the earlier models of the stage.
+/// A participant's test of the model after each round of a campaign. The participant objects if
+/// retrieval on its own pictures is clearly worse than with the earlier models of the stage.
 ///
-/// A loss counts if it exceeds the terms' limit by three standard errors. The error has two
-/// parts: the sampling of patients, and the fluctuation of healthy training from round to round.
-/// All participants see the same fluctuation, so requiring several objections does not remove it.
+/// A loss of mean average precision counts if it exceeds the campaign's `veto_loss` by three
+/// standard errors. The error has two parts: the sampling of patients, and the fluctuation of
+/// healthy training from round to round. All participants see the same fluctuation, so requiring
+/// several objections does not remove it.
 package struct Veto: Codable, Sendable {
+  /// How large a loss of retrieval quality must be for a participant to object to a model.
   package enum Strictness: Sendable {
     case strict
-    /// Objects only if one round loses half of the lead over chance.
+    /// The participant objects only if one round loses half of the model's lead over chance.
     case lenient
     case off
   }
 
-  /// A held-out picture and its average precision with the model.
+  /// A held-out picture that served as a query, and its average precision with the judged model.
   package struct Query {
     let id: String
     let patient: [UInt8]
@@ -36,21 +39,27 @@ package struct Veto: Codable, Sendable {
   private static let standardErrors = 3.0
   private static let minimumPatients = 5
   private static let minimumPicturesOfClass = 20
-  /// Classes trade accuracy in early rounds, so a class is tested once its fluctuation is known.
+  /// The number of earlier models that the test of a single class needs. Classes trade accuracy in
+  /// early rounds, so a class is tested once its fluctuation is known.
   private static let minimumModelsForClass = 6
   private static let recentModels = 12
-  /// Three rollbacks stop a campaign, so no order goes back further.
+  /// The number of positions to remember. Three rollbacks halt a campaign, so no order goes back
+  /// further.
   private static let keptPositions = 5
 
-  /// Invariant: the positions ascend.
+  /// What is known at each of the last positions. Invariant: the positions ascend.
   private var memories: [Memory] = []
 
   package init() {}
 
-  /// Judges a model. Models at this position and later ones were rolled back, and are forgotten.
-  /// - Parameters:
-  ///   - queries: at least one.
-  ///   - chance: the figure of a model that gives all pictures the same code.
+  /// Decides whether a participant objects to the campaign's model after `position` rounds of a
+  /// stage, because it retrieves worse than earlier ones. Also returns the measurements behind that
+  /// verdict. Forgets what it has recorded for this position and later ones, because the
+  /// coordinator has taken those rounds back.
+  ///
+  /// `queries` must not be empty. `vetoLoss` is the campaign's limit for the loss of mean average
+  /// precision. `chance` is the mean average precision of a model that gives all pictures the same
+  /// code.
   package mutating func judge(
     _ queries: [Query], position: Int, vetoLoss: Double, chance: Double, _ strictness: Strictness
   ) -> (objects: Bool, figures: [String: Double]) {

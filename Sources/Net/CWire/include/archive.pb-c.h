@@ -31,7 +31,8 @@ typedef struct Sfmedir__V1__ObjectRecord Sfmedir__V1__ObjectRecord;
 /* --- enums --- */
 
 /*
- * The four levels, from the widest to the narrowest. The first digit of an id names its level.
+ * The four levels of the archive, from the widest to the narrowest. A subject is a patient, a
+ * study, a series or a file. The first digit of an id names its level (docs/formats/ids.md).
  */
 typedef enum _Sfmedir__V1__SubjectLevel {
   SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED = 0,
@@ -41,41 +42,63 @@ typedef enum _Sfmedir__V1__SubjectLevel {
   SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_FILE = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__SUBJECT_LEVEL)
 } Sfmedir__V1__SubjectLevel;
+/*
+ * The kinds of rows. The kind determines what the id of a row names (docs/formats/rows.md).
+ */
 typedef enum _Sfmedir__V1__RowKind {
   SFMEDIR__V1__ROW_KIND__ROW_KIND_UNSPECIFIED = 0,
   /*
-   * Its id is the token of a Patient ID. It may exist before the patient's first study.
+   * Whether a patient is withheld. The row's id is the token of a Patient ID. The row may exist
+   * before the patient's first study.
    */
   SFMEDIR__V1__ROW_KIND__ROW_KIND_CONSENT = 1,
+  /*
+   * The patient of a study.
+   */
   SFMEDIR__V1__ROW_KIND__ROW_KIND_STUDY = 2,
+  /*
+   * The study and the collection of a series.
+   */
   SFMEDIR__V1__ROW_KIND__ROW_KIND_SERIES = 3,
   /*
    * The key of an object, and which of its files are removed.
    */
   SFMEDIR__V1__ROW_KIND__ROW_KIND_OBJECT = 4,
   /*
-   * Its id is that of a patient, a study, a series or a file.
+   * The labels of the patient, study, series or file whose id the row has.
    */
   SFMEDIR__V1__ROW_KIND__ROW_KIND_LABELS = 5,
   /*
-   * Users' daemons write these two kinds, and no others.
+   * A saved list of cases. Users' daemons write lists and settings, and no other rows.
    */
   SFMEDIR__V1__ROW_KIND__ROW_KIND_LIST = 6,
+  /*
+   * A value that the web servers of a site share.
+   */
   SFMEDIR__V1__ROW_KIND__ROW_KIND_SETTING = 7
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROW_KIND)
 } Sfmedir__V1__RowKind;
+/*
+ * The kind of change that has written a version of a row.
+ */
 typedef enum _Sfmedir__V1__RowAction {
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED = 0,
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_STORE = 1,
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_LABEL = 2,
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_REMOVE = 3,
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_RESTORE = 4,
+  /*
+   * A series was moved to another collection.
+   */
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_MOVE = 5,
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_WITHHOLD = 6,
+  /*
+   * The withholding of a patient was ended.
+   */
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_RELEASE = 7,
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNDO = 8,
   /*
-   * The same values under newer keys.
+   * The same values were sealed again under newer keys.
    */
   SFMEDIR__V1__ROW_ACTION__ROW_ACTION_REWRAP = 9,
   /*
@@ -87,6 +110,9 @@ typedef enum _Sfmedir__V1__RowAction {
 
 /* --- messages --- */
 
+/*
+ * The numbers of patients, studies, series and files in some part of the archive.
+ */
 struct  Sfmedir__V1__SubjectCounts
 {
   ProtobufCMessage base;
@@ -101,7 +127,8 @@ struct  Sfmedir__V1__SubjectCounts
 
 
 /*
- * A rectangle in a frame as it is displayed, from its upper left corner, in pixels.
+ * A rectangle in a frame as it is displayed. All values are pixels; x and y count from the frame's
+ * upper left corner.
  */
 struct  Sfmedir__V1__PictureRegion
 {
@@ -117,7 +144,7 @@ struct  Sfmedir__V1__PictureRegion
 
 
 /*
- * A fact such as diagnosis=glioma (docs/formats/labels.md). A key may occur with several values.
+ * A pair such as diagnosis=glioma (docs/formats/labels.md). A key may occur with several values.
  */
 struct  Sfmedir__V1__Label
 {
@@ -125,14 +152,17 @@ struct  Sfmedir__V1__Label
   char *key;
   char *value;
   /*
-   * The level that has the label. Only answers state it. Unspecified there: the label is not
-   * stored, but follows from the file or its study.
+   * The level at which the label is stored. Only answers state it. If an answer leaves it
+   * unspecified, the label is not stored, but follows from the file or its study.
    */
   Sfmedir__V1__SubjectLevel level;
   /*
-   * Only for a label of a file. Counted from 1; 0: the whole file.
+   * The frame that a label of a file describes, counted from 1. 0: the whole file.
    */
   uint32_t frame_number;
+  /*
+   * The part of that frame that the label describes. Absent: the whole frame.
+   */
   Sfmedir__V1__PictureRegion *box;
 };
 #define SFMEDIR__V1__LABEL__INIT \
@@ -141,36 +171,40 @@ struct  Sfmedir__V1__Label
 
 
 /*
- * The part of a row that masters can read. Both seals of the row authenticate it.
+ * The part of a row that masters can read. Both seals of the row authenticate it. Each field
+ * applies only to the kinds of rows that its comment names.
  */
 struct  Sfmedir__V1__RowFacts
 {
   ProtobufCMessage base;
   /*
-   * The series of an object or of a file's labels, which never changes; the study of a series; the
-   * patient of a study.
+   * The id of the subject above the row: the series of an object or of a file's labels, which never
+   * changes; the study of a series; the patient of a study. Empty in other rows.
    */
   ProtobufCBinaryData parent;
   /*
-   * Study: the consent rows of all patients that it has had; at most 16.
+   * In a study's row: the ids of the consent rows of all patients to whom the study has ever
+   * belonged; at most 16.
    */
   size_t n_consents;
   ProtobufCBinaryData *consents;
   /*
-   * Consent: the patient's files are not given to other sites, and not used for training.
+   * In a consent row: whether the patient's files are kept from other sites and from training.
    */
   protobuf_c_boolean withheld;
   /*
-   * Series: its collection. Object: the collection whose key seals `shared`. Empty: the default.
+   * In a series' row: its collection. In an object's row: the collection whose key seals the row's
+   * `shared` part. Empty: the default collection.
    */
   char *collection;
   /*
-   * Object: the numbers of its removed files, ascending.
+   * In an object's row: the numbers of its removed files, ascending.
    */
   size_t n_removed;
   uint32_t *removed;
   /*
-   * List, setting: masters drop the row together with its last former version.
+   * In the row of a list or a setting: whether it is deleted. Masters then drop the row together
+   * with its last former version.
    */
   protobuf_c_boolean deleted;
 };
@@ -180,31 +214,33 @@ struct  Sfmedir__V1__RowFacts
 
 
 /*
- * A version of a row (docs/formats/rows.md). Site, kind and id name the row.
+ * One version of a row (docs/formats/rows.md). Site, kind and id name the row.
  */
 struct  Sfmedir__V1__SealedRow
 {
   ProtobufCMessage base;
   Sfmedir__V1__RowKind kind;
   /*
-   * 16 bytes.
+   * The id of the row, 16 bytes. RowKind says what it names.
    */
   ProtobufCBinaryData id;
   /*
-   * Counts from 1.
+   * The number of this version, counted from 1.
    */
   uint32_t version;
   /*
-   * The command that wrote this version; 16 bytes.
+   * The id of the command that wrote this version, 16 bytes.
    */
   ProtobufCBinaryData command;
   Sfmedir__V1__RowFacts *facts;
   /*
-   * A RowContent under the site's key. Other sites do not get it.
+   * A RowContent, sealed under the image key of the site's default collection. Other sites do not
+   * get it.
    */
   ProtobufCBinaryData sealed;
   /*
-   * A SharedContent for sites with a grant, or empty. The own site gets it only in a sample.
+   * A sealed SharedContent for sites with a grant, or empty. The row's own site gets it only from
+   * SampleObjects.
    */
   ProtobufCBinaryData shared;
 };
@@ -214,29 +250,37 @@ struct  Sfmedir__V1__SealedRow
 
 
 /*
- * The sealed part of a row.
+ * The plain text of the part of a row that only its own site can open.
  */
 struct  Sfmedir__V1__RowContent
 {
   ProtobufCMessage base;
   /*
-   * The person or gateway whose command wrote this version, and the time of the sealing daemon.
+   * The person or gateway whose command wrote this version.
    */
   char *person;
+  /*
+   * When the version was written, in milliseconds since 1970 by the clock of the daemon that sealed
+   * it.
+   */
   uint64_t written_at_milliseconds;
   Sfmedir__V1__RowAction action;
+  /*
+   * In a row of labels: the labels of its subject.
+   */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
   /*
-   * Consent, study: the Patient ID, or empty.
+   * In a consent row or a study's row: the Patient ID, or empty if there is none.
    */
   char *patient;
   /*
-   * List: a CaseList. Setting: any bytes.
+   * In a list's row: an encoded CaseList, or empty. In a setting's row: any bytes.
    */
   ProtobufCBinaryData value;
   /*
-   * Labels: the diagnosis contains the patient's name or id, so other sites do not get it.
+   * In a row of labels: whether the diagnosis contains the patient's name or id, so that other
+   * sites do not get it.
    */
   protobuf_c_boolean names_patient;
 };
@@ -246,11 +290,15 @@ struct  Sfmedir__V1__RowContent
 
 
 /*
- * What other sites learn from a row, besides the keys in its seal.
+ * The plain text of the part of a row that sites with a grant can open, besides the keys in its
+ * seal.
  */
 struct  Sfmedir__V1__SharedContent
 {
   ProtobufCMessage base;
+  /*
+   * The coded diagnosis, if the row has one that may leave its site.
+   */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
 };
@@ -259,13 +307,16 @@ struct  Sfmedir__V1__SharedContent
     , 0,NULL }
 
 
+/*
+ * The name of a row, and the version that the sender expects it to have.
+ */
 struct  Sfmedir__V1__RowVersion
 {
   ProtobufCMessage base;
   Sfmedir__V1__RowKind kind;
   ProtobufCBinaryData id;
   /*
-   * 0: the row does not exist.
+   * The expected version. 0: the row must not exist.
    */
   uint32_t version;
 };
@@ -275,21 +326,24 @@ struct  Sfmedir__V1__RowVersion
 
 
 /*
- * What changes have done to data that were stored before.
+ * How much data, of that which was stored before, some changes have affected. Masters add these
+ * counts up for each caller, so that owners can detect and limit mass changes.
  */
 struct  Sfmedir__V1__ChangeEffects
 {
   ProtobufCMessage base;
   /*
-   * Series that have lost files or labels, or have got another patient, consent or collection.
+   * The number of series that have lost files or labels, or have got another patient, consent or
+   * collection.
    */
   uint64_t series;
   /*
-   * The files that these changes reach. A late file and a new label count as one.
+   * The number of files that the changes affect. A file that is added to a stored series counts as
+   * one, and so does a new label.
    */
   uint64_t files;
   /*
-   * Files that were removed or replaced.
+   * The number of files that were removed or replaced.
    */
   uint64_t removed_files;
 };
@@ -299,23 +353,24 @@ struct  Sfmedir__V1__ChangeEffects
 
 
 /*
- * Changes rows of one site, wholly or not at all. It is one log entry.
+ * A change of rows of one site, which applies wholly or not at all. It is one entry of the log.
  */
 struct  Sfmedir__V1__RowCommit
 {
   ProtobufCMessage base;
   /*
-   * 16 random bytes. A repeated commit takes effect once, and gets the same reply.
+   * The id of the commit, 16 random bytes. A repeated commit takes effect once, and gets the same
+   * reply.
    */
   ProtobufCBinaryData commit_id;
   /*
-   * Each must be the next version of its row. Masters skip version 1 of a study or a series if the
-   * row exists with equal facts, so that concurrent uploads do not conflict.
+   * The new versions. Each must be the next version of its row. Masters skip version 1 of a study
+   * or a series if the row exists with equal facts, so that concurrent uploads do not conflict.
    */
   size_t n_rows;
   Sfmedir__V1__SealedRow **rows;
   /*
-   * Further rows that must have these versions.
+   * Further rows on which the commit depends. It fails unless they have these versions.
    */
   size_t n_conditions;
   Sfmedir__V1__RowVersion **conditions;
@@ -325,14 +380,22 @@ struct  Sfmedir__V1__RowCommit
   size_t n_keys;
   Sfmedir__V1__KnownKey **keys;
   /*
-   * A token of the person or gateway, for which masters add up the effects of 24 hours.
+   * A token of the person or gateway, under which masters add up the effects of 24 hours. Empty if
+   * the commit has no effects.
    */
   ProtobufCBinaryData caller;
+  /*
+   * What this commit does to stored data. Absent if it affects none.
+   */
   Sfmedir__V1__ChangeEffects *effects;
   /*
-   * Refuse the commit if it removes files, and the caller's sum would exceed `removal_budget`.
+   * Whether `removal_budget` applies to this commit.
    */
   protobuf_c_boolean has_removal_budget;
+  /*
+   * The most files that the caller may remove in 24 hours. Masters refuse the commit if it removes
+   * files, and the caller's sum would exceed this number.
+   */
   uint64_t removal_budget;
 };
 #define SFMEDIR__V1__ROW_COMMIT__INIT \
@@ -340,16 +403,23 @@ struct  Sfmedir__V1__RowCommit
     , {0,NULL}, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, NULL, 0, 0 }
 
 
+/*
+ * The masters' answer to a RowCommit.
+ */
 struct  Sfmedir__V1__CommitReply
 {
   ProtobufCMessage base;
   /*
-   * The caller's sums with this commit, and the start of their 24 hours. Absent without effects.
+   * The caller's effects in the present period of 24 hours, including this commit. Absent if the
+   * commit has no effects.
    */
   Sfmedir__V1__ChangeEffects *sums;
+  /*
+   * The start of that period, in milliseconds since 1970; 0 if the commit has no effects.
+   */
   uint64_t sums_since_milliseconds;
   /*
-   * For how long masters keep the former versions.
+   * The number of days for which masters keep the former versions of the rows.
    */
   uint32_t undo_days;
 };
@@ -359,19 +429,24 @@ struct  Sfmedir__V1__CommitReply
 
 
 /*
- * The sealed description of a file. It lies in the shadows.
+ * The sealed description of a file. It is a part of the object, so it is stored in the shadows
+ * (docs/formats/object.md).
  */
 struct  Sfmedir__V1__FileDescription
 {
   ProtobufCMessage base;
   /*
-   * A FileMetadata for all who may open the object.
+   * A sealed FileMetadata, for all who may open the object.
    */
   ProtobufCBinaryData sealed_metadata;
   /*
-   * A FileIdentity, and what pseudonymisation has removed. Other sites get neither.
+   * A sealed FileIdentity, which describes the original file. Other sites do not get it.
    */
   ProtobufCBinaryData sealed_identity;
+  /*
+   * The sealed remainder: what pseudonymisation has removed from the file. Empty if there is none.
+   * Other sites do not get it.
+   */
   ProtobufCBinaryData sealed_remainder;
 };
 #define SFMEDIR__V1__FILE_DESCRIPTION__INIT \
@@ -380,41 +455,42 @@ struct  Sfmedir__V1__FileDescription
 
 
 /*
- * A file of an object (docs/formats/object.md).
+ * One file in the record of an object (docs/formats/object.md).
  */
 struct  Sfmedir__V1__ObjectFile
 {
   ProtobufCMessage base;
   /*
-   * Counts from 0, in anatomical order.
+   * The number of the file in its object, counted from 0 in anatomical order.
    */
   uint32_t number;
   /*
-   * Empty if the file is gone for good.
+   * The file's id. Empty if the file is gone for good, because it was erased or has expired.
    */
   ProtobufCBinaryData file_id;
   /*
-   * By the masters' clock, in milliseconds since 1970; 0: it is neither removed nor gone.
+   * When the file was removed, in milliseconds since 1970 by the masters' clock. 0: it is neither
+   * removed nor gone.
    */
   uint64_t removed_at_milliseconds;
   /*
-   * Officers have erased it, so its object must be written anew at once.
+   * Whether officers have erased the file, so that its object must be written anew at once.
    */
   protobuf_c_boolean erased;
   /*
-   * Only for owners. Empty if the file has no SOP Instance UID.
+   * The token of the file's SOP Instance UID; empty if it has none. Only owners get it.
    */
   ProtobufCBinaryData instance_token;
   /*
-   * 16 bytes, from which its keys are derived. An answer has them with `sealed`.
+   * The 16 bytes from which the file's keys are derived. An answer has them only with `sealed`.
    */
   ProtobufCBinaryData salt;
   /*
-   * The length of its encrypted content. An answer has it with `sealed`.
+   * The length of the file's encrypted content. An answer has it only with `sealed`.
    */
   uint64_t sealed_bytes;
   /*
-   * Absent if it was not requested, or if the shadows cannot be read.
+   * The file's description. Absent if it was not requested, or if the shadows cannot be read.
    */
   Sfmedir__V1__FileDescription *sealed;
 };
@@ -424,64 +500,81 @@ struct  Sfmedir__V1__ObjectFile
 
 
 /*
- * An object: 1 to 512 files of one series. Only its pictures are ever replaced.
+ * What masters store of an object, which has 1 to 512 files of one series (docs/formats/object.md).
+ * The object never changes; only its pictures are ever replaced.
  */
 struct  Sfmedir__V1__ObjectRecord
 {
   ProtobufCMessage base;
   ProtobufCBinaryData object_id;
   /*
-   * The master takes it from the certificate.
+   * The site that owns the object. The master takes it from the uploader's certificate.
    */
   char *site;
+  /*
+   * The frames by which searches find the object; at most 64.
+   */
   size_t n_pictures;
   Sfmedir__V1__SearchablePicture **pictures;
   /*
-   * An ObjectSummary for the own site, and one for other sites. Other sites get only the second.
+   * A sealed ObjectSummary for the object's own site. Other sites do not get it.
    */
   ProtobufCBinaryData sealed_summary;
+  /*
+   * A sealed ObjectSummary for other sites.
+   */
   ProtobufCBinaryData shared_summary;
   /*
-   * The length of all parts, and their last 16 bytes, which are a MAC (docs/formats/stripes.md).
+   * The length of the encrypted object, which is that of all its parts.
    */
   uint64_t sealed_bytes;
+  /*
+   * The last 16 bytes of the encrypted object, which are a MAC (docs/formats/stripes.md).
+   */
   ProtobufCBinaryData last_mac;
   /*
-   * Milliseconds since 1970. The master sets it when it commits the object.
+   * When the object was stored, in milliseconds since 1970. The master sets it at the commit.
    */
   uint64_t stored_at_milliseconds;
+  /*
+   * The number of all files in the object, including those that are removed or gone.
+   */
   uint32_t file_count;
   /*
-   * The lengths of all descriptions, and then those of all contents. Answers omit them.
+   * The lengths of the object's parts: first all descriptions, then all contents. Answers omit
+   * them.
    */
   size_t n_part_bytes;
   uint64_t *part_bytes;
   /*
-   * An upload names all files. FetchFiles and ListFiles name the requested ones. Other answers name
-   * the middle one, and those that have a picture or labels, or are removed or gone.
+   * Files of the object. An upload names all. FetchFiles and ListFiles name the requested ones.
+   * Other answers name the middle file, and those that have a picture or labels, or are removed or
+   * gone.
    */
   size_t n_files;
   Sfmedir__V1__ObjectFile **files;
   /*
-   * The tokens of its Series Instance UID and its accession number. Answers omit them.
+   * The tokens of the Series Instance UID and of the accession number (docs/formats/ids.md).
+   * Answers omit them.
    */
   size_t n_tokens;
   ProtobufCBinaryData *tokens;
   /*
-   * For a rejection note: the instances of its study that masters refuse while it is not removed.
-   * Answers omit them.
+   * If the object is a DICOM rejection note: the tokens of the instances of its study that masters
+   * refuse while the note is not removed. Answers omit them.
    */
   size_t n_rejected;
   ProtobufCBinaryData *rejected;
   /*
-   * Only in answers: the present rows of the object, its series, its study and the study's consents,
-   * and the labels of patient, study, series and `files`. Other sites get those with a shared part.
+   * The rows that apply to the object; only answers have them. They are the present rows of the
+   * object, its series, its study and the study's consents, and the labels of the patient, the
+   * study, the series and `files`. Other sites get only the rows with a shared part.
    */
   size_t n_rows;
   Sfmedir__V1__SealedRow **rows;
   /*
-   * Only in an object that was written anew: for each file, how many milliseconds after
-   * `stored_at_milliseconds` it was stored. The master sets it.
+   * For each file, how many milliseconds after `stored_at_milliseconds` it was first stored. The
+   * master sets this list, and only in an object that was written anew.
    */
   size_t n_file_delays;
   uint32_t *file_delays;

@@ -22,20 +22,27 @@ typedef struct Sfmedir__V1__AuditSegmentHeader Sfmedir__V1__AuditSegmentHeader;
 
 /* --- messages --- */
 
+/*
+ * The record of one call or event in a daemon's audit journal.
+ */
 struct  Sfmedir__V1__AuditEntry
 {
   ProtobufCMessage base;
   /*
-   * Begins at 1 in each journal.
+   * The number of the entry, counted from 1 in each audit journal.
    */
   uint64_t sequence;
+  /*
+   * The time of the entry, in milliseconds since 1970.
+   */
   uint64_t time_milliseconds;
   /*
    * The URI of the daemon that wrote the entry.
    */
   char *node;
   /*
-   * A URI, or "anonymous" and a network. Empty if the entry describes no call.
+   * The URI in the caller's certificate, or "anonymous" and the caller's network. Empty if the
+   * entry describes no call.
    */
   char *caller;
   /*
@@ -46,22 +53,37 @@ struct  Sfmedir__V1__AuditEntry
    * The site of the person or the caller.
    */
   char *site;
+  /*
+   * The purpose that the caller has stated, or empty.
+   */
   char *purpose;
   /*
    * The full name of a method, or the name of an event.
    */
   char *action;
+  /*
+   * The ids of the files that the call has concerned.
+   */
   size_t n_files;
   ProtobufCBinaryData *files;
+  /*
+   * Further facts about the call or event, for people.
+   */
   char *detail;
   /*
-   * A gRPC status name, or "BEGUN".
+   * The name of the call's gRPC status, or "BEGUN" in an entry that is written before a change.
    */
   char *outcome;
+  /*
+   * The call's trace id of W3C Trace Context; empty if it has none.
+   */
   ProtobufCBinaryData trace_id;
+  /*
+   * Whether the entry is an alarm.
+   */
   protobuf_c_boolean alarm;
   /*
-   * The daemon refused the call.
+   * Whether the daemon has refused the call.
    */
   protobuf_c_boolean refused;
 };
@@ -71,20 +93,24 @@ struct  Sfmedir__V1__AuditEntry
 
 
 /*
- * An entry must match all fields that are given.
+ * A selection of audit entries. An entry must match all fields that are given.
  */
 struct  Sfmedir__V1__AuditFilter
 {
   ProtobufCMessage base;
   /*
-   * The entry names one of these files; at most 20000. A sole id may be only its first bytes.
+   * Ids of files, of which the entry must name one; at most 20000. A sole id may be shortened to
+   * its first bytes.
    */
   size_t n_file_ids;
   ProtobufCBinaryData *file_ids;
   /*
-   * NAME, SITE/NAME or a URI.
+   * The person of the entry, as NAME, SITE/NAME or a URI.
    */
   char *person;
+  /*
+   * The earliest time of an entry, in milliseconds since 1970.
+   */
   uint64_t since_milliseconds;
   protobuf_c_boolean only_alarms;
 };
@@ -93,13 +119,16 @@ struct  Sfmedir__V1__AuditFilter
     , 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
 
 
+/*
+ * A batch of the audit entries that match a filter.
+ */
 struct  Sfmedir__V1__AuditMatches
 {
   ProtobufCMessage base;
   size_t n_entries;
   Sfmedir__V1__AuditEntry **entries;
   /*
-   * A segment has damaged entries, which could not be searched.
+   * Whether a segment has damaged entries, which could not be searched.
    */
   protobuf_c_boolean damaged;
 };
@@ -109,7 +138,7 @@ struct  Sfmedir__V1__AuditMatches
 
 
 /*
- * The bytes of the segment follow.
+ * The announcement of one file of an audit journal, whose bytes follow as bulk.
  */
 struct  Sfmedir__V1__AuditSegmentHeader
 {

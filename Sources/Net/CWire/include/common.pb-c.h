@@ -39,7 +39,8 @@ typedef enum _Sfmedir__V1__PictureRemark {
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NEARLY_CONSTANT = 2,
   /*
-   * Encoder and hash network disagree, as they do after an attack. The ranking is the robust one.
+   * The encoder and the hash network disagree about the query, as they do after an attack. So the
+   * ranking is the robust one, by descriptors.
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MAY_BE_MANIPULATED = 3,
   /*
@@ -55,7 +56,7 @@ typedef enum _Sfmedir__V1__PictureRemark {
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_ENCODER_FAILED = 6,
   /*
-   * An example is erased, withheld or no picture. The others were used.
+   * One of the query's examples is erased, withheld or no picture. The other examples were used.
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_EXAMPLE_IGNORED = 7
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PICTURE_REMARK)
@@ -82,6 +83,9 @@ typedef enum _Sfmedir__V1__SlaveCondition {
 
 /* --- messages --- */
 
+/*
+ * A request, reply or choice that carries no data.
+ */
 struct  Sfmedir__V1__Empty
 {
   ProtobufCMessage base;
@@ -92,7 +96,7 @@ struct  Sfmedir__V1__Empty
 
 
 /*
- * At least one byte.
+ * A range of at least one byte, unless the method says otherwise. Offsets count from 0.
  */
 struct  Sfmedir__V1__ByteRange
 {
@@ -106,27 +110,27 @@ struct  Sfmedir__V1__ByteRange
 
 
 /*
- * A hash code as the masters see it. It is masked under K_IDX, which keeps Hamming distances and
- * hides the bits.
+ * A hash code as the masters see it. It is masked under the index key (K_IDX), which keeps Hamming
+ * distances and hides the bits (docs/formats/code-mask.md).
  */
 struct  Sfmedir__V1__MaskedCode
 {
   ProtobufCMessage base;
   /*
-   * Codes of one code space are comparable, whichever network made them
+   * The name of the code space. Codes of one code space are comparable, whichever network made them
    * (docs/formats/code-space.md).
    */
   char *code_space;
   /*
-   * The version of K_IDX that masked the code.
+   * The version of the index key that masked the code.
    */
   uint32_t index_key_version;
   /*
-   * 8, 16, 32 or 64.
+   * The length of the code in bits: 8, 16, 32 or 64.
    */
   uint32_t bits;
   /*
-   * The code, in the low `bits` bits.
+   * The masked code, in the low `bits` bits.
    */
   uint64_t code;
   /*
@@ -140,13 +144,22 @@ struct  Sfmedir__V1__MaskedCode
 
 
 /*
- * The models that made the codes and embeddings of an object, as its pictures name them.
+ * The models that made the hash codes and embeddings of an object's pictures.
  */
 struct  Sfmedir__V1__Coding
 {
   ProtobufCMessage base;
+  /*
+   * The name of the code space of the hash codes.
+   */
   char *code_space;
+  /*
+   * The hash network: the first 8 bytes of the SHA-256 of its file.
+   */
   uint64_t model;
+  /*
+   * The encoder: the first 8 bytes of the SHA-256 of its file. 0: none.
+   */
   uint64_t encoder;
 };
 #define SFMEDIR__V1__CODING__INIT \
@@ -155,27 +168,33 @@ struct  Sfmedir__V1__Coding
 
 
 /*
- * A frame by which an object is found. Its sealed parts are under a key of the object.
+ * A frame by which an object can be found, with the values that searches compare. Its sealed parts
+ * are encrypted under a key of the object (docs/formats/object.md).
  */
 struct  Sfmedir__V1__SearchablePicture
 {
   ProtobufCMessage base;
   /*
-   * The number of the file in its object, and of the frame in that file. Both count from 0.
+   * The number of the picture's file in its object, counted from 0.
    */
   uint32_t file;
+  /*
+   * The number of the frame in that file, counted from 0.
+   */
   uint32_t frame;
   Sfmedir__V1__MaskedCode *code;
   /*
-   * 93 bytes (docs/formats/descriptor.md).
+   * The sealed descriptor of the picture, 93 bytes (docs/formats/descriptor.md).
    */
   ProtobufCBinaryData sealed_descriptor;
   /*
-   * 2141 bytes or none: the patch tokens of a key slice. Users get them only by FetchRegions.
+   * The sealed regions (the encoder's patch tokens) of a key slice, 2141 bytes. Empty for other
+   * pictures and in most answers: users get regions only from FetchRegions.
    */
   ProtobufCBinaryData sealed_regions;
   /*
-   * 797 bytes for a key slice, else none (docs/formats/encoder.md).
+   * The sealed embedding of a key slice, 797 bytes; empty for other pictures
+   * (docs/formats/encoder.md).
    */
   ProtobufCBinaryData sealed_embedding;
   /*
@@ -197,13 +216,15 @@ struct  Sfmedir__V1__RecodedObject
   ProtobufCMessage base;
   ProtobufCBinaryData object_id;
   /*
-   * The revision of the record that they were made for (docs/formats/replicated-log.md).
+   * The revision of the record for which these pictures were computed: a digest of its present
+   * pictures (docs/formats/replicated-log.md).
    */
   ProtobufCBinaryData previous_digest;
   size_t n_pictures;
   Sfmedir__V1__SearchablePicture **pictures;
   /*
-   * The pictures join the present ones, and must have their models. Otherwise they replace them.
+   * True: the pictures are added to the present ones, and must come from the same models. False:
+   * they replace the present ones.
    */
   protobuf_c_boolean adds;
 };
@@ -219,37 +240,53 @@ struct  Sfmedir__V1__FrameDisplay
 {
   ProtobufCMessage base;
   /*
-   * value = sample * slope + intercept
+   * The factor that turns samples into values: value = sample * slope + intercept.
    */
   uint64_t slope;
+  /*
+   * The value of the sample 0.
+   */
   uint64_t intercept;
   /*
-   * The window of the file, or one that suits its values.
+   * The centre of the displayed range of values. The window is that of the file, or one that suits
+   * the frame's values.
    */
   uint64_t window_center;
+  /*
+   * The width of the displayed range of values.
+   */
   uint64_t window_width;
   /*
-   * The smallest value is white.
+   * Whether the smallest value is displayed as white.
    */
   protobuf_c_boolean inverted;
+  /*
+   * Whether the values are Hounsfield units.
+   */
   protobuf_c_boolean hounsfield;
   /*
-   * The directions in the patient towards the right and the lower edge, such as "L" and "PF"
-   * (PS3.3 C.7.6.1.1.1). Empty: unknown.
+   * The direction in the patient towards the right edge of the frame, such as "L" (DICOM PS3.3
+   * C.7.6.1.1.1). Empty: unknown.
    */
   char *right;
+  /*
+   * The direction in the patient towards the lower edge of the frame, such as "PF". Empty: unknown.
+   */
   char *down;
   /*
    * The time between the frames of a film. 0: unknown.
    */
   uint32_t frame_microseconds;
   /*
-   * The size of the whole frame in micrometres. 0: unknown.
+   * The width of the whole frame. 0: unknown.
    */
   uint32_t width_micrometres;
+  /*
+   * The height of the whole frame. 0: unknown.
+   */
   uint32_t height_micrometres;
   /*
-   * The size is that of a projection, which magnifies the patient.
+   * Whether width and height are those of a projection, which magnifies the patient.
    */
   protobuf_c_boolean is_magnified;
 };
@@ -259,21 +296,30 @@ struct  Sfmedir__V1__FrameDisplay
 
 
 /*
- * A slave of the cluster.
+ * The name, address and failure domains of a slave.
  */
 struct  Sfmedir__V1__SlaveEntry
 {
   ProtobufCMessage base;
+  /*
+   * The node name of the slave.
+   */
   char *node;
   /*
-   * host:port
+   * The slave's address, as host:port.
    */
   char *address;
   /*
-   * Its failure domains. Empty: a domain of its own.
+   * The machine of the slave, as a failure domain. Empty: the slave shares it with no other.
    */
   char *host;
+  /*
+   * The rack of the slave, as a failure domain. Empty: the slave shares it with no other.
+   */
   char *rack;
+  /*
+   * The zone of the slave, as a failure domain. Empty: the slave shares it with no other.
+   */
   char *zone;
 };
 #define SFMEDIR__V1__SLAVE_ENTRY__INIT \
@@ -281,6 +327,9 @@ struct  Sfmedir__V1__SlaveEntry
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
+/*
+ * A request for the full ids that begin with some digits.
+ */
 struct  Sfmedir__V1__CompletionRequest
 {
   ProtobufCMessage base;
@@ -289,7 +338,7 @@ struct  Sfmedir__V1__CompletionRequest
    */
   char *digits;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
 };
@@ -298,11 +347,14 @@ struct  Sfmedir__V1__CompletionRequest
     , (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The ids that begin with the requested digits.
+ */
 struct  Sfmedir__V1__CompletionReply
 {
   ProtobufCMessage base;
   /*
-   * At most two, which shows that the digits are ambiguous.
+   * The matching ids. There are at most two, which is enough to show that the digits are ambiguous.
    */
   size_t n_ids;
   ProtobufCBinaryData *ids;
@@ -313,31 +365,35 @@ struct  Sfmedir__V1__CompletionReply
 
 
 /*
- * The bucket to which a slave moves its segments.
+ * The state of the bucket to which a slave moves its segments.
  */
 struct  Sfmedir__V1__SlaveBucket
 {
   ProtobufCMessage base;
   /*
-   * Its address and prefix.
+   * The bucket's address and prefix.
    */
   char *name;
   uint64_t uploaded_bytes;
   /*
-   * What only the slave's disk has, and how long a rolled segment has waited.
+   * The bytes that are only on the slave's disk so far.
    */
   uint64_t backlog_bytes;
+  /*
+   * The longest time for which a closed segment has been waiting for its upload.
+   */
   uint64_t backlog_seconds;
   /*
-   * Since the start of the slave.
+   * The number of requests to the bucket since the start of the slave.
    */
   uint64_t requests;
   /*
-   * Empty if the bucket works.
+   * Why the bucket cannot be used; empty if it works.
    */
   char *problem;
   /*
-   * The bucket has all that the slave had stored so long ago.
+   * How far the bucket lags behind: it has all that the slave had stored this long ago. The largest
+   * uint64 means that the lag is unknown.
    */
   uint64_t lag_milliseconds;
 };

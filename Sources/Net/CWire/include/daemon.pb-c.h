@@ -23,27 +23,30 @@ typedef struct Sfmedir__V1__DaemonStatusReply Sfmedir__V1__DaemonStatusReply;
 /* --- messages --- */
 
 /*
- * A background job.
+ * The state of a worker: a background job of a daemon, which runs in steps.
  */
 struct  Sfmedir__V1__WorkerStatus
 {
   ProtobufCMessage base;
   char *name;
   /*
-   * Whether a step is running.
+   * Whether a step of the worker is running now.
    */
   protobuf_c_boolean busy;
   /*
-   * Ended steps since the job began, including the failed ones.
+   * The number of steps that have ended since the worker began, including the failed ones.
    */
   uint64_t steps;
+  /*
+   * The number of steps that have failed since the worker began.
+   */
   uint64_t failures;
   /*
    * The error of the last step; empty if it succeeded.
    */
   char *problem;
   /*
-   * How long all steps have failed.
+   * The time for which all steps have been failing; 0 if the last one succeeded.
    */
   uint64_t failing_seconds;
 };
@@ -53,27 +56,42 @@ struct  Sfmedir__V1__WorkerStatus
 
 
 /*
- * The alarms of one kind at one daemon, since the last acknowledgement before them.
+ * The alarms of one kind that one daemon has raised since that kind was last acknowledged.
  */
 struct  Sfmedir__V1__RaisedAlarm
 {
   ProtobufCMessage base;
+  /*
+   * The kind of the alarm, as its action in the audit journal, for example "shadows missing".
+   */
   char *action;
   /*
-   * Detail and time of the last one.
+   * The description of the latest of these alarms.
    */
   char *detail;
+  /*
+   * The time of the latest of these alarms, in milliseconds since 1970.
+   */
   uint64_t at_milliseconds;
+  /*
+   * The time of the first of these alarms, in milliseconds since 1970.
+   */
   uint64_t first_at_milliseconds;
+  /*
+   * How often the alarm was raised.
+   */
   uint64_t count;
   /*
-   * Data may be lost, so nothing expires while the alarm is open.
+   * Whether the alarm means that data may be lost. Nothing expires while such an alarm is open.
    */
   protobuf_c_boolean is_loss;
   /*
-   * A person's name. Empty while the alarm is open.
+   * The name of the person who has acknowledged the alarm; empty while the alarm is open.
    */
   char *acknowledged_by;
+  /*
+   * The time of the acknowledgement, in milliseconds since 1970; 0 while the alarm is open.
+   */
   uint64_t acknowledged_at_milliseconds;
 };
 #define SFMEDIR__V1__RAISED_ALARM__INIT \
@@ -81,6 +99,9 @@ struct  Sfmedir__V1__RaisedAlarm
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * A list of a daemon's alarms.
+ */
 struct  Sfmedir__V1__RaisedAlarms
 {
   ProtobufCMessage base;
@@ -92,15 +113,19 @@ struct  Sfmedir__V1__RaisedAlarms
     , 0,NULL }
 
 
+/*
+ * The version, the workers and the alarms of one daemon.
+ */
 struct  Sfmedir__V1__DaemonStatusReply
 {
   ProtobufCMessage base;
   /*
-   * For example "0.1.0+1a2b3c4". Only programs from packages name their commit.
+   * The version of the daemon's program, for example "1.0.0-rc.1+1a2b3c4". Only programs from
+   * packages name their commit after the "+".
    */
   char *version;
   /*
-   * Sorted by name.
+   * The daemon's background jobs, sorted by name.
    */
   size_t n_workers;
   Sfmedir__V1__WorkerStatus **workers;
@@ -113,6 +138,9 @@ struct  Sfmedir__V1__DaemonStatusReply
    * Why the daemon cannot do its work, or empty.
    */
   char *problem;
+  /*
+   * The node name of the daemon.
+   */
   char *node;
 };
 #define SFMEDIR__V1__DAEMON_STATUS_REPLY__INIT \

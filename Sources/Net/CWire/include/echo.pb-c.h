@@ -19,6 +19,9 @@ typedef struct Sfmedir__V1__EchoBulkHeader Sfmedir__V1__EchoBulkHeader;
 
 /* --- messages --- */
 
+/*
+ * The request and the reply of EchoOnce.
+ */
 struct  Sfmedir__V1__EchoMessage
 {
   ProtobufCMessage base;
@@ -29,6 +32,9 @@ struct  Sfmedir__V1__EchoMessage
     , {0,NULL} }
 
 
+/*
+ * The announcement of the body of EchoBulk, in both directions.
+ */
 struct  Sfmedir__V1__EchoBulkHeader
 {
   ProtobufCMessage base;

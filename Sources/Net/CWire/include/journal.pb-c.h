@@ -34,61 +34,73 @@ typedef struct Sfmedir__V1__JournalStatus Sfmedir__V1__JournalStatus;
 /* --- enums --- */
 
 /*
- * Each comment names the fields of the FactKey.
+ * The kinds of facts in the journal. Each comment also says which fields of the FactKey are set.
  */
 typedef enum _Sfmedir__V1__FactKind {
   SFMEDIR__V1__FACT_KIND__FACT_KIND_UNSPECIFIED = 0,
   /*
-   * scope: the site; row_kind; id; number: the version.
+   * A version of a row. Key: `scope` is the site, `row_kind` and `id` name the row, and `number` is
+   * the version.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_ROW = 1,
   /*
-   * These three have the id of an object.
+   * The record of an object. Key: `id` is the object's id.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_OBJECT = 2,
+  /*
+   * The threshold of an object, and the places of its shadows. Key: `id` is the object's id.
+   */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_SHARING = 3,
+  /*
+   * The searchable pictures of an object. Key: `id` is the object's id.
+   */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_PICTURES = 4,
   /*
-   * scope: the site; id: that of an erased file, or its instance token.
+   * The note that a file was erased. Key: `scope` is the site, and `id` the file's id or its
+   * instance token.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_TOMBSTONE = 5,
   /*
-   * number: that of the order.
+   * An order to erase. Key: `number` is the order's number.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_ORDER = 6,
   /*
-   * number: that of the order; id: that of the object.
+   * The files that an order has erased in one object. Key: `number` is the order's number, and `id`
+   * the object's id.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_ERASED = 7,
   /*
-   * scope: the slave; id: the name of a shadow that it must delete.
+   * A shadow that its slave must delete. Key: `scope` is the slave, and `id` the shadow's name.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_GARBAGE = 8,
   /*
-   * scope: the slave.
+   * The address and the condition of a slave. Key: `scope` is the slave.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_SLAVE = 9,
   /*
-   * scope: the site.
+   * The quota of a site. Key: `scope` is the site.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_QUOTA = 10,
   /*
-   * id: that of an object.
+   * The descriptors, embeddings and regions of an object. Key: `id` is the object's id.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_FEATURES = 11
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FACT_KIND)
 } Sfmedir__V1__FactKind;
+/*
+ * The kinds of blocks in the journal.
+ */
 typedef enum _Sfmedir__V1__BlockKind {
   /*
-   * The facts that one entry of the log has changed.
+   * A block with the facts that one entry of the log has changed.
    */
   SFMEDIR__V1__BLOCK_KIND__BLOCK_KIND_CHANGE = 0,
   /*
-   * Facts that a checkpoint has copied from earlier blocks.
+   * A block with facts that a checkpoint has copied from earlier blocks.
    */
   SFMEDIR__V1__BLOCK_KIND__BLOCK_KIND_PART = 1,
   /*
-   * Ends a checkpoint, and names all earlier blocks that are still needed.
+   * A block that ends a checkpoint, and names all earlier blocks that are still needed.
    */
   SFMEDIR__V1__BLOCK_KIND__BLOCK_KIND_MANIFEST = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__BLOCK_KIND)
@@ -96,6 +108,10 @@ typedef enum _Sfmedir__V1__BlockKind {
 
 /* --- messages --- */
 
+/*
+ * The name of a fact. Two keys are equal if all their fields are. FactKind says what the fields
+ * mean for each kind; the others are empty.
+ */
 struct  Sfmedir__V1__FactKey
 {
   ProtobufCMessage base;
@@ -110,10 +126,16 @@ struct  Sfmedir__V1__FactKey
     , SFMEDIR__V1__FACT_KIND__FACT_KIND_UNSPECIFIED, (char *)protobuf_c_empty_string, SFMEDIR__V1__ROW_KIND__ROW_KIND_UNSPECIFIED, {0,NULL}, 0 }
 
 
+/*
+ * One version of a row.
+ */
 struct  Sfmedir__V1__RowFact
 {
   ProtobufCMessage base;
   Sfmedir__V1__SealedRow *row;
+  /*
+   * When the masters committed the version, in milliseconds since 1970.
+   */
   uint64_t written_at_milliseconds;
 };
 #define SFMEDIR__V1__ROW_FACT__INIT \
@@ -121,13 +143,19 @@ struct  Sfmedir__V1__RowFact
     , NULL, 0 }
 
 
+/*
+ * The record of an object.
+ */
 struct  Sfmedir__V1__ObjectFact
 {
   ProtobufCMessage base;
   /*
-   * With all its files, and without pictures and rows.
+   * The record with all its files, and without pictures and rows.
    */
   Sfmedir__V1__ObjectRecord *record;
+  /*
+   * The id of the series to which the object's files belong.
+   */
   ProtobufCBinaryData series_id;
 };
 #define SFMEDIR__V1__OBJECT_FACT__INIT \
@@ -135,11 +163,14 @@ struct  Sfmedir__V1__ObjectFact
     , NULL, {0,NULL} }
 
 
+/*
+ * The place of one shadow of an object.
+ */
 struct  Sfmedir__V1__ShadowPlacement
 {
   ProtobufCMessage base;
   /*
-   * 1...s
+   * The number of the shadow, from 1 to s.
    */
   uint32_t index;
   /*
@@ -156,10 +187,20 @@ struct  Sfmedir__V1__ShadowPlacement
     , 0, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
+/*
+ * How an object is split, and where its shadows are.
+ */
 struct  Sfmedir__V1__SharingFact
 {
   ProtobufCMessage base;
+  /*
+   * The number of the upload's attempt that made these shadows.
+   */
   uint32_t epoch;
+  /*
+   * The threshold r and the key of the shadows' MACs, encrypted under the threshold key
+   * (docs/formats/encrypted-threshold.md).
+   */
   ProtobufCBinaryData encrypted_threshold;
   size_t n_placements;
   Sfmedir__V1__ShadowPlacement **placements;
@@ -170,8 +211,8 @@ struct  Sfmedir__V1__SharingFact
 
 
 /*
- * If the object has a FeaturesFact, its pictures lack what that has, except for the last four bytes
- * of each embedding.
+ * The searchable pictures of an object. If the object also has a FeaturesFact, these pictures lack
+ * the sealed parts that are in that fact, except for the last four bytes of each embedding.
  */
 struct  Sfmedir__V1__PicturesFact
 {
@@ -185,16 +226,19 @@ struct  Sfmedir__V1__PicturesFact
 
 
 /*
- * The sealed parts of the pictures of an object that an encoder has seen. Masters keep only their
- * place in the journal.
+ * The sealed descriptors, embeddings and regions of an object that an encoder has seen. Masters
+ * keep only their place in the journal.
  */
 struct  Sfmedir__V1__FeaturesFact
 {
   ProtobufCMessage base;
+  /*
+   * The offset in `content` at which the second message begins.
+   */
   uint32_t regions_start;
   /*
-   * Two encoded PicturesFact: descriptors and embeddings, and from `regions_start` on the regions.
-   * It must stay the last field.
+   * Two encoded PicturesFact messages: the first has descriptors and embeddings, and the second the
+   * regions. This field must stay the last one.
    */
   ProtobufCBinaryData content;
 };
@@ -203,9 +247,15 @@ struct  Sfmedir__V1__FeaturesFact
     , 0, {0,NULL} }
 
 
+/*
+ * The note that a file was erased, so that the archive refuses it from gateways.
+ */
 struct  Sfmedir__V1__TombstoneFact
 {
   ProtobufCMessage base;
+  /*
+   * Whether the id in the fact's key is an instance token, and not a file's id.
+   */
   protobuf_c_boolean is_instance;
 };
 #define SFMEDIR__V1__TOMBSTONE_FACT__INIT \
@@ -213,6 +263,9 @@ struct  Sfmedir__V1__TombstoneFact
     , 0 }
 
 
+/*
+ * The files that one order has erased in one object.
+ */
 struct  Sfmedir__V1__ErasedFact
 {
   ProtobufCMessage base;
@@ -224,6 +277,9 @@ struct  Sfmedir__V1__ErasedFact
     , 0,NULL }
 
 
+/*
+ * The object, epoch and index of a shadow that its slave must delete.
+ */
 struct  Sfmedir__V1__GarbageFact
 {
   ProtobufCMessage base;
@@ -236,18 +292,24 @@ struct  Sfmedir__V1__GarbageFact
     , {0,NULL}, 0, 0 }
 
 
+/*
+ * What the masters know about a slave, and what operators have decided about it.
+ */
 struct  Sfmedir__V1__SlaveFact
 {
   ProtobufCMessage base;
   /*
-   * Absent if the slave was removed.
+   * The slave's address and failure domains. Absent if the slave was removed.
    */
   Sfmedir__V1__SlaveEntry *entry;
   /*
-   * The last entry that came from a master's file.
+   * The last entry for this slave that came from a master's configuration file, if any.
    */
   Sfmedir__V1__SlaveEntry *configured;
   Sfmedir__V1__SlaveCondition condition;
+  /*
+   * The preferred destination of the slave's shadows. Empty: any slave.
+   */
   char *replacement;
 };
 #define SFMEDIR__V1__SLAVE_FACT__INIT \
@@ -255,10 +317,19 @@ struct  Sfmedir__V1__SlaveFact
     , NULL, NULL, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The limits for what one site may store.
+ */
 struct  Sfmedir__V1__QuotaFact
 {
   ProtobufCMessage base;
+  /*
+   * The limit for the site's encrypted bytes; 0: no limit.
+   */
   uint64_t maximum_bytes;
+  /*
+   * The limit for the site's files; 0: no limit.
+   */
   uint64_t maximum_files;
 };
 #define SFMEDIR__V1__QUOTA_FACT__INIT \
@@ -283,14 +354,15 @@ typedef enum {
 } Sfmedir__V1__Fact__ValueCase;
 
 /*
- * Replaces all earlier facts with its key.
+ * One entry of the journal. It replaces all earlier facts with its key.
  */
 struct  Sfmedir__V1__Fact
 {
   ProtobufCMessage base;
   Sfmedir__V1__FactKey *key;
   /*
-   * For rows and objects: later ones have higher numbers.
+   * The place of a row's version or of an object in the order of writing: later ones have higher
+   * numbers.
    */
   uint64_t position;
   Sfmedir__V1__Fact__ValueCase value_case;
@@ -314,31 +386,37 @@ struct  Sfmedir__V1__Fact
 
 
 /*
- * The plain text of a block.
+ * The plain text of a block of the journal.
  */
 struct  Sfmedir__V1__JournalBlock
 {
   ProtobufCMessage base;
   /*
-   * The name of the block before this one. Empty for the first.
+   * The name of the block before this one, 32 bytes. Empty for the first block.
    */
   ProtobufCBinaryData previous;
   Sfmedir__V1__BlockKind kind;
   /*
-   * A large change or manifest has several blocks, and counts only with its last one.
+   * The number of earlier blocks of the same change or manifest; 0 in its first block.
    */
   uint32_t blocks_before;
+  /*
+   * Whether the change or manifest continues in the next block. It counts only with its last block.
+   */
   protobuf_c_boolean continues;
   /*
-   * By the leader's clock.
+   * The time of the change, in milliseconds since 1970 by the leader's clock.
    */
   uint64_t at_milliseconds;
   /*
-   * So many slaves have a change before it is acknowledged.
+   * The number of slaves that must have a change before it is acknowledged.
    */
   uint32_t copies;
   size_t n_facts;
   Sfmedir__V1__Fact **facts;
+  /*
+   * In a manifest: the names of the earlier blocks that are still needed.
+   */
   size_t n_manifest;
   ProtobufCBinaryData *manifest;
 };
@@ -348,13 +426,13 @@ struct  Sfmedir__V1__JournalBlock
 
 
 /*
- * A block or a root, whose bytes follow as bulk.
+ * The announcement of a sealed block or root, whose bytes follow as bulk.
  */
 struct  Sfmedir__V1__BlockHeader
 {
   ProtobufCMessage base;
   /*
-   * 32 bytes.
+   * The name of the block or root, 32 bytes (docs/formats/journal.md).
    */
   ProtobufCBinaryData name;
   uint64_t size_bytes;
@@ -365,25 +443,35 @@ struct  Sfmedir__V1__BlockHeader
 
 
 /*
- * As the leader knows it.
+ * The state of the journal on the slaves, as the leader knows it.
  */
 struct  Sfmedir__V1__JournalStatus
 {
   ProtobufCMessage base;
   /*
-   * The slaves have all changes up to this time; with buckets, perhaps only on their disks.
+   * The time up to which the slaves have all changes, in milliseconds since 1970. Slaves with
+   * buckets may have these changes only on their disks so far.
    */
   uint64_t safe_until_milliseconds;
   /*
-   * The slaves that answer, and had the root and all blocks at their last comparison.
+   * The number of slaves that answer, and had the root and all blocks at their last comparison.
    */
   uint32_t complete_copies;
+  /*
+   * The number of slaves that must have a change before it is acknowledged.
+   */
   uint32_t needed_copies;
   /*
    * Why changes cannot be acknowledged, or empty.
    */
   char *problem;
+  /*
+   * The number of blocks in use.
+   */
   uint64_t blocks;
+  /*
+   * The size of these blocks, for one copy of the journal.
+   */
   uint64_t size_bytes;
 };
 #define SFMEDIR__V1__JOURNAL_STATUS__INIT \

@@ -36,6 +36,9 @@ typedef struct Sfmedir__V1__KeyStoreState Sfmedir__V1__KeyStoreState;
 
 /* --- messages --- */
 
+/*
+ * A new member's request for its first certificate.
+ */
 struct  Sfmedir__V1__JoinRequest
 {
   ProtobufCMessage base;
@@ -44,7 +47,7 @@ struct  Sfmedir__V1__JoinRequest
    */
   ProtobufCBinaryData token;
   /*
-   * A PKCS #10 request, DER.
+   * A PKCS #10 request for the member's key, in DER.
    */
   ProtobufCBinaryData certificate_request;
 };
@@ -53,11 +56,14 @@ struct  Sfmedir__V1__JoinRequest
     , {0,NULL}, {0,NULL} }
 
 
+/*
+ * A member's certificate, and the present bulletin.
+ */
 struct  Sfmedir__V1__JoinReply
 {
   ProtobufCMessage base;
   /*
-   * DER. One of the bulletin's authorities has signed it.
+   * The member's certificate, in DER. One of the bulletin's authorities has signed it.
    */
   ProtobufCBinaryData certificate;
   Sfmedir__V1__Bulletin *bulletin;
@@ -67,11 +73,14 @@ struct  Sfmedir__V1__JoinReply
     , {0,NULL}, NULL }
 
 
+/*
+ * A member's request for a new certificate.
+ */
 struct  Sfmedir__V1__RenewRequest
 {
   ProtobufCMessage base;
   /*
-   * Signed with the registered key.
+   * A PKCS #10 request in DER, signed with the member's registered key.
    */
   ProtobufCBinaryData certificate_request;
 };
@@ -80,6 +89,9 @@ struct  Sfmedir__V1__RenewRequest
     , {0,NULL} }
 
 
+/*
+ * A daemon's request for its keys.
+ */
 struct  Sfmedir__V1__FetchKeysRequest
 {
   ProtobufCMessage base;
@@ -88,8 +100,8 @@ struct  Sfmedir__V1__FetchKeysRequest
    */
   ProtobufCBinaryData recipient_key;
   /*
-   * The last inventory that the caller received. It shows whether the key store was restored from
-   * an older copy since.
+   * The last inventory that the caller received, if any. It shows whether the key store was
+   * restored from an older copy since.
    */
   Sfmedir__V1__SignedInventory *inventory;
 };
@@ -99,7 +111,7 @@ struct  Sfmedir__V1__FetchKeysRequest
 
 
 /*
- * Keys for one receiver (docs/formats/key-delivery.md).
+ * The values of keys, encrypted for one receiver (docs/formats/key-delivery.md).
  */
 struct  Sfmedir__V1__SealedKeys
 {
@@ -108,6 +120,9 @@ struct  Sfmedir__V1__SealedKeys
    * The HPKE encapsulation, 1120 bytes.
    */
   ProtobufCBinaryData encapsulated_key;
+  /*
+   * The bundle of keys (docs/formats/key-store.md), encrypted with HPKE.
+   */
   ProtobufCBinaryData sealed;
 };
 #define SFMEDIR__V1__SEALED_KEYS__INIT \
@@ -115,21 +130,25 @@ struct  Sfmedir__V1__SealedKeys
     , {0,NULL}, {0,NULL} }
 
 
+/*
+ * A daemon's keys, and the rules that come with them.
+ */
 struct  Sfmedir__V1__FetchKeysReply
 {
   ProtobufCMessage base;
   Sfmedir__V1__SealedKeys *keys;
   /*
-   * The code spaces of the cluster. Masters refuse others.
+   * The names of the cluster's code spaces. Masters refuse codes of other spaces.
    */
   size_t n_code_spaces;
   char **code_spaces;
   /*
-   * All keys of the cluster. Masters refuse records under versions that do not exist.
+   * The signed list of all keys of the cluster. Masters refuse records under versions that do not
+   * exist.
    */
   Sfmedir__V1__SignedInventory *inventory;
   /*
-   * The accepted ones. Only for masters, which refuse users without a grant.
+   * The accepted grants. Only masters get them; they refuse users without a grant.
    */
   size_t n_grants;
   Sfmedir__V1__Grant **grants;
@@ -139,12 +158,15 @@ struct  Sfmedir__V1__FetchKeysReply
     , NULL, 0,NULL, NULL, 0,NULL }
 
 
+/*
+ * One version of a key in a listing.
+ */
 struct  Sfmedir__V1__KeySummary
 {
   ProtobufCMessage base;
   Sfmedir__V1__KnownKey *key;
   /*
-   * New data are written under this version.
+   * Whether new data are written under this version.
    */
   protobuf_c_boolean current;
 };
@@ -153,19 +175,25 @@ struct  Sfmedir__V1__KeySummary
     , NULL, 0 }
 
 
+/*
+ * The versions of keys, and facts about the key control entity that answers.
+ */
 struct  Sfmedir__V1__ListKeysReply
 {
   ProtobufCMessage base;
   size_t n_keys;
   Sfmedir__V1__KeySummary **keys;
   /*
-   * The recovery sheet still lies in the state folder.
+   * Whether the recovery sheet is still in the state folder of the key control entity.
    */
   protobuf_c_boolean has_sheet_on_disk;
   /*
-   * The daemon that answers, and whether it makes no changes.
+   * The node name of the key control entity that answers.
    */
   char *node;
+  /*
+   * Whether that daemon is a standby, which makes no changes.
+   */
   protobuf_c_boolean is_standby;
 };
 #define SFMEDIR__V1__LIST_KEYS_REPLY__INIT \
@@ -174,21 +202,21 @@ struct  Sfmedir__V1__ListKeysReply
 
 
 /*
- * Selects keys.
+ * A selection of keys to rotate, rewrap or retire.
  */
 struct  Sfmedir__V1__KeysRequest
 {
   ProtobufCMessage base;
   /*
-   * Unspecified in RewrapKeys: all kinds.
+   * The kind of the keys. In RewrapKeys it may be unspecified, for all kinds.
    */
   Sfmedir__V1__KeyKind kind;
   /*
-   * For image keys. Empty: all collections of the caller's site.
+   * The collection, if the keys are image keys. Empty: all collections of the caller's site.
    */
   char *collection;
   /*
-   * Only for RetireKeys.
+   * The version to retire. Only RetireKeys uses it.
    */
   uint32_t version;
 };
@@ -197,6 +225,9 @@ struct  Sfmedir__V1__KeysRequest
     , SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The versions of keys that a call has made, closed or retired.
+ */
 struct  Sfmedir__V1__ChangedKeys
 {
   ProtobufCMessage base;
@@ -208,15 +239,18 @@ struct  Sfmedir__V1__ChangedKeys
     , 0,NULL }
 
 
+/*
+ * A collection, and the receiver to which it is opened or closed.
+ */
 struct  Sfmedir__V1__GrantRequest
 {
   ProtobufCMessage base;
   /*
-   * SITE:COLLECTION, or a COLLECTION of the caller's site.
+   * The collection, as SITE:COLLECTION, or as COLLECTION of the caller's site.
    */
   char *collection;
   /*
-   * A site, or a user's daemon. Empty in AddCollection.
+   * The name of the receiving site, or of one user's daemon. Empty in AddCollection.
    */
   char *receiver;
 };
@@ -225,6 +259,9 @@ struct  Sfmedir__V1__GrantRequest
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The collections and grants that concern the caller's site.
+ */
 struct  Sfmedir__V1__ListGrantsReply
 {
   ProtobufCMessage base;
@@ -241,13 +278,19 @@ struct  Sfmedir__V1__ListGrantsReply
     , 0,NULL, 0,NULL }
 
 
+/*
+ * The receiving site's answer to a grant.
+ */
 struct  Sfmedir__V1__AnswerGrantRequest
 {
   ProtobufCMessage base;
   /*
-   * SITE:COLLECTION
+   * The offered collection, as SITE:COLLECTION.
    */
   char *collection;
+  /*
+   * True accepts the grant. False takes the acceptance back; the offer stays.
+   */
   protobuf_c_boolean accepts;
 };
 #define SFMEDIR__V1__ANSWER_GRANT_REQUEST__INIT \
@@ -255,17 +298,24 @@ struct  Sfmedir__V1__AnswerGrantRequest
     , (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * One certificate authority of the cluster, as the key store has it.
+ */
 struct  Sfmedir__V1__StoredAuthority
 {
   ProtobufCMessage base;
   /*
-   * Self-signed, DER.
+   * The authority's self-signed certificate, in DER.
    */
   ProtobufCBinaryData certificate;
   /*
-   * The same name and key, signed by the predecessor. Empty for the first authority.
+   * A certificate with the same name and key that the previous authority has signed, in DER. Empty
+   * for the first authority.
    */
   ProtobufCBinaryData endorsement;
+  /*
+   * The time from which this authority signs, in milliseconds since 1970.
+   */
   uint64_t used_from_milliseconds;
 };
 #define SFMEDIR__V1__STORED_AUTHORITY__INIT \
@@ -274,21 +324,27 @@ struct  Sfmedir__V1__StoredAuthority
 
 
 /*
- * The key store without the values of its keys (docs/formats/key-store.md).
+ * The content of a key store, without the values of its keys (docs/formats/key-store.md).
  */
 struct  Sfmedir__V1__KeyStoreState
 {
   ProtobufCMessage base;
+  /*
+   * The name of the cluster.
+   */
   char *cluster;
   /*
-   * Grows with each change that the root must have.
+   * The serial number of the root. It grows with each change that the root must have.
    */
   uint64_t root_serial;
   /*
-   * Oldest first. The n-th one has version n.
+   * The certificate authorities, oldest first. The n-th one has version n of the authority's key.
    */
   size_t n_authorities;
   Sfmedir__V1__StoredAuthority **authorities;
+  /*
+   * All versions of all keys, including the retired ones.
+   */
   size_t n_keys;
   Sfmedir__V1__KnownKey **keys;
   size_t n_grants;
@@ -301,37 +357,53 @@ struct  Sfmedir__V1__KeyStoreState
   Sfmedir__V1__Decision **decisions;
   size_t n_alarms;
   Sfmedir__V1__Alarm **alarms;
+  /*
+   * The names of the masters and the witness that vote.
+   */
   size_t n_voters;
   char **voters;
   size_t n_erasures;
   Sfmedir__V1__Erasure **erasures;
+  /*
+   * The latest request to purge; absent if there has been none.
+   */
   Sfmedir__V1__PurgeRound *purge;
+  /*
+   * The latest promotion; absent if there has been none.
+   */
   Sfmedir__V1__Promotion *promotion;
   /*
-   * The key control entity that makes changes. Empty until a standby has joined.
+   * The node name of the key control entity that makes changes. Empty until a standby has joined.
    */
   char *primary;
   /*
-   * This copy follows that of another daemon. No root has this field.
+   * Whether this key store is a standby's copy of the primary's. It is never set in a root.
    */
   protobuf_c_boolean is_standby;
   size_t n_releases;
   Sfmedir__V1__Release **releases;
   /*
-   * The settings of the primary, which a standby or a restored server inherits.
+   * The primary's setting for the number of officers who must sign a decision. A standby or a
+   * restored server inherits this setting and the next two.
    */
   uint32_t officers_needed;
+  /*
+   * The primary's setting for the lifetime of certificates.
+   */
   uint32_t certificate_days;
+  /*
+   * The primary's setting for the names of the cluster's code spaces.
+   */
   size_t n_code_spaces;
   char **code_spaces;
   /*
-   * The daemons whose last report had an open alarm about loss.
+   * The names of the daemons whose last report had an open alarm about loss.
    */
   size_t n_holding;
   char **holding;
   /*
-   * The root_serial of the last change that no member can return to a standby: one of keys,
-   * grants, authorities or the orders of erasure.
+   * The `root_serial` of the last change of keys, grants, authorities or orders to erase. No member
+   * can return such a change to a standby that has missed it.
    */
   uint64_t keys_serial;
 };

@@ -19,45 +19,56 @@ typedef struct Sfmedir__V1__KeyUsage Sfmedir__V1__KeyUsage;
 
 /* --- enums --- */
 
+/*
+ * The purpose of a key. It determines which daemons get the key.
+ */
 typedef enum _Sfmedir__V1__KeyKind {
   SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED = 0,
   /*
-   * Seals the rows of one collection. For owners and users of its site, and users with a grant.
+   * An image key (K_QIE), which seals the rows of one collection. The owners and users of its site
+   * get it, and users with a grant.
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_IMAGE = 1,
   /*
-   * Encrypts thresholds. For masters.
+   * The threshold key (K_rEK), which encrypts the thresholds of objects and the blocks of the
+   * journal. Masters get it.
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_THRESHOLD = 2,
   /*
-   * Masks hash codes. For owners and users.
+   * The index key (K_IDX), which masks hash codes. Owners and users get it.
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_INDEX = 3,
   /*
-   * The id secret: names the patients, studies, series and files of a site. It is never rotated.
+   * A site's id secret, from which the ids of its patients, studies, series and files are derived.
+   * It is never rotated.
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_IDENTITY = 4,
   /*
-   * Signs certificates. It never leaves the key control entity.
+   * The key of the certificate authority, which signs certificates. It never leaves the key control
+   * entity.
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_AUTHORITY = 5,
   /*
-   * Seals the root. It is derived from the recovery key, and never leaves the key control entity.
+   * The root key, which seals the root. It is derived from the recovery key, and never leaves the
+   * key control entity.
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_ROOT = 6
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__KEY_KIND)
 } Sfmedir__V1__KeyKind;
 /*
- * A version of a key passes these states in order.
+ * The state of a version of a key. A version passes these states in order.
  */
 typedef enum _Sfmedir__V1__KeyState {
+  /*
+   * Masters accept new data under this version.
+   */
   SFMEDIR__V1__KEY_STATE__KEY_STATE_OPEN = 0,
   /*
-   * Masters accept no new data under it, and old data are being rewrapped.
+   * Masters accept no new data under this version, and old data are being rewrapped.
    */
   SFMEDIR__V1__KEY_STATE__KEY_STATE_CLOSED = 1,
   /*
-   * Its value is destroyed.
+   * The value of this version is destroyed.
    */
   SFMEDIR__V1__KEY_STATE__KEY_STATE_RETIRED = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__KEY_STATE)
@@ -66,22 +77,29 @@ typedef enum _Sfmedir__V1__KeyState {
 /* --- messages --- */
 
 /*
- * A version of a key.
+ * The name and the state of one version of a key, without its value.
  */
 struct  Sfmedir__V1__KnownKey
 {
   ProtobufCMessage base;
   Sfmedir__V1__KeyKind kind;
+  /*
+   * The number of the version, counted from 1.
+   */
   uint32_t version;
   /*
    * 8 bytes that identify the key's value (docs/formats/key-delivery.md).
    */
   ProtobufCBinaryData fingerprint;
   /*
-   * SITE:COLLECTION for an image key, the site for an id secret, otherwise empty.
+   * What the key belongs to: SITE:COLLECTION for an image key, the site for an id secret. Empty for
+   * the other kinds.
    */
   char *scope;
   Sfmedir__V1__KeyState state;
+  /*
+   * When the version was made, in milliseconds since 1970.
+   */
   uint64_t created_at_milliseconds;
   /*
    * How often an older copy of the key store has brought the version back after its retirement.
@@ -94,7 +112,8 @@ struct  Sfmedir__V1__KnownKey
 
 
 /*
- * All keys of a cluster at some time. Entries are only added, and their states only advance.
+ * The list of all keys of a cluster at some time. Entries are only added, and their states only
+ * advance.
  */
 struct  Sfmedir__V1__KeyInventory
 {
@@ -108,6 +127,10 @@ struct  Sfmedir__V1__KeyInventory
     , (char *)protobuf_c_empty_string, 0,NULL }
 
 
+/*
+ * A list of all keys that the cluster's authority has signed. With it, a daemon can prove that a
+ * key store is an older copy.
+ */
 struct  Sfmedir__V1__SignedInventory
 {
   ProtobufCMessage base;
@@ -126,24 +149,34 @@ struct  Sfmedir__V1__SignedInventory
 
 
 /*
- * Opens a collection to users' daemons of another site.
+ * A permission that opens a collection of one site to the users' daemons of another site.
  */
 struct  Sfmedir__V1__Grant
 {
   ProtobufCMessage base;
   /*
-   * SITE:COLLECTION
+   * The opened collection, as SITE:COLLECTION.
    */
   char *collection;
+  /*
+   * The site that receives the grant.
+   */
   char *site;
   /*
-   * Empty: all users' daemons of the site.
+   * The one user's daemon that receives the grant. Empty: all users' daemons of the site.
    */
   char *node;
+  /*
+   * The name of the person who has made the grant.
+   */
   char *granted_by;
+  /*
+   * When the grant was made, in milliseconds since 1970.
+   */
   uint64_t granted_at_milliseconds;
   /*
-   * An officer of the receiving site. While it is empty, the grant has no effect.
+   * The officer of the receiving site who has accepted the grant. While this field is empty, the
+   * grant has no effect.
    */
   char *accepted_by;
 };
@@ -153,15 +186,19 @@ struct  Sfmedir__V1__Grant
 
 
 /*
- * The records that need a version of a key.
+ * How much stored data still needs a version of a key.
  */
 struct  Sfmedir__V1__KeyUsage
 {
   ProtobufCMessage base;
   Sfmedir__V1__KnownKey *key;
+  /*
+   * The number of records that need the version. For the threshold key, blocks of the journal count
+   * too.
+   */
   uint64_t records;
   /*
-   * One of the sites of these records.
+   * One of the sites to which these records belong.
    */
   char *site;
 };

@@ -69,27 +69,30 @@ typedef struct Sfmedir__V1__ListSitesReply Sfmedir__V1__ListSitesReply;
 
 /* --- enums --- */
 
+/*
+ * The states of a shadow.
+ */
 typedef enum _Sfmedir__V1__ShadowState {
   SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_UNSPECIFIED = 0,
   SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_GOOD = 1,
   /*
-   * Its slave does not answer, but may return.
+   * The shadow's slave does not answer, but may return.
    */
   SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_AWAY = 2,
   /*
-   * Its slave is draining.
+   * The shadow's slave is draining.
    */
   SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_LEAVING = 3,
   /*
-   * Its slave is lost, or has not answered for too long.
+   * The shadow's slave is lost, or has not answered for too long.
    */
   SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_LOST = 4,
   /*
-   * Unreadable, missing or altered.
+   * The shadow is unreadable, missing or altered.
    */
   SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_BAD = 5,
   /*
-   * Its slave answers, but did not return the shadow for this request.
+   * The shadow's slave answers, but did not return the shadow for this request.
    */
   SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_UNREAD = 6
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__SHADOW_STATE)
@@ -97,21 +100,26 @@ typedef enum _Sfmedir__V1__ShadowState {
 
 /* --- messages --- */
 
+/*
+ * The record and the rows of an object, whose encrypted bytes follow as bulk.
+ */
 struct  Sfmedir__V1__PutObjectHeader
 {
   ProtobufCMessage base;
   Sfmedir__V1__ObjectRecord *record;
   /*
-   * Has the first version of the object's row, and takes effect together with the object.
+   * The rows that take effect together with the object. They include version 1 of the object's row.
    */
   Sfmedir__V1__RowCommit *commit;
   /*
-   * A person stores the files, so an erasure of their instances does not keep them out.
+   * Whether a person stores the files, so that an erasure of their instances does not keep them
+   * out.
    */
   protobuf_c_boolean overrides_erasure;
   /*
-   * Not empty: the object takes the place of the objects with these rows, and has exactly their files
-   * that are not gone. The commit then has only versions of the object's row, the oldest first.
+   * The rows of the objects that this one replaces; empty for a new object. It must have exactly
+   * their files that are not gone. `commit` then has only versions of the object's row, oldest
+   * first.
    */
   size_t n_replaces;
   Sfmedir__V1__RowVersion **replaces;
@@ -121,13 +129,19 @@ struct  Sfmedir__V1__PutObjectHeader
     , NULL, NULL, 0, 0,NULL }
 
 
+/*
+ * The confirmation that an object is stored.
+ */
 struct  Sfmedir__V1__PutObjectReply
 {
   ProtobufCMessage base;
   Sfmedir__V1__CommitReply *commit;
+  /*
+   * The number of the object's shadows, s.
+   */
   uint32_t shadows;
   /*
-   * The total size on all slaves.
+   * The total size of the shadows on all slaves.
    */
   uint64_t shadow_bytes;
 };
@@ -136,6 +150,9 @@ struct  Sfmedir__V1__PutObjectReply
     , NULL, 0, 0 }
 
 
+/*
+ * A question whether some files are stored.
+ */
 struct  Sfmedir__V1__HasFilesRequest
 {
   ProtobufCMessage base;
@@ -150,12 +167,15 @@ struct  Sfmedir__V1__HasFilesRequest
     , 0,NULL }
 
 
+/*
+ * Which of the named files are stored.
+ */
 struct  Sfmedir__V1__HasFilesReply
 {
   ProtobufCMessage base;
   /*
-   * For each name: whether the caller's site has such a file that is neither removed nor lost.
-   * For a user's daemon: whether the file is not gone for good.
+   * For each name in order: whether the caller's site has such a file that is neither removed nor
+   * lost. For a user's daemon: whether the file is not gone for good.
    */
   size_t n_stored;
   protobuf_c_boolean *stored;
@@ -166,37 +186,39 @@ struct  Sfmedir__V1__HasFilesReply
 
 
 /*
- * Finds objects of the caller's site, also by their removed files.
+ * A search for objects of the caller's site by ids and tokens. Removed files match too.
  */
 struct  Sfmedir__V1__LookupRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 4000: ids of any level or of objects; tokens of instances, Series Instance UIDs,
-   * accession numbers and consents.
+   * The names to look up; at most 4000. Each is an id of any level or of an object, or the token of
+   * an instance, a Series Instance UID, an accession number or a consent.
    */
   size_t n_names;
   ProtobufCBinaryData *names;
   /*
-   * For each name only one object of each study, if possible one with a file that is not removed.
-   * For a file id or an instance token: the copy that is not removed, or else the latest one.
+   * Whether to return only one object of each study for a name, if possible one with a file that is
+   * not removed. A file id or an instance token gets the copy that is not removed, or else the
+   * latest.
    */
   protobuf_c_boolean samples;
   /*
-   * Records name all their files. Otherwise the matching ones are added to the usual ones.
+   * Whether records name all their files. Otherwise they name the matching files, besides those
+   * that every answer has (ObjectRecord.files).
    */
   protobuf_c_boolean with_all_files;
   /*
-   * The files that match an id or an instance token come with their descriptions, without
+   * Whether the files that match an id or an instance token come with their descriptions, without
    * remainders. An object may then come in several records.
    */
   protobuf_c_boolean with_descriptions;
   /*
-   * Records have their pictures, without regions.
+   * Whether records have their pictures, without regions.
    */
   protobuf_c_boolean with_pictures;
   /*
-   * Rejection notes of this study count for `rejected`.
+   * The study whose rejection notes count for NameMatch.rejected.
    */
   ProtobufCBinaryData study_id;
 };
@@ -206,25 +228,29 @@ struct  Sfmedir__V1__LookupRequest
 
 
 /*
- * A name without objects and flags has no match. A name with many objects may have several.
+ * What Lookup has found for one name. A name without objects and flags gets no match, and a name
+ * with many objects may get several.
  */
 struct  Sfmedir__V1__NameMatch
 {
   ProtobufCMessage base;
   /*
-   * The place of the name in the request.
+   * The place of the name in the request, counted from 0.
    */
   uint32_t index;
   size_t n_object_ids;
   ProtobufCBinaryData *object_ids;
   /*
-   * All that the name covers, without removed files, also with `samples`.
+   * All that the name covers, without removed files. `samples` does not reduce these counts.
    */
   Sfmedir__V1__SubjectCounts *counts;
   /*
-   * For an instance token: a rejection note names it; officers have erased it.
+   * Whether a rejection note names this instance token.
    */
   protobuf_c_boolean rejected;
+  /*
+   * Whether officers have erased the file with this instance token.
+   */
   protobuf_c_boolean erased;
 };
 #define SFMEDIR__V1__NAME_MATCH__INIT \
@@ -232,13 +258,16 @@ struct  Sfmedir__V1__NameMatch
     , 0, 0,NULL, NULL, 0, 0 }
 
 
+/*
+ * One part of the answer of Lookup.
+ */
 struct  Sfmedir__V1__LookupReply
 {
   ProtobufCMessage base;
   size_t n_matches;
   Sfmedir__V1__NameMatch **matches;
   /*
-   * The objects that the matches of this call name, in any of its messages.
+   * The objects that the matches name, in this message or in another one of the call.
    */
   size_t n_records;
   Sfmedir__V1__ObjectRecord **records;
@@ -264,12 +293,19 @@ typedef enum {
 } Sfmedir__V1__ReadRowsRequest__SelectionCase;
 
 /*
- * Selects rows of the caller's site. A user's daemon gets only lists and settings.
+ * A selection of rows of the caller's site. A user's daemon gets only lists and settings. The last
+ * three choices return histories: all kept versions of each row, together and oldest first.
  */
 struct  Sfmedir__V1__ReadRowsRequest
 {
   ProtobufCMessage base;
+  /*
+   * With `kind`, the one row to return; with `outdated`, the last row seen.
+   */
   ProtobufCBinaryData id;
+  /*
+   * With `outdated`, the kind of the last row seen.
+   */
   Sfmedir__V1__RowKind after_kind;
   Sfmedir__V1__ReadRowsRequest__SelectionCase selection_case;
   union {
@@ -286,13 +322,16 @@ struct  Sfmedir__V1__ReadRowsRequest
 
 
 /*
- * A call has at least one.
+ * One part of the selected rows. A call returns at least one such message.
  */
 struct  Sfmedir__V1__ReadRowsReply
 {
   ProtobufCMessage base;
   size_t n_rows;
   Sfmedir__V1__SealedRow **rows;
+  /*
+   * The days for which masters keep former versions.
+   */
   uint32_t undo_days;
 };
 #define SFMEDIR__V1__READ_ROWS_REPLY__INIT \
@@ -300,6 +339,9 @@ struct  Sfmedir__V1__ReadRowsReply
     , 0,NULL, 0 }
 
 
+/*
+ * A question which patients and files must be left out of training.
+ */
 struct  Sfmedir__V1__CheckExcludedRequest
 {
   ProtobufCMessage base;
@@ -314,16 +356,19 @@ struct  Sfmedir__V1__CheckExcludedRequest
     , 0,NULL }
 
 
+/*
+ * Which of the named patients and files must be left out of training.
+ */
 struct  Sfmedir__V1__CheckExcludedReply
 {
   ProtobufCMessage base;
   /*
-   * For each name: whether the patient is withheld, or officers have erased the file.
+   * For each name in order: whether the patient is withheld, or officers have erased the file.
    */
   size_t n_excluded;
   protobuf_c_boolean *excluded;
   /*
-   * Earlier answers to this owner hold as long as this value is the same.
+   * A value that stays the same as long as earlier answers to this owner hold.
    */
   ProtobufCBinaryData version;
 };
@@ -332,22 +377,28 @@ struct  Sfmedir__V1__CheckExcludedReply
     , 0,NULL, {0,NULL} }
 
 
+/*
+ * A search for the stored hash codes that are nearest to that of a query.
+ */
 struct  Sfmedir__V1__SearchCodesRequest
 {
   ProtobufCMessage base;
   /*
-   * The code of the query under each version of K_IDX that the user has.
+   * The query's code, masked under each version of the index key that the user has.
    */
   size_t n_codes;
   Sfmedir__V1__MaskedCode **codes;
+  /*
+   * The number of results to return.
+   */
   uint32_t count;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * Not 0: the record of an object with at least so many files has no rows, and names only the
-   * nearest picture and its file. This is for results that the caller fetches anyway.
+   * The number of files from which an object's record is shortened: it has no rows, and names only
+   * the nearest picture and its file. This suits results that the caller fetches anyway. 0: never.
    */
   uint32_t ids_only_from_files;
 };
@@ -356,10 +407,19 @@ struct  Sfmedir__V1__SearchCodesRequest
     , 0,NULL, 0, 0, 0 }
 
 
+/*
+ * An object that SearchCodes has found.
+ */
 struct  Sfmedir__V1__SearchResult
 {
   ProtobufCMessage base;
+  /*
+   * The place in the results, counted from 1.
+   */
   uint32_t rank;
+  /*
+   * The Hamming distance from the query's code, in bits.
+   */
   uint32_t distance;
   Sfmedir__V1__ObjectRecord *record;
 };
@@ -368,29 +428,33 @@ struct  Sfmedir__V1__SearchResult
     , 0, 0, NULL }
 
 
+/*
+ * A request for the descriptions and the encrypted contents of files.
+ */
 struct  Sfmedir__V1__FetchFilesRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 1000.
+   * The ids of the files; at most 1000.
    */
   size_t n_file_ids;
   ProtobufCBinaryData *file_ids;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * Return only the descriptions.
+   * Whether to return only the descriptions.
    */
   protobuf_c_boolean without_content;
   /*
-   * Only this part of the first file's encrypted content, without its description. Without a range,
-   * a file of more than 4 MiB returns only its description.
+   * The one part of the first file's encrypted content to return, without its description. Without
+   * a range, a file of more than 4 MiB returns only its description.
    */
   Sfmedir__V1__ByteRange *range;
   /*
-   * Not empty: the copies in this object. An owner then gets removed files too.
+   * The object whose copies of the files are wanted; an owner then gets removed files too. Empty:
+   * any object.
    */
   ProtobufCBinaryData object_id;
 };
@@ -399,12 +463,15 @@ struct  Sfmedir__V1__FetchFilesRequest
     , 0,NULL, 0, 0, NULL, {0,NULL} }
 
 
+/*
+ * The announcement of encrypted files, whose bytes follow as bulk.
+ */
 struct  Sfmedir__V1__FetchFilesHeader
 {
   ProtobufCMessage base;
   /*
-   * Without pictures. Their files are the first requested ones, in order; at least one. The caller
-   * asks again for the others.
+   * The records, without pictures. Their files are the first requested ones, in order, and at least
+   * one. The caller asks again for the others.
    */
   size_t n_records;
   Sfmedir__V1__ObjectRecord **records;
@@ -414,22 +481,25 @@ struct  Sfmedir__V1__FetchFilesHeader
     , 0,NULL }
 
 
+/*
+ * A request for samples of objects, by which a site checks that they can be opened.
+ */
 struct  Sfmedir__V1__SampleObjectsRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 32 objects of the caller's site. Empty: a random one.
+   * The ids of at most 32 objects of the caller's site. Empty: one random object.
    */
   size_t n_object_ids;
   ProtobufCBinaryData *object_ids;
   /*
-   * Until the answer has this size, each object comes with all its descriptions and the beginning
-   * of a random file. The others come with the description of a random file, unless `whole_ids`
-   * names them.
+   * The size of the answer up to which each object comes with all its descriptions and the
+   * beginning of a random file. Later objects come only with the description of a random file,
+   * unless `whole_ids` names them.
    */
   uint64_t thorough_bytes;
   /*
-   * Those of the objects that come with all bytes of each file.
+   * The ids of the requested objects that come with all bytes of each file.
    */
   size_t n_whole_ids;
   ProtobufCBinaryData *whole_ids;
@@ -440,33 +510,37 @@ struct  Sfmedir__V1__SampleObjectsRequest
 
 
 /*
- * A part of the answer about one object. An object without visible files has none.
+ * One part of the sample of an object. An object without visible files gets no part.
  */
 struct  Sfmedir__V1__ObjectSample
 {
   ProtobufCMessage base;
   ProtobufCBinaryData object_id;
   /*
-   * Only in the first part: the record with its regions, both summaries, and both seals of its rows.
+   * The record with its regions, both summaries and both seals of its rows. Only the first part has
+   * it.
    */
   Sfmedir__V1__ObjectRecord *record;
   /*
-   * With their descriptions.
+   * Files of the object, with their descriptions.
    */
   size_t n_files;
   Sfmedir__V1__ObjectFile **files;
   /*
-   * The next 576 KiB of the encrypted content of the last file before this part.
+   * The next 576 KiB of the encrypted content of the last file that an earlier part has named.
    */
   ProtobufCBinaryData content;
   /*
-   * Why the object cannot be read, and whether waiting will not help.
+   * Why the object cannot be read, or empty.
    */
   char *problem;
+  /*
+   * Whether the problem is permanent, so that waiting will not help.
+   */
   protobuf_c_boolean is_damaged;
   /*
-   * With `record`: what the summary's `record_digest` is by the masters' state. Empty if a file is
-   * gone.
+   * The value that ObjectSummary.record_digest must have according to the masters' state. It comes
+   * with `record`, and is empty if a file is gone.
    */
   ProtobufCBinaryData record_digest;
 };
@@ -477,7 +551,7 @@ struct  Sfmedir__V1__ObjectSample
 
 /*
  * The position of a reader of StreamChanges. The reader does not interpret it. It sends the last
- * one that it received, or an empty one at first.
+ * position that it received, or an empty one at first.
  */
 struct  Sfmedir__V1__ChangePosition
 {
@@ -487,17 +561,16 @@ struct  Sfmedir__V1__ChangePosition
    */
   uint64_t index;
   /*
-   * 8 bytes of a hash over everything that the masters had applied by then. They differ in another
-   * history.
+   * 8 bytes of a hash of all that the masters had applied by then. They differ in another history.
    */
   ProtobufCBinaryData history;
   /*
-   * Not empty: the reader is receiving all objects in order of their ids, and has those up to this
-   * one.
+   * The id of the last object that the reader has, while it receives all objects in the order of
+   * their ids. Otherwise empty.
    */
   ProtobufCBinaryData listed_through;
   /*
-   * Identifies the reader's grants. If they change, it starts again.
+   * A digest of the reader's grants. If they change, the reader starts again.
    */
   ProtobufCBinaryData grants;
 };
@@ -506,20 +579,24 @@ struct  Sfmedir__V1__ChangePosition
     , 0, {0,NULL}, {0,NULL}, {0,NULL} }
 
 
+/*
+ * A request for the objects that have changed since a position.
+ */
 struct  Sfmedir__V1__StreamChangesRequest
 {
   ProtobufCMessage base;
   Sfmedir__V1__ChangePosition *position;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * For a cache: one message without records. If it starts again, any object may have changed.
+   * Whether to return one message without records, as a cache needs it. If that message has
+   * `starts_again`, any object may have changed.
    */
   protobuf_c_boolean ids_only;
   /*
-   * With ids_only: the master waits up to 2 s for a change.
+   * Whether the master waits up to 2 s for a change; only with `ids_only`.
    */
   protobuf_c_boolean waits;
 };
@@ -529,14 +606,15 @@ struct  Sfmedir__V1__StreamChangesRequest
 
 
 /*
- * An object is sent again whenever one of its rows changes.
+ * The new state of an object. An object is sent again whenever one of its rows changes.
  */
 struct  Sfmedir__V1__ObjectChange
 {
   ProtobufCMessage base;
   ProtobufCBinaryData object_id;
   /*
-   * Without regions. Absent if all its files are removed, or if the reader may no longer open it.
+   * The record without regions. Absent if all its files are removed, or if the reader may no longer
+   * open the object.
    */
   Sfmedir__V1__ObjectRecord *record;
 };
@@ -545,12 +623,15 @@ struct  Sfmedir__V1__ObjectChange
     , {0,NULL}, NULL }
 
 
+/*
+ * A batch of changed objects.
+ */
 struct  Sfmedir__V1__ObjectChanges
 {
   ProtobufCMessage base;
   /*
-   * The position is older than the stored changes, or belongs to another history. The reader must
-   * discard everything before it applies these changes.
+   * Whether the reader must discard everything before it applies these changes, because its
+   * position is older than the stored changes or belongs to another history.
    */
   protobuf_c_boolean starts_again;
   size_t n_changes;
@@ -569,16 +650,19 @@ struct  Sfmedir__V1__ObjectChanges
     , 0, 0,NULL, NULL, 0 }
 
 
+/*
+ * A request for the sealed regions of the key slices of objects.
+ */
 struct  Sfmedir__V1__FetchRegionsRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 1000.
+   * The ids of the objects; at most 1000.
    */
   size_t n_object_ids;
   ProtobufCBinaryData *object_ids;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
 };
@@ -587,16 +671,20 @@ struct  Sfmedir__V1__FetchRegionsRequest
     , 0,NULL, 0 }
 
 
+/*
+ * The files that a user's daemon has shown to a person without fetching them from the masters.
+ */
 struct  Sfmedir__V1__ReportResultsRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 1000.
+   * The ids of the files; at most 1000.
    */
   size_t n_file_ids;
   ProtobufCBinaryData *file_ids;
   /*
-   * The reader has got them from the daemon's cache. Otherwise it has seen only their metadata.
+   * True: the person has got the files from the daemon's cache. False: the person has seen only
+   * their metadata.
    */
   protobuf_c_boolean from_cache;
 };
@@ -605,6 +693,9 @@ struct  Sfmedir__V1__ReportResultsRequest
     , 0,NULL, 0 }
 
 
+/*
+ * The sealed regions of one key slice. The fields are those of its SearchablePicture.
+ */
 struct  Sfmedir__V1__DescribedRegions
 {
   ProtobufCMessage base;
@@ -619,16 +710,19 @@ struct  Sfmedir__V1__DescribedRegions
     , {0,NULL}, 0, 0, 0, {0,NULL} }
 
 
+/*
+ * One part of the answer of FetchRegions.
+ */
 struct  Sfmedir__V1__ObjectRegions
 {
   ProtobufCMessage base;
   /*
-   * In the requested order. Removed files and those without regions are left out.
+   * The regions in the requested order, except for removed files and those without regions.
    */
   size_t n_regions;
   Sfmedir__V1__DescribedRegions **regions;
   /*
-   * The rows of these objects, which have their keys, each in a record that has only id and site besides.
+   * For each of these objects, a record with only its id, its site, and the rows that have its key.
    */
   size_t n_keys;
   Sfmedir__V1__ObjectRecord **keys;
@@ -646,17 +740,17 @@ typedef enum {
 } Sfmedir__V1__ListRecordsRequest__SelectionCase;
 
 /*
- * Selects objects of the caller's site whose pictures need work.
+ * A request for a page of the records of the caller's site whose pictures need work.
  */
 struct  Sfmedir__V1__ListRecordsRequest
 {
   ProtobufCMessage base;
   /*
-   * Return ids after this one, in order.
+   * The id after which the page begins; empty for the first page.
    */
   ProtobufCBinaryData after;
   /*
-   * 0: the server's own limit.
+   * The most records in the reply. 0: the server's own limit.
    */
   uint32_t limit;
   protobuf_c_boolean without_regions;
@@ -671,19 +765,22 @@ struct  Sfmedir__V1__ListRecordsRequest
     , {0,NULL}, 0, 0, SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET, {0} }
 
 
+/*
+ * A request for the objects and series that the caller's site should write anew.
+ */
 struct  Sfmedir__V1__ListRewritesRequest
 {
   ProtobufCMessage base;
   /*
-   * Return object ids after this one.
+   * The id after which `object_ids` of the reply begin, or empty.
    */
   ProtobufCBinaryData after;
   /*
-   * From the last reply, or 0.
+   * The value of this field in the last reply, or 0.
    */
   uint64_t scanned_until_milliseconds;
   /*
-   * A series is merged when it has got no object for this long.
+   * The time for which a series must have got no object before its objects are merged.
    */
   uint64_t quiet_milliseconds;
 };
@@ -692,26 +789,32 @@ struct  Sfmedir__V1__ListRewritesRequest
     , {0,NULL}, 0, 0 }
 
 
+/*
+ * The objects and series that a site should write anew.
+ */
 struct  Sfmedir__V1__ListRewritesReply
 {
   ProtobufCMessage base;
   /*
-   * Objects with the bytes of erased or expired files, in order; at most 1000.
+   * The ids of objects that have the bytes of erased or expired files, in order; at most 1000.
    */
   size_t n_object_ids;
   ProtobufCBinaryData *object_ids;
   /*
-   * Series with several small objects that have become quiet since the last reply.
+   * The ids of series with several small objects that have become quiet since the last reply.
    */
   size_t n_series_ids;
   ProtobufCBinaryData *series_ids;
+  /*
+   * The time up to which stored objects were examined for `series_ids`, in milliseconds since 1970.
+   */
   uint64_t scanned_until_milliseconds;
   /*
-   * Objects that were stored earlier are not merged.
+   * The time before which stored objects are too old to be merged, in milliseconds since 1970.
    */
   uint64_t oldest_milliseconds;
   /*
-   * Further series wait.
+   * Whether further series wait.
    */
   protobuf_c_boolean more;
 };
@@ -720,11 +823,14 @@ struct  Sfmedir__V1__ListRewritesReply
     , 0,NULL, 0,NULL, 0, 0, 0 }
 
 
+/*
+ * New codes, descriptors or embeddings for objects of the caller's site.
+ */
 struct  Sfmedir__V1__SetCodesRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 1000, and 256 KiB.
+   * The changes; at most 1000, with 256 KiB in all.
    */
   size_t n_objects;
   Sfmedir__V1__RecodedObject **objects;
@@ -734,11 +840,15 @@ struct  Sfmedir__V1__SetCodesRequest
     , 0,NULL }
 
 
+/*
+ * The outcome of SetCodes.
+ */
 struct  Sfmedir__V1__SetCodesReply
 {
   ProtobufCMessage base;
   /*
-   * Objects that are gone, have another revision, need a closed key, or cannot take the pictures.
+   * The number of objects that were left unchanged, because they are gone, have another revision,
+   * need a closed key, or cannot take the pictures.
    */
   uint32_t skipped;
 };
@@ -747,12 +857,15 @@ struct  Sfmedir__V1__SetCodesReply
     , 0 }
 
 
+/*
+ * The number of files whose objects have codes and embeddings of the same models.
+ */
 struct  Sfmedir__V1__CodingCount
 {
   ProtobufCMessage base;
   Sfmedir__V1__Coding *coding;
   /*
-   * The files of these objects that are not removed.
+   * The number of files in these objects that are not removed.
    */
   uint64_t files;
 };
@@ -761,11 +874,14 @@ struct  Sfmedir__V1__CodingCount
     , NULL, 0 }
 
 
+/*
+ * The numbers of a site's files, by the models of their pictures.
+ */
 struct  Sfmedir__V1__CountCodesReply
 {
   ProtobufCMessage base;
   /*
-   * At most 1000.
+   * One count for each set of models; at most 1000.
    */
   size_t n_counts;
   Sfmedir__V1__CodingCount **counts;
@@ -775,31 +891,40 @@ struct  Sfmedir__V1__CountCodesReply
     , 0,NULL }
 
 
+/*
+ * A request for a page of files. Each record of the reply has its files of this page with their
+ * descriptions, and no pictures. A sole file of an object needs no description, and gets it only
+ * with `with_remainders`.
+ */
 struct  Sfmedir__V1__ListFilesRequest
 {
   ProtobufCMessage base;
   /*
-   * Return at most `limit` files (0: the server's own limit) after this position: the id of an
-   * object and a file's number in 2 bytes. A record comes with these of its files and their
-   * descriptions, and without pictures. A sole file needs no description, and gets it only with
-   * `with_remainders`.
+   * The position after which the page begins: the id of an object, and a file's number in 2 bytes.
+   * Empty for the first page.
    */
   ProtobufCBinaryData after;
+  /*
+   * The most files in the reply. 0: the server's own limit.
+   */
   uint32_t limit;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * For owners: list the removed files instead.
+   * Whether to list the removed files instead. Only owners may do so.
    */
   protobuf_c_boolean removed;
   /*
-   * Not empty: only the files that these names cover, as in LookupRequest; at most 1000. Users may
-   * name only objects.
+   * Ids and tokens as in LookupRequest, at most 1000, whose files are listed. Empty: all files.
+   * Users may name only objects.
    */
   size_t n_names;
   ProtobufCBinaryData *names;
+  /*
+   * Whether the descriptions include their remainders.
+   */
   protobuf_c_boolean with_remainders;
 };
 #define SFMEDIR__V1__LIST_FILES_REQUEST__INIT \
@@ -807,11 +932,17 @@ struct  Sfmedir__V1__ListFilesRequest
     , {0,NULL}, 0, 0, 0, 0,NULL, 0 }
 
 
+/*
+ * One page of records.
+ */
 struct  Sfmedir__V1__ListFilesReply
 {
   ProtobufCMessage base;
   size_t n_records;
   Sfmedir__V1__ObjectRecord **records;
+  /*
+   * Whether further records follow this page.
+   */
   protobuf_c_boolean more;
 };
 #define SFMEDIR__V1__LIST_FILES_REPLY__INIT \
@@ -819,88 +950,110 @@ struct  Sfmedir__V1__ListFilesReply
     , 0,NULL, 0 }
 
 
+/*
+ * What a master knows about one slave.
+ */
 struct  Sfmedir__V1__SlaveHealth
 {
   ProtobufCMessage base;
   char *node;
   char *address;
   protobuf_c_boolean reachable;
+  /*
+   * When the slave last answered, in milliseconds since 1970; 0: not since the master started.
+   */
   uint64_t last_seen_milliseconds;
   uint64_t shadows;
   uint64_t stored_bytes;
   uint64_t free_bytes;
   protobuf_c_boolean read_only;
   /*
-   * Shadows of this slave that were missing or had a wrong MAC, since the master started.
+   * The number of its shadows that were missing or had a wrong MAC since the master started.
    */
   uint64_t corrupt_shadows;
+  /*
+   * The slave's present problem, or empty.
+   */
   char *message;
   Sfmedir__V1__SlaveCondition condition;
   /*
-   * The preferred destination of its shadows while it is draining or lost.
+   * The preferred destination of its shadows while the slave is draining or lost. Empty: any slave.
    */
   char *replacement;
   /*
-   * The failure domains in the slave's configuration.
+   * The slave's machine, as a failure domain.
    */
   char *host;
+  /*
+   * The slave's rack, as a failure domain.
+   */
   char *rack;
+  /*
+   * The slave's zone, as a failure domain.
+   */
   char *zone;
   /*
-   * With fewer free bytes, the slave gets no shadows of new objects.
+   * The free space below which the slave gets no shadows of new objects.
    */
   uint64_t reserve_bytes;
   /*
-   * As in SlaveStatusReply.
+   * When the last complete scrub began, in milliseconds since 1970; 0: never.
    */
   uint64_t last_full_scrub_milliseconds;
+  /*
+   * The bytes that the running scrub has read, or 0.
+   */
   uint64_t scrubbed_bytes;
+  /*
+   * The damaged ranges found by this scrub and the last.
+   */
   uint64_t scrub_findings;
   /*
-   * Known unreadable or missing shadows that are not rebuilt yet.
+   * The number of shadows that are known to be unreadable or missing, and are not rebuilt yet.
    */
   uint64_t bad_shadows;
   /*
-   * The shadows of objects on this slave, according to the master. Only counted for draining and
-   * lost slaves.
+   * The number of shadows that objects have on the slave, according to the master. It is counted
+   * only for draining and lost slaves.
    */
   uint64_t placed_shadows;
   /*
-   * Shadows on the slave that the master does not know. They are left alone.
+   * The number of shadows on the slave that the master does not know. They are left alone.
    */
   uint64_t unknown_shadows;
   /*
-   * The slave was silent for too long or is declared lost. Its shadows are rebuilt on other slaves.
+   * Whether the slave was silent for too long or is declared lost, so that its shadows are rebuilt.
    */
   protobuf_c_boolean given_up;
   /*
-   * Shadows on the slave that nobody needs and that are not removed yet. Only counted for draining
-   * and lost slaves.
+   * The number of shadows on the slave that no object needs and that are not deleted yet. It is
+   * counted only for draining and lost slaves.
    */
   uint64_t garbage_shadows;
   /*
-   * The slave lost so many shadows that it gets no new ones until an operator activates it.
+   * Whether the slave has lost so many shadows that it gets no new ones until it is activated.
    */
   protobuf_c_boolean distrusted;
   /*
-   * When its list of shadows was last compared with the placements, in milliseconds since 1970; 0:
-   * not since the master started.
+   * When the slave's list of shadows was last compared with the placements, in milliseconds since
+   * 1970; 0: not since the master started.
    */
   uint64_t last_audit_milliseconds;
   /*
-   * The version of its program.
+   * The version of the slave's program.
    */
   char *version;
   /*
-   * As in SlaveStatusReply.
+   * The number of deleted shadows that can be restored.
    */
   uint64_t deleted_shadows;
   /*
-   * Its shadows were not compared with the placements since it, or this master, has started.
+   * Whether the slave's shadows were not compared with the placements since it or the master
+   * started.
    */
   protobuf_c_boolean awaits_audit;
   /*
-   * Absent if all segments are on its disk.
+   * The state of the slave's bucket; absent if it has none.
    */
   Sfmedir__V1__SlaveBucket *bucket;
 };
@@ -916,26 +1069,35 @@ struct  Sfmedir__V1__RepairStatus
 {
   ProtobufCMessage base;
   /*
-   * Shadows that must be rebuilt or moved, and their known size.
+   * The number of shadows that must be rebuilt or moved.
    */
   uint64_t pending_shadows;
+  /*
+   * The size of the pending shadows, as far as it is known.
+   */
   uint64_t pending_bytes;
   /*
-   * The number of files with such shadows.
+   * The number of files with pending shadows.
    */
   uint64_t pending_files;
   /*
-   * Finished since there was last no work.
+   * The number of shadows that were rebuilt or moved since there was last no work.
    */
   uint64_t done_shadows;
+  /*
+   * The size of the shadows in `done_shadows`.
+   */
   uint64_t done_bytes;
+  /*
+   * The failed attempts since there was last no work.
+   */
   uint64_t failed_attempts;
   /*
    * The rate of finished shadows over the last minute.
    */
   uint64_t bytes_per_second;
   /*
-   * 0: unknown.
+   * The estimated time until the work is done. 0: unknown.
    */
   uint64_t seconds_left;
   /*
@@ -943,32 +1105,35 @@ struct  Sfmedir__V1__RepairStatus
    */
   uint32_t fewest_losses_survived;
   /*
-   * Files with too few good shadows to restore them.
+   * The number of files with too few good shadows to restore them.
    */
   uint64_t lost_files;
   /*
-   * Shadows that no slave can take, because every candidate has another shadow of the same object.
+   * The number of shadows that no slave can take, because each candidate has one of that object.
    */
   uint64_t waiting_shadows;
   /*
-   * Pending shadows that are moved only for balance.
+   * The number of pending shadows that are moved only for balance.
    */
   uint64_t balancing_shadows;
   /*
-   * Shadows since the master started that were rebuilt from others, and that were copied.
+   * The number of shadows that were rebuilt from others since the master started.
    */
   uint64_t rebuilt_shadows;
+  /*
+   * The number of shadows that were copied since the master started.
+   */
   uint64_t copied_shadows;
   /*
-   * The size of both.
+   * The size of the rebuilt and the copied shadows.
    */
   uint64_t made_bytes;
   /*
-   * Why the last failed attempt failed.
+   * Why the last failed attempt failed, or empty.
    */
   char *last_problem;
   /*
-   * The configuration has disabled repair: nothing is rebuilt or moved.
+   * Whether the configuration disables repair, so that nothing is rebuilt or moved.
    */
   protobuf_c_boolean off;
   /*
@@ -981,15 +1146,39 @@ struct  Sfmedir__V1__RepairStatus
     , 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
+/*
+ * The counts and the health of the whole archive, as one master sees them.
+ */
 struct  Sfmedir__V1__ClusterStatusReply
 {
   ProtobufCMessage base;
+  /*
+   * The node name of the master that answers.
+   */
   char *node;
+  /*
+   * The number of stored files that are not removed.
+   */
   uint64_t files;
+  /*
+   * The size of all encrypted objects, with removed files.
+   */
   uint64_t file_bytes;
+  /*
+   * The number of shadows, with those of uploads in progress.
+   */
   uint64_t shadows;
+  /*
+   * The number of uploads in progress.
+   */
   uint64_t pending_uploads;
+  /*
+   * The number of shadows that slaves have yet to delete.
+   */
   uint64_t pending_deletions;
+  /*
+   * The index of the last applied log entry.
+   */
   uint64_t applied_index;
   size_t n_slaves;
   Sfmedir__V1__SlaveHealth **slaves;
@@ -999,19 +1188,25 @@ struct  Sfmedir__V1__ClusterStatusReply
    */
   uint32_t level;
   /*
-   * Files that can still be restored. They do not count as `files`.
+   * The number of removed files that can be restored.
    */
   uint64_t removed_files;
   /*
-   * Keys that records need, and that the cluster has lost or destroyed. At most 100.
+   * The keys that records need, and that the cluster has lost or destroyed; at most 100.
    */
   size_t n_missing_keys;
   Sfmedir__V1__KeyUsage **missing_keys;
   /*
-   * Those that have a file that is not removed.
+   * The number of patients with a file that is not removed.
    */
   uint64_t patients;
+  /*
+   * The number of studies with a file that is not removed.
+   */
   uint64_t studies;
+  /*
+   * The number of series with a file that is not removed.
+   */
   uint64_t series;
   Sfmedir__V1__JournalStatus *journal;
   /*
@@ -1019,7 +1214,7 @@ struct  Sfmedir__V1__ClusterStatusReply
    */
   char *placement_problem;
   /*
-   * By the configuration, each complete object survives the loss of at least so many slaves.
+   * The least number of slaves whose loss each complete object survives, by the configuration.
    */
   uint32_t tolerated_slaves;
 };
@@ -1028,6 +1223,9 @@ struct  Sfmedir__V1__ClusterStatusReply
     , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0, 0,NULL, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The cluster's level before and after UpgradeCluster.
+ */
 struct  Sfmedir__V1__UpgradeClusterReply
 {
   ProtobufCMessage base;
@@ -1039,12 +1237,15 @@ struct  Sfmedir__V1__UpgradeClusterReply
     , 0, 0 }
 
 
+/*
+ * The name and the address of a master.
+ */
 struct  Sfmedir__V1__MasterEntry
 {
   ProtobufCMessage base;
   char *node;
   /*
-   * host:port
+   * The master's address, as host:port.
    */
   char *address;
 };
@@ -1053,11 +1254,14 @@ struct  Sfmedir__V1__MasterEntry
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The masters of the cluster.
+ */
 struct  Sfmedir__V1__ListMastersReply
 {
   ProtobufCMessage base;
   /*
-   * Empty if the cluster has only ever had a single master, which does not know its address.
+   * The masters. Empty if the cluster has only ever had one, which does not know its address.
    */
   size_t n_masters;
   Sfmedir__V1__MasterEntry **masters;
@@ -1067,15 +1271,19 @@ struct  Sfmedir__V1__ListMastersReply
     , 0,NULL }
 
 
+/*
+ * A request for the state of an object's shadows.
+ */
 struct  Sfmedir__V1__ExplainObjectRequest
 {
   ProtobufCMessage base;
   /*
-   * Of an object or of any level. Of several objects, the reply is about the one most at risk.
+   * The id of an object, or of any level. Of several objects, the reply is about the one most at
+   * risk.
    */
   ProtobufCBinaryData id;
   /*
-   * Read every shadow and compare it with its MAC.
+   * Whether to read every shadow and compare it with its MAC.
    */
   protobuf_c_boolean verify;
 };
@@ -1084,9 +1292,15 @@ struct  Sfmedir__V1__ExplainObjectRequest
     , {0,NULL}, 0 }
 
 
+/*
+ * The slave, the failure domains and the state of one shadow.
+ */
 struct  Sfmedir__V1__ExplainedShadow
 {
   ProtobufCMessage base;
+  /*
+   * The number of the shadow, from 1 to s.
+   */
   uint32_t index;
   char *slave;
   char *host;
@@ -1094,7 +1308,7 @@ struct  Sfmedir__V1__ExplainedShadow
   char *zone;
   Sfmedir__V1__ShadowState state;
   /*
-   * The slave on which it is being rebuilt, or empty.
+   * The slave on which the shadow is being rebuilt, or empty.
    */
   char *moving_to;
   char *remark;
@@ -1104,10 +1318,16 @@ struct  Sfmedir__V1__ExplainedShadow
     , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The state of an object's shadows, and the planned repair.
+ */
 struct  Sfmedir__V1__ExplainObjectReply
 {
   ProtobufCMessage base;
   Sfmedir__V1__ObjectRecord *record;
+  /*
+   * The number of the upload's attempt that made the shadows.
+   */
   uint32_t epoch;
   size_t n_shadows;
   Sfmedir__V1__ExplainedShadow **shadows;
@@ -1120,30 +1340,35 @@ struct  Sfmedir__V1__ExplainObjectReply
    */
   uint32_t losses_survived;
   /*
-   * The number of good shadows that are missing to restore the object, or 0.
+   * The number of further good shadows that would be needed to restore the object, or 0.
    */
   uint32_t missing;
   /*
-   * The greatest number of good shadows on one host, in one rack and in one zone, which its loss
-   * would destroy.
+   * The most good shadows that share one host.
    */
   uint32_t most_on_a_host;
+  /*
+   * The most good shadows that share one rack.
+   */
   uint32_t most_in_a_rack;
+  /*
+   * The most good shadows that share one zone.
+   */
   uint32_t most_in_a_zone;
   /*
-   * The planned repair as a text. Empty: nothing is planned.
+   * The planned repair, for people. Empty: nothing is planned.
    */
   char *plan;
   /*
-   * Why the last attempt failed. Empty: none failed.
+   * Why the last attempt to repair failed, or empty.
    */
   char *last_problem;
   /*
-   * Every shadow was read for this reply.
+   * Whether every shadow was read for this reply.
    */
   protobuf_c_boolean verified;
   /*
-   * The number of objects that the id covers.
+   * The number of objects that the requested id covers.
    */
   uint32_t objects;
 };
@@ -1152,16 +1377,22 @@ struct  Sfmedir__V1__ExplainObjectReply
     , NULL, 0, 0,NULL, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
 
 
+/*
+ * A request for a page of the objects that lack good shadows.
+ */
 struct  Sfmedir__V1__ListEndangeredRequest
 {
   ProtobufCMessage base;
   /*
-   * Return ids after this one, in order, at most `limit` (0: the server's own limit).
+   * The id after which the page begins; empty for the first page.
    */
   ProtobufCBinaryData after;
+  /*
+   * The most objects in the reply. 0: the server's own limit.
+   */
   uint32_t limit;
   /*
-   * Return only objects with too few good shadows to restore them.
+   * Whether to return only objects that cannot be restored.
    */
   protobuf_c_boolean lost_only;
 };
@@ -1170,27 +1401,36 @@ struct  Sfmedir__V1__ListEndangeredRequest
     , {0,NULL}, 0, 0 }
 
 
+/*
+ * An object that lacks good shadows.
+ */
 struct  Sfmedir__V1__EndangeredObject
 {
   ProtobufCMessage base;
   ProtobufCBinaryData object_id;
   char *site;
+  /*
+   * The number of all shadows of the object, s.
+   */
   uint32_t shadows;
+  /*
+   * The number of shadows that can be used now.
+   */
   uint32_t good;
   /*
    * The number of good shadows in excess of those that restore the object.
    */
   uint32_t losses_survived;
   /*
-   * The number of good shadows that are missing to restore the object, or 0.
+   * The number of further good shadows that would be needed to restore the object, or 0.
    */
   uint32_t missing;
   /*
-   * Why the object could not be examined. Empty: it was examined.
+   * Why the object could not be examined, or empty.
    */
   char *problem;
   /*
-   * The number of its files that are not gone.
+   * The number of the object's files that are not gone.
    */
   uint32_t files;
   ProtobufCBinaryData series_id;
@@ -1200,15 +1440,21 @@ struct  Sfmedir__V1__EndangeredObject
     , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
+/*
+ * One page of the objects that lack good shadows.
+ */
 struct  Sfmedir__V1__ListEndangeredReply
 {
   ProtobufCMessage base;
   size_t n_objects;
   Sfmedir__V1__EndangeredObject **objects;
+  /*
+   * Whether further objects remain to be examined.
+   */
   protobuf_c_boolean more;
   /*
-   * All objects up to this id were examined. The next request starts here, even if nothing was
-   * found.
+   * The id up to which all objects were examined. It is the `after` of the next request, even if
+   * this page is empty.
    */
   ProtobufCBinaryData scanned_through;
 };
@@ -1217,11 +1463,17 @@ struct  Sfmedir__V1__ListEndangeredReply
     , 0,NULL, 0, {0,NULL} }
 
 
+/*
+ * An operator's decision about a slave.
+ */
 struct  Sfmedir__V1__SetSlaveConditionRequest
 {
   ProtobufCMessage base;
   char *slave;
   Sfmedir__V1__SlaveCondition condition;
+  /*
+   * The preferred destination of the slave's shadows. Empty: any slave.
+   */
   char *replacement;
 };
 #define SFMEDIR__V1__SET_SLAVE_CONDITION_REQUEST__INIT \
@@ -1229,6 +1481,9 @@ struct  Sfmedir__V1__SetSlaveConditionRequest
     , (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The node name of a slave to remove.
+ */
 struct  Sfmedir__V1__RemoveSlaveRequest
 {
   ProtobufCMessage base;
@@ -1239,14 +1494,20 @@ struct  Sfmedir__V1__RemoveSlaveRequest
     , (char *)protobuf_c_empty_string }
 
 
+/*
+ * The limits for what a site may store.
+ */
 struct  Sfmedir__V1__SetQuotaRequest
 {
   ProtobufCMessage base;
   char *site;
   /*
-   * 0: no limit.
+   * The limit for the site's encrypted bytes; 0: no limit.
    */
   uint64_t maximum_bytes;
+  /*
+   * The limit for the site's files; 0: no limit.
+   */
   uint64_t maximum_files;
 };
 #define SFMEDIR__V1__SET_QUOTA_REQUEST__INIT \
@@ -1254,23 +1515,32 @@ struct  Sfmedir__V1__SetQuotaRequest
     , (char *)protobuf_c_empty_string, 0, 0 }
 
 
+/*
+ * What a site stores, and its limits.
+ */
 struct  Sfmedir__V1__SiteUsage
 {
   ProtobufCMessage base;
   char *site;
   uint64_t files;
   /*
-   * Encrypted bytes of stored files, and of uploads in progress.
+   * The encrypted bytes of the stored files.
    */
   uint64_t bytes;
+  /*
+   * The encrypted bytes of uploads in progress.
+   */
   uint64_t pending_bytes;
   /*
-   * 0: no limit.
+   * The limit for the site's encrypted bytes; 0: no limit.
    */
   uint64_t maximum_bytes;
+  /*
+   * The limit for the site's files; 0: no limit.
+   */
   uint64_t maximum_files;
   /*
-   * Files of uploads in progress.
+   * The number of files in uploads in progress.
    */
   uint64_t pending_files;
 };
@@ -1279,6 +1549,9 @@ struct  Sfmedir__V1__SiteUsage
     , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
 
 
+/*
+ * The usage and the limits of each site.
+ */
 struct  Sfmedir__V1__ListSitesReply
 {
   ProtobufCMessage base;

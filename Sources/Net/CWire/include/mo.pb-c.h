@@ -57,7 +57,7 @@ typedef struct Sfmedir__V1__TrainingAnswer Sfmedir__V1__TrainingAnswer;
 /* --- messages --- */
 
 /*
- * Attributes of a DICOM object. Other sites see them pseudonymised, like the file.
+ * Attributes of a DICOM file; empty if it lacks them. Other sites see them pseudonymised.
  */
 struct  Sfmedir__V1__DicomAttributes
 {
@@ -73,23 +73,23 @@ struct  Sfmedir__V1__DicomAttributes
   char *modality;
   char *body_part;
   /*
-   * As in DICOM, for example "054Y".
+   * Patient's Age as in DICOM, for example "054Y".
    */
   char *age;
   char *sex;
   /*
-   * YYYYMMDD
+   * Study Date, as YYYYMMDD.
    */
   char *study_date;
   char *series_description;
   uint32_t instance_number;
   /*
-   * axial, coronal, sagittal, oblique, or empty
+   * The plane of the slice: axial, coronal, sagittal, oblique, or empty.
    */
   char *plane;
   char *study_description;
   /*
-   * YYYYMMDD
+   * Patient's Birth Date, as YYYYMMDD.
    */
   char *birth_date;
   char *study_time;
@@ -103,30 +103,36 @@ struct  Sfmedir__V1__DicomAttributes
 
 
 /*
- * What a record says about the files of its object, without their shadows.
+ * What a record says about the files of its object, so that readers need not fetch shadows.
  */
 struct  Sfmedir__V1__ObjectSummary
 {
   ProtobufCMessage base;
   /*
-   * What all files have in common, and their total size. For a sole file that is everything.
+   * The metadata that all files share, and their total size. For a sole file, all its metadata.
    */
   Sfmedir__V1__FileMetadata *common;
   /*
-   * One for each file.
+   * The Instance Number of each file.
    */
   size_t n_instance_numbers;
   uint32_t *instance_numbers;
+  /*
+   * Where each file lies in the patient.
+   */
   Sfmedir__V1__SlicePlaces *places;
   /*
-   * Only for a sole file, which is listed without its description.
+   * The id of a sole file, which needs no description; else empty.
    */
   ProtobufCBinaryData file_id;
   /*
-   * Only for the own site: the digest of what masters can read of the upload
-   * (docs/formats/object.md), and the number of its pictures.
+   * A digest of what masters can read of the upload (docs/formats/object.md); empty for other
+   * sites.
    */
   ProtobufCBinaryData record_digest;
+  /*
+   * The number of pictures in the upload; 0 for other sites.
+   */
   uint32_t picture_count;
 };
 #define SFMEDIR__V1__OBJECT_SUMMARY__INIT \
@@ -135,24 +141,30 @@ struct  Sfmedir__V1__ObjectSummary
 
 
 /*
- * Where a file, the frames of an enhanced object, or the files of an object lie in the patient
- * (docs/design/geometry.md). Each list has the differences between successive slices in zigzag
+ * Where slices lie in the patient (docs/design/geometry.md): a file, its frames, or the files of an
+ * object. Each list has the differences between successive slices (the first from 0) in zigzag
  * coding, without the zeros at its end.
  */
 struct  Sfmedir__V1__SlicePlaces
 {
   ProtobufCMessage base;
+  /*
+   * The number of slices.
+   */
   uint32_t slices;
   /*
-   * A slice with the normal 0 has no position.
+   * The unit normals, with a byte 128 + 100 c for each component c, x highest. 0: no position.
    */
   size_t n_normals;
   uint32_t *normals;
   /*
-   * In micrometres.
+   * The signed distances along the normal, in micrometres.
    */
   size_t n_positions;
   uint32_t *positions;
+  /*
+   * Numbers that order the slices at one position.
+   */
   size_t n_repetitions;
   uint32_t *repetitions;
 };
@@ -162,68 +174,72 @@ struct  Sfmedir__V1__SlicePlaces
 
 
 /*
- * The description of a file.
+ * The name, the size, the labels and the DICOM attributes of a file.
  */
 struct  Sfmedir__V1__FileMetadata
 {
   ProtobufCMessage base;
   char *file_name;
   /*
-   * png, jpeg, tiff, nifti or dicom
+   * The file's format: png, jpeg, tiff, nifti or dicom.
    */
   char *format;
   uint32_t width;
   uint32_t height;
   uint32_t frames;
   uint64_t file_bytes;
+  /*
+   * The SHA-256 of the file.
+   */
   ProtobufCBinaryData file_digest;
   /*
-   * In answers: those of all four levels. In an object: only the text of a report.
+   * In answers: the labels of all four levels. In an object: only the text of a report.
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
   /*
-   * Absent for other formats.
+   * The DICOM attributes; absent for other formats.
    */
   Sfmedir__V1__DicomAttributes *dicom;
   /*
-   * These metadata, and the file that comes with them, are those for other sites.
+   * Whether metadata and file have the form for other sites.
    */
   protobuf_c_boolean pseudonymised;
   /*
-   * Not empty: why the file could not be pseudonymised. It never leaves the default collection.
+   * Why the file could not be pseudonymised and never leaves the default collection, or empty.
    */
   char *stays_at_site;
   /*
-   * The pixels may show text. The file leaves the default collection only if a rule allows it.
+   * Whether the pixels may show text. Then only a rule lets the file leave the default collection.
    */
   protobuf_c_boolean burnt_in_text;
   /*
-   * Not empty: why the object is never a result. Its record has no pictures.
+   * Why the file has no pictures and is never a result, or empty.
    */
   char *no_case;
   /*
-   * Absent for other formats than DICOM.
+   * Where the frames lie in the patient; only for DICOM.
    */
   Sfmedir__V1__SlicePlaces *places;
   /*
-   * Chooses the key slices of a file whose frames have no places; 0: unknown.
+   * The distance between frames that have no places, for the choice of key slices; 0: unknown.
    */
   uint32_t frame_spacing_micrometres;
   /*
-   * A picture of the head. It leaves the default collection only if a rule allows it.
+   * Whether the file shows a head. Then only a rule lets it leave the default collection.
    */
   protobuf_c_boolean may_show_face;
   /*
-   * Not empty: why the DICOM object is not intact. It stays at its site, and gets no commitment.
+   * Why the DICOM file is not intact, or empty. A damaged file stays at its site, and gets no
+   * storage commitment.
    */
   char *damage;
   /*
-   * The size of a large remainder, which follows the file in the shadows.
+   * The size of a large remainder after the file, or 0.
    */
   uint32_t attached_bytes;
   /*
-   * Only in the sealed description of a file: the file up to its pixels.
+   * The file up to its pixels; only in its sealed description.
    */
   ProtobufCBinaryData header;
 };
@@ -233,30 +249,34 @@ struct  Sfmedir__V1__FileMetadata
 
 
 /*
- * The description of a file for its own site (docs/formats/object.md).
+ * The part of a file's description that only its own site can open (docs/formats/object.md).
  */
 struct  Sfmedir__V1__FileIdentity
 {
   ProtobufCMessage base;
   /*
-   * With name and digest of the original file.
+   * The metadata of the original, with its name and digest.
    */
   Sfmedir__V1__FileMetadata *metadata;
   /*
-   * Equal for copies of an instance that have the same pixels.
+   * A digest that is equal for copies with the same pixels.
    */
   ProtobufCBinaryData content_digest;
   /*
-   * Equal for copies of an instance that name the same patient and study.
+   * A digest that is equal for copies of an instance that name the same patient and study.
    */
   ProtobufCBinaryData subject_digest;
+  /*
+   * Whether this copy has lost data, by compression or damage.
+   */
   protobuf_c_boolean lossy;
   /*
-   * With the file's digest it gives the salt (docs/formats/object.md). A large file has none.
+   * The seed that, with the file's digest, gives its salt (docs/formats/object.md). A large file
+   * has none.
    */
   ProtobufCBinaryData salt_seed;
   /*
-   * A GMAC of the original under a key from the seed. A viewer verifies it in place of the digest.
+   * The original's GMAC under a key from the seed. A viewer verifies it in place of the digest.
    */
   ProtobufCBinaryData file_mac;
 };
@@ -266,7 +286,7 @@ struct  Sfmedir__V1__FileIdentity
 
 
 /*
- * Sent before each file of a Store stream.
+ * The announcement of one file in a Store stream. The file's bytes follow as bulk.
  */
 struct  Sfmedir__V1__StoreHeader
 {
@@ -274,24 +294,25 @@ struct  Sfmedir__V1__StoreHeader
   char *file_name;
   uint64_t file_bytes;
   /*
-   * For the file's series. If the series has another value of a key, the file gets the label.
+   * Labels for the file's series. If the series has another value of a key, the file gets the
+   * label.
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
   /*
-   * For a new series. Empty: the owner's rules decide.
+   * The collection of a new series. Empty: the owner's rules decide.
    */
   char *collection;
   /*
-   * Refuse a damaged DICOM object.
+   * Whether to refuse a damaged DICOM file.
    */
   protobuf_c_boolean only_intact;
   /*
-   * As in LabelRequest. Only the first header of a stream counts.
+   * The id for undo (LabelRequest.command); only the first header's counts.
    */
   ProtobufCBinaryData command;
   /*
-   * For an import: the file joins its study although it names another patient.
+   * Whether an imported file joins its study although it names another patient.
    */
   protobuf_c_boolean names_former_patient;
 };
@@ -307,9 +328,12 @@ struct  Sfmedir__V1__ItemFailure
 {
   ProtobufCMessage base;
   /*
-   * A gRPC status code.
+   * The error as a gRPC status code.
    */
   uint32_t status;
+  /*
+   * The error's name for programs (Protos/reasons.md).
+   */
   char *reason_name;
   char *message;
 };
@@ -319,48 +343,60 @@ struct  Sfmedir__V1__ItemFailure
 
 
 /*
- * The answer for one file. Answers come in any order.
+ * The answer for one file of a Store stream. Answers come in any order.
  */
 struct  Sfmedir__V1__StoreReply
 {
   ProtobufCMessage base;
   /*
-   * The place of its header in the stream, from 0.
+   * The place of the file's header in the stream, counted from 0.
    */
   uint32_t index;
   /*
-   * Not empty: the answer is about the file with this path in an archive. The archive's own answer
-   * follows those of its files.
+   * The path in an archive of the file that this answer is about, or empty. The archive's own
+   * answer follows those of its files.
    */
   char *inner_path;
+  /*
+   * Why the file was not stored; absent after a success.
+   */
   Sfmedir__V1__ItemFailure *failure;
   /*
-   * Not empty: why the file was left out on purpose. Do not send it again.
+   * Why the file was left out on purpose, or empty. Do not send it again.
    */
   char *dropped;
   /*
-   * The file was an archive or compressed, and has no id.
+   * Whether the file was an archive or compressed, and so has no id.
    */
   protobuf_c_boolean unpacked;
   ProtobufCBinaryData file_id;
   ProtobufCBinaryData series_id;
   ProtobufCBinaryData study_id;
   ProtobufCBinaryData patient_id;
+  /*
+   * Whether the file was stored already.
+   */
   protobuf_c_boolean existed;
+  /*
+   * The size of the file after encryption.
+   */
   uint64_t sealed_bytes;
+  /*
+   * The file's share of the size of its object's shadows.
+   */
   uint64_t shadow_bytes;
   /*
-   * Absent if another copy of the instance stays.
+   * The file's metadata; absent if another copy of its instance stays instead.
    */
   Sfmedir__V1__FileMetadata *metadata;
   size_t n_remarks;
   Sfmedir__V1__PictureRemark *remarks;
   /*
-   * Not empty: why the file is not shared with its series.
+   * Why the file is not shared with its series, or empty.
    */
   char *stays_at_site;
   /*
-   * The files that this one has replaced or rejected. They can be restored.
+   * The ids of the files that this one has replaced or rejected. They can be restored.
    */
   size_t n_removed_ids;
   ProtobufCBinaryData *removed_ids;
@@ -370,6 +406,9 @@ struct  Sfmedir__V1__StoreReply
     , 0, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
+/*
+ * A question which files need not be sent again.
+ */
 struct  Sfmedir__V1__CheckFilesRequest
 {
   ProtobufCMessage base;
@@ -384,12 +423,15 @@ struct  Sfmedir__V1__CheckFilesRequest
     , 0,NULL }
 
 
+/*
+ * Which of the named files are stored.
+ */
 struct  Sfmedir__V1__CheckFilesReply
 {
   ProtobufCMessage base;
   /*
-   * For each digest the answer that Store would give, without metadata. `existed` is false if the
-   * file must be sent, or is damaged.
+   * For each digest the answer of Store, without metadata. `existed` is false if the file must be
+   * sent, or is damaged.
    */
   size_t n_files;
   Sfmedir__V1__StoreReply **files;
@@ -399,6 +441,9 @@ struct  Sfmedir__V1__CheckFilesReply
     , 0,NULL }
 
 
+/*
+ * A question which DICOM instances are stored.
+ */
 struct  Sfmedir__V1__CheckInstancesRequest
 {
   ProtobufCMessage base;
@@ -413,17 +458,20 @@ struct  Sfmedir__V1__CheckInstancesRequest
     , 0,NULL }
 
 
+/*
+ * Which of the named DICOM instances are stored.
+ */
 struct  Sfmedir__V1__CheckInstancesReply
 {
   ProtobufCMessage base;
   /*
-   * For each UID, in order.
+   * The state for each UID, in order.
    */
   size_t n_instances;
   Sfmedir__V1__InstanceState **instances;
   /*
-   * Only if the request names no UID: all that was stored so long ago survives the loss of a
-   * machine that runs several slaves with buckets. 0 if there is no such machine.
+   * The age from which stored files survive the loss of a machine that runs several slaves with
+   * buckets; 0 if there is no such machine. It is set only if the request names no UID.
    */
   uint64_t bucket_lag_milliseconds;
 };
@@ -432,17 +480,23 @@ struct  Sfmedir__V1__CheckInstancesReply
     , 0,NULL, 0 }
 
 
+/*
+ * Whether one DICOM instance is in the archive.
+ */
 struct  Sfmedir__V1__InstanceState
 {
   ProtobufCMessage base;
   /*
-   * The masters have committed the instance, and it is not removed.
+   * Whether the instance is committed, and not removed.
    */
   protobuf_c_boolean stored;
   /*
-   * Its description can be read, and it is not damaged.
+   * Whether its description can be read, and it is not damaged.
    */
   protobuf_c_boolean intact;
+  /*
+   * The SOP Class UID; empty if the description cannot be read.
+   */
   char *class_uid;
 };
 #define SFMEDIR__V1__INSTANCE_STATE__INIT \
@@ -461,17 +515,17 @@ typedef enum {
 } Sfmedir__V1__SubjectTarget__NameCase;
 
 /*
- * Names patients, studies, series or files of the caller's site.
+ * A name for subjects of the caller's site, which are patients, studies, series or files.
  */
 struct  Sfmedir__V1__SubjectTarget
 {
   ProtobufCMessage base;
   /*
-   * Specified: a name of a narrower level stands for its subject of this level.
+   * If it is specified, a name of a narrower level stands for its subject of this level.
    */
   Sfmedir__V1__SubjectLevel widened_to;
   /*
-   * Not empty: the subject must belong to a patient with one of these Patient IDs.
+   * Patient IDs of which the subject's patient must have one. Empty: any patient.
    */
   size_t n_patient_ids;
   char **patient_ids;
@@ -489,12 +543,15 @@ struct  Sfmedir__V1__SubjectTarget
     , SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED, 0,NULL, SFMEDIR__V1__SUBJECT_TARGET__NAME__NOT_SET, {0} }
 
 
+/*
+ * New labels for the subjects that a target names.
+ */
 struct  Sfmedir__V1__LabelChange
 {
   ProtobufCMessage base;
   Sfmedir__V1__SubjectTarget *target;
   /*
-   * They replace all values of their keys. A label without a value removes its key.
+   * The labels, which replace all values of their keys. A label without a value removes its key.
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
@@ -504,21 +561,24 @@ struct  Sfmedir__V1__LabelChange
     , NULL, 0,NULL }
 
 
+/*
+ * A request to change labels.
+ */
 struct  Sfmedir__V1__LabelRequest
 {
   ProtobufCMessage base;
   /*
-   * 16 random bytes whose first digit is a, equal for all calls that one undo shall take back.
-   * Empty: the owner chooses them.
+   * The command's id: 16 random bytes whose first hexadecimal digit is a. All calls that one undo
+   * shall take back have the same id. Empty: the owner chooses one.
    */
   ProtobufCBinaryData command;
   /*
-   * At most 1000. They apply in order.
+   * The changes, which apply in order; at most 1000.
    */
   size_t n_changes;
   Sfmedir__V1__LabelChange **changes;
   /*
-   * For an import: do not rank statements, and keep them as they are.
+   * Whether to set labels as given, for an import. Otherwise a stronger or later diagnosis stays.
    */
   protobuf_c_boolean verbatim;
 };
@@ -527,28 +587,31 @@ struct  Sfmedir__V1__LabelRequest
     , {0,NULL}, 0,NULL, 0 }
 
 
+/*
+ * What a change has done for one of its targets.
+ */
 struct  Sfmedir__V1__TargetOutcome
 {
   ProtobufCMessage base;
   /*
-   * NotStored if nothing matches.
+   * The error, if any: NotStored if nothing matches.
    */
   Sfmedir__V1__ItemFailure *failure;
   /*
-   * The subjects that the target names; at most 16.
+   * The ids of the subjects that the target names; at most 16.
    */
   size_t n_ids;
   ProtobufCBinaryData *ids;
   /*
-   * All that they cover. For a removal or a restoration: only what it has reached.
+   * All that the subjects cover. For a removal or a restoration: only what it has reached.
    */
   Sfmedir__V1__SubjectCounts *counts;
   /*
-   * False: all was as requested already.
+   * False if everything was as requested already.
    */
   protobuf_c_boolean changed;
   /*
-   * Not empty: what has not become as requested, and why.
+   * What has not become as requested and why, or empty.
    */
   char *remark;
 };
@@ -557,17 +620,23 @@ struct  Sfmedir__V1__TargetOutcome
     , NULL, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The outcome of a request that changes stored data.
+ */
 struct  Sfmedir__V1__ChangeReply
 {
   ProtobufCMessage base;
+  /*
+   * The id of the command, by which it can be undone.
+   */
   ProtobufCBinaryData command;
   /*
-   * One for each target.
+   * One outcome for each target, in order.
    */
   size_t n_outcomes;
   Sfmedir__V1__TargetOutcome **outcomes;
   /*
-   * For how long the change can be undone. Only set if something has changed.
+   * The days for which undo works; 0 if nothing has changed.
    */
   uint32_t undo_days;
 };
@@ -576,21 +645,24 @@ struct  Sfmedir__V1__ChangeReply
     , {0,NULL}, 0,NULL, 0 }
 
 
+/*
+ * A request to remove files in a way that can be undone, or to restore them.
+ */
 struct  Sfmedir__V1__RemoveRequest
 {
   ProtobufCMessage base;
   /*
-   * As in LabelRequest.
+   * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
   /*
-   * At most 1000.
+   * The subjects to remove; at most 1000.
    */
   size_t n_targets;
   Sfmedir__V1__SubjectTarget **targets;
   /*
-   * Restore instead: a named file, which displaces another copy of its instance, or the files of a
-   * wider subject's last removal.
+   * Whether to restore instead: a named file, which displaces another copy of its instance, or the
+   * files of a wider subject's last removal.
    */
   protobuf_c_boolean restores;
 };
@@ -599,15 +671,19 @@ struct  Sfmedir__V1__RemoveRequest
     , {0,NULL}, 0,NULL, 0 }
 
 
+/*
+ * A request to move series to another collection.
+ */
 struct  Sfmedir__V1__MoveRequest
 {
   ProtobufCMessage base;
   /*
-   * As in LabelRequest.
+   * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
   /*
-   * At most 1000. A series moves as a whole, so files are shared only if all of theirs are named.
+   * The subjects to move; at most 1000. A series moves as a whole, so files are shared only if all
+   * files of their series are named.
    */
   size_t n_targets;
   Sfmedir__V1__SubjectTarget **targets;
@@ -618,20 +694,23 @@ struct  Sfmedir__V1__MoveRequest
     , {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string }
 
 
+/*
+ * A request to keep patients from other sites and from training, or to end that.
+ */
 struct  Sfmedir__V1__WithholdRequest
 {
   ProtobufCMessage base;
   /*
-   * As in LabelRequest.
+   * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
   /*
-   * At most 1000. Each stands for its patient. A Patient ID needs no stored files.
+   * At most 1000 targets, each of which stands for its patient. A Patient ID needs no stored files.
    */
   size_t n_targets;
   Sfmedir__V1__SubjectTarget **targets;
   /*
-   * False ends the withholding.
+   * True withholds the patients, and false releases them.
    */
   protobuf_c_boolean withheld;
 };
@@ -640,6 +719,9 @@ struct  Sfmedir__V1__WithholdRequest
     , {0,NULL}, 0,NULL, 0 }
 
 
+/*
+ * A batch of the patients who are withheld.
+ */
 struct  Sfmedir__V1__Objections
 {
   ProtobufCMessage base;
@@ -655,22 +737,25 @@ struct  Sfmedir__V1__Objections
 
 
 /*
- * Selects changes. Each field that is set must match.
+ * A selection of past changes. Each field that is set must match.
  */
 struct  Sfmedir__V1__ChangeSelection
 {
   ProtobufCMessage base;
   /*
-   * With the levels above and below it.
+   * The changed subject, with the levels above and below it.
    */
   Sfmedir__V1__SubjectTarget *target;
   /*
    * The first 12 to 32 digits of a command's id.
    */
   char *command_digits;
+  /*
+   * The earliest time, in milliseconds since 1970.
+   */
   uint64_t since_milliseconds;
   /*
-   * A person or a gateway, as the history shows it.
+   * The person or gateway, as the history shows the name.
    */
   char *person;
 };
@@ -690,19 +775,19 @@ struct  Sfmedir__V1__HistoryEntry
   uint64_t time_milliseconds;
   Sfmedir__V1__RowAction action;
   /*
-   * The id of a patient, study, series or file. Empty for consent and lists.
+   * The id of a patient, study, series or file; empty for consent and lists.
    */
   ProtobufCBinaryData subject;
   /*
-   * For people, such as "diagnosis: glioma -> normal" or "removed 40 files".
+   * A text such as "diagnosis: glioma -> normal" or "removed 40 files".
    */
   char *change;
   /*
-   * Only from Undo. Not empty: why the change stays.
+   * Why Undo leaves the change in place, or empty.
    */
   char *obstacle;
   /*
-   * The obstacle is a rule of undo, and no failure.
+   * Whether the obstacle is a rule of undo, and no failure.
    */
   protobuf_c_boolean is_kept;
 };
@@ -712,21 +797,27 @@ struct  Sfmedir__V1__HistoryEntry
 
 
 /*
- * A call has at least one.
+ * One part of the answer of History or Undo. A call returns at least one.
  */
 struct  Sfmedir__V1__HistoryReply
 {
   ProtobufCMessage base;
   /*
-   * The oldest first.
+   * The changes, oldest first.
    */
   size_t n_entries;
   Sfmedir__V1__HistoryEntry **entries;
+  /*
+   * The days for which a change can be undone.
+   */
   uint32_t undo_days;
   /*
-   * Only from Undo: identifies the plan, and names the undo itself if it was carried out.
+   * A digest of what Undo would take back; empty from History.
    */
   ProtobufCBinaryData plan;
+  /*
+   * The id of the undo's own command, if Undo was carried out.
+   */
   ProtobufCBinaryData command;
 };
 #define SFMEDIR__V1__HISTORY_REPLY__INIT \
@@ -734,15 +825,19 @@ struct  Sfmedir__V1__HistoryReply
     , 0,NULL, 0, {0,NULL}, {0,NULL} }
 
 
+/*
+ * A request to show or to carry out the undo of some changes.
+ */
 struct  Sfmedir__V1__UndoRequest
 {
   ProtobufCMessage base;
   /*
-   * Needs a command, a time or a person. New series are removed only by the undo of a command.
+   * The changes, by a command, a time or a person. Only the undo of a command removes new series.
    */
   Sfmedir__V1__ChangeSelection *selection;
   /*
-   * Empty: only show what would be taken back. Else the `plan` of that answer.
+   * The `plan` of an earlier answer, which is then carried out. Empty: only show what would be
+   * taken back.
    */
   ProtobufCBinaryData plan;
 };
@@ -751,32 +846,38 @@ struct  Sfmedir__V1__UndoRequest
     , NULL, {0,NULL} }
 
 
+/*
+ * A request for a page of the files of the caller's site.
+ */
 struct  Sfmedir__V1__ListEntriesRequest
 {
   ProtobufCMessage base;
   /*
-   * The position of the last file of the previous page.
+   * The `position` of the previous page's last file, or empty.
    */
   ProtobufCBinaryData after;
+  /*
+   * The most files in the page.
+   */
   uint32_t limit;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * List the removed files instead.
+   * Whether to list the removed files instead.
    */
   protobuf_c_boolean removed;
   /*
-   * Absent: all files of the site.
+   * The subjects to list. Absent: all files of the site.
    */
   Sfmedir__V1__SubjectTarget *target;
   /*
-   * For an export: the stored labels of all levels, also those that a narrower level overrides.
+   * Whether files have the stored labels of all levels, even overridden ones, for an export.
    */
   protobuf_c_boolean with_stored_labels;
   /*
-   * Return only what an erasure of the target must name.
+   * Whether to return only the ids that an erasure must name.
    */
   protobuf_c_boolean only_subjects;
 };
@@ -786,7 +887,7 @@ struct  Sfmedir__V1__ListEntriesRequest
 
 
 /*
- * A file in a list.
+ * A file in a listing. Its times are milliseconds since 1970.
  */
 struct  Sfmedir__V1__FileEntry
 {
@@ -801,21 +902,27 @@ struct  Sfmedir__V1__FileEntry
    */
   char *problem;
   char *collection;
+  /*
+   * Whether the file's patient is withheld.
+   */
   protobuf_c_boolean withheld;
+  /*
+   * When the file was removed; 0 if it is not.
+   */
   uint64_t removed_at_milliseconds;
   /*
-   * Only in answers of ListEntries.
+   * The `after` for the next page; only ListEntries sets it.
    */
   ProtobufCBinaryData position;
   /*
-   * The problem is that too few shadows of its object can be read.
+   * Whether the problem is that too few shadows can be read.
    */
   protobuf_c_boolean is_unreadable;
   ProtobufCBinaryData series_id;
   ProtobufCBinaryData study_id;
   ProtobufCBinaryData patient_id;
   /*
-   * Only with `with_stored_labels`: a correction has given its study another patient.
+   * Whether a correction has given the study another patient; only with `with_stored_labels`.
    */
   protobuf_c_boolean names_former_patient;
 };
@@ -824,14 +931,20 @@ struct  Sfmedir__V1__FileEntry
     , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
 
 
+/*
+ * One page of files.
+ */
 struct  Sfmedir__V1__ListEntriesReply
 {
   ProtobufCMessage base;
   size_t n_files;
   Sfmedir__V1__FileEntry **files;
+  /*
+   * Whether further files follow this page.
+   */
   protobuf_c_boolean more;
   /*
-   * Only with `only_subjects`.
+   * The answer to `only_subjects`; otherwise empty.
    */
   size_t n_subject_ids;
   ProtobufCBinaryData *subject_ids;
@@ -848,25 +961,30 @@ struct  Sfmedir__V1__HeadStatus
 {
   ProtobufCMessage base;
   char *key;
+  /*
+   * The number of the label's values that the head knows.
+   */
   uint32_t classes;
   uint64_t pictures;
   /*
-   * In a cross-validation by patient, in millionths: how often its first value is right, and how
-   * often that of one of the nearest other patients is.
+   * How often the head's first value is right, in millionths, in a cross-validation by patient.
    */
   uint32_t precision;
+  /*
+   * How often the value of one of the nearest other patients is right, in millionths.
+   */
   uint32_t precision_without;
   /*
-   * Not empty: why searches do not use it.
+   * Why searches do not use the head, or empty.
    */
   char *obstacle;
   /*
-   * Not empty: the campaign of several sites that has made it.
+   * The campaign of several sites that has made the head, or empty.
    */
   char *campaign;
   /*
-   * The hash network knows these classes, so the nearest cases form the groups. `precision` is
-   * then that of its ranking.
+   * Whether the hash network knows these classes, so that the nearest cases form the groups.
+   * `precision` is then that of the network's ranking.
    */
   protobuf_c_boolean by_descriptors;
 };
@@ -875,6 +993,9 @@ struct  Sfmedir__V1__HeadStatus
     , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The state of an owner's or a user's daemon.
+ */
 struct  Sfmedir__V1__NodeStatusReply
 {
   ProtobufCMessage base;
@@ -882,25 +1003,27 @@ struct  Sfmedir__V1__NodeStatusReply
   char *role;
   char *model_version;
   /*
-   * The highest version among its collections.
+   * The highest version among the collections' keys.
    */
   uint32_t image_key_version;
   uint32_t index_key_version;
   uint64_t certificate_expires_milliseconds;
   /*
-   * The master that this daemon uses. Empty if it reaches none; `problem` has the reason then.
+   * The master that the daemon uses. Empty if it reaches none; `problem` then has the reason.
    */
   char *master;
   char *problem;
   char *code_space;
   /*
-   * Only for a user's daemon: the number of files in its index, and of stored files in the
-   * masters' last reply.
+   * The number of files in the index of a user's daemon.
    */
   uint64_t indexed_files;
+  /*
+   * The masters' last count of files, for a user's daemon.
+   */
   uint64_t stored_files;
   /*
-   * Since when the index has been complete, in milliseconds since 1970. 0: it is being filled.
+   * Since when the index is complete, in milliseconds since 1970. 0: it is being filled.
    */
   uint64_t index_complete_milliseconds;
   /*
@@ -908,21 +1031,24 @@ struct  Sfmedir__V1__NodeStatusReply
    */
   char *index_problem;
   /*
-   * Both are empty if the daemon has no encoder.
+   * The encoder's name; empty if the daemon has none.
    */
   char *encoder_name;
+  /*
+   * The encoder's version; empty if the daemon has none.
+   */
   char *encoder_version;
   /*
-   * The files that wait for this encoder: an owner's own, or those in a user's index.
+   * The number of files that wait for this encoder: an owner's own, or those in a user's index.
    */
   uint64_t files_to_embed;
   /*
-   * Only for a user's daemon.
+   * The heads of a user's daemon; empty for an owner.
    */
   size_t n_heads;
   Sfmedir__V1__HeadStatus **heads;
   /*
-   * The files with the codes of another model: an owner's own, or those in a user's index.
+   * The number of files with codes of another model: an owner's own, or those in a user's index.
    */
   uint64_t files_to_recode;
   /*
@@ -943,7 +1069,7 @@ typedef enum {
 } Sfmedir__V1__TrainingQuestion__SubjectCase;
 
 /*
- * What a site's participant asks its owner, because it has no keys (docs/design/federation.md).
+ * A question of a site's participant, which has no keys, to its owner (docs/design/federation.md).
  */
 struct  Sfmedir__V1__TrainingQuestion
 {
@@ -960,20 +1086,23 @@ struct  Sfmedir__V1__TrainingQuestion
 
 
 /*
- * At most 1000 names in all.
+ * A question which patients and files must be left out of training; at most 1000 names in all.
  */
 struct  Sfmedir__V1__ExclusionQuestion
 {
   ProtobufCMessage base;
   /*
-   * Patient IDs and SOP Instance UIDs, in UTF-8.
+   * Patient IDs, in UTF-8.
    */
   size_t n_patients;
   ProtobufCBinaryData *patients;
+  /*
+   * SOP Instance UIDs, in UTF-8.
+   */
   size_t n_instances;
   ProtobufCBinaryData *instances;
   /*
-   * SHA-256 of files.
+   * The SHA-256 of each file.
    */
   size_t n_file_digests;
   ProtobufCBinaryData *file_digests;
@@ -984,14 +1113,17 @@ struct  Sfmedir__V1__ExclusionQuestion
 
 
 /*
- * Selects the stored pictures for a pooled head (docs/design/heads.md).
+ * A question about the stored pictures for a head of several sites (docs/design/heads.md).
  */
 struct  Sfmedir__V1__HeadQuestion
 {
   ProtobufCMessage base;
+  /*
+   * The key of the label that the head learns.
+   */
   char *label;
   /*
-   * Values of the label.
+   * The values of the label.
    */
   size_t n_classes;
   char **classes;
@@ -1001,20 +1133,23 @@ struct  Sfmedir__V1__HeadQuestion
   char *encoder;
   uint32_t maximum_pictures;
   /*
-   * The owner refuses less than 10 and 3.
+   * The fewest patients with which the site takes part. The owner refuses less than 10.
    */
   uint32_t minimum_patients;
+  /*
+   * The fewest patients with which a class counts. The owner refuses less than 3.
+   */
   uint32_t minimum_class_patients;
   /*
-   * The moments of the pictures follow the answer as bulk, unless the answer has an obstacle.
+   * Whether the pictures' moments follow the answer as bulk, unless it has an obstacle.
    */
   protobuf_c_boolean wants_moments;
   /*
-   * Sums to validate on the pictures. Their moments follow the question as bulk.
+   * Sums to validate on the site's pictures. Their moments follow the question as bulk.
    */
   Sfmedir__V1__PooledSums *pooled;
   /*
-   * Names the campaign, so that each needs its own approval.
+   * The digest of the terms; each campaign needs its own approval.
    */
   ProtobufCBinaryData terms_digest;
 };
@@ -1023,14 +1158,20 @@ struct  Sfmedir__V1__HeadQuestion
     , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, NULL, {0,NULL} }
 
 
+/*
+ * The description of the sums of all sites' pictures, from which a head is fitted.
+ */
 struct  Sfmedir__V1__PooledSums
 {
   ProtobufCMessage base;
   uint32_t pictures;
   /*
-   * The bits of a float64.
+   * A bound on the sums' rounding error; a float64's bits.
    */
   uint64_t rounding_error;
+  /*
+   * Whether the sums include this site's pictures.
+   */
   protobuf_c_boolean contains_this_site;
 };
 #define SFMEDIR__V1__POOLED_SUMS__INIT \
@@ -1038,28 +1179,44 @@ struct  Sfmedir__V1__PooledSums
     , 0, 0, 0 }
 
 
+/*
+ * An owner's answer to a HeadQuestion. Its fixed64 fields are the bits of float64 values.
+ */
 struct  Sfmedir__V1__HeadAnswer
 {
   ProtobufCMessage base;
   /*
-   * For each class.
+   * The number of pictures of each class.
    */
   size_t n_pictures;
   uint32_t *pictures;
+  /*
+   * The number of objects that are left out for lack of a class.
+   */
   uint64_t unlabelled;
+  /*
+   * The number of pictures of withheld patients, which are left out.
+   */
   uint64_t withheld;
   /*
    * Why the site cannot take part; empty if it can.
    */
   char *obstacle;
   /*
-   * The validation of pooled sums. Precisions are the bits of a float64.
+   * The number of queries that have validated the pooled sums.
    */
   uint32_t queries;
+  /*
+   * The precision with the pooled head, from 0 to 1.
+   */
   uint64_t precision;
+  /*
+   * The precision without the head, from 0 to 1.
+   */
   uint64_t precision_without;
   /*
-   * The head's margin on these pictures, also a float64.
+   * The distance from the head's highest output within which that of the true class lies for 95 %
+   * of the site's pictures.
    */
   uint64_t margin;
 };
@@ -1068,11 +1225,14 @@ struct  Sfmedir__V1__HeadAnswer
     , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
 
 
+/*
+ * An owner's answer to a TrainingQuestion.
+ */
 struct  Sfmedir__V1__TrainingAnswer
 {
   ProtobufCMessage base;
   /*
-   * An upload is running, or has ended within the last 10 s.
+   * Whether an upload runs, or has ended within the last 10 s.
    */
   protobuf_c_boolean is_uploading;
   /*
@@ -1081,7 +1241,7 @@ struct  Sfmedir__V1__TrainingAnswer
   size_t n_excluded;
   protobuf_c_boolean *excluded;
   /*
-   * Earlier answers about exclusions hold as long as this value is the same.
+   * A value that stays the same while earlier answers hold.
    */
   ProtobufCBinaryData exclusions_version;
   Sfmedir__V1__HeadAnswer *head;

@@ -66,7 +66,7 @@ typedef enum _Sfmedir__V1__Likeness {
 /* --- messages --- */
 
 /*
- * In years, both ends included.
+ * A range of patients' ages in years, both ends included.
  */
 struct  Sfmedir__V1__AgeRange
 {
@@ -80,14 +80,14 @@ struct  Sfmedir__V1__AgeRange
 
 
 /*
- * Selects series. Each field that is not empty must match, with any one of its values. Only ids are
- * compared with regard to case.
+ * A selection of series. Each field that is not empty must match, with any one of its values. Only
+ * ids are compared with regard to case.
  */
 struct  Sfmedir__V1__SeriesFilter
 {
   ProtobufCMessage base;
   /*
-   * An empty value matches files that state none.
+   * Modalities. An empty value matches files that state none.
    */
   size_t n_modalities;
   char **modalities;
@@ -101,6 +101,9 @@ struct  Sfmedir__V1__SeriesFilter
   char **sites;
   size_t n_collections;
   char **collections;
+  /*
+   * Patient IDs.
+   */
   size_t n_patients;
   char **patients;
   /*
@@ -109,30 +112,34 @@ struct  Sfmedir__V1__SeriesFilter
   size_t n_names;
   char **names;
   /*
-   * Each key must match, with any one of its values. An empty value matches all.
+   * Labels. Each key must match with one of its values; an empty value matches all values.
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
   Sfmedir__V1__AgeRange *ages;
   /*
-   * Study dates as the number YYYYMMDD, both included.
+   * The first study date, as the number YYYYMMDD. 0: no limit.
    */
   uint32_t since;
+  /*
+   * The last study date, as the number YYYYMMDD. 0: no limit.
+   */
   uint32_t until;
   /*
    * Findings that reports, labels or descriptions must affirm (docs/use/search.md#words).
    */
   char *text;
   /*
-   * Omit withheld patients, also those of this site.
+   * Whether to omit withheld patients, also those of this site.
    */
   protobuf_c_boolean consented;
   /*
-   * Omit series that no search finds, such as reports and localizers.
+   * Whether to omit series that no search finds, such as reports and localizers.
    */
   protobuf_c_boolean searchable;
   /*
-   * Each must be a part of the patient's name or id, the accession number, or a description.
+   * Texts that must each be a part of the patient's name or id, the accession number or a
+   * description.
    */
   size_t n_fragments;
   char **fragments;
@@ -142,7 +149,8 @@ struct  Sfmedir__V1__SeriesFilter
   size_t n_ids;
   ProtobufCBinaryData *ids;
   /*
-   * As `text`, or else the beginnings of names, Patient IDs, accession numbers and words; or a UID.
+   * A text that matches as `text` does, or as the beginnings of names, Patient IDs, accession
+   * numbers and words, or as a UID.
    */
   char *find;
 };
@@ -152,17 +160,17 @@ struct  Sfmedir__V1__SeriesFilter
 
 
 /*
- * The number of matching series that have a value.
+ * The number of matching series that have one value of a filter.
  */
 struct  Sfmedir__V1__FilterCount
 {
   ProtobufCMessage base;
   /*
-   * modality, body_part, plane, sex, site or label
+   * The filter: modality, body_part, plane, sex, site or label.
    */
   char *filter;
   /*
-   * For a label: key=value.
+   * The value; for a label, key=value.
    */
   char *value;
   uint64_t series;
@@ -172,12 +180,15 @@ struct  Sfmedir__V1__FilterCount
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The number of series that match a filter, in all and by their values.
+ */
 struct  Sfmedir__V1__FilterCounts
 {
   ProtobufCMessage base;
   uint64_t series;
   /*
-   * More series match. Only the latest ones were counted.
+   * Whether more series match, and only the latest were counted.
    */
   protobuf_c_boolean partial;
   /*
@@ -192,22 +203,22 @@ struct  Sfmedir__V1__FilterCounts
 
 
 /*
- * What searches compare of a frame. The bytes are signed.
+ * The values by which searches compare a frame. Each byte is a signed number.
  */
 struct  Sfmedir__V1__SliceFeatures
 {
   ProtobufCMessage base;
   ProtobufCBinaryData file_id;
   /*
-   * Counted from 1.
+   * The number of the frame, counted from 1.
    */
   uint32_t frame_number;
   /*
-   * 64 bytes (docs/formats/descriptor.md).
+   * The descriptor, 64 bytes (docs/formats/descriptor.md).
    */
   ProtobufCBinaryData descriptor_values;
   /*
-   * 768 bytes, or none if the frame has no embedding.
+   * The embedding, 768 bytes; empty if the frame has none.
    */
   ProtobufCBinaryData embedding;
 };
@@ -217,42 +228,42 @@ struct  Sfmedir__V1__SliceFeatures
 
 
 /*
- * A row of the catalogue. A file without a Series Instance UID is a series of its own.
+ * A series in the catalogue. A file without a Series Instance UID is a series of its own.
  */
 struct  Sfmedir__V1__SeriesEntry
 {
   ProtobufCMessage base;
   /*
-   * The middle one of its files with pictures, without its report. It has the ids of all levels.
+   * The middle one of the series' files with pictures, with the ids of all levels and no report.
    */
   Sfmedir__V1__FileEntry *central;
   uint64_t files;
   uint64_t bytes;
   /*
-   * The frames of the files that searches find.
+   * The number of frames in the files that searches find.
    */
   uint64_t slices;
   /*
-   * Those of all levels, its files included. `report` has the reports of its study.
+   * The labels of all levels, including the files'. `report` has the reports of the study.
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
   /*
-   * Those of its files, sorted; at most 64.
+   * The collections of the files, sorted; at most 64.
    */
   size_t n_collections;
   char **collections;
   /*
-   * The clauses of its reports that have matched the words of the filter.
+   * The clauses of the reports that have matched the words of the filter.
    */
   size_t n_clauses;
   char **clauses;
   /*
-   * A report is in a language without word lists, so the filter has not understood its denials.
+   * Whether a report is in a language without word lists, so that its denials were not understood.
    */
   protobuf_c_boolean searched_literally;
   /*
-   * Only with `with_features`; at most 256.
+   * The features of at most 256 frames. Empty unless the request has `with_features`.
    */
   size_t n_features;
   Sfmedir__V1__SliceFeatures **features;
@@ -262,40 +273,51 @@ struct  Sfmedir__V1__SeriesEntry
     , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL }
 
 
+/*
+ * A request for a page of the series in the catalogue.
+ */
 struct  Sfmedir__V1__ListSeriesRequest
 {
   ProtobufCMessage base;
   Sfmedir__V1__SeriesFilter *filter;
   /*
-   * 0: all series.
+   * The most series in the page. 0: all series.
    */
   uint32_t limit;
   /*
-   * The files of each series follow it.
+   * Whether the files of each series follow it.
    */
   protobuf_c_boolean with_files;
   /*
-   * Not 0: the catalogue may be this old.
+   * How old the catalogue may be. With 0, the daemon first asks the leader for changes, unless
+   * `recent` applies.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * The `next` of the previous page.
+   * The `next` of the previous page; 0 for the first page.
    */
   uint64_t after;
+  /*
+   * Whether the last message has FilterCounts.
+   */
   protobuf_c_boolean with_counts;
   /*
-   * Not empty: the series of these ids of any level, at most 1000. A named file comes as `central`.
-   * Unknown ids are omitted. Of the filter only `consented` applies.
+   * Ids of any level, at most 1000, whose series are listed; of the filter only `consented` then
+   * applies. A named file comes as `central`. Unknown ids are omitted.
    */
   size_t n_ids;
   ProtobufCBinaryData *ids;
   /*
-   * The daemon need not ask the masters if they have reported their changes within the last 5 s.
+   * Whether the daemon need not ask the masters if they have reported their changes in the last 5
+   * s.
    */
   protobuf_c_boolean recent;
+  /*
+   * Whether the series come with their `features`.
+   */
   protobuf_c_boolean with_features;
   /*
-   * List the selected series and their files as a researcher sees them. Omits those without that form.
+   * Whether to list series and files as a researcher sees them, and omit those without that form.
    */
   protobuf_c_boolean pseudonymised;
 };
@@ -311,6 +333,9 @@ typedef enum {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LISTED_ITEM__ITEM__CASE)
 } Sfmedir__V1__ListedItem__ItemCase;
 
+/*
+ * A series in a listing, or one of the files that follow it.
+ */
 struct  Sfmedir__V1__ListedItem
 {
   ProtobufCMessage base;
@@ -325,29 +350,37 @@ struct  Sfmedir__V1__ListedItem
     , SFMEDIR__V1__LISTED_ITEM__ITEM__NOT_SET, {0} }
 
 
+/*
+ * One part of a listing of series.
+ */
 struct  Sfmedir__V1__ListSeriesReply
 {
   ProtobufCMessage base;
   /*
-   * The latest studies first.
+   * The series, the latest studies first.
    */
   size_t n_items;
   Sfmedir__V1__ListedItem **items;
   /*
-   * These are only in the last message. Not 0: the limit has cut the list.
+   * The `after` for the next page, if the limit has cut the list; else 0. Only in the last message.
    */
   uint64_t next;
+  /*
+   * The answer to `with_counts`; only in the last message.
+   */
   Sfmedir__V1__FilterCounts *counts;
   /*
-   * Only in the last message: all that the listed series cover.
+   * All that the listed series cover; only in the last message.
    */
   Sfmedir__V1__SubjectCounts *listed;
   /*
-   * Not 0: the masters do not answer, and the list has the site's own cases as of this time.
+   * The time of the answer's state, in milliseconds since 1970, if the masters do not answer and
+   * the daemon uses its copy of the site's own cases. Otherwise 0.
    */
   uint64_t as_of_milliseconds;
   /*
-   * The files that such a list lacks, because the cache does not have their descriptions.
+   * The number of files that a list with `as_of_milliseconds` lacks, because the cache does not
+   * have their descriptions.
    */
   uint64_t omitted_files;
 };
@@ -357,7 +390,7 @@ struct  Sfmedir__V1__ListSeriesReply
 
 
 /*
- * A picture for people, with 8 bits a sample.
+ * A small picture for people to look at, with 8 bits in each sample.
  */
 struct  Sfmedir__V1__Preview
 {
@@ -365,7 +398,7 @@ struct  Sfmedir__V1__Preview
   uint32_t width;
   uint32_t height;
   /*
-   * Row by row; one sample for each pixel, or red, green and blue.
+   * The pixels row by row: one sample each, or red, green and blue.
    */
   ProtobufCBinaryData samples;
 };
@@ -381,11 +414,11 @@ struct  Sfmedir__V1__QueryExample
 {
   ProtobufCMessage base;
   /*
-   * Of any level, as in QueryImagesHeader, or the 8 bytes of a kept query.
+   * An id of any level (QueryImagesHeader.id), or the 8 bytes of a kept query.
    */
   ProtobufCBinaryData id;
   /*
-   * Counted from 1. 0: the middle one.
+   * The frame, counted from 1. 0: the middle one.
    */
   uint32_t frame_number;
 };
@@ -402,12 +435,18 @@ typedef enum {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__CASE)
 } Sfmedir__V1__QueryImagesHeader__StoredCase;
 
+/*
+ * A search for similar cases. The query is a file that follows as bulk, or is `stored`.
+ */
 struct  Sfmedir__V1__QueryImagesHeader
 {
   ProtobufCMessage base;
+  /*
+   * The number of results, 1 to 1000.
+   */
   uint32_t count;
   /*
-   * False: return only the results, without the original files.
+   * Whether each result is followed by its original file.
    */
   protobuf_c_boolean with_files;
   /*
@@ -415,24 +454,25 @@ struct  Sfmedir__V1__QueryImagesHeader
    */
   uint64_t file_bytes;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * Use the paper's search: the masters compare hash codes only.
+   * Whether to use the paper's search, in which the masters compare hash codes only.
    */
   protobuf_c_boolean by_code;
   /*
-   * Rank by this part of the picture. Absent: by the whole picture.
+   * The part of the query to rank by. Absent: all of it.
    */
   Sfmedir__V1__PictureRegion *region;
   /*
-   * Return every series as a separate result, even several of one patient.
+   * Whether each series is a separate result, even if several belong to one patient.
    */
   protobuf_c_boolean every_series;
   Sfmedir__V1__SeriesFilter *filter;
   /*
-   * False: a DICOM query finds its own modality and plane, unless the filter names others.
+   * Whether to search all modalities and planes. Otherwise a DICOM query finds only its own, unless
+   * the filter names others.
    */
   protobuf_c_boolean any_kind;
   /*
@@ -440,30 +480,34 @@ struct  Sfmedir__V1__QueryImagesHeader
    */
   uint32_t frame_number;
   /*
-   * The summary and each result have a preview.
+   * Whether the summary and each result have a preview.
    */
   protobuf_c_boolean with_previews;
   /*
-   * Rank by descriptors alone, which resists manipulated queries.
+   * Whether to rank by descriptors alone, which resists manipulated queries.
    */
   protobuf_c_boolean robust;
   /*
-   * Without both, the daemon chooses a head by the query.
+   * Whether to leave the results ungrouped, without any head.
    */
   protobuf_c_boolean without_head;
   /*
-   * A label key.
+   * The label key of the head to use. Empty: the daemon chooses one.
    */
   char *head;
   /*
-   * Omit the query's patient also for a file, and each patient who has the query's own picture.
+   * Whether to omit the query's patient also for a sent file, and each patient who has its picture.
    */
   protobuf_c_boolean other_patients;
   /*
-   * At most 50 together. The results omit their patients, or with every_series their series.
+   * Pictures that results should resemble; at most 50 together with `unlike`. The results omit the
+   * patients of all examples, or with `every_series` their series.
    */
   size_t n_like;
   Sfmedir__V1__QueryExample **like;
+  /*
+   * Pictures that results should not resemble.
+   */
   size_t n_unlike;
   Sfmedir__V1__QueryExample **unlike;
   Sfmedir__V1__QueryImagesHeader__StoredCase stored_case;
@@ -479,13 +523,13 @@ struct  Sfmedir__V1__QueryImagesHeader
 
 
 /*
- * Sent before the results.
+ * Facts about a whole search. They are sent before its results.
  */
 struct  Sfmedir__V1__QuerySummary
 {
   ProtobufCMessage base;
   /*
-   * The masters searched by codes. The distances of results are in bits.
+   * Whether the masters have searched by hash codes, so that the results have distances in bits.
    */
   protobuf_c_boolean by_code;
   size_t n_remarks;
@@ -495,17 +539,19 @@ struct  Sfmedir__V1__QuerySummary
    */
   Sfmedir__V1__HeadStatus *head;
   /*
-   * The ranked files that wait for their embedding, and were compared by their descriptors.
+   * The number of ranked files that wait for their embedding, and were compared by descriptors.
    */
   uint64_t files_to_embed;
   /*
-   * The number of ranked files and of stored ones. Fewer are ranked while the index is being
-   * filled.
+   * The number of ranked files; fewer while the index fills.
    */
   uint64_t ranked_files;
+  /*
+   * The number of stored files.
+   */
   uint64_t stored_files;
   /*
-   * Stored pictures whose descriptors could not be opened.
+   * The number of stored pictures whose descriptors could not be opened.
    */
   uint64_t unreadable_pictures;
   /*
@@ -513,11 +559,11 @@ struct  Sfmedir__V1__QuerySummary
    */
   char *problem;
   /*
-   * What the kind of the query has added to the filter: only modalities and planes.
+   * The modalities and planes that the query has added to the filter.
    */
   Sfmedir__V1__SeriesFilter *own_kind;
   /*
-   * Describes the query. For a file, it has only the size of the picture and the DICOM attributes.
+   * The query's metadata. For a sent file, only the size of the picture and the DICOM attributes.
    */
   Sfmedir__V1__FileMetadata *query;
   Sfmedir__V1__Preview *preview;
@@ -526,15 +572,16 @@ struct  Sfmedir__V1__QuerySummary
    */
   char *encoder;
   /*
-   * Empty unless the query is a stored file.
+   * The query's id if it is a stored file; otherwise empty.
    */
   ProtobufCBinaryData file_id;
   /*
-   * The files with the codes of another model than the user's. The search may have missed them.
+   * The number of files with the codes of another model. The search may have missed them.
    */
   uint64_t files_to_recode;
   /*
-   * As in ListSeriesReply.
+   * The time of the answer's state, in milliseconds since 1970, if the masters do not answer and
+   * the daemon uses its copy of the site's own cases. Otherwise 0.
    */
   uint64_t as_of_milliseconds;
 };
@@ -550,6 +597,9 @@ typedef enum {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__QUERY_REPLY__CONTENT__CASE)
 } Sfmedir__V1__QueryReply__ContentCase;
 
+/*
+ * One message of the answer to a search.
+ */
 struct  Sfmedir__V1__QueryReply
 {
   ProtobufCMessage base;
@@ -564,9 +614,15 @@ struct  Sfmedir__V1__QueryReply
     , SFMEDIR__V1__QUERY_REPLY__CONTENT__NOT_SET, {0} }
 
 
+/*
+ * One case that a search has found.
+ */
 struct  Sfmedir__V1__QueryResult
 {
   ProtobufCMessage base;
+  /*
+   * The place in the results, counted from 1.
+   */
   uint32_t rank;
   /*
    * The distance of the codes in bits; 0 if the search was by appearance.
@@ -579,22 +635,28 @@ struct  Sfmedir__V1__QueryResult
    * The size of the original file that follows as bulk, or 0.
    */
   uint64_t file_bytes;
+  /*
+   * Why the file could not be read, as a gRPC status; else 0.
+   */
   uint32_t file_status;
+  /*
+   * Why the file could not be read, for people; else empty.
+   */
   char *problem;
   /*
    * The similarity in appearance. Unspecified if the search was by codes.
    */
   Sfmedir__V1__Likeness likeness;
   /*
-   * 0 to 100, rounded down.
+   * The similarity in appearance from 0 to 100, rounded down.
    */
   uint32_t similarity;
   /*
-   * The similar frame of the file.
+   * The number of the similar frame in the file, counted from 0.
    */
   uint32_t frame;
   /*
-   * Without its central file. Absent if the search was by codes.
+   * The file's series, without `central`. Absent if the search was by codes.
    */
   Sfmedir__V1__SeriesEntry *series;
   /*
@@ -610,7 +672,8 @@ struct  Sfmedir__V1__QueryResult
    */
   char *group;
   /*
-   * The part that has matched the query's region. It has a key if a person has marked it.
+   * The part that has matched the query's region, as a label's box. It has a key if a person has
+   * marked it.
    */
   Sfmedir__V1__Label *part;
 };
@@ -619,29 +682,35 @@ struct  Sfmedir__V1__QueryResult
     , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, NULL }
 
 
+/*
+ * A request for one original file, or for several.
+ */
 struct  Sfmedir__V1__GetFileRequest
 {
   ProtobufCMessage base;
   ProtobufCBinaryData file_id;
   /*
-   * Not 0: any master may answer, if its state is at most this old.
+   * How old the answering master's state may be, so that any master may answer. 0: only the leader.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * At most 1000. They follow in order, up to the first one that fails. Ask again for that one.
+   * The ids of at most 1000 further files. They follow in order, up to the first one that fails.
+   * Ask again for that one to get its error.
    */
   size_t n_further_ids;
   ProtobufCBinaryData *further_ids;
   /*
-   * Convert DICOM files to Explicit VR Little Endian. The metadata then have their new size and digest.
+   * Whether to convert DICOM files to Explicit VR Little Endian. The metadata then have the new
+   * size and digest.
    */
   protobuf_c_boolean uncompressed;
   /*
-   * As in ListSeriesRequest. The daemon also refuses withheld patients, and reads ahead.
+   * Whether the daemon need not ask the masters if they have reported their changes in the last 5
+   * s. It then also refuses withheld patients, and reads ahead.
    */
   protobuf_c_boolean recent;
   /*
-   * Return the form that a researcher gets.
+   * Whether to return the form that a researcher gets.
    */
   protobuf_c_boolean pseudonymised;
 };
@@ -650,16 +719,19 @@ struct  Sfmedir__V1__GetFileRequest
     , {0,NULL}, 0, 0,NULL, 0, 0, 0 }
 
 
+/*
+ * A request for the parts of DICOM files before their pixels.
+ */
 struct  Sfmedir__V1__GetHeadersRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 1000.
+   * The ids of the files; at most 1000.
    */
   size_t n_file_ids;
   ProtobufCBinaryData *file_ids;
   /*
-   * Each id stands for all files of its series.
+   * Whether each id stands for all files of its series.
    */
   protobuf_c_boolean whole_series;
 };
@@ -668,21 +740,24 @@ struct  Sfmedir__V1__GetHeadersRequest
     , 0,NULL, 0 }
 
 
+/*
+ * A request for the pixel data of frames of a DICOM file.
+ */
 struct  Sfmedir__V1__GetPixelsRequest
 {
   ProtobufCMessage base;
   ProtobufCBinaryData file_id;
   /*
-   * Counted from 1; at most 1000.
+   * The frames, counted from 1; at most 1000.
    */
   size_t n_frame_numbers;
   uint32_t *frame_numbers;
   /*
-   * False: compressed frames stay as they are.
+   * Whether to decompress compressed frames.
    */
   protobuf_c_boolean uncompressed;
   /*
-   * Not empty: the file must have these UIDs of study, series and instance.
+   * The UIDs of study, series and instance that the file must have. Empty: no such check.
    */
   size_t n_uids;
   char **uids;
@@ -693,7 +768,7 @@ struct  Sfmedir__V1__GetPixelsRequest
 
 
 /*
- * Sent before a frame.
+ * The size and the transfer syntax of a frame, whose bytes follow as bulk.
  */
 struct  Sfmedir__V1__PixelsHeader
 {
@@ -706,6 +781,9 @@ struct  Sfmedir__V1__PixelsHeader
     , 0, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The announcement of a file, whose bytes follow as bulk.
+ */
 struct  Sfmedir__V1__GetFileHeader
 {
   ProtobufCMessage base;
@@ -714,7 +792,8 @@ struct  Sfmedir__V1__GetFileHeader
   Sfmedir__V1__FileMetadata *metadata;
   uint64_t file_bytes;
   /*
-   * As in ListSeriesReply.
+   * The time of the answer's state, in milliseconds since 1970, if the masters do not answer and
+   * the daemon uses its copy of the site's own cases. Otherwise 0.
    */
   uint64_t as_of_milliseconds;
 };
@@ -724,7 +803,7 @@ struct  Sfmedir__V1__GetFileHeader
 
 
 /*
- * Sent before a DICOM file: the query, or the answer to it.
+ * The size of a DICOM file that follows as bulk: the query of Similar, or the answer to it.
  */
 struct  Sfmedir__V1__SimilarHeader
 {
@@ -737,7 +816,7 @@ struct  Sfmedir__V1__SimilarHeader
 
 
 /*
- * Sent before the file.
+ * The size of a query's file, which follows as bulk.
  */
 struct  Sfmedir__V1__KeepQueryHeader
 {
@@ -749,11 +828,14 @@ struct  Sfmedir__V1__KeepQueryHeader
     , 0 }
 
 
+/*
+ * The name of a query that the daemon keeps.
+ */
 struct  Sfmedir__V1__KeptQuery
 {
   ProtobufCMessage base;
   /*
-   * 8 bytes. The same file gets the same id.
+   * The query's id, 8 bytes. The same file gets the same id.
    */
   ProtobufCBinaryData query_id;
 };
@@ -769,33 +851,39 @@ typedef enum {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__CASE)
 } Sfmedir__V1__GetFrameRequest__PictureCase;
 
+/*
+ * A request for one frame, as a picture file or as samples for a viewer.
+ */
 struct  Sfmedir__V1__GetFrameRequest
 {
   ProtobufCMessage base;
   /*
-   * Counted from 1. 0: the middle one.
+   * The frame, counted from 1. 0: the middle one.
    */
   uint32_t frame_number;
   /*
-   * The frame is scaled down to fit into a square of this side, 16 to 4096.
+   * The side in pixels, 16 to 4096, of the square into which the frame is scaled down.
    */
   uint32_t side;
   /*
-   * False: a picture file.
+   * True returns the samples, and false a picture file.
    */
   protobuf_c_boolean with_values;
   /*
-   * False: JPEG.
+   * Whether a picture file is PNG, and not JPEG.
    */
   protobuf_c_boolean as_png;
   /*
-   * Of a JPEG file, 1 to 100. 0: the default.
+   * The quality of a JPEG file, 1 to 100. 0: the default.
    */
   uint32_t quality;
   /*
-   * The bits of two doubles. 0: the window of the file.
+   * The centre of the window, as the bits of a float64.
    */
   uint64_t window_center;
+  /*
+   * The width of the window, as the bits of a float64. 0: use the window of the file.
+   */
   uint64_t window_width;
   Sfmedir__V1__GetFrameRequest__PictureCase picture_case;
   union {
@@ -809,8 +897,8 @@ struct  Sfmedir__V1__GetFrameRequest
 
 
 /*
- * Sent before the JPEG file, or before the samples: row by row, little endian, and for colour in
- * the order red, green, blue.
+ * The announcement of a frame that follows as bulk: a JPEG or PNG file, or the samples. These come
+ * row by row, little endian, and for colour in the order red, green, blue.
  */
 struct  Sfmedir__V1__FrameReply
 {
@@ -818,17 +906,29 @@ struct  Sfmedir__V1__FrameReply
   uint64_t size_bytes;
   uint32_t width;
   uint32_t height;
+  /*
+   * The samples of a pixel: 1 for grey, 3 for colour.
+   */
   uint32_t channels;
   /*
-   * 8 or 16.
+   * The bits of a sample: 8 or 16.
    */
   uint32_t bits;
   /*
-   * The full size with square pixels, to which a PictureRegion refers.
+   * The full width with square pixels, as in a PictureRegion.
    */
   uint32_t display_width;
+  /*
+   * The full height with square pixels.
+   */
   uint32_t display_height;
+  /*
+   * The number of this frame, counted from 1.
+   */
   uint32_t frame_number;
+  /*
+   * The number of frames in the file.
+   */
   uint32_t frames;
   Sfmedir__V1__FrameDisplay *display;
 };
@@ -838,17 +938,17 @@ struct  Sfmedir__V1__FrameReply
 
 
 /*
- * A saved case. A list has each file once.
+ * A saved case in a list. A list has each file once.
  */
 struct  Sfmedir__V1__CaseListEntry
 {
   ProtobufCMessage base;
   /*
-   * A change may name any level. That stands for the central file of each of its series.
+   * The file's id. A change may name any level, which stands for the central file of each series.
    */
   ProtobufCBinaryData file_id;
   /*
-   * Counted from 1. 0: the middle one.
+   * The frame, counted from 1. 0: the middle one.
    */
   uint32_t frame_number;
   char *label;
@@ -860,20 +960,21 @@ struct  Sfmedir__V1__CaseListEntry
 
 
 /*
- * All readers of the site can read a list if they know its id. Only its author can change it.
+ * A person's saved list of cases. All readers of the site can read it if they know its id. Only its
+ * author can change it.
  */
 struct  Sfmedir__V1__CaseList
 {
   ProtobufCMessage base;
   /*
-   * 16 random bytes.
+   * The id of the list, 16 random bytes.
    */
   ProtobufCBinaryData list_id;
   char *name;
   char *author;
   uint64_t changed_at_milliseconds;
   /*
-   * Without withheld patients, and without files that this site cannot open now.
+   * The cases, without withheld patients and without files that this site cannot open now.
    */
   size_t n_entries;
   Sfmedir__V1__CaseListEntry **entries;
@@ -883,15 +984,19 @@ struct  Sfmedir__V1__CaseList
     , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0,NULL }
 
 
+/*
+ * A request for saved lists of cases.
+ */
 struct  Sfmedir__V1__GetListsRequest
 {
   ProtobufCMessage base;
   /*
-   * Empty: all lists of the caller, the latest change first.
+   * The id of one list. Empty: all lists of the caller, the latest change first.
    */
   ProtobufCBinaryData list_id;
   /*
-   * For an export by an uploader who is an admin too: all lists of the site, with withheld patients.
+   * Whether to return all lists of the site, with withheld patients, for an export. The caller must
+   * have the roles uploader and admin.
    */
   protobuf_c_boolean of_site;
 };
@@ -900,32 +1005,38 @@ struct  Sfmedir__V1__GetListsRequest
     , {0,NULL}, 0 }
 
 
+/*
+ * A request to make, change or delete a saved list of cases.
+ */
 struct  Sfmedir__V1__ChangeListRequest
 {
   ProtobufCMessage base;
   ProtobufCBinaryData list_id;
   /*
-   * Makes the list unless it exists.
+   * Whether to make the list unless it exists.
    */
   protobuf_c_boolean create;
   protobuf_c_boolean delete_list;
   /*
-   * Empty: the name stays.
+   * The new name of the list. Empty: the name stays.
    */
   char *name;
   /*
-   * Each replaces the entry of its file, or is appended.
+   * Entries that replace the entry of their file, or are appended.
    */
   size_t n_put;
   Sfmedir__V1__CaseListEntry **put;
+  /*
+   * The ids of the files whose entries are removed.
+   */
   size_t n_remove;
   ProtobufCBinaryData *remove;
   /*
-   * For an import by an uploader who is an admin too: the author of the list. Empty: the caller.
+   * The list's author, for an import by an uploader who is an admin too. Empty: the caller.
    */
   char *author;
   /*
-   * As in LabelRequest.
+   * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
 };
@@ -935,17 +1046,17 @@ struct  Sfmedir__V1__ChangeListRequest
 
 
 /*
- * A value of the site's web servers, such as a token's hash or the login provider.
+ * A value that the site's web servers share, such as a token's hash or the login provider.
  */
 struct  Sfmedir__V1__SiteSetting
 {
   ProtobufCMessage base;
   /*
-   * 16 bytes.
+   * The id of the setting, 16 bytes.
    */
   ProtobufCBinaryData id;
   /*
-   * At most 8 KiB. Empty deletes the setting.
+   * The value, at most 8 KiB. An empty value deletes the setting.
    */
   ProtobufCBinaryData value;
 };
@@ -954,6 +1065,9 @@ struct  Sfmedir__V1__SiteSetting
     , {0,NULL}, {0,NULL} }
 
 
+/*
+ * A batch of the values that the site's web servers share.
+ */
 struct  Sfmedir__V1__SiteSettings
 {
   ProtobufCMessage base;
@@ -965,16 +1079,22 @@ struct  Sfmedir__V1__SiteSettings
     , 0,NULL }
 
 
+/*
+ * The health of the cluster, as a user's daemon can find it out.
+ */
 struct  Sfmedir__V1__SiteHealthReply
 {
   ProtobufCMessage base;
   /*
-   * Absent if no leader answers.
+   * The leader's status; absent if no leader answers.
    */
   Sfmedir__V1__ClusterStatusReply *cluster;
+  /*
+   * The status of this user's daemon.
+   */
   Sfmedir__V1__NodeStatusReply *user;
   /*
-   * Absent if the key control entity does not answer.
+   * The daemons' reports; absent if the key control entity does not answer.
    */
   Sfmedir__V1__ProgressReply *daemons;
 };

@@ -27,19 +27,22 @@ typedef struct Sfmedir__V1__SendInstanceReply Sfmedir__V1__SendInstanceReply;
 /* --- messages --- */
 
 /*
- * An object in the spool.
+ * A DICOM object in the spool: the gateway's folder of received objects that are not stored yet.
  */
 struct  Sfmedir__V1__SpooledObject
 {
   ProtobufCMessage base;
   /*
-   * The number with which its file name in the spool begins.
+   * The number with which the object's file name in the spool begins.
    */
   uint64_t number;
+  /*
+   * The AE title of the DICOM node that has sent the object.
+   */
   char *calling_title;
   uint64_t file_bytes;
   /*
-   * Why the owner's daemon has refused it, or why the last attempt has failed.
+   * Why the owner's daemon has refused the object, or why the last attempt to store it has failed.
    */
   char *reason;
 };
@@ -48,51 +51,80 @@ struct  Sfmedir__V1__SpooledObject
     , 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The state of a gateway and of its spool. An object here is a DICOM object.
+ */
 struct  Sfmedir__V1__GatewayStatusReply
 {
   ProtobufCMessage base;
   char *node;
+  /*
+   * The gateway's AE title.
+   */
   char *title;
   /*
-   * Empty if SIMILAR is off.
+   * The purpose under which the gateway runs the searches that are sent to the AE title SIMILAR.
+   * Empty if that title is off.
    */
   char *purpose;
+  /*
+   * The number of open DICOM associations.
+   */
   uint32_t associations;
   /*
-   * Objects that are acknowledged and not yet stored.
+   * The number of objects that are acknowledged to their senders, and not yet stored.
    */
   uint64_t waiting_objects;
+  /*
+   * The age of the oldest waiting object.
+   */
   uint64_t oldest_waiting_seconds;
   /*
-   * Objects that were sent to SIMILAR and are not yet answered.
+   * The number of objects that were sent to the title SIMILAR, and are not yet answered.
    */
   uint64_t waiting_queries;
+  /*
+   * The size of the spool.
+   */
   uint64_t spool_bytes;
+  /*
+   * The limit for the size of the spool.
+   */
   uint64_t quota_bytes;
+  /*
+   * The number of objects in the spool that the owner's daemon has refused.
+   */
   uint64_t refused_objects;
   /*
-   * The oldest 100.
+   * The oldest 100 of the refused objects.
    */
   size_t n_refused;
   Sfmedir__V1__SpooledObject **refused;
   /*
-   * Counted since the start of the daemon.
+   * The number of objects that were received since the start of the daemon.
    */
   uint64_t received_objects;
+  /*
+   * The number of objects that were stored since the start of the daemon.
+   */
   uint64_t stored_objects;
+  /*
+   * The number of queries to SIMILAR that were answered since the start of the daemon.
+   */
   uint64_t answers;
   /*
-   * Why objects or queries wait.
+   * Why objects or queries wait; empty if nothing fails.
    */
   size_t n_problems;
   char **problems;
   /*
-   * The oldest 100.
+   * The oldest 100 of the waiting objects.
    */
   size_t n_waiting;
   Sfmedir__V1__SpooledObject **waiting;
   /*
-   * Since the start: objects that are never stored, such as copies of erased files.
+   * The number of objects since the start of the daemon that are never stored, such as copies of
+   * erased files.
    */
   uint64_t dropped_objects;
 };
@@ -101,11 +133,15 @@ struct  Sfmedir__V1__GatewayStatusReply
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0 }
 
 
+/*
+ * A selection of objects in the spool.
+ */
 struct  Sfmedir__V1__RefusedSelection
 {
   ProtobufCMessage base;
   /*
-   * Empty: all refused objects. DiscardRefused also takes the numbers of waiting objects.
+   * The objects' numbers (SpooledObject.number). Empty: all refused objects. DiscardRefused also
+   * takes the numbers of waiting objects.
    */
   size_t n_numbers;
   uint64_t *numbers;
@@ -115,6 +151,9 @@ struct  Sfmedir__V1__RefusedSelection
     , 0,NULL }
 
 
+/*
+ * The number of spooled objects that a call has retried or discarded.
+ */
 struct  Sfmedir__V1__RefusedCount
 {
   ProtobufCMessage base;
@@ -125,19 +164,22 @@ struct  Sfmedir__V1__RefusedCount
     , 0 }
 
 
+/*
+ * A request to compare one day of a PACS with the archive, and to fetch what is missing.
+ */
 struct  Sfmedir__V1__SyncDayRequest
 {
   ProtobufCMessage base;
   /*
-   * The title of the PACS. Empty: the first one of the configuration.
+   * The AE title of the PACS. Empty: the first one in the gateway's configuration.
    */
   char *pacs;
   /*
-   * The study date, YYYYMMDD.
+   * The study date, as YYYYMMDD.
    */
   char *date;
   /*
-   * Fetch nothing, and list the instances.
+   * Whether to fetch nothing, and only list the instances.
    */
   protobuf_c_boolean compare;
 };
@@ -147,29 +189,39 @@ struct  Sfmedir__V1__SyncDayRequest
 
 
 /*
- * At most 1000 instances of one series of the PACS.
+ * The result of SyncDay for at most 1000 instances of one series of the PACS.
  */
 struct  Sfmedir__V1__SyncedInstances
 {
   ProtobufCMessage base;
+  /*
+   * The Study Instance UID. Empty in a message about the whole day.
+   */
   char *study_uid;
+  /*
+   * The number of instances that the PACS has listed.
+   */
   uint32_t instances;
   /*
-   * Neither stored nor in the spool before this call.
+   * The number of instances that were neither stored nor in the spool before this call.
    */
   uint32_t missing;
+  /*
+   * The number of instances that this call has fetched into the spool.
+   */
   uint32_t fetched;
   /*
-   * Only with `compare`.
+   * The SOP Instance UIDs. Empty unless the request has `compare`.
    */
   size_t n_instance_uids;
   char **instance_uids;
   /*
-   * Why some were not fetched.
+   * Why some instances were not listed or not fetched, or empty.
    */
   char *problem;
   /*
-   * The PACS may have more than it has listed. Without a study, this holds for the whole day.
+   * Whether the PACS may have more than it has listed: in this study, or without `study_uid` on the
+   * whole day.
    */
   protobuf_c_boolean is_cut;
 };
@@ -178,16 +230,19 @@ struct  Sfmedir__V1__SyncedInstances
     , (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The announcement of a DICOM file for a PACS. Its bytes follow as bulk.
+ */
 struct  Sfmedir__V1__SendInstanceHeader
 {
   ProtobufCMessage base;
   /*
-   * The title of the PACS.
+   * The AE title of the PACS.
    */
   char *pacs;
   uint64_t file_bytes;
   /*
-   * For the audit.
+   * The file's id in the archive, which the gateway writes into its audit journal.
    */
   ProtobufCBinaryData file_id;
 };
@@ -196,11 +251,15 @@ struct  Sfmedir__V1__SendInstanceHeader
     , (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
+/*
+ * The confirmation that a PACS has stored a file.
+ */
 struct  Sfmedir__V1__SendInstanceReply
 {
   ProtobufCMessage base;
   /*
-   * False: the PACS returns the same values, but encodes them differently, or adds attributes.
+   * Whether the PACS returns the same bytes. If not, it returns the same values, but encodes them
+   * differently or adds attributes.
    */
   protobuf_c_boolean same_bytes;
 };

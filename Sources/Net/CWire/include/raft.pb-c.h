@@ -64,13 +64,16 @@ typedef struct Sfmedir__V1__CheckJoinReply Sfmedir__V1__CheckJoinReply;
 /* --- messages --- */
 
 /*
- * Names the shadows before they are written, so that any leader can remove those of an incomplete
- * upload.
+ * A log command that records the names of an object's shadows before they are written. So any
+ * leader can remove the shadows of an incomplete upload.
  */
 struct  Sfmedir__V1__BeginUpload
 {
   ProtobufCMessage base;
   ProtobufCBinaryData object_id;
+  /*
+   * The number of this attempt to store the object. It must exceed that of all earlier attempts.
+   */
   uint32_t epoch;
   size_t n_placements;
   Sfmedir__V1__ShadowPlacement **placements;
@@ -80,11 +83,11 @@ struct  Sfmedir__V1__BeginUpload
    */
   uint64_t sealed_bytes;
   /*
-   * As in its record.
+   * The number of files in the object.
    */
   uint32_t file_count;
   /*
-   * The object replaces others, so no quota refuses it.
+   * Whether the object replaces others, so that no quota refuses it.
    */
   protobuf_c_boolean is_rewrite;
 };
@@ -93,13 +96,19 @@ struct  Sfmedir__V1__BeginUpload
     , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
+/*
+ * A log command that completes an upload: it adds the object's record and commits its rows.
+ */
 struct  Sfmedir__V1__CommitUpload
 {
   ProtobufCMessage base;
   Sfmedir__V1__ObjectRecord *record;
+  /*
+   * The epoch of the upload's BeginUpload.
+   */
   uint32_t epoch;
   /*
-   * r and the key of the shadows' MACs, encrypted under K_rEK
+   * The threshold r and the key of the shadows' MACs, encrypted under the threshold key
    * (docs/formats/encrypted-threshold.md).
    */
   ProtobufCBinaryData encrypted_threshold;
@@ -107,10 +116,18 @@ struct  Sfmedir__V1__CommitUpload
   size_t n_placements;
   Sfmedir__V1__ShadowPlacement **placements;
   /*
-   * As in PutObjectHeader.
+   * The rows that take effect together with the object.
    */
   Sfmedir__V1__RowCommit *commit;
+  /*
+   * Whether a person stores the files, so that an erasure of their instances does not keep them
+   * out.
+   */
   protobuf_c_boolean overrides_erasure;
+  /*
+   * The rows of the objects that this one replaces (PutObjectHeader.replaces); empty for a new
+   * object.
+   */
   size_t n_replaces;
   Sfmedir__V1__RowVersion **replaces;
 };
@@ -120,7 +137,7 @@ struct  Sfmedir__V1__CommitUpload
 
 
 /*
- * The upload will not be completed. Its shadows become garbage.
+ * A log command that gives an upload up. Its shadows become garbage, which slaves must delete.
  */
 struct  Sfmedir__V1__AbortUpload
 {
@@ -133,6 +150,9 @@ struct  Sfmedir__V1__AbortUpload
     , {0,NULL}, 0 }
 
 
+/*
+ * A log command that writes the next versions of rows of one site.
+ */
 struct  Sfmedir__V1__CommitRows
 {
   ProtobufCMessage base;
@@ -145,26 +165,28 @@ struct  Sfmedir__V1__CommitRows
 
 
 /*
- * Deletes files for good. An object goes with its last file, and its shadows become garbage.
+ * A log command that deletes files for good. An object goes with its last file, and its shadows
+ * become garbage.
  */
 struct  Sfmedir__V1__EraseFiles
 {
   ProtobufCMessage base;
   /*
-   * At most 1000.
+   * The ids of removed files that have expired; at most 1000. Empty if there is an order.
    */
   size_t n_file_ids;
   ProtobufCBinaryData *file_ids;
   /*
-   * Without an order: only files that were removed before this running time.
+   * The running time (see Tick) before which each of `file_ids` must have been removed.
    */
   uint64_t removed_until_milliseconds;
   /*
-   * Instead of both: the next files that the order covers. The order is complete when none is left.
+   * An order to erase, instead of `file_ids`. The command deletes the next files that the order
+   * covers. The order is complete when none is left.
    */
   Sfmedir__V1__ErasureOrder *order;
   /*
-   * With a complete order: delete the former versions of the lists that its purge has changed.
+   * Whether to delete the former versions of the lists that a complete order's purge has changed.
    */
   protobuf_c_boolean forgets_lists;
 };
@@ -174,7 +196,8 @@ struct  Sfmedir__V1__EraseFiles
 
 
 /*
- * Replaces the pictures of records. One object of another site refuses the whole command.
+ * A log command that replaces or adds pictures of records. If one object belongs to another site,
+ * the whole command is refused.
  */
 struct  Sfmedir__V1__SetCodes
 {
@@ -189,7 +212,7 @@ struct  Sfmedir__V1__SetCodes
 
 
 /*
- * Replaces an encrypted threshold by one under a newer key.
+ * A log command that replaces an object's encrypted threshold by one under a newer key.
  */
 struct  Sfmedir__V1__ResealThreshold
 {
@@ -204,17 +227,17 @@ struct  Sfmedir__V1__ResealThreshold
 
 
 /*
- * Deletes some former versions of rows.
+ * A log command that deletes some former versions of rows.
  */
 struct  Sfmedir__V1__ForgetHistory
 {
   ProtobufCMessage base;
   /*
-   * Those that were replaced before this running time.
+   * Versions that were replaced before this running time (see Tick) are deleted.
    */
   uint64_t replaced_until_milliseconds;
   /*
-   * Also those that this retired key has sealed.
+   * A retired key. The former versions that it has sealed are deleted too.
    */
   Sfmedir__V1__KnownKey *retired_key;
 };
@@ -224,7 +247,7 @@ struct  Sfmedir__V1__ForgetHistory
 
 
 /*
- * These shadows were removed from the slave.
+ * A log command that records that a slave has deleted these shadows, which were garbage.
  */
 struct  Sfmedir__V1__ShadowsCollected
 {
@@ -239,8 +262,8 @@ struct  Sfmedir__V1__ShadowsCollected
 
 
 /*
- * A shadow will be created on another slave. As for an upload, its new name is recorded before it
- * exists.
+ * A log command that announces that a shadow will be created on another slave. As for an upload,
+ * the new name is recorded before the shadow exists.
  */
 struct  Sfmedir__V1__BeginMove
 {
@@ -248,21 +271,24 @@ struct  Sfmedir__V1__BeginMove
   ProtobufCBinaryData object_id;
   uint32_t epoch;
   /*
-   * 1...s
+   * The number of the shadow, from 1 to s.
    */
   uint32_t index;
   /*
-   * The present name of the shadow. If its name differs, the move is refused.
+   * The present name of the shadow. The move is refused if the shadow has another name.
    */
   ProtobufCBinaryData old_name;
   /*
-   * The destination, and the name there.
+   * The node name of the destination.
    */
   char *slave;
+  /*
+   * The name of the shadow at the destination.
+   */
   ProtobufCBinaryData name;
   /*
-   * The destination has the shadow already, so the move is complete at once. With a second command,
-   * a failure between the two would make the shadow garbage.
+   * Whether the destination has the shadow already, so that the move is complete at once. With a
+   * second command, a failure between the two would make the shadow garbage.
    */
   protobuf_c_boolean adopted;
 };
@@ -272,7 +298,8 @@ struct  Sfmedir__V1__BeginMove
 
 
 /*
- * The shadow is durable at its destination. The old one becomes garbage.
+ * A log command that completes a move: the shadow is durable at its destination under `name`. The
+ * old shadow becomes garbage.
  */
 struct  Sfmedir__V1__CommitMove
 {
@@ -288,7 +315,7 @@ struct  Sfmedir__V1__CommitMove
 
 
 /*
- * The move will not be completed. The shadow at its destination becomes garbage.
+ * A log command that gives a move up. The shadow `name` at the destination becomes garbage.
  */
 struct  Sfmedir__V1__AbortMove
 {
@@ -304,7 +331,7 @@ struct  Sfmedir__V1__AbortMove
 
 
 /*
- * An operator's decision about a slave.
+ * A log command that records an operator's decision about a slave.
  */
 struct  Sfmedir__V1__SetSlaveCondition
 {
@@ -312,7 +339,7 @@ struct  Sfmedir__V1__SetSlaveCondition
   char *slave;
   Sfmedir__V1__SlaveCondition condition;
   /*
-   * The preferred destination of its shadows. Empty: any slave.
+   * The preferred destination of the slave's shadows. Empty: any slave.
    */
   char *replacement;
 };
@@ -322,14 +349,15 @@ struct  Sfmedir__V1__SetSlaveCondition
 
 
 /*
- * Adds a slave, or changes its address and failure domains.
+ * A log command that adds a slave, or changes its address and failure domains.
  */
 struct  Sfmedir__V1__AddSlave
 {
   ProtobufCMessage base;
   Sfmedir__V1__SlaveEntry *slave;
   /*
-   * The entry comes from a master's file. It is ignored if an operator has removed the slave.
+   * Whether the entry comes from a master's configuration file. Such an entry is ignored if an
+   * operator has removed the slave.
    */
   protobuf_c_boolean configured;
 };
@@ -339,7 +367,8 @@ struct  Sfmedir__V1__AddSlave
 
 
 /*
- * Removes a slave and the names of its garbage. Refused while objects have shadows there.
+ * A log command that removes a slave and the names of its garbage. It is refused while objects have
+ * shadows there.
  */
 struct  Sfmedir__V1__RemoveSlave
 {
@@ -352,7 +381,8 @@ struct  Sfmedir__V1__RemoveSlave
 
 
 /*
- * Permits the commands of this level from now on (docs/design/membership.md).
+ * A log command that permits the commands of a higher level from now on
+ * (docs/design/membership.md).
  */
 struct  Sfmedir__V1__RaiseLevel
 {
@@ -364,6 +394,9 @@ struct  Sfmedir__V1__RaiseLevel
     , 0 }
 
 
+/*
+ * A log command that sets the limits for what a site may store.
+ */
 struct  Sfmedir__V1__SetQuota
 {
   ProtobufCMessage base;
@@ -383,8 +416,8 @@ struct  Sfmedir__V1__SetQuota
 
 
 /*
- * The keys of the cluster, signed by the key control entity. They show when its key store was
- * restored from an older copy.
+ * A log command that stores the signed list of the cluster's keys. The list shows when the key
+ * control entity's key store was restored from an older copy.
  */
 struct  Sfmedir__V1__KeepInventory
 {
@@ -397,7 +430,8 @@ struct  Sfmedir__V1__KeepInventory
 
 
 /*
- * Writes the next part of a checkpoint of the journal, or its manifest. Begins one if none runs.
+ * A log command that writes the next part of a checkpoint of the journal, or its manifest. It
+ * begins a checkpoint if none is running.
  */
 struct  Sfmedir__V1__ContinueCheckpoint
 {
@@ -408,8 +442,8 @@ struct  Sfmedir__V1__ContinueCheckpoint
   size_t n_lost;
   uint64_t *lost;
   /*
-   * The next features to copy, as the leader has read them. `position` is the sequence number of
-   * their block. A fact without a value is lost.
+   * The next features to copy, as the leader has read them from the slaves. `position` of each fact
+   * is the sequence number of its block. A fact without a value means that these features are lost.
    */
   size_t n_features;
   Sfmedir__V1__Fact **features;
@@ -420,11 +454,15 @@ struct  Sfmedir__V1__ContinueCheckpoint
 
 
 /*
- * Advances the cluster's running time, by which removed files and former versions expire.
+ * A log command that advances the cluster's running time, by which removed files and former
+ * versions expire. That time passes only while the cluster has a leader (docs/design/clocks.md).
  */
 struct  Sfmedir__V1__Tick
 {
   ProtobufCMessage base;
+  /*
+   * The new running time.
+   */
   uint64_t running_milliseconds;
 };
 #define SFMEDIR__V1__TICK__INIT \
@@ -457,21 +495,28 @@ typedef enum {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
 } Sfmedir__V1__LogCommand__CommandCase;
 
+/*
+ * One command in the masters' replicated log.
+ */
 struct  Sfmedir__V1__LogCommand
 {
   ProtobufCMessage base;
   /*
-   * The clock of the proposer, so that every replica stores the same time.
+   * The proposer's time in milliseconds since 1970, so that every replica stores the same time.
    */
   uint64_t proposed_at_milliseconds;
   /*
-   * A request id: 16 random bytes of the client and a number. A retry at any master has the same
-   * id, takes effect once and gets the same reply. Empty: the command is idempotent.
+   * The first part of a request id: 16 random bytes of the client. A retry at any master has the
+   * same id, takes effect once and gets the same reply. Empty if the command is idempotent.
    */
   ProtobufCBinaryData client;
+  /*
+   * The second part of the request id: a number that the client has chosen.
+   */
   uint64_t sequence;
   /*
-   * As in JournalBlock.
+   * The number of slaves that must have the command's block of the journal before it is
+   * acknowledged.
    */
   uint32_t copies;
   Sfmedir__V1__LogCommand__CommandCase command_case;
@@ -510,15 +555,27 @@ struct  Sfmedir__V1__LogOutcome
 {
   ProtobufCMessage base;
   /*
-   * A gRPC status code.
+   * The outcome as a gRPC status code; 0 is OK.
    */
   uint32_t status;
+  /*
+   * The description of the error, for people.
+   */
   char *message;
+  /*
+   * The name of the error for programs (Protos/reasons.md), or empty.
+   */
   char *reason_name;
+  /*
+   * Whether the object of an upload was stored already.
+   */
   protobuf_c_boolean existed;
+  /*
+   * The object's last epoch, if BeginUpload is refused because its own epoch is not higher.
+   */
   uint32_t epoch;
   /*
-   * As in SetCodesReply.
+   * The number of objects that SetCodes has left unchanged.
    */
   uint32_t skipped;
   Sfmedir__V1__CommitReply *commit;
@@ -528,18 +585,24 @@ struct  Sfmedir__V1__LogOutcome
     , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, NULL }
 
 
+/*
+ * A candidate's request for a vote. `last_term` and `last_index` name the last entry of its log.
+ */
 struct  Sfmedir__V1__RaftRequestVote
 {
   ProtobufCMessage base;
   uint64_t last_term;
   uint64_t last_index;
+  /*
+   * Whether the candidate only asks if it would get the vote, before it starts a new term.
+   */
   protobuf_c_boolean pre_vote;
   /*
-   * The leader requested this election.
+   * Whether the leader has requested this election, to transfer its leadership.
    */
   protobuf_c_boolean transfer;
   /*
-   * The committed entries that the receiver has acknowledged, as far as the candidate knows.
+   * The last committed entry that the receiver has acknowledged, as far as the candidate knows.
    */
   uint64_t acknowledged;
 };
@@ -549,7 +612,7 @@ struct  Sfmedir__V1__RaftRequestVote
 
 
 /*
- * The last committed entry that a voter has acknowledged.
+ * The index of the last committed entry that a voter has acknowledged to any leader.
  */
 struct  Sfmedir__V1__RaftAcknowledged
 {
@@ -562,13 +625,16 @@ struct  Sfmedir__V1__RaftAcknowledged
     , (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The answer to a RaftRequestVote.
+ */
 struct  Sfmedir__V1__RaftVote
 {
   ProtobufCMessage base;
   protobuf_c_boolean pre_vote;
   protobuf_c_boolean granted;
   /*
-   * One for each voter, as far as the sender knows.
+   * What each voter has acknowledged, as far as the sender knows.
    */
   size_t n_acknowledged;
   Sfmedir__V1__RaftAcknowledged **acknowledged;
@@ -578,15 +644,22 @@ struct  Sfmedir__V1__RaftVote
     , 0, 0, 0,NULL }
 
 
+/*
+ * A leader's request to append entries to the log (AppendEntries in the Raft paper). The receiver
+ * must have the entry that `previous_term` and `previous_index` name.
+ */
 struct  Sfmedir__V1__RaftAppend
 {
   ProtobufCMessage base;
   uint64_t previous_term;
   uint64_t previous_index;
   /*
-   * Consecutive entries in the format of the journal (docs/formats/raft-log.md).
+   * Consecutive entries, in the format of a voter's journal (docs/formats/raft-log.md).
    */
   ProtobufCBinaryData entries;
+  /*
+   * The index up to which the receiver may treat the log as committed.
+   */
   uint64_t commit;
 };
 #define SFMEDIR__V1__RAFT_APPEND__INIT \
@@ -594,16 +667,32 @@ struct  Sfmedir__V1__RaftAppend
     , 0, 0, {0,NULL}, 0 }
 
 
+/*
+ * A follower's answer to a RaftAppend.
+ */
 struct  Sfmedir__V1__RaftAppended
 {
   ProtobufCMessage base;
   /*
-   * False: the entry `previous` does not exist, and the hint says where to continue.
+   * Whether the follower's log had the entry before the new ones.
    */
   protobuf_c_boolean matches;
+  /*
+   * The index up to which the follower's log equals the leader's and is durable; only with
+   * `matches`.
+   */
   uint64_t matched;
+  /*
+   * The `previous_index` of the refused request; only without `matches`.
+   */
   uint64_t previous;
+  /*
+   * The term of the last entry at which the logs may match; only without `matches`.
+   */
   uint64_t hint_term;
+  /*
+   * The index of that entry. The leader continues there or earlier.
+   */
   uint64_t hint_index;
 };
 #define SFMEDIR__V1__RAFT_APPENDED__INIT \
@@ -611,16 +700,34 @@ struct  Sfmedir__V1__RaftAppended
     , 0, 0, 0, 0, 0 }
 
 
+/*
+ * A leader's regular message, which keeps its leadership.
+ */
 struct  Sfmedir__V1__RaftHeartbeat
 {
   ProtobufCMessage base;
+  /*
+   * The index up to which the receiver may treat the log as committed.
+   */
   uint64_t commit;
+  /*
+   * The index up to which the leader knows that the receiver's log equals its own.
+   */
   uint64_t matched;
+  /*
+   * The number of this heartbeat in the term. The answer repeats it.
+   */
   uint64_t round;
+  /*
+   * The `stamp` of the receiver's last answer, by which it bounds the age of its state; or 0.
+   */
   uint64_t answered;
+  /*
+   * The index up to which all other voters have the log, so that the receiver may compact it.
+   */
   uint64_t retained;
   /*
-   * One for each voter.
+   * What each voter has acknowledged.
    */
   size_t n_acknowledged;
   Sfmedir__V1__RaftAcknowledged **acknowledged;
@@ -630,12 +737,15 @@ struct  Sfmedir__V1__RaftHeartbeat
     , 0, 0, 0, 0, 0, 0,NULL }
 
 
+/*
+ * A follower's answer to a RaftHeartbeat.
+ */
 struct  Sfmedir__V1__RaftHeartbeatAnswer
 {
   ProtobufCMessage base;
   uint64_t round;
   /*
-   * The log of the witness has reached its limit.
+   * Whether the sender is a witness whose log has reached its limit.
    */
   protobuf_c_boolean full;
   /*
@@ -648,13 +758,16 @@ struct  Sfmedir__V1__RaftHeartbeatAnswer
     , 0, 0, 0 }
 
 
+/*
+ * The position at which a log begins, after its earlier entries were dropped.
+ */
 struct  Sfmedir__V1__RaftBase
 {
   ProtobufCMessage base;
   uint64_t term;
   uint64_t index;
   /*
-   * In the format of the journal.
+   * The voters at that position, in the format of a voter's journal (docs/formats/raft-log.md).
    */
   ProtobufCBinaryData membership;
 };
@@ -676,6 +789,9 @@ typedef enum {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__RAFT_MESSAGE__BODY__CASE)
 } Sfmedir__V1__RaftMessage__BodyCase;
 
+/*
+ * One message between two voters, with the term to which it belongs.
+ */
 struct  Sfmedir__V1__RaftMessage
 {
   ProtobufCMessage base;
@@ -698,7 +814,8 @@ struct  Sfmedir__V1__RaftMessage
 
 
 /*
- * Messages in order. Losing, repeating or delaying them is harmless.
+ * A batch of messages from one voter to another, in order. Losing, repeating or delaying them is
+ * harmless.
  */
 struct  Sfmedir__V1__RaftMessages
 {
@@ -719,7 +836,7 @@ struct  Sfmedir__V1__RaftMessages
 
 
 /*
- * Sent before the bytes of a state.
+ * The announcement of a copy of the leader's state, whose bytes follow as bulk.
  */
 struct  Sfmedir__V1__RaftSnapshotHeader
 {
@@ -730,10 +847,13 @@ struct  Sfmedir__V1__RaftSnapshotHeader
    * The term of the leader that sends the state.
    */
   uint64_t term;
+  /*
+   * The last log entry that the state includes, and the voters at that entry.
+   */
   Sfmedir__V1__RaftBase *log_base;
   uint64_t size_bytes;
   /*
-   * The SHA-256 of the following bytes.
+   * The SHA-256 of the bulk.
    */
   ProtobufCBinaryData digest;
 };
@@ -742,13 +862,19 @@ struct  Sfmedir__V1__RaftSnapshotHeader
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, NULL, 0, {0,NULL} }
 
 
+/*
+ * A master's answer to a snapshot.
+ */
 struct  Sfmedir__V1__RaftSnapshotReply
 {
   ProtobufCMessage base;
   /*
-   * False: the state was not needed any more.
+   * Whether the master has installed the state. False if it no longer needed that state.
    */
   protobuf_c_boolean installed;
+  /*
+   * The index of the last log entry in the installed state; 0 if none was installed.
+   */
   uint64_t index;
 };
 #define SFMEDIR__V1__RAFT_SNAPSHOT_REPLY__INIT \
@@ -757,7 +883,7 @@ struct  Sfmedir__V1__RaftSnapshotReply
 
 
 /*
- * Identifies the state after an entry.
+ * A fingerprint of a master's state after the log entry `index`.
  */
 struct  Sfmedir__V1__StateMark
 {
@@ -773,6 +899,9 @@ struct  Sfmedir__V1__StateMark
     , 0, {0,NULL} }
 
 
+/*
+ * The latest fingerprints of a master's state.
+ */
 struct  Sfmedir__V1__StateMarks
 {
   ProtobufCMessage base;
@@ -784,6 +913,9 @@ struct  Sfmedir__V1__StateMarks
     , 0,NULL }
 
 
+/*
+ * One voter, as the answering node sees it.
+ */
 struct  Sfmedir__V1__VoterHealth
 {
   ProtobufCMessage base;
@@ -792,15 +924,17 @@ struct  Sfmedir__V1__VoterHealth
   protobuf_c_boolean witness;
   protobuf_c_boolean leader;
   /*
-   * The last entry that the node has on stable storage, as a leader knows it; otherwise 0.
+   * The index of the last entry that the voter has on its disk. Only a leader knows it; otherwise
+   * 0.
    */
   uint64_t match;
   /*
-   * The time since the node last answered this leader; 0 for the leader itself and on other nodes.
+   * The time since the voter last answered the leader. 0 for the leader itself, and in the answers
+   * of other nodes.
    */
   uint64_t milliseconds_since_heard;
   /*
-   * The node is being replaced or removed.
+   * Whether the voter is being replaced or removed.
    */
   protobuf_c_boolean leaving;
 };
@@ -809,6 +943,9 @@ struct  Sfmedir__V1__VoterHealth
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0 }
 
 
+/*
+ * One voter's view of the consensus.
+ */
 struct  Sfmedir__V1__ConsensusStatusReply
 {
   ProtobufCMessage base;
@@ -816,11 +953,11 @@ struct  Sfmedir__V1__ConsensusStatusReply
   protobuf_c_boolean witness;
   uint64_t term;
   /*
-   * follower, preCandidate, candidate or leader
+   * The voter's role in Raft: follower, preCandidate, candidate or leader.
    */
   char *role;
   /*
-   * Empty if the leader is unknown.
+   * The node name of the leader; empty if it is unknown.
    */
   char *leader;
   uint64_t last_index;
@@ -838,7 +975,7 @@ struct  Sfmedir__V1__ConsensusStatusReply
    */
   char *alarm;
   /*
-   * The highest level that this node's program supports.
+   * The highest level of the cluster that this node's program supports.
    */
   uint32_t highest_level;
 };
@@ -847,11 +984,14 @@ struct  Sfmedir__V1__ConsensusStatusReply
     , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * A request that the leader hands its leadership to another master.
+ */
 struct  Sfmedir__V1__TransferLeadershipRequest
 {
   ProtobufCMessage base;
   /*
-   * Empty: any master.
+   * The node name of the new leader. Empty: any other master.
    */
   char *to;
 };
@@ -861,25 +1001,25 @@ struct  Sfmedir__V1__TransferLeadershipRequest
 
 
 /*
- * Adds a voter, removes one, or replaces one by the other.
+ * A request to add a voter, to remove one, or to replace one by another.
  */
 struct  Sfmedir__V1__ChangeVotersRequest
 {
   ProtobufCMessage base;
   /*
-   * Empty: no voter is removed.
+   * The voter to remove; empty if none is removed.
    */
   char *old_node;
   /*
-   * Empty: no voter is added.
+   * The voter to add; empty if none is added.
    */
   char *new_node;
   /*
-   * host:port of the new node.
+   * The address of the new voter, as host:port.
    */
   char *address;
   /*
-   * The new node is the witness. A replacement ignores this, and keeps the role of the old node.
+   * Whether the new voter is a witness. A replacement ignores this, and keeps the old voter's role.
    */
   protobuf_c_boolean witness;
 };
@@ -888,11 +1028,14 @@ struct  Sfmedir__V1__ChangeVotersRequest
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The answer of a node that can become a voter.
+ */
 struct  Sfmedir__V1__CheckJoinReply
 {
   ProtobufCMessage base;
   /*
-   * The highest level that the new node's program supports.
+   * The highest level of the cluster that the new node's program supports.
    */
   uint32_t highest_level;
   /*

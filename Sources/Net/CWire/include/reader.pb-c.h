@@ -22,52 +22,79 @@ typedef struct Sfmedir__V1__UnpackEvent Sfmedir__V1__UnpackEvent;
 /* --- enums --- */
 
 /*
- * The frames that a reader decodes.
+ * What a reader does with the bulk of a request; mostly, which frames it decodes.
  */
 typedef enum _Sfmedir__V1__FrameChoice {
   /*
-   * The bulk is a model file. The reader keeps it instead of its former model or encoder.
+   * Loads the bulk as a model file, which replaces the reader's former model or encoder.
    */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED = 0,
   /*
-   * At most 64, spread over the volumes, and the pixel digest. Excluded frames get no outputs.
+   * Decodes at most 64 frames, spread over the volumes, and computes the pixel digest. Excluded
+   * frames get no outputs of the model.
    */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_INDEXED = 1,
+  /*
+   * Decodes the middle frame.
+   */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_MIDDLE = 2,
+  /*
+   * Decodes the frames that the request lists.
+   */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_LISTED = 3,
   /*
-   * The bulk is one input of the encoder. That of the reply is its tokens, as float32 values.
+   * Runs the encoder on the bulk, which is one input. The reply's bulk is its tokens, as float32
+   * values.
    */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT = 4,
   /*
-   * The reply's bulk is the samples of the listed DICOM frames: pixel by pixel, little endian, and
+   * Returns the samples of the listed DICOM frames as bulk: pixel by pixel, little endian, and
    * colour as RGB.
    */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_SAMPLES = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FRAME_CHOICE)
 } Sfmedir__V1__FrameChoice;
+/*
+ * The kinds of events that a reader sends while it unpacks.
+ */
 typedef enum _Sfmedir__V1__UnpackStep {
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_UNSPECIFIED = 0,
   /*
-   * Asks for input at `offset`. The daemon sends an empty message, and the bytes as bulk.
+   * The reader asks for input at `offset`. The daemon sends an empty message, and the bytes as
+   * bulk.
    */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_READ = 1,
   /*
-   * The bulk is the next bytes of a file.
+   * The bulk of this event is the next bytes of the present file.
    */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_CONTENT = 2,
   /*
-   * Each of the next five ends an entry, and has its path.
+   * The entry `path` ends, and is an intact file.
    */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_INTACT_FILE = 3,
+  /*
+   * The entry `path` ends, and is a damaged file.
+   */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_DAMAGED_FILE = 4,
+  /*
+   * The entry `path` ends, and is a file that cannot be read because it is encrypted.
+   */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_ENCRYPTED_FILE = 5,
+  /*
+   * The entry `path` ends, and is a symbolic link to `link_target`.
+   */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_SYMBOLIC_LINK = 6,
+  /*
+   * The entry `path` ends, and is a hard link to `link_target`.
+   */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_HARD_LINK = 7,
   /*
-   * Each of the last two ends the job.
+   * The job ends, because the whole input is unpacked.
    */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_FINISHED = 8,
+  /*
+   * The job ends with a failure.
+   */
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_FAILED = 9
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__UNPACK_STEP)
 } Sfmedir__V1__UnpackStep;
@@ -75,55 +102,60 @@ typedef enum _Sfmedir__V1__UnpackStep {
 /* --- messages --- */
 
 /*
- * The file follows as bulk.
+ * A job for a reader. The file follows as bulk, unless the job is to unpack.
  */
 struct  Sfmedir__V1__ReaderRequest
 {
   ProtobufCMessage base;
   Sfmedir__V1__FrameChoice choice;
   /*
-   * Ascending.
+   * The numbers of the frames to decode, counted from 0 and ascending.
    */
   size_t n_frames;
   uint32_t *frames;
   /*
-   * Whether the model runs on each frame.
+   * Whether the hash network runs on each frame.
    */
   protobuf_c_boolean with_model;
   /*
-   * Not 0: the reply's bulk is the first frame for people, fitted into a square of this side.
+   * The side in pixels of the square into which a preview of the first frame is fitted. The preview
+   * is in the reply's bulk. 0: no preview.
    */
   uint32_t preview_side;
   /*
-   * Not 0: the reply's bulk begins with the encoder's input for each frame, a square of this side.
+   * The side in pixels of the encoder's square input. The reply's bulk then begins with this input
+   * for each frame. 0: no inputs.
    */
   uint32_t encoder_side;
   /*
-   * The version of the encoder that is sent or runs.
+   * The version of the encoder that this request loads or runs.
    */
   char *encoder;
   /*
-   * The preview has the values of the file: no window applies, and its pixels may be oblong.
+   * Whether the preview has the values of the file: no window applies, and its pixels may be
+   * oblong.
    */
   protobuf_c_boolean with_values;
   /*
-   * The bulk is a DICOM file with the pixels of the one listed frame only.
+   * Whether the bulk is a DICOM file that has only the pixels of the one listed frame.
    */
   protobuf_c_boolean is_excerpt;
   /*
-   * The encoder's inputs are the pictures that people see, so that a box on these fits.
+   * Whether the encoder's inputs are the pictures as people see them, so that a box that a person
+   * has drawn fits the input.
    */
   protobuf_c_boolean encodes_as_shown;
   /*
-   * Present: no bulk follows, and the reader answers with events.
+   * A job to unpack an archive or a compressed file. If it is present, no bulk follows, and the
+   * reader answers with UnpackEvent messages.
    */
   Sfmedir__V1__UnpackJob *unpack;
   /*
-   * The key of the pixel digest.
+   * The key under which the pixel digest is computed.
    */
   ProtobufCBinaryData digest_key;
   /*
-   * Samples come as YBR_FULL if the file states that, and not as RGB.
+   * Whether samples stay YBR_FULL if the file has that colour space, and are not converted to RGB.
    */
   protobuf_c_boolean keeps_ybr;
 };
@@ -132,29 +164,50 @@ struct  Sfmedir__V1__ReaderRequest
     , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL}, 0 }
 
 
+/*
+ * What a reader has found out about one frame.
+ */
 struct  Sfmedir__V1__ReaderFrame
 {
   ProtobufCMessage base;
+  /*
+   * The number of the frame in its file, counted from 0.
+   */
   uint32_t index;
   /*
-   * With square pixels.
+   * The width in pixels, after the frame was scaled to square pixels.
    */
   uint32_t width;
+  /*
+   * The height in pixels, after the frame was scaled to square pixels.
+   */
   uint32_t height;
+  /*
+   * The width in pixels, as the file stores the frame.
+   */
   uint32_t stored_width;
+  /*
+   * The height in pixels, as the file stores the frame.
+   */
   uint32_t stored_height;
+  /*
+   * Whether the samples have more than 8 bits.
+   */
   protobuf_c_boolean is_deep;
   /*
-   * Not empty: why the frame is no case.
+   * Why searches must not find the frame; empty if they may.
    */
   char *exclusion;
   /*
-   * 128 x 128 values. Empty if no network has run.
+   * The frame fitted into 128 x 128 grey values of one byte each. Empty if no network has run.
    */
   ProtobufCBinaryData canvas;
+  /*
+   * Whether the frame has nearly one grey value.
+   */
   protobuf_c_boolean is_nearly_constant;
   /*
-   * The outputs of the model, as the bits of float32 values.
+   * The outputs of the hash network, as the bits of float32 values. Empty if it has not run.
    */
   size_t n_outputs;
   uint32_t *outputs;
@@ -165,14 +218,21 @@ struct  Sfmedir__V1__ReaderFrame
 
 
 /*
- * Its samples are the bulk: 16 bits each, in the machine's byte order.
+ * The description of a preview. Its samples are in the bulk: 16 bits each, in the machine's byte
+ * order.
  */
 struct  Sfmedir__V1__ReaderPreview
 {
   ProtobufCMessage base;
   uint32_t width;
   uint32_t height;
+  /*
+   * Whether each pixel has three samples, and not one.
+   */
   protobuf_c_boolean is_colour;
+  /*
+   * Whether the samples use more than 8 of their bits.
+   */
   protobuf_c_boolean is_deep;
   Sfmedir__V1__FrameDisplay *display;
 };
@@ -182,35 +242,45 @@ struct  Sfmedir__V1__ReaderPreview
 
 
 /*
- * A reader also sends one when it is confined, and one for each model.
+ * A reader's answer to a job. A reader also sends one when it has confined itself, and one for each
+ * model that it has loaded.
  */
 struct  Sfmedir__V1__ReaderReply
 {
   ProtobufCMessage base;
   /*
-   * Not empty: the first error. Frames that could be decoded are still present.
+   * The first error, or empty. The frames that could be decoded are present even after an error.
    */
   char *failure;
+  /*
+   * Whether the failure is that the file contains no picture.
+   */
   protobuf_c_boolean has_no_picture;
+  /*
+   * The number of all frames in the file.
+   */
   uint32_t frame_count;
   /*
-   * Not empty: why the header says that the file is no case.
+   * Why searches must not find the file, according to its header; empty if they may.
    */
   char *exclusion;
+  /*
+   * A keyed digest of the size and the samples of all frames of a DICOM file; otherwise empty.
+   */
   ProtobufCBinaryData pixel_digest;
   size_t n_frames;
   Sfmedir__V1__ReaderFrame **frames;
   Sfmedir__V1__ReaderPreview *preview;
   /*
-   * 0: unknown.
+   * The distance between neighbouring frames. 0: unknown.
    */
   uint32_t frame_spacing_micrometres;
   /*
-   * The failure shows that the file is cut off or violates its format.
+   * Whether the failure shows that the file is cut off or violates its format.
    */
   protobuf_c_boolean is_damaged;
   /*
-   * Of a PDF in a DICOM file, with the choice INDEXED.
+   * The text of a PDF in a DICOM file. Only the choice INDEXED returns it.
    */
   char *document_text;
 };
@@ -219,9 +289,15 @@ struct  Sfmedir__V1__ReaderReply
     , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string }
 
 
+/*
+ * A job to unpack an archive or a compressed file.
+ */
 struct  Sfmedir__V1__UnpackJob
 {
   ProtobufCMessage base;
+  /*
+   * The size of the input, which the reader requests piece by piece.
+   */
   uint64_t input_bytes;
   /*
    * True: the input is one compressed file, and the events have no paths. False: it is an archive.
@@ -234,14 +310,23 @@ struct  Sfmedir__V1__UnpackJob
 
 
 /*
- * From a reader that unpacks.
+ * A message from a reader that unpacks.
  */
 struct  Sfmedir__V1__UnpackEvent
 {
   ProtobufCMessage base;
   Sfmedir__V1__UnpackStep step;
+  /*
+   * The offset in the input from which the step READ asks for bytes.
+   */
   uint64_t offset;
+  /*
+   * The path in the archive of the entry that this event ends; empty for other events.
+   */
   ProtobufCBinaryData path;
+  /*
+   * The path to which a link points; empty for other events.
+   */
   ProtobufCBinaryData link_target;
 };
 #define SFMEDIR__V1__UNPACK_EVENT__INIT \

@@ -25,20 +25,26 @@ typedef struct Sfmedir__V1__GoAway Sfmedir__V1__GoAway;
 /* --- messages --- */
 
 /*
- * The first frame of each side.
+ * The first frame of each side of a connection. It states the limits of its sender.
  */
 struct  Sfmedir__V1__Hello
 {
   ProtobufCMessage base;
+  /*
+   * The version of the wire protocol, which is 1.
+   */
   uint32_t protocol_version;
   /*
    * The largest frame payload that the sender of this message accepts, in bytes.
    */
   uint32_t maximum_frame_bytes;
   /*
-   * The credit for each new call, and for all calls together, in payload bytes.
+   * The initial credit that the peer gets for each new call, in payload bytes.
    */
   uint32_t stream_window_bytes;
+  /*
+   * The initial credit that the peer gets for all calls together, in payload bytes.
+   */
   uint32_t connection_window_bytes;
   /*
    * The number of open calls that the sender of this message accepts.
@@ -50,6 +56,9 @@ struct  Sfmedir__V1__Hello
     , 0, 0, 0, 0, 0 }
 
 
+/*
+ * A named value in the header or the trailer of a call.
+ */
 struct  Sfmedir__V1__MetadataEntry
 {
   ProtobufCMessage base;
@@ -61,11 +70,14 @@ struct  Sfmedir__V1__MetadataEntry
     , (char *)protobuf_c_empty_string, {0,NULL} }
 
 
+/*
+ * The first frame of a call, which the client sends.
+ */
 struct  Sfmedir__V1__RequestHeader
 {
   ProtobufCMessage base;
   /*
-   * For example "sfmedir.v1.MasterCloud/HasFiles".
+   * The full name of the method, for example "sfmedir.v1.MasterCloud/HasFiles".
    */
   char *method;
   /*
@@ -73,7 +85,8 @@ struct  Sfmedir__V1__RequestHeader
    */
   uint64_t timeout_microseconds;
   /*
-   * At most 64 entries and 16 KiB. "traceparent" and "tracestate" are those of W3C Trace Context.
+   * Further values for the server; at most 64 entries and 16 KiB. The keys "traceparent" and
+   * "tracestate" are those of W3C Trace Context.
    */
   size_t n_metadata;
   Sfmedir__V1__MetadataEntry **metadata;
@@ -83,25 +96,32 @@ struct  Sfmedir__V1__RequestHeader
     , (char *)protobuf_c_empty_string, 0, 0,NULL }
 
 
+/*
+ * The last frame of a call, in which the server reports the outcome. It is empty after a success.
+ */
 struct  Sfmedir__V1__Trailer
 {
   ProtobufCMessage base;
   /*
-   * A gRPC status code, 0 = OK.
+   * The outcome as a gRPC status code; 0 is OK.
    */
   uint32_t status;
+  /*
+   * The description of the error, for people.
+   */
   char *message;
   /*
-   * The application's name of the error, for example "NotEnoughShadows".
+   * The name of the error for programs, for example "NotEnoughShadows" (Protos/reasons.md).
    */
   char *reason;
   /*
-   * The key is the full name of a message, the value its encoding. At most 16 entries and 8 KiB.
+   * Typed details of the error, such as NotLeader. The key is the full name of a message, and the
+   * value its encoding. At most 16 entries and 8 KiB.
    */
   size_t n_details;
   Sfmedir__V1__MetadataEntry **details;
   /*
-   * The call was refused before any work began. Every method may be called again then.
+   * Whether the call was refused before any work began. Then any method may be called again.
    */
   protobuf_c_boolean not_started;
 };
@@ -117,11 +137,11 @@ struct  Sfmedir__V1__NotLeader
 {
   ProtobufCMessage base;
   /*
-   * The leader as far as the sender knows it, or empty.
+   * The node name of the leader as far as the sender knows it, or empty.
    */
   char *node;
   /*
-   * host:port
+   * The address of that leader as host:port, or empty.
    */
   char *address;
   /*
@@ -135,7 +155,7 @@ struct  Sfmedir__V1__NotLeader
 
 
 /*
- * A detail of UNAVAILABLE and RESOURCE_EXHAUSTED: the time to wait before a retry.
+ * An error detail of UNAVAILABLE and RESOURCE_EXHAUSTED: the time to wait before a retry.
  */
 struct  Sfmedir__V1__RetryAfter
 {
@@ -147,14 +167,24 @@ struct  Sfmedir__V1__RetryAfter
     , 0 }
 
 
+/*
+ * A frame by which its sender announces that it accepts no new calls on this connection.
+ */
 struct  Sfmedir__V1__GoAway
 {
   ProtobufCMessage base;
   /*
-   * Calls with a higher stream number were not started and may be sent to another server.
+   * The highest stream number that the sender may have started. Calls with a higher number were not
+   * started, and may be sent to another server.
    */
   uint32_t last_stream;
+  /*
+   * Why the connection ends, as a gRPC status code.
+   */
   uint32_t status;
+  /*
+   * Why the connection ends, for people.
+   */
   char *message;
 };
 #define SFMEDIR__V1__GO_AWAY__INIT \

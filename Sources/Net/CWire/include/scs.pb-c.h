@@ -33,16 +33,22 @@ typedef struct Sfmedir__V1__SlaveStatusReply Sfmedir__V1__SlaveStatusReply;
 
 /* --- messages --- */
 
+/*
+ * The announcement of a shadow, whose bytes follow as bulk.
+ */
 struct  Sfmedir__V1__PutShadowHeader
 {
   ProtobufCMessage base;
   /*
-   * 16 bytes (docs/formats/segment.md).
+   * The name of the shadow, 16 bytes (docs/formats/segment.md).
    */
   ProtobufCBinaryData name;
+  /*
+   * The size of the shadow.
+   */
   uint64_t body_bytes;
   /*
-   * Of the state that has this name.
+   * The progress of the masters' state that has recorded this name.
    */
   Sfmedir__V1__MasterMark *mark;
 };
@@ -51,11 +57,14 @@ struct  Sfmedir__V1__PutShadowHeader
     , {0,NULL}, 0, NULL }
 
 
+/*
+ * A slave's confirmation that a shadow is on its disk.
+ */
 struct  Sfmedir__V1__PutShadowReply
 {
   ProtobufCMessage base;
   /*
-   * The slave already had this shadow.
+   * Whether the slave had this shadow already.
    */
   protobuf_c_boolean existed;
 };
@@ -64,17 +73,20 @@ struct  Sfmedir__V1__PutShadowReply
     , 0 }
 
 
+/*
+ * A request for shadows, or for parts of them.
+ */
 struct  Sfmedir__V1__GetShadowRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 1000.
+   * The names of the shadows; at most 1000.
    */
   size_t n_names;
   ProtobufCBinaryData *names;
   /*
-   * None, or one for each name: only this part of the shadow. The caller must verify it.
-   * A range with offset 0 and length 0 asks for the whole shadow.
+   * The part of each shadow to return, in the order of `names`; empty for whole shadows. The caller
+   * must verify a part itself. A range with offset 0 and length 0 asks for the whole shadow.
    */
   size_t n_ranges;
   Sfmedir__V1__ByteRange **ranges;
@@ -84,6 +96,9 @@ struct  Sfmedir__V1__GetShadowRequest
     , 0,NULL, 0,NULL }
 
 
+/*
+ * The announcement of a requested shadow or part, whose bytes follow as bulk.
+ */
 struct  Sfmedir__V1__GetShadowHeader
 {
   ProtobufCMessage base;
@@ -94,6 +109,9 @@ struct  Sfmedir__V1__GetShadowHeader
     , 0 }
 
 
+/*
+ * A list of names of shadows, or of keys of blocks (BlockRequest.key).
+ */
 struct  Sfmedir__V1__ShadowNames
 {
   ProtobufCMessage base;
@@ -105,25 +123,32 @@ struct  Sfmedir__V1__ShadowNames
     , 0,NULL }
 
 
+/*
+ * A request for one page of the names of a slave's shadows.
+ */
 struct  Sfmedir__V1__ListShadowsRequest
 {
   ProtobufCMessage base;
   /*
-   * Return names after this one, in order, at most `limit`.
+   * The name after which the page begins; empty for the first page. Names come in order.
    */
   ProtobufCBinaryData after;
+  /*
+   * The most names in the reply.
+   */
   uint32_t limit;
   /*
-   * Return the recently deleted shadows instead, in the order of their deletion.
-   * `after` is then empty, or the position of the last reply.
+   * Whether to list the recently deleted shadows instead, in the order of their deletion. `after`
+   * is then empty, or the `position` of the last reply.
    */
   protobuf_c_boolean deleted;
   /*
-   * Return only the shadows that the slave knows to be unreadable.
+   * Whether to list only the shadows that the slave knows to be unreadable.
    */
   protobuf_c_boolean bad;
   /*
-   * Not empty: return up to 10 names for each of these, deleted ones too. At most 1000, of 8 bytes.
+   * Beginnings of names to look up instead, of 8 bytes each; at most 1000. The reply has up to 10
+   * names for each, including those of deleted shadows.
    */
   size_t n_prefixes;
   ProtobufCBinaryData *prefixes;
@@ -133,16 +158,25 @@ struct  Sfmedir__V1__ListShadowsRequest
     , {0,NULL}, 0, 0, 0, 0,NULL }
 
 
+/*
+ * One page of the names of a slave's shadows.
+ */
 struct  Sfmedir__V1__ListShadowsReply
 {
   ProtobufCMessage base;
   size_t n_names;
   ProtobufCBinaryData *names;
+  /*
+   * Whether further names follow this page.
+   */
   protobuf_c_boolean more;
   /*
-   * For deleted shadows: where the next call continues, and whether the slave has forgotten some.
+   * The `after` for the next call. Only a list of deleted shadows has it.
    */
   ProtobufCBinaryData position;
+  /*
+   * Whether the slave has forgotten some of the deletions since `after`.
+   */
   protobuf_c_boolean has_gap;
 };
 #define SFMEDIR__V1__LIST_SHADOWS_REPLY__INIT \
@@ -158,18 +192,20 @@ struct  Sfmedir__V1__MasterMark
 {
   ProtobufCMessage base;
   /*
-   * Each restore of the masters raises it.
+   * The generation of the masters' state. Each restore of the masters raises it.
    */
   uint64_t generation;
   /*
-   * The last applied entry of the log.
+   * The index of the last log entry that the master has applied.
    */
   uint64_t applied_index;
   /*
-   * The last entry that changed an object, and 8 bytes of the hash of all entries up to
-   * there. 0 and empty if there is none.
+   * The index of the last log entry that changed an object; 0 if there is none.
    */
   uint64_t change_index;
+  /*
+   * 8 bytes of the hash of all log entries up to `change_index`; empty if that is 0.
+   */
   ProtobufCBinaryData change_history;
 };
 #define SFMEDIR__V1__MASTER_MARK__INIT \
@@ -178,14 +214,14 @@ struct  Sfmedir__V1__MasterMark
 
 
 /*
- * The note in a slave's folder.
+ * The newest mark of the masters, as a slave stores it in its folder.
  */
 struct  Sfmedir__V1__StoredMark
 {
   ProtobufCMessage base;
   Sfmedir__V1__MasterMark *mark;
   /*
-   * The master that sent it.
+   * The node name of the master that has sent the mark.
    */
   char *sender;
 };
@@ -194,14 +230,20 @@ struct  Sfmedir__V1__StoredMark
     , NULL, (char *)protobuf_c_empty_string }
 
 
+/*
+ * The announcement of blocks and roots of the journal, whose bytes follow as bulk.
+ */
 struct  Sfmedir__V1__PutBlocksHeader
 {
   ProtobufCMessage base;
   /*
-   * At most 1000, with 32 MiB in all.
+   * The names and sizes, in the order of the bulk; at most 1000, with 32 MiB in all.
    */
   size_t n_blocks;
   Sfmedir__V1__BlockHeader **blocks;
+  /*
+   * The progress of the sending master's state.
+   */
   Sfmedir__V1__MasterMark *mark;
 };
 #define SFMEDIR__V1__PUT_BLOCKS_HEADER__INIT \
@@ -209,16 +251,20 @@ struct  Sfmedir__V1__PutBlocksHeader
     , 0,NULL, NULL }
 
 
+/*
+ * A request for a block, for parts of blocks, or for a page of the list of blocks.
+ */
 struct  Sfmedir__V1__BlockRequest
 {
   ProtobufCMessage base;
   /*
-   * A block's name and its checksum, 48 bytes. ListBlocks returns the keys after it.
+   * The key of a block, which is its name and its checksum, 48 bytes. GetBlock returns that block,
+   * and ListBlocks the keys after it.
    */
   ProtobufCBinaryData key;
   /*
-   * Instead of `key`, for GetBlock: at most 1000 parts of sealed blocks, with 4 MiB in all. They
-   * follow each other in the bulk. A missing part has zeros, so the caller must verify each.
+   * Parts of sealed blocks that GetBlock returns instead of `key`; at most 1000, with 4 MiB in all.
+   * They follow each other in the bulk. A missing part has zeros, so the caller must verify each.
    */
   size_t n_ranges;
   Sfmedir__V1__BlockRange **ranges;
@@ -228,9 +274,15 @@ struct  Sfmedir__V1__BlockRequest
     , {0,NULL}, 0,NULL }
 
 
+/*
+ * A range of bytes in a sealed block.
+ */
 struct  Sfmedir__V1__BlockRange
 {
   ProtobufCMessage base;
+  /*
+   * The key of the block: its name and its checksum, 48 bytes.
+   */
   ProtobufCBinaryData key;
   uint32_t offset;
   uint32_t length;
@@ -240,17 +292,23 @@ struct  Sfmedir__V1__BlockRange
     , {0,NULL}, 0, 0 }
 
 
+/*
+ * One page of the list of a slave's blocks and roots.
+ */
 struct  Sfmedir__V1__ListBlocksReply
 {
   ProtobufCMessage base;
   /*
-   * In order, without deleted and damaged blocks.
+   * The keys in ascending order, without those of deleted and damaged blocks.
    */
   size_t n_keys;
   ProtobufCBinaryData *keys;
+  /*
+   * Whether further keys follow this page.
+   */
   protobuf_c_boolean more;
   /*
-   * Stays the same while keys are only added at the end.
+   * A number that stays the same as long as keys are only added at the end of the list.
    */
   uint64_t revision;
 };
@@ -259,43 +317,66 @@ struct  Sfmedir__V1__ListBlocksReply
     , 0,NULL, 0, 0 }
 
 
+/*
+ * What a slave reports about its store.
+ */
 struct  Sfmedir__V1__SlaveStatusReply
 {
   ProtobufCMessage base;
   char *node;
+  /*
+   * The number of stored shadows.
+   */
   uint64_t shadows;
+  /*
+   * The size of the stored shadows.
+   */
   uint64_t stored_bytes;
+  /*
+   * The size of all segments, including deleted data.
+   */
   uint64_t disk_bytes;
+  /*
+   * The free space on the slave's disk.
+   */
   uint64_t free_bytes;
+  /*
+   * Whether the slave accepts no writes now.
+   */
   protobuf_c_boolean read_only;
+  /*
+   * Why the slave accepts no writes, or empty.
+   */
   char *read_only_reason;
   /*
-   * Damaged records found when the segments were opened, and by reads since.
+   * The number of damaged records that were found when the segments were opened, and by reads
+   * since.
    */
   uint64_t damages;
   /*
-   * The start of the last complete scrub, in milliseconds since 1970; 0: never.
+   * When the last complete scrub began, in milliseconds since 1970; 0: never.
    */
   uint64_t last_full_scrub_milliseconds;
   /*
-   * The bytes read by the current scrub, or 0.
+   * The bytes that the running scrub has read; 0 if none is running.
    */
   uint64_t scrubbed_bytes;
   /*
-   * Damaged ranges that this scrub and the last complete one found, including those in garbage.
+   * The number of damaged ranges that the running scrub and the last complete one have found,
+   * including those in garbage.
    */
   uint64_t scrub_findings;
   /*
-   * Shadows that the slave has in its index and cannot read.
+   * The number of shadows that the slave has in its index and cannot read.
    */
   uint64_t bad_shadows;
   /*
-   * With fewer free bytes, the slave gets no shadows of new objects. Below half of this value,
+   * The free space below which the slave gets no shadows of new objects. Below half of this value,
    * nothing is written.
    */
   uint64_t reserve_bytes;
   /*
-   * Changes whenever the segments are opened, because their content may have changed.
+   * A number that changes whenever the segments are opened, because their content may have changed.
    */
   uint64_t instance;
   /*
@@ -303,19 +384,20 @@ struct  Sfmedir__V1__SlaveStatusReply
    */
   Sfmedir__V1__MasterMark *mark;
   /*
-   * The version of its program.
+   * The version of the slave's program.
    */
   char *version;
   /*
-   * Deleted shadows that can still be restored. They do not count as `shadows` or `stored_bytes`.
+   * The number of deleted shadows that can still be restored. They do not count in `shadows` or
+   * `stored_bytes`.
    */
   uint64_t deleted_shadows;
   /*
-   * The sender of the mark is no voter any more, so any other mark replaces it.
+   * Whether the sender of `mark` is no voter any more, so that any other mark replaces it.
    */
   protobuf_c_boolean mark_is_void;
   /*
-   * Absent if all segments are on its disk.
+   * The state of the slave's bucket; absent if it has none.
    */
   Sfmedir__V1__SlaveBucket *bucket;
   /*
@@ -323,12 +405,16 @@ struct  Sfmedir__V1__SlaveStatusReply
    */
   uint64_t running_seconds;
   /*
-   * The earliest deletion of a shadow or block that is not destroyed yet, by that clock; 0: none.
+   * The time of the earliest deletion of a shadow or block that is not destroyed yet, by the clock
+   * of `running_seconds`; 0 if there is none.
    */
   uint64_t oldest_deletion_seconds;
+  /*
+   * The number of days of running time for which the slave keeps deleted shadows and blocks.
+   */
   uint32_t undo_days;
   /*
-   * Changes whenever the list of blocks does.
+   * A number that changes whenever the slave's list of blocks does.
    */
   uint64_t journal_stamp;
 };

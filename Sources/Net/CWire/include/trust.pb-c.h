@@ -47,11 +47,11 @@ typedef struct Sfmedir__V1__ProgressReply Sfmedir__V1__ProgressReply;
 /* --- enums --- */
 
 /*
- * An erasure passes these stages in order (docs/design/archive.md, section 7).
+ * The stages of an erasure, which it passes in order (docs/design/archive.md, section 7).
  */
 typedef enum _Sfmedir__V1__ErasureStage {
   /*
-   * Masters drop the records.
+   * Masters drop the records of the erased files.
    */
   SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING = 0,
   /*
@@ -63,13 +63,16 @@ typedef enum _Sfmedir__V1__ErasureStage {
    */
   SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_DELETING = 2,
   /*
-   * Slaves keep these for their undo_days.
+   * Slaves keep the deleted shadows and blocks for their undo_days.
    */
   SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_WAITING = 3,
   /*
    * All daemons purge their files.
    */
   SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_DESTROYING = 4,
+  /*
+   * The erasure and its receipt are complete.
+   */
   SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_FINISHED = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ERASURE_STAGE)
 } Sfmedir__V1__ErasureStage;
@@ -77,48 +80,52 @@ typedef enum _Sfmedir__V1__ErasureStage {
 /* --- messages --- */
 
 /*
- * An entry of the register: one key of a node or a person.
+ * An entry of the register of members: one key of a node or a person.
  */
 struct  Sfmedir__V1__MemberRecord
 {
   ProtobufCMessage base;
   /*
-   * NAME or SITE/NAME
+   * The member's name, as NAME or SITE/NAME.
    */
   char *name;
   /*
-   * Joined by "+", as in the certificate.
+   * The member's roles, joined by "+" as in its certificate.
    */
   char *roles;
   /*
-   * The SHA-256 of the public key, an uncompressed point.
+   * The SHA-256 of the member's public key, encoded as an uncompressed point.
    */
   ProtobufCBinaryData key_digest;
   /*
-   * The newest certificate, DER.
+   * The member's newest certificate, in DER.
    */
   ProtobufCBinaryData certificate;
   /*
-   * The serial numbers of the last 16 certificates. The audit journal has all.
+   * The serial numbers of the member's last 16 certificates. The audit journal has all.
    */
   size_t n_serials;
   ProtobufCBinaryData *serials;
   uint64_t joined_at_milliseconds;
   /*
-   * When its last certificate expires.
+   * When the member's last certificate expires.
    */
   uint64_t expires_at_milliseconds;
   /*
-   * Empty: the token was made on the machine of the key control entity.
+   * Who has admitted the member. Empty if its token was made on the machine of the key control
+   * entity.
    */
   char *added_by;
   /*
-   * 0: the member is active.
+   * When the key was revoked; 0 while the member is active.
    */
   uint64_t revoked_at_milliseconds;
+  /*
+   * Who has revoked the key; empty while the member is active.
+   */
   char *revoked_by;
   /*
-   * Where a daemon has last said that it can be called.
+   * The address that a daemon has last reported. Absent for a person.
    */
   Sfmedir__V1__NodeAddress *address;
 };
@@ -128,7 +135,8 @@ struct  Sfmedir__V1__MemberRecord
 
 
 /*
- * An entry of the directory (docs/design/installation.md#the-directory).
+ * An entry of the directory, which says where the daemons can be called
+ * (docs/design/installation.md#the-directory).
  */
 struct  Sfmedir__V1__NodeAddress
 {
@@ -136,15 +144,16 @@ struct  Sfmedir__V1__NodeAddress
   char *node;
   char *role;
   /*
-   * host:port. Empty until the daemon has reported.
+   * The daemon's address as host:port. Empty until the daemon has reported.
    */
   char *address;
   /*
-   * The daemon has the setting public_address. The leader adds such slaves and voters to its log.
+   * Whether the daemon has the setting public_address. The leader adds such slaves and voters to
+   * its log.
    */
   protobuf_c_boolean is_public;
   /*
-   * The origin of a web server in browsers.
+   * The origin under which browsers reach a web server. Empty for other daemons.
    */
   char *url;
 };
@@ -154,17 +163,18 @@ struct  Sfmedir__V1__NodeAddress
 
 
 /*
- * Names the key control entity that makes changes since a promotion or a restore.
+ * The proof that a key control entity has become the primary, by a promotion or a restore. Only the
+ * primary makes changes.
  */
 struct  Sfmedir__V1__Promotion
 {
   ProtobufCMessage base;
   /*
-   * The serial number of the root at that time. The highest one counts.
+   * The serial number of the root at the promotion. The promotion with the highest term counts.
    */
   uint64_t term;
   /*
-   * Of the authority, so that any member can prove it to a former key control entity.
+   * The authority's signature, with which any member can prove the promotion to a former primary.
    */
   ProtobufCBinaryData signature;
 };
@@ -173,11 +183,14 @@ struct  Sfmedir__V1__Promotion
     , 0, {0,NULL} }
 
 
+/*
+ * A request about one member.
+ */
 struct  Sfmedir__V1__MemberRequest
 {
   ProtobufCMessage base;
   /*
-   * Empty in ListMembers: all members.
+   * The member's name, as NAME or SITE/NAME. In ListMembers it may be empty, for all members.
    */
   char *name;
 };
@@ -186,14 +199,24 @@ struct  Sfmedir__V1__MemberRequest
     , (char *)protobuf_c_empty_string }
 
 
+/*
+ * A request for the one-time token with which a new member joins.
+ */
 struct  Sfmedir__V1__CreateTokenRequest
 {
   ProtobufCMessage base;
   /*
-   * Joined by "+" or ",". With several roles of daemons, the name is that of their machine.
+   * The roles of the new member, joined by "+" or ",". Several roles of daemons describe a machine,
+   * which gets one member for each role.
    */
   char *roles;
+  /*
+   * The name of the new member, or of the machine whose members are then named ROLE-NAME.
+   */
   char *name;
+  /*
+   * The time for which the token can be used.
+   */
   uint64_t lifetime_seconds;
 };
 #define SFMEDIR__V1__CREATE_TOKEN_REQUEST__INIT \
@@ -201,16 +224,20 @@ struct  Sfmedir__V1__CreateTokenRequest
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The one-time tokens of new members.
+ */
 struct  Sfmedir__V1__CreateTokenReply
 {
   ProtobufCMessage base;
   /*
-   * 32 bytes for each member, in the order of Identity.members.
+   * The secrets, 32 bytes for each new member. Those of a machine are in the order in which its
+   * daemons start (`Identity.members` in the Swift code).
    */
   ProtobufCBinaryData token;
   uint64_t expires_at_milliseconds;
   /*
-   * The authority that the new member trusts first, DER.
+   * The certificate of the authority that the new member trusts first, in DER.
    */
   ProtobufCBinaryData authority;
 };
@@ -219,10 +246,16 @@ struct  Sfmedir__V1__CreateTokenReply
     , {0,NULL}, 0, {0,NULL} }
 
 
+/*
+ * One officer's signature of a decision.
+ */
 struct  Sfmedir__V1__OfficerSignature
 {
   ProtobufCMessage base;
   char *officer;
+  /*
+   * The SHA-256 of the public key with which the officer has signed.
+   */
   ProtobufCBinaryData key_digest;
   ProtobufCBinaryData signature;
 };
@@ -232,13 +265,13 @@ struct  Sfmedir__V1__OfficerSignature
 
 
 /*
- * Something that needs the signatures of several officers. As an error detail it has only the id.
+ * A request that needs the signatures of several officers. As an error detail it has only the id.
  */
 struct  Sfmedir__V1__Decision
 {
   ProtobufCMessage base;
   /*
-   * 4 random bytes.
+   * The id of the decision, 4 random bytes.
    */
   ProtobufCBinaryData id;
   /*
@@ -246,11 +279,15 @@ struct  Sfmedir__V1__Decision
    */
   char *statement;
   /*
-   * One of the officers must be of this site, if it has any. Empty: no such condition.
+   * The site to which one of the signing officers must belong, if that site has officers. Empty: no
+   * such condition.
    */
   char *site;
   char *requested_by;
   uint64_t expires_at_milliseconds;
+  /*
+   * The number of officers who must sign.
+   */
   uint32_t needed;
   size_t n_signatures;
   Sfmedir__V1__OfficerSignature **signatures;
@@ -260,10 +297,19 @@ struct  Sfmedir__V1__Decision
     , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL }
 
 
+/*
+ * An officer's consent to a decision.
+ */
 struct  Sfmedir__V1__SignDecisionRequest
 {
   ProtobufCMessage base;
+  /*
+   * The id of the decision.
+   */
   ProtobufCBinaryData id;
+  /*
+   * The signature of the decision, made with the calling officer's own key.
+   */
   ProtobufCBinaryData signature;
 };
 #define SFMEDIR__V1__SIGN_DECISION_REQUEST__INIT \
@@ -271,9 +317,15 @@ struct  Sfmedir__V1__SignDecisionRequest
     , {0,NULL}, {0,NULL} }
 
 
+/*
+ * An officer's request to read files in an emergency.
+ */
 struct  Sfmedir__V1__EmergencyRequest
 {
   ProtobufCMessage base;
+  /*
+   * Why the access is needed. The reason is published in an alarm.
+   */
   char *reason;
 };
 #define SFMEDIR__V1__EMERGENCY_REQUEST__INIT \
@@ -281,11 +333,14 @@ struct  Sfmedir__V1__EmergencyRequest
     , (char *)protobuf_c_empty_string }
 
 
+/*
+ * The certificate for an emergency access.
+ */
 struct  Sfmedir__V1__EmergencyReply
 {
   ProtobufCMessage base;
   /*
-   * Valid for an hour, with the role reader. DER.
+   * A certificate with the role reader that is valid for an hour, in DER.
    */
   ProtobufCBinaryData certificate;
 };
@@ -294,16 +349,23 @@ struct  Sfmedir__V1__EmergencyReply
     , {0,NULL} }
 
 
+/*
+ * The notice that a member's key must no longer be accepted.
+ */
 struct  Sfmedir__V1__Revocation
 {
   ProtobufCMessage base;
+  /*
+   * The SHA-256 of the revoked public key.
+   */
   ProtobufCBinaryData key_digest;
   /*
-   * All certificates of the key have long expired by then.
+   * The time until which the notice is kept. All certificates of the key have long expired by then.
    */
   uint64_t until_milliseconds;
   /*
-   * Of the authority, so that nodes can return the entry to a key store that has lost it.
+   * The authority's signature, with which nodes can return the notice to a key store that has lost
+   * it.
    */
   ProtobufCBinaryData signature;
 };
@@ -313,20 +375,24 @@ struct  Sfmedir__V1__Revocation
 
 
 /*
- * An emergency access, or an officer whom the seal key has appointed.
+ * The notice of an emergency access, or of an officer who was admitted with the seal key of the key
+ * control entity.
  */
 struct  Sfmedir__V1__Alarm
 {
   ProtobufCMessage base;
   /*
-   * Unique and increasing.
+   * The time of the event. It is unique and increases from alarm to alarm.
    */
   uint64_t at_milliseconds;
   /*
-   * The person's URI.
+   * The URI of the person who has taken the access, or has become an officer.
    */
   char *person;
   char *reason;
+  /*
+   * True for a new officer, false for an emergency access.
+   */
   protobuf_c_boolean is_appointment;
 };
 #define SFMEDIR__V1__ALARM__INIT \
@@ -335,17 +401,17 @@ struct  Sfmedir__V1__Alarm
 
 
 /*
- * Asks every daemon to remove deleted bytes from its files.
+ * A request to every daemon to remove deleted bytes from its files.
  */
 struct  Sfmedir__V1__PurgeRound
 {
   ProtobufCMessage base;
   /*
-   * Increasing.
+   * The number of the round, which increases with each request.
    */
   uint64_t number;
   /*
-   * Voters purge their log up to this entry.
+   * The index of the entry up to which voters purge their log.
    */
   uint64_t log_index;
 };
@@ -354,6 +420,9 @@ struct  Sfmedir__V1__PurgeRound
     , 0, 0 }
 
 
+/*
+ * The officers' permission to remove a voter or a slave, and its time.
+ */
 struct  Sfmedir__V1__Release
 {
   ProtobufCMessage base;
@@ -365,16 +434,19 @@ struct  Sfmedir__V1__Release
     , (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * A node's report of its last purge.
+ */
 struct  Sfmedir__V1__PurgeResult
 {
   ProtobufCMessage base;
   /*
-   * The last round that the node has completed.
+   * The number of the last PurgeRound that the node has completed.
    */
   uint64_t round;
   uint64_t at_milliseconds;
   /*
-   * What the node had to leave.
+   * Descriptions of what the node could not remove.
    */
   size_t n_remarks;
   char **remarks;
@@ -385,21 +457,21 @@ struct  Sfmedir__V1__PurgeResult
 
 
 /*
- * What the key control entity publishes to all members.
+ * What the key control entity publishes to all members: whom to trust, and where daemons are.
  */
 struct  Sfmedir__V1__Bulletin
 {
   ProtobufCMessage base;
   /*
-   * Changes with the content.
+   * A number that changes whenever the content of the bulletin does.
    */
   uint64_t sequence;
   /*
-   * Changes with keys and grants.
+   * A number that changes whenever keys or grants do, so that daemons fetch their keys again.
    */
   uint64_t keys_sequence;
   /*
-   * The trusted authorities, DER.
+   * The certificates of the trusted authorities, in DER.
    */
   size_t n_authorities;
   ProtobufCBinaryData *authorities;
@@ -408,10 +480,13 @@ struct  Sfmedir__V1__Bulletin
   size_t n_alarms;
   Sfmedir__V1__Alarm **alarms;
   /*
-   * The voters that have a valid key.
+   * The names of the voters that have a valid key.
    */
   size_t n_voters;
   char **voters;
+  /*
+   * The latest request to purge; absent if there has been none.
+   */
   Sfmedir__V1__PurgeRound *purge;
   /*
    * The voters and slaves that officers permit an operator to remove.
@@ -419,25 +494,30 @@ struct  Sfmedir__V1__Bulletin
   size_t n_released;
   char **released;
   /*
-   * As in KeyStoreState.
+   * The serial number of the newest root. It grows with each change that the root must have.
    */
   uint64_t root_serial;
   /*
-   * The daemons that concern the receiver: the primary KCE, then all in the order of joining.
+   * The addresses of the daemons that concern the receiver: first the primary key control entity,
+   * then all in the order in which they joined.
    */
   size_t n_directory;
   Sfmedir__V1__NodeAddress **directory;
+  /*
+   * The latest promotion; absent if there has been none.
+   */
   Sfmedir__V1__Promotion *promotion;
   /*
-   * It comes from a standby, and may be older than the receiver's.
+   * Whether the bulletin comes from a standby. It may then be older than the one that the receiver
+   * has.
    */
   protobuf_c_boolean is_of_standby;
   /*
-   * As in KeyStoreState.
+   * The `root_serial` of the last change of keys, grants, authorities or orders to erase.
    */
   uint64_t keys_serial;
   /*
-   * A daemon has an open alarm about loss.
+   * Whether some daemon has an open alarm about loss. Masters and slaves then let nothing expire.
    */
   protobuf_c_boolean holds_expiry;
   /*
@@ -445,7 +525,7 @@ struct  Sfmedir__V1__Bulletin
    */
   char *coordinator;
   /*
-   * The participants with a valid key. Only the coordinator gets them.
+   * The participants of training that have a valid key. Only the coordinator gets this list.
    */
   size_t n_participants;
   Sfmedir__V1__ParticipantKey **participants;
@@ -455,12 +535,15 @@ struct  Sfmedir__V1__Bulletin
     , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0,NULL, NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL }
 
 
+/*
+ * The name and the public key of a site's participant in training.
+ */
 struct  Sfmedir__V1__ParticipantKey
 {
   ProtobufCMessage base;
   char *name;
   /*
-   * The public key of its certificate, 65 bytes.
+   * The public key in the participant's certificate: an uncompressed P-256 point of 65 bytes.
    */
   ProtobufCBinaryData node_key;
 };
@@ -470,30 +553,40 @@ struct  Sfmedir__V1__ParticipantKey
 
 
 /*
- * Either some subjects of a site, or all that it has, or the shadows that no object has.
+ * An order to erase data for good. It covers one of three things: some subjects of a site, all that
+ * a site has, or the shadows that belong to no object.
  */
 struct  Sfmedir__V1__ErasureOrder
 {
   ProtobufCMessage base;
   /*
-   * Set by the key control entity, like the site. Unique and increasing.
+   * The number of the order, which is unique and increasing. The key control entity sets it.
    */
   uint64_t number;
+  /*
+   * The site whose data are erased. The key control entity sets it.
+   */
   char *site;
   /*
-   * Patients, studies, series and files; at most 1000.
+   * The ids of the patients, studies, series and files to erase; at most 1000.
    */
   size_t n_subject_ids;
   ProtobufCBinaryData *subject_ids;
+  /*
+   * Whether all data of the site are erased.
+   */
   protobuf_c_boolean whole_site;
+  /*
+   * Whether the shadows that belong to no object are erased.
+   */
   protobuf_c_boolean unknown_shadows;
   uint64_t ordered_at_milliseconds;
   /*
-   * The officers who have signed its decision.
+   * The names of the officers who have signed the order's decision, joined by ", ".
    */
   char *signers;
   /*
-   * Of the authority, over all other fields. It confirms the officers' signatures.
+   * The authority's signature over all other fields. It confirms the officers' signatures.
    */
   ProtobufCBinaryData signature;
 };
@@ -503,14 +596,15 @@ struct  Sfmedir__V1__ErasureOrder
 
 
 /*
- * When a slave had deleted all bytes of an erasure.
+ * The moment at which a slave had deleted all bytes of an erasure.
  */
 struct  Sfmedir__V1__SlaveDeletion
 {
   ProtobufCMessage base;
   char *slave;
   /*
-   * As in SlaveStatusReply.
+   * The moment by the slave's own clock, which advances only while the slave runs
+   * (SlaveStatusReply.running_seconds).
    */
   uint64_t running_seconds;
 };
@@ -520,35 +614,41 @@ struct  Sfmedir__V1__SlaveDeletion
 
 
 /*
- * The leader's part in one stage of an erasure.
+ * The leader's report on one stage of an erasure.
  */
 struct  Sfmedir__V1__ErasureOutcome
 {
   ProtobufCMessage base;
+  /*
+   * The number of the erasure's order.
+   */
   uint64_t number;
+  /*
+   * The number of files that the order has erased.
+   */
   uint64_t erased_files;
   /*
-   * Ids of the order that named nothing at its site.
+   * The ids in the order that named nothing at its site.
    */
   size_t n_unknown_ids;
   ProtobufCBinaryData *unknown_ids;
   /*
-   * Slaves that have not completed the stage.
+   * The slaves that have not completed the stage.
    */
   size_t n_awaited_slaves;
   char **awaited_slaves;
   /*
-   * Objects that an owner has yet to write anew; at most 10.
+   * The ids of objects that an owner has yet to write anew; at most 10.
    */
   size_t n_awaited_objects;
   ProtobufCBinaryData *awaited_objects;
   /*
-   * Shadows on the slaves that no object has.
+   * The number of shadows on the slaves that belong to no object.
    */
   uint64_t unknown_shadows;
   Sfmedir__V1__ErasureStage stage;
   /*
-   * The longest of all slaves.
+   * The longest undo_days of all slaves.
    */
   uint32_t undo_days;
   /*
@@ -557,12 +657,13 @@ struct  Sfmedir__V1__ErasureOutcome
   size_t n_deletions;
   Sfmedir__V1__SlaveDeletion **deletions;
   /*
-   * Studies that an erased patient has had, and that another patient has now; at most 100.
+   * The ids of studies that once belonged to an erased patient, and now belong to another patient;
+   * at most 100.
    */
   size_t n_moved_studies;
   ProtobufCBinaryData *moved_studies;
   /*
-   * That of the journal. A restore of the masters may take deletions back.
+   * The generation of the journal. A restore of the masters raises it, and may take deletions back.
    */
   uint32_t generation;
 };
@@ -571,16 +672,19 @@ struct  Sfmedir__V1__ErasureOutcome
     , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0 }
 
 
+/*
+ * The signed statement of what an erasure has destroyed, and when.
+ */
 struct  Sfmedir__V1__Receipt
 {
   ProtobufCMessage base;
   char *text;
   /*
-   * ECDSA with SHA-256 over the text, DER.
+   * The authority's signature of the text: ECDSA with SHA-256, in DER.
    */
   ProtobufCBinaryData signature;
   /*
-   * The certificate of the signing authority, DER.
+   * The certificate of the signing authority, in DER.
    */
   ProtobufCBinaryData authority;
 };
@@ -589,28 +693,34 @@ struct  Sfmedir__V1__Receipt
     , (char *)protobuf_c_empty_string, {0,NULL}, {0,NULL} }
 
 
+/*
+ * The state of an erasure at the key control entity.
+ */
 struct  Sfmedir__V1__Erasure
 {
   ProtobufCMessage base;
   Sfmedir__V1__ErasureOrder *order;
   Sfmedir__V1__Decision *decision;
   /*
-   * Both are set when the records are dropped.
+   * The leader's report. Absent until the masters have dropped the records.
    */
   Sfmedir__V1__ErasureOutcome *outcome;
+  /*
+   * The number of the PurgeRound for this erasure; 0 until the masters have dropped the records.
+   */
   uint64_t purge_round;
   /*
-   * Set after the first purge, and replaced after the second.
+   * The receipt. It is absent until the first purge has ended, and is replaced after the second.
    */
   Sfmedir__V1__Receipt *receipt;
   /*
-   * The nodes that the erasure waits for, with reasons. Not stored.
+   * The nodes that the erasure waits for, with reasons. Only answers have this list.
    */
   size_t n_awaited;
   char **awaited;
   Sfmedir__V1__ErasureStage stage;
   /*
-   * When the slaves are expected to have destroyed the last byte. Set with the first receipt.
+   * When the slaves are expected to have destroyed the last byte; 0 until the first receipt.
    */
   uint64_t due_at_milliseconds;
 };
@@ -619,11 +729,14 @@ struct  Sfmedir__V1__Erasure
     , NULL, NULL, NULL, 0, NULL, 0,NULL, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0 }
 
 
+/*
+ * A request for one erasure, or for all.
+ */
 struct  Sfmedir__V1__ListErasuresRequest
 {
   ProtobufCMessage base;
   /*
-   * 0: all erasures.
+   * The number of the erasure's order. 0: all erasures.
    */
   uint64_t number;
 };
@@ -633,21 +746,33 @@ struct  Sfmedir__V1__ListErasuresRequest
 
 
 /*
- * What only the leading master knows.
+ * The part of a report that only the leading master can give.
  */
 struct  Sfmedir__V1__LeaderReport
 {
   ProtobufCMessage base;
+  /*
+   * The names of the voters in the leader's log.
+   */
   size_t n_voters;
   char **voters;
   /*
-   * All slaves that are not declared lost.
+   * The names of all slaves that are not declared lost.
    */
   size_t n_slaves;
   char **slaves;
+  /*
+   * The index of the last log entry that the leader has applied.
+   */
   uint64_t applied_index;
+  /*
+   * How many records still need each closed version of a key.
+   */
   size_t n_usage;
   Sfmedir__V1__KeyUsage **usage;
+  /*
+   * The progress of the erasure on which the leader works; absent if there is none.
+   */
   Sfmedir__V1__ErasureOutcome *erasure;
   /*
    * The numbers of the last orders whose records are erased in the masters' state.
@@ -661,22 +786,22 @@ struct  Sfmedir__V1__LeaderReport
 
 
 /*
- * How a daemon judges itself, for people who cannot call it.
+ * A daemon's judgement of its own health, for people who cannot call that daemon.
  */
 struct  Sfmedir__V1__NodeVerdict
 {
   ProtobufCMessage base;
   /*
-   * As in DaemonStatusReply.
+   * Why the daemon cannot do its work, or empty.
    */
   char *problem;
   /*
-   * The actions of its open alarms.
+   * The kinds of the daemon's open alarms (RaisedAlarm.action).
    */
   size_t n_alarms;
   char **alarms;
   /*
-   * One of these alarms is about loss.
+   * Whether one of the open alarms means that data may be lost.
    */
   protobuf_c_boolean has_loss;
 };
@@ -685,21 +810,28 @@ struct  Sfmedir__V1__NodeVerdict
     , (char *)protobuf_c_empty_string, 0,NULL, 0 }
 
 
+/*
+ * What a daemon tells the key control entity each second.
+ */
 struct  Sfmedir__V1__NodeReport
 {
   ProtobufCMessage base;
   /*
-   * The bulletin that the caller has applied.
+   * The `sequence` of the bulletin that the caller has applied.
    */
   uint64_t sequence;
   /*
-   * Both repair a register that was restored from an older copy.
+   * The caller's certificate, in DER. It repairs a register that was restored from an older copy.
    */
   ProtobufCBinaryData certificate;
+  /*
+   * Revocations that the caller knows and the last bulletin lacks. They repair a register that was
+   * restored from an older copy.
+   */
   size_t n_lost_revocations;
   Sfmedir__V1__Revocation **lost_revocations;
   /*
-   * host:port
+   * The address at which the caller can be called, as host:port.
    */
   char *address;
   Sfmedir__V1__PurgeResult *purge;
@@ -707,27 +839,34 @@ struct  Sfmedir__V1__NodeReport
    * Why the last purge failed, or empty.
    */
   char *purge_problem;
+  /*
+   * The leader's part of the report. Absent unless the caller is the leading master.
+   */
   Sfmedir__V1__LeaderReport *leader;
   /*
-   * From masters and the witness: the voters as they know them, sorted.
+   * The names of the voters as the caller knows them, sorted. Only masters and the witness send
+   * them.
    */
   size_t n_voters;
   char **voters;
   /*
-   * As in NodeAddress.
+   * Whether the caller has the setting public_address.
    */
   protobuf_c_boolean is_public;
+  /*
+   * The origin under which browsers reach the caller, if it is a web server.
+   */
   char *url;
   /*
-   * The latest one that the caller knows.
+   * The latest promotion that the caller knows.
    */
   Sfmedir__V1__Promotion *promotion;
   /*
-   * The bulletin with which the caller has compared its revocations.
+   * The `sequence` of the bulletin with which the caller has compared its revocations.
    */
   uint64_t compared_sequence;
   /*
-   * That of the caller's bulletin.
+   * The `keys_serial` of the caller's bulletin.
    */
   uint64_t keys_serial;
   Sfmedir__V1__NodeVerdict *verdict;
@@ -737,19 +876,23 @@ struct  Sfmedir__V1__NodeReport
     , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, NULL }
 
 
+/*
+ * The key control entity's answer to a daemon's report.
+ */
 struct  Sfmedir__V1__ReportReply
 {
   ProtobufCMessage base;
   /*
-   * Absent if the caller has the newest one.
+   * The newest bulletin. Absent if the caller has it already.
    */
   Sfmedir__V1__Bulletin *bulletin;
   /*
-   * For the leading master: an erasure that waits for it, without decision and receipt.
+   * An erasure that waits for the caller, without its decision and receipt. Only the leading master
+   * gets one.
    */
   Sfmedir__V1__Erasure *erasure;
   /*
-   * For an owner: another one runs the background jobs of the site.
+   * Whether the calling owner must leave the background jobs of its site to another owner.
    */
   protobuf_c_boolean yields_jobs;
 };
@@ -758,6 +901,9 @@ struct  Sfmedir__V1__ReportReply
     , NULL, NULL, 0 }
 
 
+/*
+ * What the key control entity knows about one daemon from its reports.
+ */
 struct  Sfmedir__V1__NodeProgress
 {
   ProtobufCMessage base;
@@ -765,19 +911,20 @@ struct  Sfmedir__V1__NodeProgress
   char *role;
   char *address;
   /*
-   * It has reported within the last seconds.
+   * Whether the daemon has reported within the last seconds.
    */
   protobuf_c_boolean reports;
   /*
-   * It has applied the newest bulletin.
+   * Whether the daemon has applied the newest bulletin.
    */
   protobuf_c_boolean is_current;
   /*
-   * From its last report.
+   * The daemon's health according to its last report; absent if it has not reported.
    */
   Sfmedir__V1__NodeVerdict *verdict;
   /*
-   * A standby counts its word before a promotion. A master that has only joined is no voter.
+   * Whether the daemon is a voter, whose answer a standby counts before a promotion. A master that
+   * has only joined is no voter yet.
    */
   protobuf_c_boolean is_voter;
 };
@@ -786,6 +933,9 @@ struct  Sfmedir__V1__NodeProgress
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, NULL, 0 }
 
 
+/*
+ * How far the daemons have followed the changes at the key control entity.
+ */
 struct  Sfmedir__V1__ProgressReply
 {
   ProtobufCMessage base;
@@ -805,10 +955,13 @@ struct  Sfmedir__V1__ProgressReply
   size_t n_usage;
   Sfmedir__V1__KeyUsage **usage;
   /*
-   * The daemons with an open alarm about loss, and the numbers of the erasures that this delays.
+   * The names of the daemons that have an open alarm about loss.
    */
   size_t n_holding;
   char **holding;
+  /*
+   * The numbers of the erasures that these alarms delay.
+   */
   size_t n_delayed_erasures;
   uint64_t *delayed_erasures;
 };

@@ -27,18 +27,31 @@ typedef struct Sfmedir__V1__EndLoginsReply Sfmedir__V1__EndLoginsReply;
 
 /* --- enums --- */
 
+/*
+ * The kinds of entries in a web server's list of logins.
+ */
 typedef enum _Sfmedir__V1__LoginKind {
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED = 0,
+  /*
+   * A link that logs one browser in.
+   */
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LINK = 1,
+  /*
+   * The session of a browser.
+   */
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_SESSION = 2,
+  /*
+   * A token for a script.
+   */
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_TOKEN = 3,
   /*
-   * No credential. It ends the token with its digest. If it has a name, it also ends the logins of
-   * that person, once at each server.
+   * An entry that ends the token with its digest, and is no credential itself. If it has a name, it
+   * also ends the logins of that person, once at each server.
    */
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_REVOCATION = 4,
   /*
-   * No credential. `name` is the person, and `person` has the roles of the last login, or is empty.
+   * The note of a person's last login, which is no credential. `name` is the person, and `person`
+   * has the roles of that login, or is empty.
    */
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LAST_LOGIN = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOGIN_KIND)
@@ -46,11 +59,15 @@ typedef enum _Sfmedir__V1__LoginKind {
 
 /* --- messages --- */
 
+/*
+ * A request for a link that logs a browser in.
+ */
 struct  Sfmedir__V1__MakeLinkRequest
 {
   ProtobufCMessage base;
   /*
-   * Absent: the link opens the library. Its query is stored or kept.
+   * The search that the link opens; its query must be a stored file or a kept query. Absent: the
+   * link opens the library.
    */
   Sfmedir__V1__QueryImagesHeader *search;
 };
@@ -59,13 +76,19 @@ struct  Sfmedir__V1__MakeLinkRequest
     , NULL }
 
 
+/*
+ * A link to the web page that needs no further login.
+ */
 struct  Sfmedir__V1__LoginLink
 {
   ProtobufCMessage base;
   /*
-   * Logs one browser in as the caller.
+   * The URL, which logs one browser in as the caller.
    */
   char *link;
+  /*
+   * The time within which the link must be opened.
+   */
   uint32_t valid_seconds;
 };
 #define SFMEDIR__V1__LOGIN_LINK__INIT \
@@ -79,28 +102,38 @@ struct  Sfmedir__V1__LoginLink
 struct  Sfmedir__V1__IdentityProvider
 {
   ProtobufCMessage base;
+  /*
+   * The URL of the provider's issuer.
+   */
   char *issuer;
   char *client_id;
   /*
-   * Empty for a public client. No reply contains it.
+   * The web server's secret at the provider; empty for a public client. No reply contains it.
    */
   ProtobufCBinaryData client_secret;
   /*
-   * Requested besides "openid".
+   * The scopes that are requested besides "openid".
    */
   size_t n_scopes;
   char **scopes;
   /*
-   * A claim of the ID token or of UserInfo, or a path of claims with dots between them.
+   * The claim that has a person's roles: a claim of the ID token or of UserInfo, or a path of
+   * claims with dots between them.
    */
   char *roles_claim;
   /*
-   * The values of that claim which give each role.
+   * The values of the roles' claim that give the role reader.
    */
   size_t n_readers;
   char **readers;
+  /*
+   * The values of the roles' claim that give the role uploader.
+   */
   size_t n_uploaders;
   char **uploaders;
+  /*
+   * The values of the roles' claim that give the role researcher.
+   */
   size_t n_researchers;
   char **researchers;
 };
@@ -118,6 +151,9 @@ struct  Sfmedir__V1__ServiceAccount
   char *name;
   size_t n_roles;
   char **roles;
+  /*
+   * The lifetime of the account's token, 1 to 400.
+   */
   uint32_t days;
 };
 #define SFMEDIR__V1__SERVICE_ACCOUNT__INIT \
@@ -132,6 +168,9 @@ typedef enum {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ADMIT_REQUEST__SUBJECT__CASE)
 } Sfmedir__V1__AdmitRequest__SubjectCase;
 
+/*
+ * A request to set the site's login provider, or to make an account for a script.
+ */
 struct  Sfmedir__V1__AdmitRequest
 {
   ProtobufCMessage base;
@@ -147,22 +186,23 @@ struct  Sfmedir__V1__AdmitRequest
 
 
 /*
- * A credential that the server has issued. Times are milliseconds since 1970.
+ * A credential that a web server has issued, or a note about one. Times are milliseconds since
+ * 1970.
  */
 struct  Sfmedir__V1__WebLogin
 {
   ProtobufCMessage base;
   Sfmedir__V1__LoginKind kind;
   /*
-   * The SHA-256 of the secret.
+   * The SHA-256 of the credential's secret.
    */
   ProtobufCBinaryData digest;
   /*
-   * The URI, with the roles of this login.
+   * The URI of the person, with the roles of this login.
    */
   char *person;
   /*
-   * The person's name for people.
+   * The person's name, as the page shows it.
    */
   char *title;
   /*
@@ -172,21 +212,30 @@ struct  Sfmedir__V1__WebLogin
   uint64_t created_at;
   uint64_t used_at;
   /*
-   * For a link: that of its session.
+   * When the credential expires. For a link, it is the end of the session that the link opens.
    */
   uint64_t ends_at;
   /*
-   * The key of the person's certificate. Empty if the provider has vouched for the person.
+   * The SHA-256 of the key in the person's certificate. Empty if the login provider has vouched for
+   * the person.
    */
   ProtobufCBinaryData key_digest;
+  /*
+   * The purpose that the person has stated, or empty.
+   */
   char *purpose;
+  /*
+   * Whether the token belongs to a service account.
+   */
   protobuf_c_boolean is_service;
   /*
    * For the link or session of a viewer: the digest of the page's session, with which it ends.
+   * Otherwise empty.
    */
   ProtobufCBinaryData parent;
   /*
-   * A link or session that the settings of the site have had. It ends when they lack it.
+   * Whether this link or session has been in the settings that the site's web servers share. It
+   * then ends when these settings no longer have it.
    */
   protobuf_c_boolean is_shared;
 };
@@ -196,7 +245,8 @@ struct  Sfmedir__V1__WebLogin
 
 
 /*
- * The file `logins` in the state folder. A setting of the site has the provider, or one login.
+ * The content of the file `logins` in a web server's state folder. A setting of the site has this
+ * message too, with either the provider or one login.
  */
 struct  Sfmedir__V1__WebState
 {
@@ -210,13 +260,22 @@ struct  Sfmedir__V1__WebState
     , NULL, 0,NULL }
 
 
+/*
+ * The numbers of one person's sessions and tokens.
+ */
 struct  Sfmedir__V1__PersonLogins
 {
   ProtobufCMessage base;
   char *person;
+  /*
+   * The person's name, as the page shows it.
+   */
   char *title;
   uint32_t sessions;
   uint32_t tokens;
+  /*
+   * The last use of one of these logins, in milliseconds since 1970.
+   */
   uint64_t used_at_milliseconds;
 };
 #define SFMEDIR__V1__PERSON_LOGINS__INIT \
@@ -224,15 +283,24 @@ struct  Sfmedir__V1__PersonLogins
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
+/*
+ * The login provider of a web server, and who is logged in.
+ */
 struct  Sfmedir__V1__WebStatusReply
 {
   ProtobufCMessage base;
+  /*
+   * The origin under which browsers reach the server.
+   */
   char *url;
+  /*
+   * The login provider without its secret; absent if the site has none.
+   */
   Sfmedir__V1__IdentityProvider *provider;
   size_t n_people;
   Sfmedir__V1__PersonLogins **people;
   /*
-   * Only for a new service account.
+   * The secret token of a service account that this call has made; otherwise empty.
    */
   char *token;
 };
@@ -248,6 +316,9 @@ typedef enum {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__END_LOGINS_REQUEST__TARGET__CASE)
 } Sfmedir__V1__EndLoginsRequest__TargetCase;
 
+/*
+ * A selection of logins to end.
+ */
 struct  Sfmedir__V1__EndLoginsRequest
 {
   ProtobufCMessage base;
@@ -262,6 +333,9 @@ struct  Sfmedir__V1__EndLoginsRequest
     , SFMEDIR__V1__END_LOGINS_REQUEST__TARGET__NOT_SET, {0} }
 
 
+/*
+ * The number of logins that a call has ended.
+ */
 struct  Sfmedir__V1__EndLoginsReply
 {
   ProtobufCMessage base;

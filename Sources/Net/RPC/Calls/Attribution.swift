@@ -1,6 +1,6 @@
 import Messages
 
-/// The metadata that says for whom and why a call is made.
+/// The keys and limits of the call metadata that says for whom and why a call is made.
 public enum Attribution {
   public static let personKey = "sfmedir-person"
   public static let purposeKey = "sfmedir-purpose"
@@ -9,7 +9,7 @@ public enum Attribution {
 }
 
 extension CallContext {
-  /// The person who calls, or for whom the caller acts.
+  /// The person who makes the call, or for whom the calling daemon acts; nil if there is none.
   ///
   /// A daemon can act only for a person of its own site.
   public var person: Identity? {
@@ -26,8 +26,8 @@ extension CallContext {
     return person
   }
 
-  /// Makes the person for whom the caller stands in the caller, so that permissions, budgets and
-  /// the audit apply to that person.
+  /// Replaces a caller that stands in for a person with that person, so that permissions, budgets
+  /// and the audit apply to the person.
   mutating func resolveStandIn(_ permissions: PermissionTable) throws(RPCError) {
     guard let daemon = caller, permissions.needsPerson(method, from: daemon) else { return }
     guard let person = claimedPerson,
@@ -39,7 +39,7 @@ extension CallContext {
     if let refusal = permissions.refusal(of: method, to: person) { throw refusal.asRefusal }
   }
 
-  /// The reason that the caller gave. It may contain any character.
+  /// The purpose that the caller has stated for the call, if any. It may contain any character.
   public var purpose: String? { text(Attribution.purposeKey, Attribution.maximumPurposeBytes) }
 
   private func text(_ key: String, _ maximumBytes: Int) -> String? {

@@ -1,8 +1,8 @@
 import Messages
 
-/// Records events that are no calls, such as an erasure.
+/// Records events other than calls, such as an erasure, in the audit journal.
 public protocol AuditTrail: Sendable {
-  /// Returns when the event is on stable storage.
+  /// Writes an event to the audit journal, and returns when it is on stable storage.
   func record(_ event: AuditEvent) async throws
   /// Whether any daemon of the cluster has an open alarm about loss. Nothing may expire then.
   var holdsExpiry: Bool { get }
@@ -14,15 +14,17 @@ extension AuditTrail {
 
 /// An event for the ``AuditTrail``.
 public struct AuditEvent: Sendable, Equatable {
-  /// A constant name, which auditors read.
+  /// The name of what has happened: a constant text that auditors read.
   public var action: String
-  /// The URI of the responsible person; empty if there is none.
+  /// The person who is responsible for the event, as the URI of that person's ``Identity``; empty
+  /// if there is none.
   public var person: String
   public var files: [[UInt8]]
   public var detail: String
-  /// An alarm stays open until a person acknowledges it.
+  /// Whether the event is an alarm, which stays open until a person acknowledges it.
   public var isAlarm: Bool
-  /// Whether the alarm says that data may be lost.
+  /// Whether the event is an alarm that says that data may be lost. While such an alarm is not
+  /// acknowledged, nothing expires in the cluster.
   public var isLoss: Bool
   public var outcome = StatusCode.ok
 

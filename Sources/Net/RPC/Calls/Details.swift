@@ -7,30 +7,32 @@ extension RPCError {
   /// If a server passes on the error of a nested call, `unsent` and `refused` describe the nested
   /// call. So only `refusing` sets `not_started` in a trailer.
   enum Standing: Sendable {
-    /// Created on this side. It is not known whether a server has begun the call.
+    /// The error was created on this side. It is not known whether a server has begun the call.
     case plain
-    /// Created by a server that has begun nothing of the call.
+    /// The error was created by a server that has begun nothing of the call.
     case refusing
-    /// Received in a trailer.
+    /// The error was received in a trailer.
     case answer
-    /// Received in a trailer with `not_started`.
+    /// The error was received in a trailer with `not_started`.
     case refused
-    /// Created by a client that could not send the call.
+    /// The error was created by a client that could not send the call.
     case unsent
   }
 
-  /// This error as a refusal: the server has begun nothing of the call. Then even a call that is
-  /// not idempotent may be repeated.
+  /// A copy of this error that is marked as a refusal: the server has begun nothing of the call.
+  /// Then even a call that is not idempotent may be repeated.
   public var asRefusal: RPCError {
     var error = self
     error.standing = .refusing
     return error
   }
 
-  /// True if certainly no server has begun the call: it was not sent, or the server refused it.
+  /// Whether it is certain that no server has begun the call: it was not sent, or the server
+  /// refused it.
   public var wasNotStarted: Bool { standing == .refused || standing == .unsent }
 
-  /// True if the server of the call sent the error; false if, for instance, the connection broke.
+  /// Whether the server of the call has sent this error. It is false if, for instance, the
+  /// connection broke.
   public var isAnswer: Bool { standing == .answer || standing == .refused }
 
   /// This error as that of a call that was not sent.
@@ -42,18 +44,21 @@ extension RPCError {
 
   // MARK: typed details
 
-  /// Bounds of the details. Both sender and receiver drop what exceeds them.
+  /// The limits for the number and the size of details. Both sender and receiver drop what exceeds
+  /// them.
   static let maximumDetails = 16
   static let maximumDetailBytes = 8 << 10
 
-  /// The first detail of this type; nil if there is none or its bytes cannot be decoded.
+  /// Returns the error's first detail of this message type, or nil if there is none or its bytes
+  /// cannot be decoded.
   public func detail<Detail: WireMessage>(_: Detail.Type) -> Detail? {
     let name = Detail.protobufName
     guard let entry = details.first(where: { $0.key == name }) else { return nil }
     return try? Detail(decoding: entry.value, memoryLimitBytes: 64 << 10)
   }
 
-  /// This error with a detail, which replaces an earlier one of the same type.
+  /// Returns this error with a detail message attached, which replaces an earlier one of the same
+  /// type.
   public func with<Detail: WireMessage>(_ detail: Detail) -> RPCError {
     let entry = MetadataEntry(key: Detail.protobufName, value: detail.encoded())
     var error = self
@@ -62,13 +67,13 @@ extension RPCError {
     return error
   }
 
-  /// The refusal of a node that is not the leader. Callers that follow the leader repeat the call
-  /// at `address`.
+  /// Returns the refusal of a node that is not the leader. Callers that follow the leader repeat
+  /// the call at `address`.
   ///
   /// - Parameters:
   ///   - node: the leader; empty, like `address`, if none is known.
   ///   - address: host:port, as in the cluster's configuration.
-  ///   - term: of the last election that this node has seen. Callers believe the highest.
+  ///   - term: the term of the last election that this node has seen. Callers believe the highest.
   public static func notLeader(
     node: String = "", address: String = "", term: UInt64 = 0
   ) -> RPCError {
@@ -78,11 +83,12 @@ extension RPCError {
       .with(detail).asRefusal
   }
 
-  /// The leader, as named by a server that does not lead and has done nothing.
+  /// The detail that names the leader, if a server has refused the call because it does not lead;
+  /// otherwise nil.
   public var notLeader: NotLeader? { detail(NotLeader.self) }
 
-  /// This error with the shortest time after which the server wants the call again. Callers follow
-  /// it with UNAVAILABLE and RESOURCE_EXHAUSTED only.
+  /// Returns this error with the time that the caller must wait before it repeats the call. Callers
+  /// honour that time for UNAVAILABLE and RESOURCE_EXHAUSTED only.
   public func retry(afterMilliseconds milliseconds: UInt32) -> RPCError {
     var detail = RetryAfter()
     detail.milliseconds = milliseconds
@@ -97,7 +103,7 @@ extension RPCError {
 
   // MARK: the wire
 
-  /// Nil if the call succeeded.
+  /// Creates the error that a trailer reports. Returns nil if the call succeeded.
   init?(receivedIn trailer: Trailer) {
     if trailer.status == StatusCode.ok.rawValue { return nil }
     self.init(
@@ -122,7 +128,7 @@ extension RPCError {
 }
 
 extension Trailer {
-  /// The end of a call; nil is success.
+  /// Creates the trailer that ends a call with an error, or with success if `error` is nil.
   init(answering error: RPCError?) {
     self.init()
     guard let error else { return }
@@ -136,6 +142,6 @@ extension Trailer {
 }
 
 extension WireMessage {
-  /// "sfmedir.v1.NotLeader"
+  /// The full name of the message type, such as "sfmedir.v1.NotLeader".
   static var protobufName: String { String(cString: descriptor.pointee.name) }
 }

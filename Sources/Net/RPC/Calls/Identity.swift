@@ -3,21 +3,24 @@ import Messages
 /// The identity of a node or a person: the URI `sfmedir://CLUSTER/SITE/ROLE/NAME` in its
 /// certificate. A person may have several roles, which are joined by "+".
 public struct Identity: Hashable, Sendable, CustomStringConvertible {
-  /// The site of nodes whose name gives none. It runs the cluster.
+  /// The name of the site that runs the cluster. A node whose name has no site belongs to it.
   public static let mainSite = "main"
 
   public let cluster: String
-  /// Invariant: in the order of ``Role/allCases``; one role, or several roles of people.
+  /// The roles of the holder: one role, or several roles of people. Invariant: they are in the
+  /// order of ``Role/allCases``.
   public let roles: [Role]
   /// The node's name in the cluster: `NAME` at the site ``mainSite``, `SITE/NAME` at any other.
   public let node: String
 
-  /// Nil if `cluster` is no name (``isName(_:)``) or `node` is no node name (``isNodeName(_:)``).
+  /// Creates an identity with one role. Returns nil if `cluster` fails ``isName(_:)``, or if `node`
+  /// fails ``isNodeName(_:)``.
   public init?(cluster: String, role: Role, node: String) {
     self.init(cluster: cluster, roles: [role], node: node)
   }
 
-  /// Also nil if there is no role, or if a node's role is combined with another.
+  /// Creates an identity with a set of roles. Returns nil if a name is not valid, if there is no
+  /// role, or if a node's role is combined with another.
   public init?(cluster: String, roles: Set<Role>, node: String) {
     guard Self.isName(cluster), Self.isNodeName(node),
       roles.count == 1 || (roles.count > 1 && roles.isSubset(of: Role.people))
@@ -27,7 +30,8 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     self.node = node
   }
 
-  /// Nil if the text is not exactly such a URI.
+  /// Parses a URI `sfmedir://CLUSTER/SITE/ROLE/NAME`. Returns nil unless the text is exactly in
+  /// that form.
   public init?(uri: String) {
     let scheme = "sfmedir://"
     guard uri.hasPrefix(scheme) else { return nil }
@@ -44,7 +48,7 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
   /// The role of a node, or the first role of a person.
   public var role: Role { roles[0] }
 
-  /// For example "reader+uploader".
+  /// The names of the roles, joined by "+", for example "reader+uploader".
   public var roleNames: String { roles.map(\.rawValue).joined(separator: "+") }
 
   /// The hospital or data centre that the node belongs to.
@@ -54,8 +58,12 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     node.firstIndex(of: "/").map { String(node[..<$0]) } ?? mainSite
   }
 
-  /// A text that is equal for all names of one person. The name of a login provider's person ends
-  /// with 16 digits from issuer and subject; the user name before them may change.
+  /// Returns a text that identifies a person even if the user name changes, for comparing or
+  /// grouping the names of identities.
+  ///
+  /// If a person signs in through a login provider, the name ends with 16 hexadecimal digits that
+  /// are derived from the provider's issuer and subject. The result then has only the site and
+  /// these digits. Any other name is returned unchanged.
   public static func person(named node: String) -> String {
     guard let digits = node.split(separator: "-").dropFirst().last,
       [UInt8](hex: String(digits))?.count == 8
@@ -63,13 +71,14 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     return "\(site(of: node))/#\(digits)"
   }
 
-  /// Whether the holder gets only pseudonymised cases.
+  /// Whether this identity gets only pseudonymised cases: it has the role researcher, but not the
+  /// role reader.
   public var isResearcher: Bool { roles.contains(.researcher) && !roles.contains(.reader) }
 
-  /// Whether the holder may see pictures in any form.
+  /// Whether this identity may see pictures in any form: it is a reader or a researcher.
   public var opensFiles: Bool { roles.contains(.researcher) || roles.contains(.reader) }
 
-  /// The node's name at its site.
+  /// The name of the node or person without its site.
   public var name: String {
     node.firstIndex(of: "/").map { String(node[node.index(after: $0)...]) } ?? node
   }
@@ -77,7 +86,8 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
   public var uri: String { "sfmedir://\(cluster)/\(site)/\(roleNames)/\(name)" }
   public var description: String { uri }
 
-  /// Whether the text has 1 to 63 of `a-z 0-9 -`, and no hyphen at its ends.
+  /// Whether the text is a valid name: 1 to 63 characters of `a-z 0-9 -`, and no hyphen at its
+  /// ends.
   public static func isName(_ text: String) -> Bool {
     let bytes = Array(text.utf8)
     guard (1...63).contains(bytes.count) else { return false }
@@ -98,7 +108,7 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     return parts.allSatisfy(isName) && (parts.count == 1 || parts[0] != mainSite)
   }
 
-  /// The rule of ``isNodeName(_:)``, for messages.
+  /// A sentence for error messages that explains which names ``isNodeName(_:)`` accepts.
   public static let nodeNameRule =
     "a node is NAME, or SITE/NAME if it is not at the site 'main'; each has 1 to 63 characters of "
     + "a-z, 0-9 and hyphens, without a hyphen at either end"

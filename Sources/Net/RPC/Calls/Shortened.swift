@@ -1,5 +1,5 @@
 extension String {
-  /// The longest prefix of at most `limit` bytes of UTF-8, cut between scalars.
+  /// Returns the longest prefix of at most `limit` bytes of UTF-8, cut between scalars.
   ///
   /// `prefix(_:)` counts characters. It does not bound text of a peer, because a character may have
   /// any number of combining marks.

@@ -1,12 +1,15 @@
 import Messages
 
-/// How a call failed: gRPC's code, a sentence for people, and the domain's own name of the error.
+/// The error of a failed call: a gRPC status code, a sentence for people, and optionally a reason
+/// and details for programs.
 public struct RPCError: Error, Equatable, Sendable, CustomStringConvertible {
   public var code: StatusCode
   public var message: String
-  /// For programs (Protos/reasons.md). Nil if the code is enough, or this version does not know it.
+  /// The machine-readable cause of the error (Protos/reasons.md). It is nil if the status code is
+  /// enough, or if this version does not know the reason.
   public var reason: Reason?
-  /// Typed messages for programs; the wire carries at most 16 of them and 8 KiB.
+  /// Encoded messages that describe the error to programs, each under the name of its type. At most
+  /// 16 of them and 8 KiB are sent.
   public var details: [MetadataEntry]
   var standing = Standing.plain
 
@@ -19,12 +22,13 @@ public struct RPCError: Error, Equatable, Sendable, CustomStringConvertible {
     self.details = details
   }
 
-  /// With the usual status of the reason.
+  /// Creates an error from a reason, with the status code that usually belongs to that reason.
   public init(_ reason: Reason, _ message: String) {
     self.init(reason.status, message, reason: reason)
   }
 
-  /// Ignores `standing`, which describes the progress of the call.
+  /// Whether two errors have the same code, message, reason and details. The comparison ignores the
+  /// internal state that decides on retries, such as whether a server had begun the failed call.
   public static func == (left: RPCError, right: RPCError) -> Bool {
     left.code == right.code && left.message == right.message && left.reason == right.reason
       && left.details == right.details
@@ -35,14 +39,16 @@ public struct RPCError: Error, Equatable, Sendable, CustomStringConvertible {
   }
 }
 
-/// A domain error that knows its status code; a handler that throws one answers with it.
+/// An error that can be converted to an ``RPCError``. If a handler throws one, the call ends with
+/// that conversion.
 public protocol RPCErrorConvertible: Error {
   var rpcError: RPCError { get }
 }
 
 extension RPCError {
-  /// The answer for a handler's error. An unknown error is a bug or a failure of the machine: its
-  /// text stays in the server's log.
+  /// Converts an error that a handler has thrown to the error that the caller receives.
+  ///
+  /// An unknown error is a bug or a failure of the machine: its text stays in the server's log.
   public init(answering error: any Error) {
     switch error {
     case let error as RPCError: self = error

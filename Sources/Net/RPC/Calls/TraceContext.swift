@@ -9,11 +9,11 @@ public struct TraceContext: Equatable, Sendable {
   private static let parentBytes = 55
   private static let maximumStateBytes = 512
 
-  /// 16 bytes, not all zero.
+  /// The id of the whole trace: 16 bytes, not all zero.
   public let traceID: [UInt8]
-  /// 8 bytes, not all zero: the caller's span.
+  /// The id of the caller's span: 8 bytes, not all zero.
   public let spanID: [UInt8]
-  /// Whether a caller upstream records this trace.
+  /// Whether the caller that started or passed on this trace records it (the W3C flag "sampled").
   public let isSampled: Bool
   /// Data of tracing vendors, passed on unchanged; at most 512 bytes.
   public let state: [UInt8]
@@ -31,7 +31,7 @@ public struct TraceContext: Equatable, Sendable {
       traceID: nonzero(16), spanID: nonzero(8), isSampled: isSampled)
   }
 
-  /// The same trace with a new span, for calls that this process makes.
+  /// Returns the same trace with a new span, for calls that this process makes.
   public func child() -> TraceContext {
     TraceContext(
       traceID: traceID, spanID: Self.nonzero(8), isSampled: isSampled, state: state)
@@ -44,7 +44,8 @@ public struct TraceContext: Equatable, Sendable {
     }
   }
 
-  /// Nil if there is no valid trace, or more than one. A bad trace is no reason to refuse a call.
+  /// Reads the trace from the metadata of a call. Returns nil if there is no valid trace, or more
+  /// than one. A bad trace is no reason to refuse a call.
   public init?(_ metadata: [MetadataEntry]) {
     let parents = metadata.filter { $0.key == Self.parentKey }
     guard parents.count == 1 else { return nil }
@@ -80,7 +81,8 @@ public struct TraceContext: Equatable, Sendable {
   public var traceIDText: String { traceID.hex }
   public var spanIDText: String { spanID.hex }
 
-  /// The trace as metadata of a call.
+  /// The trace as entries for the metadata of an RPC call: `traceparent`, and `tracestate` if
+  /// ``state`` is not empty.
   public var metadata: [MetadataEntry] {
     let parent = MetadataEntry(
       key: Self.parentKey,

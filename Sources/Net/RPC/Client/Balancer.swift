@@ -1,16 +1,17 @@
 import Base
 
-/// Chooses the address of the next attempt. A value without clock or sockets.
+/// Chooses the address of the next attempt. It is a value without clock or sockets.
 ///
 /// Of two ready addresses chosen at random, the one with fewer calls in flight is used
-/// (Mitzenmacher, "The power of two choices in randomized load balancing", 2001). An address is out
-/// for a while if it cannot be reached, drains, or fails several calls in a row. Then a probe
-/// connects to it. If a call fails after that, the address is out for longer.
+/// (Mitzenmacher, "The power of two choices in randomized load balancing", 2001). An address is
+/// ejected for a while if it cannot be reached, drains, or fails several calls in a row. Then a
+/// probe connects to it. If a call fails after that, the address is ejected for longer.
 struct Balancer {
   /// One attempt at an address.
   struct Assignment: Equatable, Sendable {
     let endpoint: Int
-    /// An attempt that began before the address went out does not change its condition afterwards.
+    /// The address's generation when the attempt began. An attempt that began before an ejection
+    /// does not change the address's condition afterwards.
     let generation: Int
   }
 
@@ -28,8 +29,8 @@ struct Balancer {
 
   enum Condition: Equatable {
     case ready
-    /// No probe is made before this time (nanoseconds). Addresses start with 0, as nothing is known
-    /// of them.
+    /// The address is ejected, and no probe is made before this time (nanoseconds). Addresses start
+    /// with 0, as nothing is known of them.
     case out(until: UInt64)
     case probing
   }
@@ -73,8 +74,8 @@ struct Balancer {
   ///
   /// - Parameter strictly: use a tried address only if there is no other.
   func pick(avoiding tried: [Int], strictly: Bool = false, _ random: inout SplitMix64) -> Int {
-    // If no address is ready, one that is out gets the call: it may be back, and otherwise the
-    // error says why it is not.
+    // If no address is ready, an ejected one gets the call: it may be back, and otherwise the error
+    // says why it is not.
     func rank(_ endpoint: Int) -> Int {
       let rank = isReady(endpoint) ? 0 : isHopeful(endpoint) ? 2 : 4
       return tried.contains(endpoint) ? rank + (strictly ? 6 : 1) : rank
@@ -153,7 +154,8 @@ struct Balancer {
     guard endpoints[endpoint].condition == .probing else { return }
     if connected {
       endpoints[endpoint].condition = .ready
-      // On trial if it has failed before: it accepts connections, but may still fail calls.
+      // An address that has failed before accepts connections, but may still fail calls. So its
+      // next failure ejects it again.
       if endpoints[endpoint].ejections > 0 {
         endpoints[endpoint].failures = max(0, policy.maximumFailures - 1)
       }

@@ -57,7 +57,7 @@ final class StreamAssignment: Sendable {
   /// stream.
   func begin() { isCounted.withLock { $0 = true } }
 
-  /// Only the first call counts.
+  /// Reports the end of the stream to the client. Only the first call counts.
   ///
   /// - Parameter error: nil if the call succeeded.
   func ended(_ error: RPCError?) {

@@ -1,14 +1,14 @@
 import Base
 import Messages
 
-/// Options of one call.
+/// The timeout, the metadata and the other options of one RPC call.
 public struct CallOptions: Sendable {
   public var timeout: Duration
-  /// Whether the call waits for a connection until its deadline. Otherwise it fails with the first
-  /// attempt to connect.
+  /// Whether the call waits until its deadline for a connection to the server. If false, the call
+  /// fails as soon as an attempt to connect fails.
   public var waitsForReady = false
   public var metadata: [MetadataEntry] = []
-  /// Learns how a stream ended.
+  /// The object that is told how a stream has ended.
   var observer: StreamAssignment?
   /// Whether a channel makes a call again on its next connection if a leaving server has not begun
   /// it.
@@ -16,8 +16,11 @@ public struct CallOptions: Sendable {
 
   public init(timeout: Duration) { self.timeout = timeout }
 
-  /// Options for a call that is made to serve another. Passes on deadline, trace, person and
-  /// purpose.
+  /// Creates the options for a further call that a handler makes while it serves the call of
+  /// `context`. The new call gets the remaining time, at most `limit`, and continues the trace.
+  ///
+  /// If a person has made the served call, the new call also names that person and the reason that
+  /// the person gave. Masters pass on neither, because slaves must not learn who reads or why.
   public init(within context: CallContext, atMost limit: Duration = .seconds(3600)) {
     timeout = min(context.remaining, limit)
     if let trace = context.trace { self.trace = trace.child() }
@@ -37,14 +40,14 @@ public struct CallOptions: Sendable {
   var timeoutNanoseconds: UInt64 { timeout.wholeNanoseconds }
 }
 
-/// Sees every call that a channel makes, for tracing, metrics, or credentials.
+/// Observes every call that a channel makes, for tracing, metrics, or credentials.
 ///
 /// ``begins(_:_:)`` runs for every call and ``ended(_:_:_:nanoseconds:)`` for every unary call,
 /// both on the caller's executor. Neither may block.
 public protocol ClientInterceptor: Sendable {
-  /// Called before anything is sent. It may change how the call is made.
+  /// Observes the start of a call, before anything is sent. It may change the call's options.
   func begins(_ method: String, _ options: inout CallOptions)
-  /// Called once for each call of ``Channel/unary(_:_:_:)``; the error is nil if the call
-  /// succeeded.
+  /// Observes the end of a call of ``Channel/unary(_:_:_:)``, once for each call. The error is nil
+  /// if the call succeeded.
   func ended(_ method: String, _ options: CallOptions, _ error: RPCError?, nanoseconds: UInt64)
 }

@@ -16,6 +16,8 @@ struct CallPlan {
     case succeeded
     /// A stream has begun. Its ``StreamAssignment`` reports how the assignment ends.
     case streamBegan
+    /// The attempt has failed.
+    ///
     /// - Parameter hinted: the address of the leader that the error names, if the client may use
     ///   it.
     case failed(RPCError, hinted: Int?)
@@ -28,7 +30,7 @@ struct CallPlan {
   enum Action: Equatable {
     case probe(Int)
     case attempt(Attempt)
-    /// Until this time (nanoseconds).
+    /// Wait until this time of the monotonic clock, in nanoseconds.
     case wait(until: UInt64)
     /// The call fails with this error.
     case fail(RPCError)
@@ -64,8 +66,8 @@ struct CallPlan {
     self.waitsForReady = waitsForReady
   }
 
-  /// Returns nothing once the call has its answer. Otherwise the last action is an attempt, a wait
-  /// or the call's failure, and probes come before it.
+  /// Returns the actions that follow an event: none once the call has its answer. Otherwise the
+  /// last action is an attempt, a wait or the call's failure, and probes come before it.
   mutating func step(_ event: Event, now: UInt64, _ core: inout ClientCore) -> [Action] {
     switch (event, state) {
     case (.begin, .idle):

@@ -3,8 +3,11 @@ import Logging
 import Messages
 import Synchronization
 
-/// Calls to one server over one connection. The first call makes the connection, and the first call
-/// after its loss makes another one. A ``Dialer`` can add servers that stand in.
+/// Makes RPC calls to one server over one connection. The first call opens the connection. If the
+/// connection is lost, the next call opens a new one.
+///
+/// A ``Dialer`` can also create a channel with a list of servers. Such a channel connects to the
+/// first of them that answers.
 public final class Channel: @unchecked Sendable {
   typealias Acquired = (Result<Connection, RPCError>) -> Void
 
@@ -30,12 +33,14 @@ public final class Channel: @unchecked Sendable {
   private let limits: ConnectionLimits
   private let interceptors: [any ClientInterceptor]
   let loop: EventLoop
-  /// Held because its loops stop when it is released.
+  /// The group of the loop. The channel holds it, because its loops stop when it is released.
   private let group: EventLoopGroup?
-  /// The loop of the channel's connection. A caller that runs on it calls without changing threads.
+  /// The event loop of the channel's connection. A task that runs on it calls without changing
+  /// threads.
   public var executor: any TaskExecutor { loop }
   private let logger: Logger
-  /// Set when a server has stopped answering, also between two calls. The reader clears it.
+  /// Whether a server has stopped answering, also between two calls. The code that reads this flag
+  /// clears it.
   let wentSilent = Atomic(false)
   private let connectedNode = Locked<String?>(nil)
   // The properties below are confined to the loop.
@@ -88,20 +93,21 @@ public final class Channel: @unchecked Sendable {
     hasStandIns = true
   }
 
-  /// Whether another server may answer if the present one fails.
+  /// Whether the channel can connect to another server if the present one fails.
   public private(set) var hasStandIns = false
 
-  /// The server of the latest connection, as its certificate names it. Nil before the first one.
+  /// The name of the server of the latest connection, as its certificate gives it; nil before the
+  /// first connection.
   public var lastNode: String? { connectedNode.withLock { $0 } }
 
-  /// A connection must not outlive its channel, even if ``close()`` was not called.
+  /// Drains the connection, which must not outlive its channel, even if ``close()`` was not called.
   deinit {
     if case .ready(let connection) = state { loop.execute { connection.drain() } }
   }
 
   // MARK: calls
 
-  /// Sends one message and returns the one message of the answer.
+  /// Calls a method with one request, and returns its one reply.
   public func unary<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, _ options: CallOptions
   ) async throws(RPCError) -> Reply {
@@ -184,7 +190,7 @@ public final class Channel: @unchecked Sendable {
       .asUnsent
   }
 
-  /// False if the connection takes no new calls.
+  /// Starts a unary call on a connection. Returns false if the connection takes no new calls.
   private func send<Request: WireMessage, Reply>(
     _ receiver: UnaryReceiver<Reply>, on connection: Connection, _ method: String,
     _ request: Request, _ options: CallOptions, _ deadline: UInt64
@@ -211,7 +217,8 @@ public final class Channel: @unchecked Sendable {
     RPCError(.resourceExhausted, "\(address) accepts no more calls on this connection").asUnsent
   }
 
-  /// Begins a call of any shape.
+  /// Begins a call whose request and reply may be streams, and returns the object that sends and
+  /// receives them.
   public func open<Request, Reply>(
     _ method: Method<Request, Reply>, _ options: CallOptions
   ) async throws(RPCError) -> ClientCall<Request, Reply> {
@@ -266,7 +273,8 @@ public final class Channel: @unchecked Sendable {
     return beginning
   }
 
-  /// Takes no more calls. Running calls end.
+  /// Closes the channel: new and waiting calls fail. Running calls can finish before the connection
+  /// closes.
   public func close() {
     loop.execute { [self] in
       let previous = state
@@ -311,7 +319,7 @@ public final class Channel: @unchecked Sendable {
 
   private static let cancelledByCaller = RPCError(.cancelled, "the caller cancelled").asUnsent
 
-  /// Confined to the loop.
+  /// The state of one wait for a connection. It is confined to the loop.
   private final class Ticket: @unchecked Sendable {
     var id: UInt64?
     var isCancelled = false
@@ -330,7 +338,8 @@ public final class Channel: @unchecked Sendable {
     loop.cancel(waiters.remove(at: index).timer)
   }
 
-  /// Returns the waiter's number if `done` has not been called yet.
+  /// Calls `done` with a connection or an error, at once or later. Returns the waiter's number if
+  /// `done` has not been called yet.
   private func acquire(
     _ deadline: UInt64, _ waitsForReady: Bool, _ done: @escaping Acquired
   ) -> UInt64? {
@@ -417,7 +426,8 @@ public final class Channel: @unchecked Sendable {
     answerWaiters(.success(connection))
   }
 
-  /// Gives up the connection when the list of servers has changed. Its calls continue.
+  /// Checks regularly whether the list of servers has changed, and gives up the connection if it
+  /// has or if `leaves` is true. Its calls continue.
   private func review(_ connection: Connection, of names: [String], leaves: Bool) {
     _ = loop.schedule(afterMilliseconds: Self.reviewMilliseconds) { [weak self, weak connection] in
       guard let self, case .ready(let current) = state, current === connection else { return }

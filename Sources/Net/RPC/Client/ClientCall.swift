@@ -1,6 +1,6 @@
 import Messages
 
-/// The client's side of one call. Dropping it cancels the call.
+/// The client's side of one RPC call. Releasing the last reference cancels the call.
 public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   private let stream: Stream
   private let method: String
@@ -14,10 +14,11 @@ public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendabl
 
   deinit { stream.abandon(RPCError(.cancelled, "the caller dropped the call")) }
 
-  /// A task that runs here sends and receives without a change of threads.
+  /// The event loop of the call's connection. A task that runs on it sends and receives without a
+  /// change of threads.
   public var executor: any TaskExecutor { stream.loop }
 
-  /// Tells the server to stop. Pending sends and receives fail with CANCELLED.
+  /// Cancels the call and tells the server. Pending sends and receives fail with CANCELLED.
   public func cancel() { stream.cancel(RPCError(.cancelled, "the caller cancelled")) }
 
   public func send(_ message: Request) async throws(RPCError) {
@@ -29,17 +30,19 @@ public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendabl
     try await send(.message, message.encoded(), ends: true)
   }
 
-  /// Sends raw bytes. Returns once they have left the queue, which a slow server delays.
+  /// Sends raw bytes as a part of the request. Returns when they have left the output queue, which
+  /// takes longer if the server reads slowly.
   public func send(bulk bytes: [UInt8]) async throws(RPCError) {
     if !bytes.isEmpty { try await send(.bulk, bytes, ends: false) }
   }
 
-  /// Ends the request.
+  /// Tells the server that the request is complete.
   public func finishSending() async throws(RPCError) {
     try await send(.bulk, [], ends: true)
   }
 
-  /// The next part of the answer; nil if the call has succeeded.
+  /// Returns the next message or piece of raw bytes of the answer, or nil if the call has ended
+  /// with success.
   public func receive() async throws(RPCError) -> Part<Reply>? {
     let inbound = try await cancellable { () async throws(RPCError) in try await stream.receive() }
     guard let inbound else {
@@ -49,7 +52,8 @@ public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendabl
     return try Part(inbound)
   }
 
-  /// The next part of the answer, which must be a message; nil if the call has succeeded.
+  /// Returns the next message of the answer, or nil if the call has ended with success. Throws if
+  /// raw bytes arrive instead.
   public func receiveMessage() async throws(RPCError) -> Reply? {
     switch try await receive() {
     case .message(let message): return message
@@ -58,14 +62,16 @@ public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendabl
     }
   }
 
-  /// Receives exactly `count` raw bytes. `maximum` is checked before memory is allocated.
+  /// Receives exactly `count` raw bytes of the answer. Throws before it allocates memory if `count`
+  /// exceeds `maximum`.
   public func receiveBulk(count: UInt64, maximum: Int) async throws(RPCError) -> [UInt8] {
     try await cancellable { () async throws(RPCError) in
       try await stream.receiveBulk(count: count, maximum: maximum)
     }
   }
 
-  /// The one message of an answer after which the call succeeds.
+  /// Receives the only message of the answer, and waits until the call has succeeded. Throws unless
+  /// there is exactly one message.
   public func receiveOnly() async throws(RPCError) -> Reply {
     guard let reply = try await receiveMessage(), try await receive() == nil else {
       throw RPCError(.internalError, "\(method): the answer is not exactly one message")

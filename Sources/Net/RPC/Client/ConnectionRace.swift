@@ -20,14 +20,16 @@ final class ConnectionRace: @unchecked Sendable {
   private let loop: EventLoop
   private let limits: ConnectionLimits
   private let logger: Logger
-  /// Nil once the race is decided.
+  /// The callback for the outcome; nil once the race is decided.
   private var done: ((Outcome) -> Void)?
   private var started = 0
   private var timer: TimerID?
-  /// Both by the place of the destination.
+  /// The running attempts and, below, the failed ones, by the index of their destination.
   private var running: [Int: Connection] = [:]
   private var failures: [Int: RPCError] = [:]
 
+  /// Prepares a race, which ``startNext()`` begins.
+  ///
   /// - Parameter suspect: the address of a server that has just failed. It gets no head start.
   init(
     _ destinations: [Destination], suspect: String?, loop: EventLoop, limits: ConnectionLimits,
@@ -105,7 +107,7 @@ final class ConnectionRace: @unchecked Sendable {
     guard failures.count == destinations.count else { return startNext() }
     let all = destinations.indices.compactMap { failures[$0] }
     // A server that is down may return, so callers should retry even if another one refuses them.
-    // But no server takes a revoked key back.
+    // But a revoked key stays revoked at all servers.
     var error =
       all.first(where: \.isCallerRevoked) ?? all.first { $0.code == .unavailable } ?? failure
     error.message = all.map(\.message).joined(separator: "; ")

@@ -1,6 +1,7 @@
 import Logging
 
-/// Creates channels under a node's identity.
+/// A factory of RPC channels (``Channel``) that share their settings, such as the TLS certificate
+/// with which this node identifies itself.
 ///
 /// Code that connects to many nodes takes a dialer, so that tests can pass one that uses no
 /// sockets.
@@ -11,7 +12,7 @@ public struct Dialer: Sendable {
     self.make = make
   }
 
-  /// Creates channels over TLS.
+  /// Creates a dialer whose channels use TLS over TCP.
   public init(
     tls: TLSContext, group: EventLoopGroup, logger: Logger,
     limits: ConnectionLimits = ConnectionLimits(), interceptors: [any ClientInterceptor] = []
@@ -27,10 +28,11 @@ public struct Dialer: Sendable {
     make(address, expectation)
   }
 
-  /// Makes a channel to the first of several servers that answers.
+  /// Makes a channel that connects to the first of several servers that answers.
   ///
   /// - Parameters:
-  ///   - returnsToFirst: leave a stand-in every few seconds, to try the first server again.
+  ///   - returnsToFirst: whether to leave any other server every few seconds, to try the first one
+  ///     again.
   ///   - servers: returns the present servers in order of preference. It must not block.
   public func channel(
     expecting expectation: PeerExpectation, returnsToFirst: Bool = false,
@@ -50,7 +52,8 @@ struct StandIns: Sendable {
   let expectation: PeerExpectation
   let returnsToFirst: Bool
   let servers: @Sendable () -> [ServiceClient.Endpoint]
-  /// A connector keeps its TLS session, and runs one lookup at a time.
+  /// The destinations that were used before. They are reused, because a connector keeps its TLS
+  /// session, and runs one lookup at a time.
   private(set) var known: [ServiceClient.Endpoint: Destination] = [:]
 
   var names: [String] { servers().map(\.address.description) }

@@ -1,33 +1,37 @@
 import Base
 
-/// How often a client tries another server, or the same one again, within one call.
+/// The limits for how often a client tries another server, or the same one again, within one call.
 public struct FailoverPolicy: Sendable {
   /// The most attempts of one call. Moving away from an address that cannot be reached and looking
   /// for the leader are not counted.
   public var maximumAttempts = 4
   public var backoff = Backoff.ofCalls
-  /// How often one call may be redirected to the leader.
+  /// How many times in a row one RPC call may follow an answer that names another server as the
+  /// leader. The call then waits as for an election, and the count starts again.
   public var maximumRedirects = 3
   /// How often one call waits for the election of a leader.
   public var maximumLeaderWaits = 8
-  /// Whether a call that reaches no address waits for the election of a new leader.
+  /// Whether a call that can reach none of the servers waits for a new leader and tries again, as
+  /// it does during an election. The setting applies only to a client that follows the leader.
   public var waitsForLostLeader = false
-  /// Each failure takes a token and each success returns `budgetRatio` of one. Calls are repeated
-  /// only while more than half of the tokens are there, so that servers in trouble do not get
-  /// several times as many calls.
+  /// The capacity of the client's retry budget. Each failure takes a token and each success returns
+  /// `budgetRatio` of one. Calls are repeated only while more than half of the tokens are there, so
+  /// that servers in trouble do not get several times as many calls.
   public var budgetTokens = 20.0
   public var budgetRatio = 0.1
 
 }
 
-/// When an address is out for a while.
+/// The rules by which a client stops using a failing server address for a while, and probes it
+/// later.
 public struct HealthPolicy: Sendable {
-  /// Failed calls in a row after which an address is out. One that cannot be reached is out at
-  /// once.
+  /// The number of failed calls in a row after which a client avoids an address. An address that
+  /// cannot be reached is avoided at once.
   public var maximumFailures = 5
-  /// How long an address is out before it is probed.
+  /// How long a client avoids a failing server address before it tries to connect to it again. The
+  /// delay grows each time the address is avoided anew, and a successful call resets it.
   public var ejection = Backoff(first: .milliseconds(200), longest: .seconds(10))
-  /// How long a probe waits for a connection.
+  /// How long a client waits for a connection when it probes an address that has failed.
   public var probeTimeout = Duration.seconds(5)
 
 }
@@ -55,10 +59,10 @@ struct RetryBudget: Equatable {
 
 // Random numbers that spread load.
 extension SplitMix64 {
-  /// 0 ..< 1
+  /// Returns a number in 0 ..< 1.
   mutating func unit() -> Double { Self.unit(next()) }
 
-  /// 0 ..< count, with a bias that is too small to matter.
+  /// Returns a number in 0 ..< count, with a bias that is too small to matter.
   mutating func below(_ count: Int) -> Int {
     Int(next().multipliedFullWidth(by: UInt64(count)).high)
   }

@@ -4,9 +4,9 @@ import Messages
 public struct PeerExpectation: Sendable, Hashable {
   public let cluster: String
   public let role: Role
-  /// Nil: any node of the role.
+  /// The name that the server must have, or nil to accept any node of the role.
   public let node: String?
-  /// Nil: any site.
+  /// The site that the server must belong to, or nil to accept any site.
   public let site: String?
 
   public init(cluster: String, role: Role, node: String? = nil, site: String? = nil) {

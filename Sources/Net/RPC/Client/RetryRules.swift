@@ -1,13 +1,14 @@
 import Base
 import Messages
 
-/// Which errors justify repeating a call, and for how long (docs/formats/wire.md, "Retries").
+/// The rules that decide after which errors an RPC call is repeated, and for how long
+/// (docs/formats/wire.md, "Retries").
 ///
 /// Clients and handlers of calls share these rules. A call is repeated only by the caller that
-/// holds all its data: an owner's daemon repeats what masters refuse, and the command line repeats
-/// only what no daemon answered.
+/// holds all its data: an owner's daemon repeats the calls that masters refuse, and the command
+/// line repeats only the calls that no daemon has answered or begun.
 public enum RetryRules {
-  /// Whether a later attempt may succeed.
+  /// Whether the error is temporary, so that a later attempt of the call may succeed.
   public static func isTransient(_ error: RPCError) -> Bool {
     guard error.reason?.patience != .zero else { return false }
     return switch error.code {
@@ -19,8 +20,8 @@ public enum RetryRules {
     }
   }
 
-  /// Whether the command line repeats the call. A daemon repeats its own calls until the deadline,
-  /// so its answer is final unless it had no room to begin.
+  /// Whether the command line should repeat a call after this error. A daemon repeats its own calls
+  /// until the deadline, so its answer is final unless it was too busy to begin the call.
   public static func isWorthRepeatingForPeople(_ error: RPCError) -> Bool {
     isTransient(error) && (!error.isAnswer || error.wasNotStarted)
   }
@@ -40,19 +41,22 @@ public enum RetryRules {
 }
 
 extension Backoff {
-  /// The delays between the attempts of a call.
+  /// The default pauses between the attempts of a failed RPC call. They grow from 50 ms to 2 s.
   public static let ofCalls = Backoff(first: .milliseconds(50), longest: .seconds(2))
-  /// Elections are short, so the wait for a leader does not grow.
+  /// The delays while a leader is elected. Elections are short, so the delay does not grow.
   static let ofElections = Backoff(first: .milliseconds(30), longest: .milliseconds(30))
 }
 
 extension CallContext {
-  /// Runs `body`, which must be safe to repeat, again after transient errors (``RetryRules``).
+  /// Runs `body`, and runs it again after a pause each time it throws a transient ``RPCError``
+  /// (``RetryRules``). `body` must be safe to repeat.
   ///
-  /// If this call's deadline leaves no time for another attempt, the last error is thrown: it tells
-  /// more than DEADLINE_EXCEEDED would.
+  /// The last error is thrown if this call's deadline leaves no time for another attempt, because
+  /// it tells more than DEADLINE_EXCEEDED would. It is also thrown once its reason has lasted for
+  /// the time that ``Reason/patience`` allows.
   ///
-  /// - Parameter attempts: the limit for work that a person waits for. An election may exceed it.
+  /// - Parameter attempts: the most attempts, which keeps short the work that a person waits for.
+  ///   The limit does not apply to the error that a server is not the leader.
   public func retrying<Value: Sendable>(
     attempts: Int = .max, backoff: Backoff = .ofCalls, _ body: @Sendable () async throws -> Value
   ) async throws -> Value {

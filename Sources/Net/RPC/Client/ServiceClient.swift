@@ -2,8 +2,8 @@ import Base
 import Logging
 import Messages
 
-/// Calls to one service at several addresses. It balances calls, repeats them if that is safe, and
-/// follows the leader.
+/// Makes calls to one service that runs at several addresses. It balances calls, repeats them if
+/// that is safe, and follows the leader.
 ///
 /// A call ends once, with one status, before its deadline. Each attempt gets the time that is left.
 /// Cancelling the caller's task cancels the attempt.
@@ -19,6 +19,8 @@ public final class ServiceClient: Sendable {
     }
   }
 
+  /// The settings of a ``ServiceClient``: retries, health checks, connection limits, and whether it
+  /// follows the leader.
   public struct Configuration: Sendable {
     public var retries = FailoverPolicy()
     public var health = HealthPolicy()
@@ -26,8 +28,9 @@ public final class ServiceClient: Sendable {
     /// Whether calls go to the leader that a `NotLeader` answer names, and later calls go there
     /// first.
     public var followsLeader = false
-    /// Finds the address of a leader that is none of the configured addresses; nil refuses it.
-    /// Without this function a server can send a client to the configured addresses only.
+    /// Returns the address of a leader that is not among the configured addresses, or nil to refuse
+    /// that leader. Without this function, a server can redirect a client to the configured
+    /// addresses only.
     public var findLeader: (@Sendable (NotLeader) -> Endpoint?)?
 
     public init() {}
@@ -48,6 +51,8 @@ public final class ServiceClient: Sendable {
   /// The most addresses that ``add(_:)`` and `findLeader` may add in all.
   private static let maximumAddedEndpoints = 16
 
+  /// Creates a client with one TLS channel for each endpoint.
+  ///
   /// - Parameters:
   ///   - endpoints: at least one.
   ///   - expectation: cluster and role of all servers, and the node of endpoints that name none.
@@ -70,7 +75,7 @@ public final class ServiceClient: Sendable {
       entropy: entropy, makeChannel: makeChannel)
   }
 
-  /// Uses channels that the caller has created. ``close()`` closes them.
+  /// Creates a client over channels that the caller has created. ``close()`` closes them.
   public convenience init(
     over channels: [Channel], configuration: Configuration = Configuration(),
     entropy: any Entropy = Runtime.entropy
@@ -92,12 +97,12 @@ public final class ServiceClient: Sendable {
     state = Locked(State(core: core, endpoints: endpoints, channels: channels))
   }
 
-  /// The addresses of the servers, for messages.
+  /// The addresses of all servers, joined by commas, for messages.
   public var addresses: String {
     state.withLock { $0.endpoints.map { "\($0.address)" }.joined(separator: ", ") }
   }
 
-  /// Takes no more calls. Running calls end.
+  /// Closes all channels of the client: new calls fail, and running calls can finish.
   public func close() {
     let channels = state.withLock { state in
       state.isClosed = true
@@ -108,7 +113,7 @@ public final class ServiceClient: Sendable {
 
   // MARK: calls
 
-  /// Sends one message and returns the one message of the answer.
+  /// Calls a method with one request, and returns its one reply.
   ///
   /// If the schema marks the method as idempotent or without side effects, the call is repeated
   /// after UNAVAILABLE, ABORTED and overload, within the policy and its budget. Any other call is
@@ -128,9 +133,9 @@ public final class ServiceClient: Sendable {
     }
   }
 
-  /// Begins a call of any shape. If no connection can be made, it tries other addresses. Once the
-  /// stream has begun it is not repeated, because only the caller knows what it did before it
-  /// failed.
+  /// Begins a call whose request and reply may be streams. If no connection can be made, it tries
+  /// other addresses. Once the stream has begun it is not repeated, because only the caller knows
+  /// what it did before it failed.
   public func open<Request, Reply>(
     _ method: Method<Request, Reply>, _ options: CallOptions
   ) async throws(RPCError) -> ClientCall<Request, Reply> {
@@ -207,7 +212,7 @@ public final class ServiceClient: Sendable {
     }
   }
 
-  /// Connects to an address that was out, so that no call has to find out whether it is back.
+  /// Connects to an ejected address, so that no call has to find out whether it is back.
   func probe(_ endpoint: Int) {
     guard let channel = try? channel(endpoint) else { return }
     Task { [timeout = configuration.health.probeTimeout] in
@@ -237,7 +242,9 @@ public final class ServiceClient: Sendable {
     return configuration.findLeader?(named).flatMap(index(adding:))
   }
 
-  /// Uses more servers from now on, unless they are known or too many were added.
+  /// Adds server addresses that later calls of this client may use. Ignores addresses that the
+  /// client already has. A client adds at most 16 addresses in its lifetime, and ignores further
+  /// ones.
   public func add(_ endpoints: [Endpoint]) {
     for endpoint in endpoints { _ = index(adding: endpoint) }
   }

@@ -18,7 +18,7 @@ final class UnaryReceiver<Reply: WireMessage>: StreamReceiver, @unchecked Sendab
     self.loop = loop
   }
 
-  /// False if the caller has given up already.
+  /// Stores the caller's continuation. Returns false if the caller has given up already.
   func begin(_ continuation: Continuation) -> Bool {
     if isOver {
       loop.resume(continuation, returning: .failure(failure ?? Self.cancelled))

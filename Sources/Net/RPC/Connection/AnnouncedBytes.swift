@@ -4,7 +4,7 @@
 /// rest.
 struct AnnouncedBytes {
   private var waitedNanoseconds: UInt64 = 0
-  /// `.max` if no handler waits.
+  /// The start of the present wait; `.max` if no handler waits.
   private var sinceNanoseconds = UInt64.max
 
   mutating func beginWaiting(at loop: EventLoop) { sinceNanoseconds = loop.nowNanoseconds() }

@@ -3,7 +3,7 @@ import Messages
 
 /// The header of a call as its server sees it. Most calls have no metadata.
 struct RequestStart {
-  /// Valid only during the call of ``Connection/onCall``.
+  /// The name of the method. Its bytes are valid only during the call of ``Connection/onCall``.
   var method: UnsafeRawBufferPointer
   var timeoutMicroseconds: UInt64
   var metadata: [MetadataEntry] = []
@@ -31,7 +31,7 @@ extension Connection {
       .resourceExhausted, "a message of \(count) bytes, but the peer accepts at most \(most)")
   }
 
-  /// Every call ends here on this side.
+  /// Ends a stream on this side, and tells the server's record of the call. Every call ends here.
   func endStream(_ stream: Stream, _ error: RPCError?, aborted: Bool) {
     stream.end(error, aborted: aborted)
     if let served = stream.served {

@@ -45,8 +45,8 @@ extension Connection {
     checkPeerReads()
   }
 
-  /// Closes the connection if the peer does not read. The mark for data does not hold back answers
-  /// to pings, refusals and credit, so they need a bound of their own.
+  /// Closes the connection if the peer does not read. The high-water mark of the output does not
+  /// hold back answers to pings, refusals and credit, so they need a bound of their own.
   func checkPeerReads() {
     if transport.pendingBytes > max(ConnectionLimits.outputLimitBytes, 2 * limits.maximumFrameBytes)
     {

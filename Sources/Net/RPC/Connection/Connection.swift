@@ -19,7 +19,7 @@ final class Connection: @unchecked Sendable {
   let limits: ConnectionLimits
   /// The server's load until the caller is known, then the caller's.
   var load: ServerLoad
-  /// Server: the peer's network, ``PlacesByNetwork/network(ofHost:)``.
+  /// On a server, the peer's network, as ``PlacesByNetwork/network(ofHost:)`` returns it.
   var network = ""
   let transport: ByteTransport
   let logger: Logger
@@ -67,7 +67,7 @@ final class Connection: @unchecked Sendable {
 
   var peerName: String { transport.peerName }
   var isClosed: Bool { phase == .closed }
-  /// Takes no new calls, now or ever.
+  /// Whether the connection will never take a new call again.
   var isLeaving: Bool { phase != .open || highestStream >= UInt32(Int32.max) }
   var peerMaximumFrameBytes: Int { Int(peerHello?.maximumFrameBytes ?? 0) }
 
@@ -266,7 +266,7 @@ final class Connection: @unchecked Sendable {
     load.waitingBytes(part.bytes.count)
   }
 
-  /// Counts a part no longer: it was sent, or its call is over.
+  /// Stops counting a queued part, because it was sent or its call is over.
   func partIsGone(_ part: Stream.Outgoing) {
     queuedBytes -= part.unawaitedBytes
     load.waitingBytes(-part.bytes.count)

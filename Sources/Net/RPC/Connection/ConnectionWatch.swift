@@ -18,7 +18,7 @@ struct ConnectionWatch {
   /// How long calls may continue after their caller's certificate has expired.
   static let expiryGraceMilliseconds: UInt64 = 300_000
 
-  /// A peer that receives data may ping more often.
+  /// Allows one more ping, because a peer that receives data may ping more often.
   mutating func dataWasSent() { pingAllowance = min(Self.pingBurst, pingAllowance + 1) }
 
   /// Whether the peer may send another ping. The limit bounds the work of answering.
@@ -35,7 +35,7 @@ struct ConnectionWatch {
 }
 
 extension Connection {
-  /// Called when both sides have sent hello.
+  /// Starts the timers of the connection, when both sides have sent hello.
   func startWatching() {
     scheduleKeepalive()
     if let end = transport.peerKey?.expiresAtMilliseconds {
@@ -109,7 +109,7 @@ extension Connection {
     check(at: nanoseconds)
   }
 
-  /// Called when a part waits for its reader.
+  /// Starts the time limit for a slow reader, when a part begins to wait for it.
   func noteBlocked(_ stream: Stream) {
     guard side == .server else { return }
     let now = loop.nowNanoseconds()
@@ -117,13 +117,13 @@ extension Connection {
     check(at: now + limits.slowReaderMilliseconds * 1_000_000)
   }
 
-  /// Called when a handler waits for announced bytes.
+  /// Starts the time limit for a slow sender, when a handler waits for announced bytes.
   func noteAwaiting(_ stream: Stream) {
     guard side == .server else { return }
     check(at: stream.moreIsDueNanoseconds(limits))
   }
 
-  /// Schedules a look at all calls. One timer serves them all: most calls end long before their
+  /// Schedules a check of all calls. One timer serves them all: most calls end long before their
   /// deadlines and cost no timer.
   private func check(at nanoseconds: UInt64) {
     guard nanoseconds < watch.checkNanoseconds else { return }

@@ -1,6 +1,7 @@
 import Synchronization
 
-/// What a server, or one caller of it, holds at this moment. May be used on any thread.
+/// The running calls and the bytes that a server, or one caller of it, holds at this moment. May be
+/// used on any thread.
 final class ServerLoad: Sendable {
   private let calls = Atomic(0)
   private let unread = Atomic(0)

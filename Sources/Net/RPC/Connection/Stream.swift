@@ -74,7 +74,7 @@ final class Stream: @unchecked Sendable {
   /// The charge of messages that the receiver holds until the request ends.
   private var heldCharge = 0
   private let windowBytes: Int
-  /// In the loop's time; `.max` if there is none.
+  /// The deadline of the call on the loop's clock; `.max` if there is none.
   var deadlineNanoseconds = UInt64.max
   /// Since when the first part of ``outgoing`` waits for its reader; `.max` if none waits.
   var blockedSinceNanoseconds = UInt64.max
@@ -83,7 +83,7 @@ final class Stream: @unchecked Sendable {
   var isInTurn = false
   /// Called once if anything but an answer of this side ends the call.
   var onAbort: ((RPCError) -> Void)?
-  /// Server: the call's record.
+  /// On a server, the record of the call.
   var served: ServedCall?
   private(set) var receivedBytes = 0
   var sentBytes = 0
@@ -291,15 +291,16 @@ final class Stream: @unchecked Sendable {
 
   func endLocally() { localEnded = true }
 
-  /// The result of a send that a successful end has overtaken. A server may answer without
-  /// waiting for the bare end of the request, so that is no failure.
+  /// Returns the result of a send that was still queued when the call succeeded. A server may
+  /// answer without waiting for the bare end of the request, so that is no failure.
   private static func failure(ofUnsent type: FrameType, _ bytes: [UInt8]) -> RPCError? {
     type == .bulk && bytes.isEmpty ? nil : RPCError(.cancelled, "the call has ended")
   }
 
   // MARK: for the call objects, on any thread
 
-  /// Returns when the bytes have been written. This is the back-pressure of a slow reader.
+  /// Sends a part, and returns when its bytes have been written. This is the back-pressure of a
+  /// slow reader.
   func send(_ type: FrameType, _ bytes: [UInt8], ends: Bool) async throws(RPCError) {
     let failure = await withUnsafeContinuation { (done: UnsafeContinuation<RPCError?, Never>) in
       loop.execute { [self] in
@@ -373,7 +374,7 @@ final class Stream: @unchecked Sendable {
     return part
   }
 
-  /// Called when the call's object was released. Unread parts return their credit.
+  /// Cancels the call when its object was released. Unread parts return their credit.
   func abandon(_ error: RPCError) {
     loop.execute { [self] in
       if !isFinished { connection.cancelStream(self, error) }
@@ -453,7 +454,8 @@ final class Stream: @unchecked Sendable {
     if target.remaining == 0 || target.isPaused || inboundEnded { endCollecting(nil) }
   }
 
-  /// False if there are more bytes than announced. Then the reader has got an error.
+  /// Copies bytes into the collector. Returns false, and gives the reader an error, if there are
+  /// more than announced.
   private func copy(_ bytes: [UInt8], into target: BulkCollector) -> Bool {
     guard bytes.count <= target.remaining else {
       endCollecting(

@@ -21,12 +21,14 @@ extension RPCError {
 extension RPCError {
   fileprivate static let revocationText = "calls with a key that was revoked"
 
-  /// Whether a server has refused its caller's key. A go-away frame has only the text.
+  /// Whether a server has refused the call because the key in the caller's certificate was revoked.
+  /// The property examines the error's message, because the frame with which a server closes a
+  /// connection (go-away) carries only that text.
   public var isCallerRevoked: Bool { message.contains(Self.revocationText) }
 }
 
 extension Connection {
-  /// Nil unless the peer's key is revoked.
+  /// The error that ends the connection if the peer's key is revoked; otherwise nil.
   var refusalOfKey: RPCError? {
     guard var refusal = transport.peerRefusal().map({ RPCError($0) }) else { return nil }
     let name = peer?.node ?? "the peer"

@@ -1,12 +1,14 @@
-/// Announced raw bytes that are too many for memory, in portions of the reader's choice. For one
-/// task at a time.
+/// Reads a stream of raw bytes whose length is announced, in portions of the caller's choice, so
+/// that it need not fit into memory. Only one task at a time may use it.
 public final class BulkReader: @unchecked Sendable {
-  /// The bytes that ``next(_:)`` has not returned yet.
+  /// The number of announced bytes that ``next(_:)`` has not returned yet.
   public private(set) var remaining: Int
   private let piece: @Sendable () async throws -> [UInt8]?
   private let end: @Sendable () async throws -> Void
   private var rest: ArraySlice<UInt8> = []
 
+  /// Creates a reader for exactly `count` bytes.
+  ///
   /// - Parameters:
   ///   - piece: returns the next bytes, or nil if there are none.
   ///   - end: runs before the last bytes are returned.

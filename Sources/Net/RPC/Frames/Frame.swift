@@ -1,6 +1,6 @@
 import Base
 
-/// The type of a frame. docs/formats/wire.md lists the numbers.
+/// The type of a frame of the RPC protocol. docs/formats/wire.md lists the numbers.
 package enum FrameType: UInt8, Sendable {
   case hello = 0
   case header = 1
@@ -14,16 +14,16 @@ package enum FrameType: UInt8, Sendable {
   case goAway = 9
 }
 
-/// The twelve bytes before each payload.
+/// The twelve bytes before the payload of each RPC frame: its length, type, flags and stream.
 package struct FrameHeader: Equatable, Sendable {
   package static let byteCount = 12
-  /// Ends the sender's side of the stream (header, message, bulk).
+  /// The flag that ends the sender's side of the stream, in a header, message or bulk frame.
   static let endFlag: UInt8 = 1
 
   package var payloadBytes: Int
   package var type: FrameType
   var flags: UInt8
-  /// 0 for the connection itself.
+  /// The number of the call that the frame belongs to, or 0 for the connection itself.
   package var stream: UInt32
 
   var ends: Bool { flags & Self.endFlag != 0 }

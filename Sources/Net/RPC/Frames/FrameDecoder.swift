@@ -1,10 +1,10 @@
 /// The payload of a complete frame.
 enum FramePayload {
-  /// In a buffer that is reused after the call.
+  /// The payload is in a buffer that is reused after the call.
   case borrowed(UnsafeRawBufferPointer)
-  /// Assembled from several reads.
+  /// The payload was assembled from several reads.
   case owned([UInt8])
-  /// Bulk that was written into the memory of its call.
+  /// The payload is raw bytes that were written into the memory of their call.
   case collected(BulkCollector)
 
   /// Calls `body` with the bytes; with none if the call has them already.
@@ -52,7 +52,8 @@ struct FrameDecoder {
   /// The bytes of the current payload that have arrived.
   private var filled = 0
 
-  /// Copying fewer bytes than this is cheaper than a read of their own.
+  /// The least number of missing bytes that are read directly into place. Copying fewer is cheaper
+  /// than a read of their own.
   private static let directBytes = 2048
 
   init(maximumPayloadBytes: Int) { self.maximumPayloadBytes = maximumPayloadBytes }

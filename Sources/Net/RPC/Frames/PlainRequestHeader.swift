@@ -6,7 +6,8 @@ import Messages
 /// memory. Headers with metadata, or with a method that is not ASCII, go through protobuf-c.
 /// Tests/Fuzz checks that both ways give the same result.
 struct PlainRequestHeader {
-  /// ASCII without zero bytes. Valid as long as the frame's bytes are.
+  /// The name of the method, in ASCII without zero bytes. It is valid as long as the frame's bytes
+  /// are.
   var method = UnsafeRawBufferPointer(start: nil, count: 0)
   var timeoutMicroseconds: UInt64 = 0
 
@@ -15,7 +16,8 @@ struct PlainRequestHeader {
   /// The most bytes that protobuf-c accepts for a length.
   private static let maximumLengthBytes = 5
 
-  /// Nil if the bytes hold anything but the two fields in protobuf-c's order.
+  /// Parses a header. Returns nil if the bytes hold anything but the two fields in protobuf-c's
+  /// order.
   init?(_ bytes: UnsafeRawBufferPointer) {
     var position = 0
     if position < bytes.count, bytes[position] == Self.methodTag {

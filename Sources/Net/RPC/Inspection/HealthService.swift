@@ -33,18 +33,22 @@ public final class HealthService: Sendable {
     }
   }
 
-  /// No service has a longer name, and the name is kept while it is watched.
+  /// The longest name that can be watched. No service has a longer one, and the name is kept while
+  /// it is watched.
   private static let longestNameBytes = 256
 
   private let maximumWatchers: Int
   private let maximumWatchersOfCaller: Int
   private let state: Locked<State>
 
+  /// Creates the gRPC health service of a server. Its method Watch streams each change of the
+  /// status to a caller.
+  ///
   /// - Parameters:
-  ///   - services: full names, like "sfmedir.v1.MasterCloud".
-  ///   - maximumWatchers: the most calls of Watch. Further ones are refused with
+  ///   - services: the full names of the server's services, like "sfmedir.v1.MasterCloud".
+  ///   - maximumWatchers: the most open calls of Watch. Further ones are refused with
   ///     RESOURCE_EXHAUSTED.
-  ///   - maximumWatchersOfCaller: the same for one identity.
+  ///   - maximumWatchersOfCaller: the most open calls of Watch from one identity.
   public init(
     services: [String] = [], maximumWatchers: Int = 256, maximumWatchersOfCaller: Int = 32
   ) {
@@ -53,13 +57,15 @@ public final class HealthService: Sendable {
     state = Locked(State(services: Set(services + [""])))
   }
 
-  /// Sets the status of the server and all its services and tells the watchers. A slow watcher gets
-  /// only the latest status.
+  /// Sets the health status of the server and of all its services, and sends it to the callers of
+  /// the streaming method Watch. A slow caller gets only the latest status. After ``shutDown()``
+  /// the status no longer changes.
   public func setAll(_ status: ServingStatus) {
     change { if !$0.isShutDown { $0.status = status } }
   }
 
-  /// Sets the status to NOT_SERVING for good. Calls of Watch end once they have sent it.
+  /// Sets the server's health status to NOT_SERVING permanently. Each open call of the streaming
+  /// method Watch sends this status and then ends.
   public func shutDown() {
     change { state in
       state.status = .notServing
@@ -156,9 +162,9 @@ extension Router {
     streaming(HealthMethods.watch) { call in try await health.watch(call) }
   }
 
-  /// Adds the health service for the services that were registered before.
+  /// Adds gRPC's health service for the services that the router already has.
   ///
-  /// - Returns: the health of the registered services, which is NOT_SERVING.
+  /// - Returns: the health service, whose first status is NOT_SERVING.
   public mutating func addHealth() -> HealthService {
     let health = HealthService(services: services)
     addHealth(health)

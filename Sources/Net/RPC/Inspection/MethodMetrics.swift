@@ -4,7 +4,7 @@ import Synchronization
 
 /// The figures of one method.
 struct MethodMetricsSnapshot: Sendable, Equatable {
-  /// "sfmedir.v1.Service/Name"
+  /// The full name of the method, such as "sfmedir.v1.Service/Name".
   var method: String
   /// Begun calls, whether ended or not.
   var calls: UInt64 = 0
@@ -13,7 +13,7 @@ struct MethodMetricsSnapshot: Sendable, Equatable {
   var statuses: [StatusCode: UInt64] = [:]
   var receivedBytes: UInt64 = 0
   var sentBytes: UInt64 = 0
-  /// Of ended calls.
+  /// The durations of ended calls.
   var durations = DurationHistogram()
 }
 
@@ -21,7 +21,7 @@ struct MethodMetricsSnapshot: Sendable, Equatable {
 ///
 /// The counters are independent: a snapshot may contain only a part of a running call.
 final class MethodMetrics: @unchecked Sendable {
-  /// The position of a name is its index in ``began(_:)``.
+  /// The names of the methods. The position of a name is its index in ``began(_:)``.
   let methods: [String]
   /// `stride` atomic counters for each method. The pointer never changes.
   private let counters: UnsafeMutablePointer<Atomic<UInt64>>

@@ -1,7 +1,8 @@
 import Monitoring
 
 extension Server {
-  /// Adds the calls of each method that was ever called, and the server's connections.
+  /// Adds the RPC server's metrics to a page of Prometheus metrics: the number, bytes and durations
+  /// of the calls of each method that was ever called, and the counts of connections.
   public func collect(into page: inout MetricsPage) {
     for method in methodMetrics.snapshot() where method.calls > 0 {
       let labels = [("method", method.method)]

@@ -1,6 +1,7 @@
 import Base
 
-/// A place in an ``AdmissionGate``, until ``leave()`` or until the last reference is released.
+/// The permission to run one job that an ``AdmissionGate`` has admitted. The job counts against the
+/// gate's limits until ``leave()``, or until the last reference is released.
 public final class AdmissionPass: Sendable {
   private let gate: AdmissionGate
   private let claim: AdmissionGate.Claim
@@ -13,7 +14,8 @@ public final class AdmissionPass: Sendable {
 
   deinit { leave() }
 
-  /// Returns the place. Later calls have no effect.
+  /// Ends the job's admission, so that a waiting job can enter the gate. Later calls have no
+  /// effect.
   public func leave() {
     let wasInside = isInside.withLock { inside in
       defer { inside = false }
@@ -23,8 +25,9 @@ public final class AdmissionPass: Sendable {
   }
 }
 
-/// Bounds the number of running jobs and their memory. Further jobs wait in a queue and are refused
-/// if the queue is full.
+/// Bounds the number of running jobs and their memory. Each running job takes one of a fixed number
+/// of places, and reserves bytes of memory. Further jobs wait in a queue and are refused if the
+/// queue is full.
 ///
 /// The queue is first-in, first-out, with one exception: while a large job waits for memory,
 /// smaller ones behind it may use a quarter of the places and bytes, because the jobs that hold the
@@ -36,7 +39,7 @@ public final class AdmissionGate: Sendable {
   fileprivate struct Claim {
     var sizeBytes: Int
     var caller: Identity?
-    /// The job entered before a larger one that had waited for longer.
+    /// Whether the job entered before a larger one that had waited for longer.
     var hasOvertaken = false
   }
 
@@ -88,6 +91,8 @@ public final class AdmissionGate: Sendable {
   let arrivals: ArrivalBudget
   private let state = Locked(State())
 
+  /// Creates a gate with limits for running jobs, their memory, and waiting jobs.
+  ///
   /// - Parameters:
   ///   - name: what the gate bounds, for error messages, like "files in work".
   ///   - places: the most jobs at once.
@@ -103,14 +108,15 @@ public final class AdmissionGate: Sendable {
     arrivals = ArrivalBudget(bytes: bytes / 4)
   }
 
-  /// The jobs inside, their bytes, and the waiting jobs, for status and tests.
+  /// The number of admitted jobs, the bytes that they have reserved, and the number of waiting
+  /// jobs, for status and tests.
   public var load: (places: Int, bytes: Int, waiting: Int) {
     state.withLock { ($0.inside.places, $0.inside.bytes, $0.waiters.count) }
   }
 
-  /// Waits for a place.
+  /// Waits until the gate admits a job that needs `sizeBytes` of memory.
   ///
-  /// - Parameter caller: the caller that the place is counted for; nil for the daemon's own jobs.
+  /// - Parameter caller: the caller that the job is counted for; nil for the daemon's own jobs.
   /// - Throws: RESOURCE_EXHAUSTED if the queue is full, CANCELLED if the task is cancelled.
   public func enter(
     sizeBytes: Int = 0, for caller: Identity? = nil
@@ -142,7 +148,7 @@ public final class AdmissionGate: Sendable {
     RPCError(.queueFull, "\(queueLimit) calls wait already for a place among the \(name)").asRefusal
   }
 
-  /// Runs a job that needs a place and no memory.
+  /// Waits until the gate admits a job that reserves no memory, and runs `body` as that job.
   public func run<Value>(
     for caller: Identity?, _ body: () async throws -> Value
   ) async throws -> Value {
@@ -151,7 +157,8 @@ public final class AdmissionGate: Sendable {
     return try await body()
   }
 
-  /// Saves the continuation and the queue in the usual case.
+  /// Admits a job at once if nothing waits and it fits. This usual case needs no continuation and
+  /// no queue.
   private func enterIfFree(_ claim: Claim) -> Bool {
     state.withLock { state in
       guard state.waiters.isEmpty, fits(claim, state), hasShare(claim, state) else { return false }
@@ -160,7 +167,7 @@ public final class AdmissionGate: Sendable {
     }
   }
 
-  /// Nil if the job waits.
+  /// Admits, refuses or queues a job. Returns nil if the job waits.
   private func arrive(_ waiter: Waiter) -> Result<AdmissionPass, RPCError>? {
     state.withLock { state in
       if state.cancelled.contains(waiter.id) { return .failure(cancelled) }
@@ -219,7 +226,7 @@ public final class AdmissionGate: Sendable {
         return (nil, [])
       }
       let waiter = state.waiters.remove(at: index)
-      // It may have been a large job at the head of the queue that blocked others.
+      // The cancelled job may have been a large one at the front of the queue that blocked others.
       return (waiter, admitWaiters(&state))
     }
     waiter?.done.resume(returning: .failure(cancelled))

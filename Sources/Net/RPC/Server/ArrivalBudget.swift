@@ -12,11 +12,12 @@ final class ArrivalBudget: Sendable {
     var byCaller: [Identity: Int] = [:]
   }
 
-  /// Each further step is four times as large. Most slices fit into the second one.
+  /// The memory that a call reserves first. Each further step is four times as large. Most slices
+  /// fit into the second one.
   static let firstStepBytes = 64 << 10
 
   private let bytes: Int
-  /// One caller can use three quarters.
+  /// The limit for one caller: three quarters of the budget.
   private let callerBytes: Int
   private let state = Locked(State())
 

@@ -1,8 +1,9 @@
 import Base
 
-/// Records the calls of a server. The server answers a call only after these methods have returned.
+/// Records the calls of an RPC server for the audit journal. The server sends a handler's answer
+/// only after the auditor has recorded the call.
 public protocol CallAuditor: Sendable {
-  /// Called before the handler. If it throws, the call is refused.
+  /// Decides whether a call may run, before its handler starts. If it throws, the call is refused.
   func admit(_ context: CallContext) async throws(RPCError)
   /// Records a call whose handler has run. If it throws, the error replaces a successful answer.
   func record(
@@ -13,12 +14,15 @@ public protocol CallAuditor: Sendable {
 }
 
 extension CallContext {
-  /// Adds file ids and a detail to the call's audit entry.
+  /// Adds the ids of the files that this call concerns, and a free text, to the call's entry in the
+  /// audit journal. The entry is written later. Does nothing if the call is not audited.
   public func audit(files: [[UInt8]] = [], detail: String = "") {
     callAudit?.add(files, detail)
   }
 
-  /// Writes what was added to the call's audit entry so far. Sending a part of a reply does so too.
+  /// Writes the call's entry to the audit journal now, with the files and texts that
+  /// ``audit(files:detail:)`` has added and that are not written yet. Sending a part of a streamed
+  /// reply also writes the entry.
   ///
   /// The end of the call writes another entry only if the call failed or more was added.
   public func commitAudit() async throws(RPCError) {
@@ -31,8 +35,8 @@ final class CallAudit: Sendable {
   private struct State {
     var files: [[UInt8]] = []
     var details: [String] = []
-    /// Advances only after the write, so that a concurrent commit cannot return too early. Nil
-    /// before the first entry.
+    /// How many files and details have been recorded; nil before the first entry. It advances only
+    /// after the write, so that a concurrent commit cannot return too early.
     var written: (files: Int, details: Int)?
   }
 

@@ -11,6 +11,8 @@ final class Callers: Sendable {
   private let callers = Locked<[Identity: Caller]>([:])
   private let whole: ServerLoad
 
+  /// Creates an empty table of callers.
+  ///
   /// - Parameter whole: the server's load, which counts all callers together.
   init(whole: ServerLoad) { self.whole = whole }
 

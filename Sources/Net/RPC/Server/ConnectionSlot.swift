@@ -4,7 +4,7 @@ import Messages
 final class ConnectionSlot {
   private enum Peer {
     case unknown
-    /// Without a certificate.
+    /// The peer has no certificate.
     case anonymous
     case caller(Identity)
   }
@@ -13,12 +13,13 @@ final class ConnectionSlot {
   private let counters: ServerCounters
   private let callers: Callers
   private let anonymous: ServerLoad
-  /// Nil for a peer in this process.
+  /// The peer's network; nil for a peer in this process.
   private let network: String?
   private var isHandshaking = true
   private var peer = Peer.unknown
 
-  /// The server must have counted the connection and its handshake.
+  /// Creates the slot of a connection. The server must have counted the connection and its
+  /// handshake.
   ///
   /// - Parameter anonymous: the load of all callers without a certificate.
   init(
@@ -70,14 +71,15 @@ final class ConnectionSlot {
     throw RPCError(.tooManyConnections, "the server has no connection left for \(role)")
   }
 
-  /// Called when both sides have sent hello.
+  /// Counts the end of the handshake, when both sides have sent hello.
   func handshakeEnded(resumed: Bool) {
     isHandshaking = false
     if let network { counters.handshakes.giveBack(from: network) }
     counters.ready(resumed: resumed)
   }
 
-  /// Called once, when the connection has ended and its last output was sent.
+  /// Releases all that the connection counts for. Call it once, when the connection has ended and
+  /// its last output was sent.
   func giveBack() {
     switch peer {
     case .unknown: break

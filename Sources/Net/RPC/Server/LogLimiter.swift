@@ -10,7 +10,9 @@ final class LogLimiter: Sendable {
 
   init(clock: any Clock = Runtime.clock) { self.clock = clock }
 
-  /// - Parameter kind: a text of this program, so that there are few.
+  /// Asks for permission to log one line.
+  ///
+  /// - Parameter kind: a constant text of this program, so that there are few kinds.
   func take(_ kind: String) -> LineAllowance.Permit {
     let allowance = allowances.withLock { allowances in
       if let known = allowances[kind] { return known }

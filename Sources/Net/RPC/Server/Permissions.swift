@@ -7,13 +7,21 @@ public struct PermissionTable: Sendable, Equatable {
   /// Methods that affect all sites, so that only callers of ``Identity/mainSite`` may call them.
   public let clusterWide: Set<String>
 
-  /// - Parameter open: methods that need no certificate.
+  /// Creates a table of permissions for RPC methods, which are given by their full names.
+  ///
+  /// - Parameters:
+  ///   - allowed: the roles that may call each method.
+  ///   - open: the methods that need no certificate.
+  ///   - clusterWide: the methods that only callers of ``Identity/mainSite`` may call.
   public init(_ allowed: [String: Set<Role>], open: Set<String> = [], clusterWide: Set<String> = [])
   {
     (self.allowed, self.open, self.clusterWide) = (allowed, open, clusterWide)
   }
 
-  /// This table with further methods. The methods that it already has keep their roles.
+  /// Returns a copy of this permission table with the further methods of `more` and their roles. A
+  /// method that the table already has keeps its roles.
+  ///
+  /// - Parameter clusterWide: further methods that only callers of ``Identity/mainSite`` may call.
   public func adding(_ more: [String: Set<Role>], clusterWide: Set<String>) -> PermissionTable {
     PermissionTable(
       allowed.merging(more) { own, _ in own }, open: open,
@@ -28,7 +36,7 @@ public struct PermissionTable: Sendable, Equatable {
       && !roles(of: method).isDisjoint(with: Role.people)
   }
 
-  /// Why the caller may not call the method; nil if it may.
+  /// Returns the error that refuses a method to this caller, or nil if the caller may call it.
   public func refusal(of method: String, to caller: Identity?) -> RPCError? {
     if open.contains(method) { return nil }
     guard let caller else {
@@ -47,12 +55,15 @@ public struct PermissionTable: Sendable, Equatable {
       .otherSite, "\(method) affects all sites; it is for the site '\(Identity.mainSite)'")
   }
 
+  /// Whether a role may call a method.
+  ///
   /// - Parameter role: nil for a caller without a certificate.
   func allows(_ method: String, to role: Role?) -> Bool {
     open.contains(method) || role.map { allowed[method]?.contains($0) ?? false } ?? false
   }
 
-  /// The roles that may call the method. Open methods may be called by others too.
+  /// Returns the roles that may call a method. If the method needs no certificate, anybody else may
+  /// call it too.
   public func roles(of method: String) -> Set<Role> { allowed[method] ?? [] }
 
   /// Whether callers without a certificate may call the method.

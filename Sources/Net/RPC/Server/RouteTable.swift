@@ -10,7 +10,7 @@ struct RouteTable: Sendable {
     /// One bit for each role, and one for callers without a certificate.
     fileprivate let allowed: UInt32
     fileprivate let isClusterWide: Bool
-    /// Health checks are answered even if the server is overloaded.
+    /// Whether the route is served even if the server is overloaded, as health checks are.
     let isEssential: Bool
 
     func allows(_ caller: Identity?) -> Bool {
@@ -64,7 +64,8 @@ struct RouteTable: Sendable {
     return 1 << UInt32(place)
   }
 
-  /// FNV-1a. Attackers cannot cause collisions, because all names in the table are the server's.
+  /// Returns the FNV-1a hash of a name. Attackers cannot cause collisions, because all names in the
+  /// table are the server's.
   private static func hash(_ bytes: UnsafeRawBufferPointer) -> Int {
     var hash: UInt64 = 0xcbf2_9ce4_8422_2325
     for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }

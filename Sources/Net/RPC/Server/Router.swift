@@ -10,7 +10,7 @@ struct Route: Sendable {
   let start: Start
 }
 
-/// The methods of a server.
+/// The RPC methods that a server offers, each with its handler.
 public struct Router: Sendable {
   private(set) var routes: [Route] = []
 
@@ -18,7 +18,7 @@ public struct Router: Sendable {
 
   public var methods: [String] { routes.map(\.name).sorted() }
 
-  /// Adds a method that takes one message and returns one.
+  /// Registers the handler of a method that takes one message and returns one.
   public mutating func unary<Request, Reply>(
     _ method: Method<Request, Reply>,
     _ body: @escaping @Sendable (Request, CallContext) async throws -> Reply
@@ -31,8 +31,8 @@ public struct Router: Sendable {
     }
   }
 
-  /// Adds a method that streams in at least one direction. The call ends when the body returns or
-  /// throws.
+  /// Registers the handler of a method that streams in at least one direction. The call ends when
+  /// `body` returns or throws.
   public mutating func streaming<Request, Reply>(
     _ method: Method<Request, Reply>,
     _ body: @escaping @Sendable (ServerCall<Request, Reply>) async throws -> Void

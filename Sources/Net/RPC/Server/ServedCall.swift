@@ -1,26 +1,26 @@
 import Base
 import Messages
 
-/// The outcome of a call, for interceptors.
+/// The status, duration and size of an ended call, as server interceptors receive them.
 public struct CallRecord: Sendable {
   public let status: StatusCode
-  /// The domain's name of the error; nil for success and for most errors.
+  /// The machine-readable cause of the call's error; nil for success and for most errors.
   public let reason: Reason?
-  /// From the header to the trailer.
+  /// The time from the arrival of the call's header to the end of the call.
   public let durationNanoseconds: UInt64
-  /// The payload of messages and bulk.
+  /// The size of all messages and raw bytes of the request, without the headers of frames.
   public let receivedBytes: Int
   public let sentBytes: Int
 }
 
-/// Sees every call that a server takes, for tracing or quotas.
+/// Observes every call that a server takes, for tracing or quotas.
 ///
 /// All methods run on the connection's loop and must not block.
 public protocol ServerInterceptor: Sendable {
-  /// Called before the handler. If it throws, the error is the call's answer and the handler does
-  /// not run.
+  /// Observes the start of a call, before its handler. If it throws, the error is the call's answer
+  /// and the handler does not run.
   func begins(_ context: CallContext) throws(RPCError)
-  /// Called once for each call that ``begins(_:)`` accepted.
+  /// Observes the end of a call, once for each call that ``begins(_:)`` has accepted.
   func ended(_ context: CallContext, _ record: CallRecord)
 }
 

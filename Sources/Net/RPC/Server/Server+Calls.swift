@@ -4,6 +4,8 @@ import Messages
 
 /// Permissions, limits and interceptors of calls.
 extension Server {
+  /// Checks a new call, and starts its route or refuses it.
+  ///
   /// - Parameter full: why the connection takes no more calls; nil if it does.
   func begin(
     _ stream: Stream, _ start: RequestStart, _ full: RPCError?, on connection: Connection
@@ -88,7 +90,7 @@ extension Server {
     String(decoding: method.prefix(100), as: UTF8.self)
   }
 
-  /// Called on the connection's loop when a call ends.
+  /// Counts the end of a call and tells the interceptors. It runs on the connection's loop.
   func ended(_ route: Int, _ context: CallContext, _ record: CallRecord) {
     methodMetrics.ended(
       route, status: record.status, durationNanoseconds: record.durationNanoseconds,
@@ -139,8 +141,9 @@ extension Server {
     return refusalOfLoad(route: entry.index, of: connection.load)
   }
 
-  /// Checked when a header arrives, and again when a unary request is complete, because its handler
-  /// starts only then.
+  /// Returns the refusal of a call if the server or the caller has too much load. It is checked
+  /// when a header arrives, and again when a unary request is complete, because its handler starts
+  /// only then.
   ///
   /// - Parameter caller: the load of the caller on this server.
   func refusalOfLoad(route: Int, of caller: ServerLoad) -> RPCError? {
@@ -162,7 +165,8 @@ extension Server {
     RPCError(.overloaded, "\(who) has too many running calls or unread bytes").asRefusal
   }
 
-  /// Only callers that may call something here learn whether a method exists.
+  /// Returns the error for a method that is unknown or forbidden. Only callers with a certificate
+  /// learn whether a method exists.
   private func refusalOfPermission(
     _ entry: RouteTable.Entry?, _ method: String, _ caller: Identity?
   ) -> RPCError? {

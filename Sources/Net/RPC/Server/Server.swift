@@ -3,39 +3,44 @@ import Logging
 import Messages
 import Synchronization
 
-/// The address and the limits of a server.
+/// The address, the limits and the permissions of an RPC server.
 public struct ServerConfiguration: Sendable {
   public var address: Address
   public var limits = ConnectionLimits()
   public var maximumConnections = 1024
-  /// The most connections that have not sent hello. Peers that never send it must not block others.
+  /// The most connections that may be in their handshake at once. Peers that never complete it must
+  /// not block others.
   public var maximumHandshakes = 512
-  /// The most of these from one IPv4 address or one /64 network of IPv6.
+  /// The most connections in their handshake from one IPv4 address or one /64 network of IPv6.
   public var maximumHandshakesOfNetwork = 128
-  /// The most connections of one identity.
+  /// The most connections that one identity may have open.
   public var maximumConnectionsOfCaller = 64
   /// The most connections of peers without a certificate, if they are admitted.
   public var maximumAnonymousConnections = 64
-  /// The most of these from one IPv4 address or one /64 network of IPv6.
+  /// The most connections without a certificate from one IPv4 address or one /64 network of IPv6.
   public var maximumAnonymousConnectionsOfNetwork = 16
   /// The most running handlers of all connections. Further calls are answered RESOURCE_EXHAUSTED at
   /// once.
   public var maximumRunningCalls = 4096
-  /// The most bytes of all connections that wait for handlers, or for readers of answers. Further
-  /// calls are refused.
+  /// The limit for the bytes that the server buffers for all connections together: received bytes
+  /// that no handler has read, plus bytes of answers that wait for their clients to read. At the
+  /// limit, the server refuses new calls.
   public var maximumUnreadBytes = 512 << 20
-  /// The same two limits for one identity.
+  /// The most running handlers for the calls of one identity. `maximumUnreadBytesOfCaller` limits
+  /// its waiting bytes in the same way.
   public var maximumRunningCallsOfCaller = 1024
   public var maximumUnreadBytesOfCaller = 128 << 20
-  /// Certificates of other clusters are refused.
+  /// The name of the server's cluster. Certificates of other clusters are refused.
   public var cluster: String
-  /// Methods that are not in the table are refused.
+  /// The roles that may call each method. Methods that are not in the table are refused.
   public var permissions: PermissionTable
-  /// Roles for which the last connections are kept free; none: all roles share all connections.
+  /// The roles that may still connect when the server is near its limit of connections. An eighth
+  /// of the connections, at most 32, is reserved for them. If the set is empty, none are reserved.
   public var rolesWithReservedConnections: Set<Role> = []
-  /// Called in this order when a call begins, and in reverse order when it ends.
+  /// The observers of all calls. They run in this order when a call begins, and in reverse order
+  /// when it ends.
   public var interceptors: [any ServerInterceptor] = []
-  /// Nil if calls are not recorded.
+  /// The recorder of calls for the audit journal, or nil if calls are not recorded.
   public var auditor: (any CallAuditor)?
 
   public init(
@@ -49,7 +54,7 @@ public struct ServerConfiguration: Sendable {
 
 /// Serves the methods of a router over TLS.
 public final class Server: @unchecked Sendable {
-  /// Numbered, so that they can be visited in the order of their arrival.
+  /// The open connections, numbered so that they can be visited in the order of their arrival.
   private struct Connections {
     var open: [UInt64: Connection] = [:]
     var count: UInt64 = 0
@@ -59,7 +64,7 @@ public final class Server: @unchecked Sendable {
   }
 
   let configuration: ServerConfiguration
-  /// Nil for a server without sockets.
+  /// The server's credentials; nil for a server without sockets.
   private let tls: TLSContext?
   let routes: RouteTable
   private let group: EventLoopGroup
@@ -75,9 +80,10 @@ public final class Server: @unchecked Sendable {
   let counters = ServerCounters()
   private let isStopping = Atomic(false)
   let limiter = LogLimiter()
-  /// Confined to the accepting loop.
+  /// The listening socket. It is confined to the accepting loop.
   private var listener: Listener?
-  /// The port in use. It differs from the configured one if that is 0.
+  /// The TCP port on which the server listens. If the configured port is 0, the system has chosen
+  /// it.
   public private(set) var port: UInt16 = 0
 
   public convenience init(
@@ -160,7 +166,8 @@ public final class Server: @unchecked Sendable {
     }
   }
 
-  /// Not `Task.sleep`: a cancelled task would not wait, and simulations have their own time.
+  /// Waits on the accepting loop. It does not use `Task.sleep`: a cancelled task would not wait,
+  /// and simulations have their own time.
   private func pause(milliseconds: UInt64) async {
     await withUnsafeContinuation { (done: UnsafeContinuation<Void, Never>) in
       acceptLoop.execute { [self] in
@@ -174,15 +181,16 @@ public final class Server: @unchecked Sendable {
   /// Whether the server takes no more connections.
   package var isShutDown: Bool { connections.withLock { $0.areOver } }
 
-  /// Open connections, for tests and status.
+  /// The number of open connections, for tests and status.
   public var connectionCount: Int { connections.withLock { $0.open.count } }
-  /// Handlers that have not returned.
+  /// The number of call handlers that have not returned.
   public var runningCalls: Int { load.runningCalls }
-  /// Received bytes that no handler has read.
+  /// The number of received bytes that no handler has read.
   public var unreadBytes: Int { load.unreadBytes }
-  /// Bytes of answers that wait for their readers.
+  /// The number of bytes of answers that wait until their clients read.
   public var waitingBytes: Int { load.waitingBytes }
-  /// Events of connections by name since the start.
+  /// How often each event of connections, such as "Accepted", has occurred since the server
+  /// started.
   public var connectionCounters: [String: UInt64] { counters.snapshot() }
 
   private func onLoop(_ loop: EventLoop, _ body: @escaping @Sendable () -> Void) async {
@@ -233,7 +241,8 @@ public final class Server: @unchecked Sendable {
   package static let notListening = TransportError(
     .unreachable, "cannot connect: no server is listening")
 
-  /// The loop for a peer that does not use a socket.
+  /// Returns the event loop for a new connection that does not use a socket. Throws if the server
+  /// is shut down, or has too many connections.
   package func loopForConnection() throws(TransportError) -> EventLoop {
     guard !isShutDown else { throw Self.notListening }
     if let limit = exceededLimit {
@@ -243,12 +252,14 @@ public final class Server: @unchecked Sendable {
     return group.nextLoop()
   }
 
-  /// Serves the peer of this transport. Called on its loop.
+  /// Serves the peer of a transport that does not use a socket. Call it on the transport's loop.
   package func serve(_ transport: ByteTransport) {
     counters.accepted()
     adopt(transport)
   }
 
+  /// Starts a connection over a transport.
+  ///
   /// - Parameter network: nil for a peer in this process.
   private func adopt(_ transport: ByteTransport, from network: String? = nil) {
     let slot = slot(network)
@@ -290,8 +301,8 @@ public final class Server: @unchecked Sendable {
     if isStopping.load(ordering: .sequentiallyConsistent) { connection.drain() }
   }
 
-  /// The connection's number; nil if the server is shut down. shutdown() has drained the others
-  /// already and would miss this one.
+  /// Registers a connection and returns its number, or nil if the server is shut down. shutdown()
+  /// has drained the others already and would miss this one.
   private func add(_ connection: Connection) -> UInt64? {
     connections.withLock { connections in
       guard !connections.areOver else { return nil }

@@ -1,27 +1,30 @@
 import Base
 import Messages
 
-/// The properties of a call, for its handler.
+/// What a handler knows about its call: the method, the caller, the deadline and the metadata.
 public struct CallContext: Sendable {
   public let method: String
-  /// Nil for a caller without a certificate, which can call open methods only.
+  /// The identity of the caller, or nil for a caller without a certificate, which can call only the
+  /// methods that need none.
   public internal(set) var caller: Identity?
-  /// The daemon that stands in for the caller; nil if the caller has called itself.
+  /// The daemon that has made the call in the name of ``caller``, or nil if the caller has called
+  /// directly.
   public internal(set) var standIn: Identity?
-  /// The IPv4 address or /64 network of IPv6 of a caller without a certificate. Empty for a caller
-  /// in this process.
+  /// The IPv4 address or /64 network of IPv6 of a caller without a certificate. It is empty for
+  /// other callers, and for a caller in this process.
   public let network: String
-  /// On the machine's monotonic clock, like ``arrivalNanoseconds``.
+  /// The deadline of the call, on the same monotonic clock as ``arrivalNanoseconds``.
   public let deadlineNanoseconds: UInt64
   public let arrivalNanoseconds: UInt64
   public let metadata: [MetadataEntry]
-  /// As marked in the schema.
+  /// Whether the called method can be repeated safely, as the schema declares.
   public let idempotency: Idempotency
   /// The loop whose clock is used; nil for the machine's clock.
   private let loop: EventLoop?
-  /// Nil if the server has no auditor.
+  /// The audit of this call; nil if the server has no auditor.
   var callAudit: CallAudit?
-  /// Nil for background work. The stream holds this context, so this has only its id.
+  /// The connection and the stream of the call; nil for background work. The stream holds this
+  /// context, so this has only the stream's id.
   var origin: (connection: Connection, stream: UInt32)?
 
   public init(
@@ -49,7 +52,7 @@ public struct CallContext: Sendable {
     self.loop = loop
   }
 
-  /// The time that is left for calls on behalf of this one; zero if the deadline has passed.
+  /// The time that is left until the call's deadline; zero if the deadline has passed.
   public var remaining: Duration {
     let now = loop?.nowNanoseconds() ?? Runtime.clock.monotonicNanoseconds()
     return .nanoseconds(deadlineNanoseconds > now ? Int64(deadlineNanoseconds - now) : 0)
@@ -74,17 +77,19 @@ public struct CallContext: Sendable {
     guard waits else { throw RPCError(.cancelled, "the caller waits no longer") }
   }
 
-  /// This context for work that is right even if the caller has given up. It asks no caller.
+  /// A copy of this context for work that is correct even if the caller has given up. Its
+  /// ``confirmCallerWaits()`` returns without asking the caller.
   public var unattended: CallContext {
     var context = self
     context.origin = nil
     return context
   }
 
-  /// Nil if the caller sent no valid trace.
+  /// The W3C trace context of the call, or nil if the caller has sent no valid one.
   public var trace: TraceContext? { metadata.isEmpty ? nil : TraceContext(metadata) }
 
-  /// The caller, for methods that need a certificate.
+  /// The identity of the caller. It traps if there is none, so use it only in methods that need a
+  /// certificate.
   public var identity: Identity {
     guard let caller else {
       preconditionFailure("\(method) needs no certificate, so it may have no caller")
@@ -93,27 +98,29 @@ public struct CallContext: Sendable {
   }
 }
 
-/// A message, or a piece of the raw bytes that follow one.
+/// One part of a streamed request or answer: a message, or a piece of the raw bytes that follow
+/// one.
 public enum Part<Message: WireMessage>: Sendable {
   case message(Message)
   case bulk([UInt8])
 }
 
-/// The server's side of one call.
+/// The server's side of one streaming call, through which its handler receives and sends.
 public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   public let context: CallContext
   let stream: Stream
 
-  /// Nil for a caller without a certificate.
+  /// The key in the caller's certificate, or nil for a caller without a certificate.
   package var callerKey: PeerKey? { stream.connection.transport.peerKey }
 
-  /// The next part of the request; nil at its end.
+  /// Returns the next message or piece of raw bytes of the request, or nil at its end.
   public func receive() async throws(RPCError) -> Part<Request>? {
     guard let inbound = try await stream.receive() else { return nil }
     return try Part(inbound)
   }
 
-  /// The next part, which must be a message.
+  /// Returns the next message of the request. Throws INVALID_ARGUMENT if raw bytes or the end come
+  /// instead.
   public func receiveMessage() async throws(RPCError) -> Request {
     guard case .message(let message) = try await receive() else {
       throw RPCError(.invalidArgument, "\(context.method) begins with a message")
@@ -121,8 +128,8 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
     return message
   }
 
-  /// The next piece of announced bytes; nil at the end of the request. The call ends with ABORTED
-  /// if they arrive at less than 64 KiB a second.
+  /// Returns the next piece of the raw bytes that the caller has announced, or nil at the end of
+  /// the request. The call ends with ABORTED if they arrive at less than 64 KiB a second.
   public func receivePiece() async throws(RPCError) -> [UInt8]? {
     guard let inbound = try await stream.receive(isAnnounced: true) else { return nil }
     guard case .bulk(let bytes) = inbound else {
@@ -131,20 +138,22 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
     return bytes
   }
 
-  /// Receives exactly `count` raw bytes, which end the request. `maximum` is checked before memory
-  /// is allocated.
+  /// Receives exactly `count` raw bytes, which must end the request. Throws before it allocates
+  /// memory if `count` exceeds `maximum`.
   public func receiveBulk(count: UInt64, maximum: Int) async throws(RPCError) -> [UInt8] {
     let bytes = try await stream.receiveBulk(count: count, maximum: maximum)
     try await checkEnd(after: count)
     return bytes
   }
 
-  /// Receives exactly `count` raw bytes, which end the request, and enters `gate` to work on them.
+  /// Receives exactly `count` raw bytes, which must end the request, and waits until `gate` admits
+  /// the job that processes them. Throws if `count` exceeds `maximum`.
   ///
-  /// Memory is counted when bytes arrive, so a caller that announces much and sends little uses
-  /// little of it.
+  /// The gate counts memory as the bytes arrive, so a caller that announces much and sends little
+  /// takes little memory from other callers.
   ///
-  /// - Parameter workBytes: the memory that the work needs.
+  /// - Parameter workBytes: the memory that the job reserves at the gate.
+  /// - Returns: the bytes, and the pass that the job must hold while it runs.
   public func receiveBulk(
     count: UInt64, maximum: Int, entering gate: AdmissionGate, workBytes: Int
   ) async throws(RPCError) -> (bytes: [UInt8], pass: AdmissionPass) {
@@ -168,9 +177,12 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
     return (bytes, try await enter(gate, workBytes, holding: bytes.count - counted))
   }
 
-  /// Reads exactly `count` raw bytes, which end the request, in portions.
+  /// Returns a reader that receives exactly `count` raw bytes in portions. The bytes must end the
+  /// request.
   ///
-  /// - Parameter mayBeSlow: only the call's deadline limits how slowly they arrive.
+  /// - Parameter mayBeSlow: whether the caller may send the bytes more slowly than
+  ///   ``ConnectionLimits/minimumBodyBytesPerSecond``. Only the call's deadline then limits the
+  ///   time.
   public func bulkReader(count: Int, mayBeSlow: Bool = false) -> BulkReader {
     BulkReader(count: count) { [stream] in
       guard case .bulk(let bytes) = try await stream.receive(isAnnounced: !mayBeSlow) else {
@@ -182,6 +194,8 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
     }
   }
 
+  /// Waits until the gate admits the call.
+  ///
   /// - Parameter excess: bytes that have arrived and are not counted. While the call waits, they
   ///   count as bytes that the caller's handlers have not read.
   private func enter(
@@ -204,10 +218,12 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
     try await stream.send(.message, reply.encoded(), ends: false)
   }
 
-  /// Returns when the bytes have been written, which a slow reader delays.
+  /// Sends raw bytes as a part of the answer. Returns when they have been written, which takes
+  /// longer if the client reads slowly.
   ///
-  /// A large array is queued in pieces. Queued bytes count as load of the caller and of the server,
-  /// which refuse new calls above a limit, so a few whole files would lock everybody out.
+  /// A large array is queued in pieces of 1 MiB, one after the other. The server refuses new calls
+  /// while too many bytes are queued, for one caller or in all. So a few files that were queued
+  /// whole would block all callers.
   public func send(bulk bytes: [UInt8]) async throws(RPCError) {
     if bytes.isEmpty { return }
     if let audit = context.callAudit { try await audit.commit(context) }

@@ -35,7 +35,7 @@ final class PlacesByNetwork: Sendable {
     let name = host.filter { $0 != "[" && $0 != "]" }
     guard inet_pton(AF_INET6, name, &address) == 1 else { return host }
     let bytes = withUnsafeBytes(of: address) { Array($0) }
-    // An IPv4 address on a socket for both.
+    // A socket for both IPv4 and IPv6 reports an IPv4 peer with this prefix.
     if bytes[..<12] == [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 255, 255] {
       return bytes[12...].map { "\($0)" }.joined(separator: ".")
     }
@@ -55,7 +55,8 @@ final class ServerCounters: Sendable {
   /// Connections without a certificate.
   let anonymous = PlacesByNetwork()
   private let byReason = Locked<[String: UInt64]>([:])
-  /// The reasons are texts of this program, so there are few. This only limits the effect of a bug.
+  /// The most reasons that are counted. They are texts of this program, so there are few. This only
+  /// limits the effect of a bug.
   private static let maximumReasons = 64
 
   /// Connections that have not sent hello.

@@ -11,9 +11,11 @@ protocol DescriptorHandler: AnyObject {
   func loopEnds()
 }
 
-/// The threads of a simulated machine, which also run its event loops.
+/// The scheduler of a simulated machine. It provides the machine's threads, and runs the machine's
+/// event loops by calling their ``EventLoop/step()``.
 package protocol LoopHost: Threads {
-  /// Calls ``EventLoop/step()`` from now on, when a timer is due or the epoll has an event.
+  /// Takes over an event loop: from now on, calls its ``EventLoop/step()`` when a timer is due or
+  /// its epoll descriptor has an event.
   func adopt(_ loop: EventLoop, epoll: Int32)
 }
 
@@ -29,7 +31,7 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     var actions: [@Sendable () -> Void] = []
     var isAsleep = false
     var isStopping = false
-    /// The thread has ended. New actions are dropped.
+    /// Whether the thread has ended. New actions are dropped then.
     var isOver = false
   }
 
@@ -38,10 +40,12 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
   private let epoll: Int32
   private let wakeup: Int32
   private let simulation: SimulatedTime?
-  /// 0 after the thread has ended, because a new thread can get the same id.
+  /// The id of the loop's thread; 0 after the thread has ended, because a new thread can get the
+  /// same id.
   private let threadID = Atomic<pthread_t>(0)
   private let remote = Locked(Remote())
-  /// Set under the lock and read without it, so that a round without new work takes no lock.
+  /// Whether another thread has added work. It is read without the lock, so that a round without
+  /// new work takes no lock.
   private let remoteIsWaiting = Atomic(false)
   package let handover = Handover()
   // The properties below are confined to the loop's thread.
@@ -61,7 +65,10 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
 
   private static let wakeupMark = UInt64.max
 
-  /// - Parameter busyPollMicroseconds: see ``EventLoopGroup``.
+  /// Creates an event loop, and starts its thread with this name.
+  ///
+  /// - Parameter busyPollMicroseconds: how long the thread of a busy loop polls for new events
+  ///   before it sleeps. With 0 it sleeps as soon as it is idle; see ``EventLoopGroup``.
   public init(name: String, busyPollMicroseconds: UInt64 = 0) {
     sfm_ignore_sigpipe()
     epoll = sfm_epoll_create()
@@ -108,24 +115,25 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     withoutWaiting { hasStarted.wait { $0 ? () : nil } }
   }
 
+  /// Whether the calling code runs on this event loop.
   public var inLoop: Bool {
     guard pthread_self() == threadID.load(ordering: .relaxed) else { return false }
     // All loops of a simulation share a thread.
     return simulation.map { ($0.current ?? $0.ambient) === self } ?? true
   }
 
-  /// The machine's monotonic clock, or the simulation's time.
+  /// Returns the time of the machine's monotonic clock, or of the simulation, in nanoseconds.
   public func nowNanoseconds() -> UInt64 {
     simulation?.nowNanoseconds ?? SystemClock().monotonicNanoseconds()
   }
 
-  /// Random jitter. In a simulation its seed determines it.
+  /// Returns a random number in `range`, for jitter. In a simulation, the seed determines it.
   package func jitter(in range: ClosedRange<Double>) -> Double {
     simulation?.jitter(in: range) ?? Double.random(in: range, using: &Runtime.random)
   }
 
-  /// Ends the thread after its current work. Open sockets are closed, and their owners learn of it.
-  /// Actions that are added later never run.
+  /// Ends the loop's thread after its current work. Open sockets are closed, and their owners are
+  /// told. Actions that are added later never run.
   public func stop() {
     guard simulation == nil else { return }
     remote.withLock { $0.isStopping = true }
@@ -161,7 +169,8 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     }
   }
 
-  /// Runs the action once at the end of this round of events and jobs. Loop thread only.
+  /// Runs the action once, when the loop has handled its current events and jobs. Call it only on
+  /// the loop's thread.
   package func executeAtRoundEnd(_ action: @escaping () -> Void) {
     checkInLoop()
     atRoundEnd.append(action)
@@ -186,7 +195,8 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     }
   }
 
-  /// Loop thread only. A cancelled timer's action does not run.
+  /// Starts a timer that runs the action when the loop's clock reaches `deadline`, unless the timer
+  /// is cancelled. Call it only on the loop's thread.
   package func schedule(atNanoseconds deadline: UInt64, _ action: @escaping () -> Void) -> TimerID {
     checkInLoop()
     return timers.insert(deadline: deadline, action)
@@ -245,9 +255,11 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     end()
   }
 
-  /// Runs one round for a ``LoopHost``, without waiting.
+  /// Runs one iteration of the event loop without waiting: handles the sockets, timers and tasks
+  /// that are ready. In a simulation, a ``LoopHost`` calls it in place of a thread.
   ///
-  /// - Returns: the monotonic time of the next work in nanoseconds, or nil if the loop has ended.
+  /// - Returns: the monotonic time of the next timer in nanoseconds, 0 if more work is ready, the
+  ///   largest value if there is neither, or nil if the loop has ended.
   package func step() -> UInt64? {
     threadID.store(pthread_self(), ordering: .relaxed)
     defer { threadID.store(0, ordering: .relaxed) }
@@ -277,7 +289,8 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     runDueTimers()
   }
 
-  /// Sockets and the loop refer to each other. Without this both would leak.
+  /// Closes all sockets and drops pending work. Sockets and the loop refer to each other, so both
+  /// would leak otherwise.
   private func end() {
     for _ in 0..<Self.lastRounds {
       for handler in handlers { handler?.loopEnds() }
@@ -299,7 +312,7 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     _ = dropped
   }
 
-  /// Ends a loop even if a task reschedules itself for ever.
+  /// The most rounds after a stop, so that a loop ends even if a task reschedules itself for ever.
   private static let lastRounds = 1000
 
   /// Runs all pending work and sends its output. False if the loop must end.
@@ -376,8 +389,8 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     return Int32(clamping: (next - now + 999_999) / 1_000_000)
   }
 
-  /// Runs tasks that became ready between two reads, so that a handler can take the next bytes
-  /// directly. Loop thread only.
+  /// Runs the tasks that are ready on this loop. A transport calls it between two reads, so that a
+  /// handler can take the next bytes directly. Call it only on the loop's thread.
   package func runReadyJobs() {
     while !localJobs.isEmpty && runningJobs.isEmpty { runLocalJobs() }
   }
@@ -390,7 +403,7 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     runningJobs.removeAll(keepingCapacity: true)
   }
 
-  /// False if the loop must end.
+  /// Runs all pending actions and jobs. Returns false if the loop must end.
   private func runJobs() -> Bool {
     while true {
       if remoteIsWaiting.exchange(false, ordering: .acquiringAndReleasing) {

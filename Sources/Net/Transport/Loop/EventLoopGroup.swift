@@ -2,18 +2,22 @@ import Base
 import CSystem
 import Glibc
 
-/// Several loops that are used in turn.
+/// A set of event loops, which are handed out in turn.
 public final class EventLoopGroup: Sendable {
   public let loops: [EventLoop]
   private let next = Locked(0)
 
-  /// How long a busy loop polls before its thread sleeps, in microseconds.
+  /// The default time for which the thread of a busy event loop polls for new events before it
+  /// sleeps, in microseconds.
   ///
-  /// This costs processor time only while calls follow each other that closely (`WaitPolicy`).
+  /// A loop polls only while the average gap between its events is at most this time
+  /// (`WaitPolicy`), so an idle loop uses no processor time.
   public static let defaultBusyPollMicroseconds: UInt64 = 50
 
+  /// Creates event loops and starts their threads.
+  ///
   /// - Parameters:
-  ///   - count: threads; by default one for each processor.
+  ///   - count: the number of loops; by default one for each processor.
   ///   - busyPollMicroseconds: 0 lets a thread sleep as soon as it is idle.
   public convenience init(
     count: Int = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))),
@@ -26,7 +30,7 @@ public final class EventLoopGroup: Sendable {
     self.init(loops: loops)
   }
 
-  /// Uses the loops of a simulation.
+  /// Creates a group from existing event loops, such as those of a simulation.
   package init(loops: [EventLoop]) {
     self.loops = loops
   }

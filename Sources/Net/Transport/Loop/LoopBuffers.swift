@@ -1,6 +1,7 @@
 /// Buffers that all connections of a loop share, so that an idle connection needs none.
 final class LoopBuffers {
-  /// Decrypted bytes before they are split into frames: more than one TLS record.
+  /// The size of the buffer for decrypted bytes before they are split into frames: more than one
+  /// TLS record.
   static let readBytes = 64 << 10
   let read = UnsafeMutableRawBufferPointer.allocate(byteCount: readBytes, alignment: 64)
   private static let smallestOutput = 16 << 10

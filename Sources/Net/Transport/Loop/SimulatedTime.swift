@@ -8,7 +8,7 @@ import Base
 /// part if they prefer one of the loops (`Task(executorPreference:)`). Work that uses the machine's
 /// clock or runs elsewhere must not be part of a simulation.
 public final class SimulatedTime: Clock, @unchecked Sendable {
-  /// Starts at one second, so that earlier times can be expressed.
+  /// The simulated monotonic time. It starts at one second, so that earlier times can be expressed.
   public private(set) var nowNanoseconds: UInt64 = 1_000_000_000
   private var loops: [EventLoop] = []
   /// The loop whose work runs now.
@@ -19,14 +19,16 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
   private var timers = TimerQueue()
   private var generator: any RandomNumberGenerator
 
-  /// More rounds than this at one time are an endless loop.
+  /// The number of rounds at one simulated time that counts as an endless loop.
   private static let mostRounds = 1_000_000
 
+  /// Creates a simulation without loops or timers.
+  ///
   /// - Parameter random: a generator with a known seed, for all random numbers of the simulation.
   public init(random: some RandomNumberGenerator) { generator = random }
 
   public func monotonicNanoseconds() -> UInt64 { nowNanoseconds }
-  /// Starts in November 2023.
+  /// Returns the simulated date in milliseconds since 1970. It starts in November 2023.
   public func wallMilliseconds() -> UInt64 { 1_700_000_000_000 + nowNanoseconds / 1_000_000 }
 
   public func random(in range: ClosedRange<UInt64>) -> UInt64 {
@@ -41,7 +43,8 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
 
   func adopt(_ loop: EventLoop) { loops.append(loop) }
 
-  /// Runs the action on no loop, after all earlier work.
+  /// Schedules an action for a simulated time. It runs outside all event loops, after all earlier
+  /// work.
   public func schedule(atNanoseconds moment: UInt64, _ action: @escaping () -> Void) {
     _ = timers.insert(deadline: moment, action)
   }
@@ -50,7 +53,8 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
     schedule(atNanoseconds: nowNanoseconds + delay, action)
   }
 
-  /// Returns after this simulated time, or throws CancellationError at once.
+  /// Suspends the task for this much simulated time. Throws `CancellationError` as soon as the task
+  /// is cancelled.
   public func sleep(nanoseconds: UInt64) async throws {
     let sleeper = Sleeper()
     await withTaskCancellationHandler {
@@ -69,10 +73,11 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
     try await sleep(nanoseconds: duration.wholeNanoseconds)
   }
 
-  /// The simulation has one thread, so the time passes without any other work.
+  /// Advances the simulated time by `duration`. The simulation has one thread, so no other work
+  /// runs meanwhile.
   public func block(for duration: Duration) { nowNanoseconds += duration.wholeNanoseconds }
 
-  /// Confined to the simulation's thread.
+  /// A task that sleeps in simulated time. It is confined to the simulation's thread.
   private final class Sleeper: @unchecked Sendable {
     var waiting: UnsafeContinuation<Void, Never>?
 
@@ -82,9 +87,11 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
     }
   }
 
-  /// Runs until `isDone` is true, which is checked when all work of a moment is done.
+  /// Runs the simulation until `isDone` is true, which is checked when all work of a moment is
+  /// done.
   ///
-  /// False if nothing is left to do up to the limit, a time of this clock.
+  /// - Returns: true if `isDone` became true, and false if no work is left up to the simulated time
+  ///   `limitNanoseconds`.
   @discardableResult
   public func run(
     until isDone: () -> Bool = { false }, limitNanoseconds: UInt64 = .max
@@ -99,14 +106,14 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
     }
   }
 
-  /// Lets simulated time pass.
+  /// Advances the simulated time, and runs all work that becomes due meanwhile.
   public func advance(nanoseconds: UInt64) {
     let target = nowNanoseconds + nanoseconds
     run(limitNanoseconds: target)
     nowNanoseconds = target
   }
 
-  /// Releases the loops and their work, which refer to each other.
+  /// Ends the simulation: releases its event loops and their work, which refer to each other.
   public func end() {
     loops = []
     ambient = nil

@@ -1,4 +1,4 @@
-/// Identifies a timer of one loop.
+/// Identifies a timer that was scheduled on an ``EventLoop``, so that it can be cancelled there.
 package struct TimerID: Hashable, Sendable {
   fileprivate let deadline: UInt64
   fileprivate let number: UInt64
@@ -29,8 +29,8 @@ struct TimerQueue {
 
   mutating func cancel(_ timer: TimerID) {
     actions[timer] = nil
-    // Calls that end early cancel their timers. Without this the heap of a busy connection only
-    // grows.
+    // Calls that end early cancel their timers. Without this rebuild, the heap of a busy connection
+    // only grows.
     if heap.count > 64, heap.count > 2 * actions.count {
       heap = actions.keys.sorted { comesBefore($0, $1) }
     }

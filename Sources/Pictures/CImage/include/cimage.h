@@ -22,11 +22,11 @@ typedef enum {
 typedef struct {
     uint32_t width;
     uint32_t height;
-    /// 16 if the file has 16-bit samples, otherwise 8.
+    /// The depth of a sample: 16 if the file has 16-bit samples, otherwise 8.
     uint32_t bits_per_sample;
-    /// 1 for grey, 3 for red, green and blue.
+    /// The number of channels: 1 for grey, 3 for red, green and blue.
     uint32_t channels;
-    /// 1 if the picture has an alpha channel or transparent colours.
+    /// Whether the picture has an alpha channel or transparent colours (1) or not (0).
     uint32_t has_alpha;
 } SfmedirImageHeader;
 
@@ -35,9 +35,10 @@ uint32_t image_exif_orientation(const uint8_t *tiff, size_t size);
 
 /// The destination of decoded pixels.
 typedef struct {
-    /// width * height * channels values, row by row, without regard to alpha.
+    /// The width * height * channels values, row by row, without regard to alpha.
     uint16_t *samples;
-    /// For each pixel, from 0 (transparent) to 255 or 65535. NULL unless the header has alpha.
+    /// The opacity of each pixel, from 0 (transparent) to 255 or 65535. NULL unless the header has
+    /// alpha.
     uint16_t *alpha;
     /// EXIF orientation, 1 to 8. The samples are not rotated.
     uint32_t orientation;
@@ -48,7 +49,7 @@ typedef struct {
     uint64_t maximum_pixels;
 } SfmedirImageLimits;
 
-/// A NUL-terminated sentence. It is set whenever the status is not OK.
+/// An error message, as a NUL-terminated sentence. It is set whenever the status is not OK.
 typedef struct {
     char text[200];
 } SfmedirImageMessage;
@@ -62,8 +63,8 @@ SfmedirImageStatus sfmedir_jpeg_header(
     const uint8_t *bytes, size_t size, SfmedirImageLimits limits, SfmedirImageHeader *header,
     SfmedirImageMessage *message);
 
-/// `header` must be the result of the header function for the same bytes. Set its channels to 1 to
-/// get the luma of a colour picture.
+/// Decodes the pixels of a picture. `header` must be the result of the header function for the same
+/// bytes. Set its channels to 1 to get the luma of a colour picture.
 SfmedirImageStatus sfmedir_png_decode(
     const uint8_t *bytes, size_t size, SfmedirImageHeader header, SfmedirImagePixels *pixels,
     SfmedirImageMessage *message);
@@ -79,20 +80,20 @@ typedef enum {
 
 /// A page of a TIFF file, as `sfmedir_tiff_decode` returns it.
 typedef struct {
-    /// The position of its directory in the file.
+    /// The position of the page's directory in the file.
     uint64_t offset;
     uint32_t width;
     uint32_t height;
-    /// 1 or 3. Alpha and other extra samples are dropped.
+    /// The number of channels: 1 or 3. Alpha and other extra samples are dropped.
     uint32_t channels;
-    /// 1, 2, 4 or 8.
+    /// The size of a sample: 1, 2, 4 or 8.
     uint32_t sample_bytes;
     SfmedirSampleKind kind;
-    /// As in EXIF.
+    /// The orientation, from 1 to 8 as in EXIF.
     uint32_t orientation;
     /// The height of a pixel divided by its width. Any value may occur.
     double pixel_shape;
-    /// The smallest value is white.
+    /// Whether the smallest value is white.
     bool is_inverted;
 } SfmedirTiffPage;
 
@@ -102,20 +103,20 @@ SfmedirImageStatus sfmedir_tiff_pages(
     const uint8_t *bytes, size_t size, SfmedirTiffPage *pages, size_t capacity, size_t *count,
     SfmedirImageMessage *message);
 
-/// Writes width * height * channels samples in the machine's byte order. `page` must be a result of
-/// `sfmedir_tiff_pages` for the same bytes. No buffer exceeds `maximum_bytes`.
+/// Decodes a page into width * height * channels samples in the machine's byte order. `page` must
+/// be a result of `sfmedir_tiff_pages` for the same bytes. No buffer exceeds `maximum_bytes`.
 SfmedirImageStatus sfmedir_tiff_decode(
     const uint8_t *bytes, size_t size, SfmedirTiffPage page, size_t maximum_bytes, uint8_t *samples,
     SfmedirImageMessage *message);
 
 /// An axis of a NIfTI volume.
 typedef struct {
-    /// At least 1.
+    /// The number of voxels along the axis, at least 1.
     int64_t count;
-    /// Any value may occur.
+    /// The distance between voxels, as the file states it. Any value may occur.
     double spacing;
-    /// Where the index grows to: 1 right, 2 left, 3 anterior, 4 posterior, 5 superior, 6 inferior.
-    /// 0 if the file does not say.
+    /// The direction in which the index grows: 1 right, 2 left, 3 anterior, 4 posterior, 5
+    /// superior, 6 inferior. 0 if the file does not say.
     int32_t direction;
 } SfmedirNiftiAxis;
 
@@ -125,13 +126,13 @@ typedef struct {
     double volumes;
     /// The position of the first voxel in the file. Any value may occur.
     double offset;
-    /// 1 for grey, 3 for RGB, 4 for RGBA.
+    /// The number of channels: 1 for grey, 3 for RGB, 4 for RGBA.
     uint32_t channels;
     uint32_t sample_bytes;
     SfmedirSampleKind kind;
     bool is_swapped;
     int32_t intent;
-    /// Finite. The slope is never 0.
+    /// The linear map from stored to real values. Both are finite, and the slope is never 0.
     double slope, intercept;
     /// The values for black and white. They are equal if the file has none.
     double black, white;
@@ -162,7 +163,7 @@ void sfmedir_image_free(uint8_t *bytes);
 typedef struct {
     size_t first;
     size_t count;
-    /// With 22 fractional bits.
+    /// The weight of each input sample, with 22 fractional bits.
     const int32_t *weights;
 } SfmedirTaps;
 

@@ -11,8 +11,9 @@ extern "C" {
 /// Loads what poppler would load later. Call it before the process gives up its access to files.
 void sfmedir_pdf_prepare(void);
 
-/// Writes the start of the text of a PDF in UTF-16, and returns the number of units. It is 0 if the
-/// file is damaged or needs a password. No C++ exception leaves it, and nothing is printed.
+/// Writes the start of the text of a PDF in UTF-16, and returns the number of units. The result is
+/// 0 if the file is damaged or needs a password. No C++ exception leaves it, and nothing is
+/// printed.
 size_t sfmedir_pdf_text(const uint8_t *file, size_t size, uint16_t *text, size_t capacity);
 
 #ifdef __cplusplus

@@ -24,7 +24,8 @@ extension HashNetwork {
     }
   }
 
-  /// Creates a network from tensors with timm's names. Their shapes determine its sizes.
+  /// Creates a hash network from its parameter tensors, which must be named as in timm, the PyTorch
+  /// library of image models. The shapes of the tensors determine the sizes of the network.
   ///
   /// Pointwise layers may be linear, [out][in], or 1 x 1 convolutions, [out][in][1][1].
   public init(
@@ -53,7 +54,8 @@ extension HashNetwork {
     try self.init(configuration: configuration, values: values)
   }
 
-  /// The parameters as tensors with timm's names.
+  /// The network's parameters as tensors, under the names that they have in timm, the PyTorch
+  /// library of image models.
   public var tensors: [String: Tensor] {
     let parameters = parameters
     return Dictionary(
@@ -62,7 +64,8 @@ extension HashNetwork {
       })
   }
 
-  /// A checkpoint for ``init(safetensors:)``. Its metadata include the sizes of the network.
+  /// Encodes the network as a safetensors file, which ``init(safetensors:)`` reads. Its metadata
+  /// include the sizes of the network.
   public func safetensors(
     precision: SafetensorsWriter.Precision = .single, metadata: [String: String] = [:]
   ) throws(SafetensorsError) -> [UInt8] {

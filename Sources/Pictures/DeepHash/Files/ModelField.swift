@@ -1,26 +1,32 @@
-/// Names of the metadata in a model file.
+/// The keys of the text metadata in the safetensors file of a hash network.
 public enum ModelField {
-  /// The architecture and sizes of the network, as JSON.
+  /// The metadata key for the architecture and sizes of the network, as JSON.
   public static let configuration = "config"
-  /// Side of the input in pixels. 64 if it is missing.
+  /// The metadata key for the side of the input in pixels. The side is 64 if the key is missing.
   public static let side = "input_side"
-  /// Lengths of the codes in the order of the outputs, as JSON, if there are several heads.
+  /// The key in a model file's metadata for the lengths of the hash codes, as JSON, in the order of
+  /// the network's outputs. It exists only if the network computes codes of several lengths at
+  /// once.
   public static let heads = "heads"
-  /// Name of the code space whose codewords were the training targets.
+  /// The key in a model file's metadata for the name of the code space: the set of hash codes, one
+  /// for each class, that were the targets of training.
   public static let codeSpace = "code_space"
-  /// Names of the classes in the training set, as JSON.
+  /// The metadata key for the names of the classes in the training set, as JSON.
   public static let classes = "classes"
-  /// The number of each class in the code space, separated by commas.
+  /// The key in a model file's metadata for the numbers that select the target hash code of each
+  /// class (``ClassCodes/codeword(_:bits:)``), separated by commas.
   public static let codewords = "codewords"
   public static let dataset = "dataset"
   public static let split = "protocol"
   public static let splitSeed = "split_seed"
-  /// Digest of the pictures on both sides of the split.
+  /// The key in a model file's metadata for a SHA-256 of the paths of the training pictures and of
+  /// the test pictures. It shows whether an evaluation splits a data set as the training did.
   public static let splitDigest = "split_digest"
-  /// "clean" or "adversarial".
+  /// The key in a model file's metadata for the stage of training that has produced the network:
+  /// "clean" (without attacks) or "adversarial" (with pictures that an attack has changed).
   public static let stage = "stage"
   public static let training = "training"
   public static let preprocessing = "preprocessing"
-  /// The networks from which training started, the oldest first, as JSON.
+  /// The metadata key for the networks from which training started, the oldest first, as JSON.
   public static let ancestors = "ancestors"
 }

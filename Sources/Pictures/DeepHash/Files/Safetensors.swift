@@ -16,7 +16,7 @@ public enum SafetensorsDataType: String, Sendable, CaseIterable {
   case int64 = "I64"
   case float64 = "F64"
 
-  /// Size of one element.
+  /// The size of one element of this type.
   public var sizeBytes: Int {
     switch self {
     case .bool, .uint8, .int8: return 1
@@ -34,33 +34,33 @@ public enum SafetensorsDataType: String, Sendable, CaseIterable {
 /// unique names, shapes that match their bytes, and data ranges that cover the file exactly once.
 /// Later only the name or the data type of a requested tensor can be wrong.
 public struct Safetensors: Sendable {
-  /// Longest accepted header: enough for about 50,000 tensors.
+  /// The size of the longest accepted header: enough for about 50,000 tensors.
   public static let maximumHeaderSizeBytes = 8 << 20
   /// Largest number of tensors in a file.
   public static let maximumTensorCount = 1 << 16
   /// Largest number of dimensions of a tensor.
   public static let maximumDimensionCount = 8
 
-  /// The header's entry for one tensor.
+  /// The entry of a safetensors header that describes one tensor.
   public struct Entry: Sendable, Equatable {
     public let name: String
     public let dataType: SafetensorsDataType
-    /// Extent of each dimension, the slowest first.
+    /// The extent of each dimension of the tensor, the slowest-varying first.
     public let shape: [Int]
-    /// Range of its bytes, counted from the end of the header.
+    /// The range of the tensor's bytes, counted from the end of the file's header.
     public let dataRange: Range<Int>
   }
 
-  /// All tensors in the order of their data.
+  /// The header entries of all tensors, in the order of their data.
   public let entries: [Entry]
-  /// Free text by name.
+  /// The free texts in the file's header, by name.
   public let metadata: [String: String]
 
   private let bytes: [UInt8]
   private let dataOffset: Int
   private let indexByName: [String: Int]
 
-  /// Parses a complete file.
+  /// Parses and checks a complete safetensors file.
   public init(bytes: [UInt8]) throws(SafetensorsError) {
     let headerSizeBytes = try Self.headerSize(of: bytes)
     self.dataOffset = 8 + headerSizeBytes
@@ -93,8 +93,8 @@ public struct Safetensors: Sendable {
     indexByName[name].map { entries[$0] }
   }
 
-  /// The tensor with that name as single-precision numbers. The file may store it as F16, F32 or
-  /// F64.
+  /// Returns the named tensor as single-precision numbers. Throws if it is missing, or is not
+  /// stored as F16, F32 or F64.
   public func tensor(named name: String) throws(SafetensorsError) -> Tensor {
     guard let entry = entry(named: name) else { throw .missingTensor(name) }
     switch entry.dataType {
@@ -105,7 +105,7 @@ public struct Safetensors: Sendable {
     }
   }
 
-  /// The bytes of the tensor with that name, for any data type.
+  /// Returns the stored bytes of the named tensor, of any data type. Throws if it is missing.
   package func bytes(named name: String) throws(SafetensorsError) -> ArraySlice<UInt8> {
     guard let entry = entry(named: name) else { throw .missingTensor(name) }
     let begin = dataOffset + entry.dataRange.lowerBound

@@ -1,4 +1,4 @@
-/// Why a safetensors file cannot be read or written.
+/// An error that says why a safetensors file cannot be read or written.
 public enum SafetensorsError: Error, Sendable, Equatable, CustomStringConvertible {
   case truncatedHeader(sizeBytes: Int)
   case headerTooLong(sizeBytes: UInt64)
@@ -6,14 +6,14 @@ public enum SafetensorsError: Error, Sendable, Equatable, CustomStringConvertibl
   case duplicateName(String)
   /// A tensor's entry lacks a field, or a field has a wrong type.
   case malformedEntry(name: String, reason: String)
-  /// The format does not define the data type.
+  /// A tensor has a data type that the safetensors format does not define.
   case unknownDataType(name: String, dataType: String)
   case unsupportedDataType(name: String, dataType: SafetensorsDataType)
-  /// The shape overflows or does not match the number of bytes.
+  /// A tensor's shape overflows, or does not match the number of its bytes.
   case sizeMismatch(name: String, shape: [Int], sizeBytes: Int)
   /// The byte ranges of the tensors overlap or leave a gap.
   case misplacedData(name: String, expectedOffset: Int, offset: Int)
-  /// Bytes are missing, or follow the last tensor.
+  /// The file lacks bytes, or has bytes after the last tensor.
   case wrongFileSize(expected: Int, actual: Int)
   case tooManyTensors(count: Int)
   case missingTensor(String)

@@ -18,7 +18,7 @@ public struct SafetensorsWriter: Sendable {
     }
   }
 
-  /// Free text by name, for example the configuration of the model.
+  /// The free texts for the file's header by name, for example the configuration of the model.
   public var metadata: [String: String]
 
   private var tensors: [String: (tensor: Tensor, dataType: SafetensorsDataType)] = [:]
@@ -36,7 +36,8 @@ public struct SafetensorsWriter: Sendable {
     tensors[name] = (tensor, precision.dataType)
   }
 
-  /// The complete file. Throws only if the file would be too large for the reader.
+  /// Returns the complete safetensors file. Throws only if it would be too large for
+  /// ``Safetensors``.
   public func encoded() throws(SafetensorsError) -> [UInt8] {
     if tensors.count > Safetensors.maximumTensorCount {
       throw .tooManyTensors(count: tensors.count)

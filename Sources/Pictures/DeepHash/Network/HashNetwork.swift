@@ -1,13 +1,14 @@
-/// A network whose l outputs give the binary hash code of an image.
+/// A neural network that maps an image to l outputs, whose signs are its hash code of l bits.
 ///
 /// The parameters never change, so any number of threads can share one value. On one machine the
 /// same image always gives the same outputs, up to a relative difference of 1e-6 between batches of
 /// different size, because matrix products of different sizes add in a different order. Different
 /// processors differ by as much.
 public struct HashNetwork: Sendable {
-  /// Smallest height and width that leave one pixel after the last stage.
+  /// The smallest height and width of an input image, in pixels. The network scales its input down
+  /// by this factor, so one pixel is left at its end.
   public static let minimumImageExtent = 32
-  /// Largest accepted height and width. It bounds the memory of one pass.
+  /// The largest height and width of an input image, in pixels. It bounds the memory of one pass.
   public static let maximumImageExtent = 2048
 
   public let configuration: NetworkConfiguration
@@ -15,7 +16,7 @@ public struct HashNetwork: Sendable {
   private let network: any NetworkArchitecture
   private let workspaces = WorkspacePool()
 
-  /// The range of each parameter in ``parameters``.
+  /// The position of each parameter tensor in the flat vector ``parameters``.
   public var layout: ParameterLayout { network.layout }
   /// All parameters as one flat vector in the order of ``layout``.
   public var parameters: [Float] { network.values.values }
@@ -46,11 +47,12 @@ public struct HashNetwork: Sendable {
 
   // MARK: - Inference
 
-  /// Images of one pass. Larger passes need more memory and are not faster, because weights are
-  /// read once for each tile anyway.
+  /// The most images in one pass. Larger passes need more memory and are not faster, because
+  /// weights are read once for each tile anyway.
   private static let passImages = 32
 
-  /// The l outputs of each image, before sign or tanh: [count][l].
+  /// Runs the network on a batch of images. Returns the l outputs of each image before sign or
+  /// tanh, in the shape [count][l], where l is the length of the code.
   /// - Parameter batch: [count][channels][height][width], values from 0 to 1.
   public func forward(
     batch: [Float], count: Int, height: Int, width: Int
@@ -68,13 +70,17 @@ public struct HashNetwork: Sendable {
     }
   }
 
-  /// Receives the activations between layers: the name of the layer and its interleaved values.
+  /// A function that receives the activations between layers: the name of the layer, its values
+  /// with interleaved channels, and their extent.
   package typealias Observer = (
     _ name: String, _ values: UnsafeBufferPointer<Float>, _ extent: ImageExtent
   ) -> Void
 
-  /// Runs a batch in one pass and reports the activations between layers, to compare them with
-  /// other implementations. Activations inside a block are reported for each tile.
+  /// Runs the network on a whole batch at once, returns its outputs, and passes the activations
+  /// between layers to `observer`, so that they can be compared with other implementations.
+  ///
+  /// The network's residual blocks process a few images at a time. So the activations inside a
+  /// block are reported once for each such group of images.
   package func observe(
     batch: [Float], count: Int, height: Int, width: Int, observer: @escaping Observer
   ) -> [Float] {

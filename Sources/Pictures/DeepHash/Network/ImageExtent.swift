@@ -13,7 +13,7 @@ package struct ImageExtent: Equatable, Sendable {
   }
 
   package var pixels: Int { height * width }
-  /// Pixels of the whole batch. Pointwise layers multiply matrices with as many rows.
+  /// The number of pixels in the whole batch. Pointwise layers multiply matrices with as many rows.
   package var rows: Int { count * pixels }
   package var elements: Int { rows * channels }
 

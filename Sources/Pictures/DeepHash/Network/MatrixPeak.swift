@@ -1,7 +1,8 @@
 /// The speed of the machine's matrix products, as a reference for benchmarks.
 public enum MatrixPeak {
-  /// Floating-point operations per second when every thread multiplies square matrices.
-  /// - Parameter products: number of products on each thread.
+  /// Measures the floating-point operations per second while all threads multiply square matrices.
+  /// - Parameter products: the number of products on each thread.
+  /// - Parameter seconds: a function that runs its argument and returns the elapsed seconds.
   public static func operations(
     threads: Int, side: Int = 1024, products: Int, seconds: (() -> Void) -> Double
   ) -> Double {

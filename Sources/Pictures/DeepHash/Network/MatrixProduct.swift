@@ -1,11 +1,12 @@
 internal import CKernels
 internal import COpenBLAS
 
-/// Matrix products through OpenBLAS, for factors that are not known in advance. All matrices are
-/// row-major and must not overlap.
+/// Matrix products through OpenBLAS. They are for matrices that are not known in advance; a
+/// network's fixed weights are instead rearranged once for the faster routines of `CKernels`. All
+/// matrices are row-major and must not overlap.
 package enum MatrixProduct {
-  /// A linear layer: out[r][o] = sum over i of in[r][i] * weight[o][i]. If `adds` is true, the
-  /// result is added to `output`.
+  /// Applies a linear layer: out[r][o] = sum over i of in[r][i] * weight[o][i]. If `adds` is true,
+  /// the result is added to `output`.
   package static func apply(
     _ weight: UnsafePointer<Float>, to input: UnsafePointer<Float>,
     output: UnsafeMutablePointer<Float>, rows: Int, inputs: Int, outputs: Int, adds: Bool = false

@@ -1,6 +1,7 @@
-/// The architectures that the program knows. Model files name them by their raw value.
+/// The supported architectures of the neural network that computes hash codes. Model files name
+/// them by their raw value.
 public enum NetworkKind: String, Sendable, CaseIterable {
-  /// Liu et al., "A ConvNet for the 2020s", 2022.
+  /// The ConvNeXt architecture (Liu et al., "A ConvNet for the 2020s", 2022).
   case convNeXt = "convnext"
 
   package var architecture: any NetworkArchitecture.Type {
@@ -25,16 +26,18 @@ package protocol NetworkArchitecture: AnyObject, Sendable {
     of configuration: NetworkConfiguration
   ) -> [(name: String, shape: [Int])]
 
-  /// Reads the sizes from the shapes of a checkpoint's tensors.
+  /// Derives the sizes of a network from the shapes of a checkpoint's tensors.
   static func configuration(
     of tensors: [String: Tensor]
   ) throws(NetworkError) -> NetworkConfiguration
 
-  /// Multiply-adds of the convolutions and linear layers for one image.
+  /// Returns the number of multiply-adds in the convolutions and linear layers for one image.
   static func multiplyAdds(
     of configuration: NetworkConfiguration, height: Int, width: Int
   ) -> Int
 
+  /// Creates a network from its sizes and its parameters.
+  ///
   /// - Parameters:
   ///   - values: the flat vector that `layout` describes. The network keeps it.
   ///   - isTrained: whether there will be backward passes.
@@ -46,15 +49,15 @@ package protocol NetworkArchitecture: AnyObject, Sendable {
   /// The flat vector of all parameters. Call ``fold(lanes:)`` after a change.
   var values: FloatBuffer { get }
 
-  /// Updates everything that the network derives from ``values``.
+  /// Updates everything that the network derives from its parameters in ``values``, on `lanes`
+  /// threads.
   func fold(lanes: Int)
 
-  /// Turns the gradient that
-  /// ``backward(_:input:in:branchFactors:parameterGradient:imageGradient:)`` adds up into the
-  /// gradient with respect to ``values``, in place.
+  /// Converts a gradient in place from the network's internal form, in which a backward pass adds
+  /// it up, into the gradient with respect to ``values``.
   func unfold(_ gradient: UnsafeMutablePointer<Float>)
 
-  /// Computes the outputs, [count][l].
+  /// Runs a forward pass over a batch of images, and writes the outputs in the shape [count][l].
   /// - Parameters:
   ///   - images: [count][channels][height][width], from 0 to 1.
   ///   - input: the extent of `images`.
@@ -80,10 +83,12 @@ package protocol NetworkArchitecture: AnyObject, Sendable {
     imageGradient: UnsafeMutablePointer<Float>?)
 }
 
-/// What follows a forward pass. It decides which activations are kept.
+/// The use of a forward pass: inference, or a later backward pass. It decides which activations are
+/// kept.
 package enum PassPurpose: Comparable, Sendable {
   case inference
-  /// A backward pass to the images only, for attacks.
+  /// A backward pass follows that computes only the gradient with respect to the images, for
+  /// adversarial attacks.
   case inputGradient
   case parameterGradient
 }

@@ -2,18 +2,19 @@ internal import Base
 
 /// The architecture and the sizes of a hash network.
 public struct NetworkConfiguration: Hashable, Sendable, CustomStringConvertible {
-  /// Every architecture has four stages.
+  /// The number of stages of a hash network, which is four in every architecture. A stage is a run
+  /// of blocks of layers that work at one resolution.
   public static let stageCount = 4
 
   public let kind: NetworkKind
   /// Channels of the input image: 1 for grey, 3 for colour.
   public let channels: Int
-  /// Blocks of each of the four stages.
+  /// The number of blocks in each of the network's four stages.
   public let depths: [Int]
-  /// Channels of each of the four stages.
+  /// The number of channels in each of the network's four stages.
   public let dims: [Int]
-  /// Number of outputs: the length l of the hash code, or the sum of the lengths if several heads
-  /// are trained on one trunk.
+  /// The number of the network's outputs, which is the length of its hash code in bits. If one
+  /// network is trained for codes of several lengths at once, it is the sum of these lengths.
   public let bits: Int
 
   /// The largest accepted sizes. They are far above any published network, and small enough that no
@@ -22,7 +23,8 @@ public struct NetworkConfiguration: Hashable, Sendable, CustomStringConvertible 
   static let maximumDepth = 64
   static let maximumWidth = 4096
   static let maximumOutputs = 1 << 15
-  /// Checked before parameters are allocated. A published ConvNeXt-L has 198 million.
+  /// The most parameters of a network, checked before they are allocated. A published ConvNeXt-L
+  /// has 198 million.
   static let maximumParameters = 1 << 28
 
   public init(
@@ -46,15 +48,17 @@ public struct NetworkConfiguration: Hashable, Sendable, CustomStringConvertible 
     try check(count <= Self.maximumParameters, "\(count) parameters")
   }
 
-  /// The same trunk with another number of outputs.
+  /// Returns the same configuration with another number of outputs.
   public func with(bits: Int) throws(NetworkError) -> NetworkConfiguration {
     try NetworkConfiguration(
       kind: kind, channels: channels, depths: depths, dims: dims, bits: bits)
   }
 
-  /// Creates a network with these sizes.
+  /// Creates a network that has this configuration and can run passes. Throws if the number of
+  /// `values` does not fit the configuration.
   /// - Parameters:
-  ///   - values: the flat vector of ``ParameterLayout``. The network keeps it.
+  ///   - values: all parameters as one flat vector, in the order of ``ParameterLayout``. The
+  ///     network keeps the buffer.
   ///   - isTrained: whether there will be backward passes.
   package func network(
     _ values: FloatBuffer, isTrained: Bool
@@ -67,7 +71,7 @@ public struct NetworkConfiguration: Hashable, Sendable, CustomStringConvertible 
       configuration: self, layout: layout, values: values, isTrained: isTrained)
   }
 
-  /// Multiply-adds of the convolutions and linear layers for one image.
+  /// Returns the number of multiply-adds in the convolutions and linear layers for one image.
   public func multiplyAdds(height: Int, width: Int) -> Int {
     kind.architecture.multiplyAdds(of: self, height: height, width: width)
   }

@@ -1,4 +1,4 @@
-/// Why a checkpoint cannot be loaded as a network, or an image cannot be hashed.
+/// An error that says why a checkpoint cannot be loaded as a network, or an image cannot be hashed.
 public enum NetworkError: Error, Sendable, Equatable, CustomStringConvertible {
   case unreadable(SafetensorsError)
   case missingTensor(String)
@@ -8,10 +8,11 @@ public enum NetworkError: Error, Sendable, Equatable, CustomStringConvertible {
   case wrongDimensionCount(name: String, expected: Int, actual: [Int])
   case wrongParameterCount(expected: Int, actual: Int)
   case nonFiniteValue(name: String)
-  /// The sizes are invalid or too large.
+  /// The sizes of the network are invalid or too large.
   case unusableConfiguration(reason: String)
   case contradictoryConfiguration(metadata: NetworkConfiguration, tensors: NetworkConfiguration)
-  /// The image leaves no pixel after the last stage, or it is too large.
+  /// The image is so small that no pixel is left after the network's last stage, or it is too
+  /// large.
   case unusableImageSize(height: Int, width: Int)
 
   public var description: String {

@@ -3,18 +3,19 @@
 /// Optimizers, gradients and federated averaging work on this vector. They are loops over numbers
 /// and need not know the architecture.
 public struct ParameterLayout: Sendable, Equatable {
-  /// One parameter tensor.
+  /// The name, shape and position of one parameter tensor.
   public struct Entry: Sendable, Equatable {
     public let name: String
-    /// Extent of each dimension, the slowest first. Convolutions are [out][in][y][x], as in timm.
+    /// The extent of each dimension, the slowest-varying first. Convolutions are [out][in][y][x],
+    /// as in the library timm.
     public let shape: [Int]
-    /// Range of its elements in the flat vector, in row-major order.
+    /// The range of the tensor's elements in the flat vector of all parameters, in row-major order.
     public let range: Range<Int>
   }
 
-  /// In the order of the forward pass.
+  /// The parameter tensors, in the order of the forward pass.
   public let entries: [Entry]
-  /// Length of the flat vector.
+  /// The number of values in the flat vector of all parameters.
   public let parameterCount: Int
 
   private let indexByName: [String: Int]

@@ -1,9 +1,10 @@
-/// Memory for the passes of one network, kept between calls.
+/// The working memory for the forward and backward passes of one neural network, which is kept
+/// between calls.
 ///
 /// Calls with the same image size and no larger batch allocate nothing. A workspace serves one call
 /// at a time, so it is not Sendable.
 package final class PassWorkspace {
-  /// Belongs to the architecture.
+  /// The buffers, whose type the network's architecture chooses.
   var memory: AnyObject?
 
   package init() {}

@@ -1,13 +1,15 @@
-/// Codes that represent classes.
+/// The codewords that represent classes: the hash codes that training uses as targets.
 public enum ClassCodes {
-  /// Number of codewords for a length of 8, 16, 32 or 64 bits.
+  /// Returns how many codewords (hash codes that training can assign to classes as targets) exist
+  /// for a code length of 8, 16, 32 or 64 bits.
   public static func codewordCount(bits: Int) -> Int { bits == 16 ? 256 : 2 * bits }
 
-  /// Codeword `number` as +1 or -1 for each bit: [l].
+  /// Returns a codeword, the hash code that training uses as the target of one class, as +1 or -1
+  /// for each of its bits. `number` must be in `0..<codewordCount(bits: bits)`.
   ///
-  /// For 16 bits: the Nordstrom-Robinson code, 256 words with distance 6. Its first 32 words are
-  /// the first-order Reed-Muller code with distance 8. For other lengths: the first-order
-  /// Reed-Muller code, `2 * bits` words with distance `bits / 2`.
+  /// For 16 bits the words are the Nordstrom-Robinson code: 256 words with Hamming distance 6. Its
+  /// first 32 words are the first-order Reed-Muller code with distance 8. For other lengths they
+  /// are the first-order Reed-Muller code: `2 * bits` words with distance `bits / 2`.
   public static func codeword(_ number: Int, bits: Int) -> [Float] {
     precondition(
       (0..<codewordCount(bits: bits)).contains(number), "codeword \(number) of \(bits) bits")

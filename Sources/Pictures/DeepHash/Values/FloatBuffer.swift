@@ -26,7 +26,7 @@ package final class FloatBuffer {
 
   deinit { UnsafeMutableRawPointer(pointer).deallocate() }
 
-  /// A copy of all numbers.
+  /// A copy of all numbers in the buffer.
   package var values: [Float] {
     withExtendedLifetime(self) { Array(UnsafeBufferPointer(start: pointer, count: count)) }
   }

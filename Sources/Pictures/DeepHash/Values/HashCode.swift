@@ -3,12 +3,12 @@
 /// Bit k of ``bits`` is 1 if output k of the network is not negative, so sign(0) is +1. Bits from
 /// ``length`` upwards are 0.
 public struct HashCode: Hashable, Sendable {
-  /// Longest code that fits into a word.
+  /// The most bits of a hash code, which is what fits into a `UInt64`.
   public static let maximumLength = 64
 
-  /// Output k of the network is bit k.
+  /// The bits of the code. Bit k is 1 if output k of the network is not negative.
   public let bits: UInt64
-  /// Number of bits, l.
+  /// The number of bits in the hash code, at most 64.
   public let length: Int
 
   /// Creates a code from its bits. Those from `length` upwards must be 0.
@@ -21,7 +21,8 @@ public struct HashCode: Hashable, Sendable {
     self.length = length
   }
 
-  /// Creates a code from the signs of a network's l outputs.
+  /// Creates a hash code with one bit for each output of a network. The bit is 1 if the output is
+  /// not negative.
   public init(outputs: some Collection<Float>) {
     var bits: UInt64 = 0
     for (index, output) in outputs.enumerated() where output >= 0 {

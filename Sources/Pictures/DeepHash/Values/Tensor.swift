@@ -3,7 +3,7 @@
 /// Copies share storage. The number of elements is the product of the shape; a tensor without
 /// dimensions has one element.
 public struct Tensor: @unchecked Sendable {
-  /// Extent of each dimension, the slowest first.
+  /// The extent of each dimension of the tensor, the slowest-varying first.
   public let shape: [Int]
   let storage: FloatBuffer
 

@@ -2,10 +2,12 @@
 public enum ImagePlane: String, Sendable, CaseIterable {
   case axial, coronal, sagittal, oblique
 
-  /// A slice may be tilted by 37 degrees, as the gantry of a CT of the head often is by up to 30.
+  /// The least cosine between a slice's normal and an axis. It allows a tilt of 37 degrees, because
+  /// the gantry of a CT of the head is often tilted by up to 30.
   private static let leastCosine = 0.8
 
-  /// Fails if the object states no valid orientation. Of several frames, the middle one counts.
+  /// Reads the plane of an object, or returns nil if it states no valid orientation. Of several
+  /// frames, the middle one counts.
   init?(of set: DataSet) {
     guard let axes = SliceAxes(of: set, frame: set.items(.frameGroups).count / 2) else {
       return nil
@@ -23,19 +25,21 @@ public enum ImagePlane: String, Sendable, CaseIterable {
 ///
 /// Each vector has three values: towards the patient's left, back and head.
 package struct SliceAxes {
-  /// The direction of a row of pixels.
+  /// The direction in the patient along which a row of pixels runs, from left to right in the
+  /// picture. Its three values point to the patient's left, back and head.
   package let right: [Double]
-  /// The direction of a column of pixels.
+  /// The direction in the patient along which a column of pixels runs, from top to bottom in the
+  /// picture. Its three values point to the patient's left, back and head.
   package let down: [Double]
-  /// The cross product of both, with the length 1.
+  /// The cross product of `right` and `down`, with the length 1.
   let normal: [Double]
   /// The distance of the slice from the patient's origin along the normal.
   let millimetres: Double?
 
-  /// The orientation of these modalities describes a detector or a probe, not a section.
+  /// The modalities whose orientation describes a detector or a probe, not a section.
   private static let projections: Set = ["CR", "DX", "MG", "RF", "XA", "US"]
 
-  /// Fails if the frame has no valid orientation.
+  /// Reads the orientation and position of a frame. Returns nil if it has no valid orientation.
   package init?(of set: DataSet, frame: Int) {
     let groups =
       set.items(.frameGroups).dropFirst(frame).prefix(1) + set.items(.sharedGroups).prefix(1)

@@ -5,10 +5,11 @@ package struct Mosaic: Sendable {
   /// Images in Acquisition. A pseudonymised file has no private attributes, and states them here.
   static let publicCount = DicomTag(0x0020, 0x1002, .is)
 
-  /// The number of tiles in a row.
+  /// The number of tiles in a row of the mosaic.
   package var side: Int { Self.side(for: slices) }
 
-  /// Fails unless the object is a mosaic whose grid fits its size.
+  /// Reads the layout of a Siemens mosaic. Returns nil unless the object is a mosaic whose grid
+  /// fits its size.
   package init?(_ set: DataSet) {
     guard set.string(.imageType)?.split(separator: "\\").contains("MOSAIC") == true,
       let rows = set.integer(.rows), let columns = set.integer(.columns)
@@ -33,7 +34,8 @@ package struct Mosaic: Sendable {
     return block.flatMap { set.integer(DicomTag(0x0019, $0 << 8 | 0x0A, .us)) }
   }
 
-  /// A tile has the size of the Acquisition Matrix, unless the scanner has interpolated.
+  /// Estimates the number of slices. A tile has the size of the Acquisition Matrix, unless the
+  /// scanner has interpolated.
   private static func estimate(in set: DataSet, pixels: Int) -> Int? {
     guard let tile = set.numbers(DicomTag(0x0018, 0x1310, .us)).max(),
       let side = UInt8(exactly: Double(pixels) / tile).map(Int.init)

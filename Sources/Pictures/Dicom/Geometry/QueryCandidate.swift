@@ -1,14 +1,17 @@
-/// One of several files that a person has given as one query.
+/// One of several files that a person has given together for a similarity search, with the DICOM
+/// attributes that decide which of the files serves as the query.
 public struct QueryCandidate: Sendable {
   private enum Kind: Comparable { case noCase, possibleScreen, scan }
 
-  /// Empty unless the file is a DICOM object.
+  /// The file's Series Instance UID. It is empty unless the file is a DICOM object.
   public let seriesUID: String
   private let place: SlicePlace
   private let frames: Int
   private let kind: Kind
 
-  /// - Parameter header: the attributes before the pixels; nil for other formats.
+  /// Describes a file that may serve as the query of a similarity search.
+  ///
+  /// - Parameter header: the file's DICOM attributes before the pixels, or nil if it is not DICOM.
   public init(_ header: DicomObject?) {
     let set = header?.dataSet ?? DataSet()
     seriesUID = set.string(.seriesUID) ?? ""
@@ -21,7 +24,11 @@ public struct QueryCandidate: Sendable {
     }
   }
 
-  /// The indices of all files in the series of one, in anatomical order.
+  /// Returns the indices of the files in the same series as the file at `index`, in anatomical
+  /// order.
+  ///
+  /// Only files of the same kind count. The three kinds are ordinary scans, pictures that may show
+  /// burned-in text, and files that are not DICOM or are excluded from searches.
   public static func series(of index: Int, among files: [QueryCandidate]) -> [Int] {
     let own = files.indices.filter {
       files[$0].kind == files[index].kind && files[$0].seriesUID == files[index].seriesUID
@@ -29,7 +36,12 @@ public struct QueryCandidate: Sendable {
     return SeriesGeometry(own.map { files[$0].place }).order.map { own[$0] }
   }
 
-  /// The indices of the files to try: three middle slices of each series, the largest scan first.
+  /// Returns the indices of the files to try as the query of a similarity search, the best first:
+  /// up to three files from the middle of each series.
+  ///
+  /// Ordinary scans come first, then pictures that may show burned-in text, then files that are not
+  /// DICOM or are excluded from searches. Within each kind, the series with the most frames is
+  /// first.
   public static func ranked(_ files: [QueryCandidate]) -> [Int] {
     let series = Dictionary(grouping: files.indices) { "\(files[$0].kind) \(files[$0].seriesUID)" }
     let rated = series.map { name, indices in

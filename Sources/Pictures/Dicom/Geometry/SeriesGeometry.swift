@@ -1,9 +1,11 @@
-/// The volumes of a series, the order of its slices, its middle and its key slices
-/// (docs/design/geometry.md).
+/// The arrangement of a series in space (docs/design/geometry.md): the order of its slices, its
+/// middle, its volumes, and the key slices that represent it in searches.
 ///
-/// A slice is a file or a frame. All results are indices into the given places.
+/// A slice is a file or a frame. A volume is a set of parallel slices at different positions, such
+/// as one phase of a contrast scan. All results are indices into the array of ``SlicePlace`` values
+/// from which the geometry was created.
 public struct SeriesGeometry: Sendable {
-  /// Slices in anatomical order, each at another position. Never empty.
+  /// The slices of a volume in anatomical order, each at another position. A volume is never empty.
   private typealias Volume = [Int]
   /// The volumes of one orientation. Invariant: none is larger than the first.
   private typealias Stack = [Volume]
@@ -11,18 +13,23 @@ public struct SeriesGeometry: Sendable {
   private let places: [SlicePlace]
   private let stacks: [Stack]
 
-  /// All slices, volume after volume.
+  /// The indices of all slices of the series in anatomical order. If the series covers the same
+  /// positions several times, each such pass (a volume) is complete before the next one begins.
   public let order: [Int]
 
-  /// Slices that are nearer to each other have the same position.
+  /// The distance below which two slices have the same position.
   private static let toleranceMicrometres = 5
   private static let keySpacingMicrometres = 15_000.0
-  /// So many volumes of a stack get key slices.
+  /// The number of a stack's volumes that get key slices.
   private static let keyVolumes = 4
-  /// Bounds the comparisons for a series with thousands of orientations.
+  /// The most stacks that a slice is compared with, for a series with thousands of orientations.
   private static let comparedStacks = 64
 
-  /// - Parameter places: in any order. The order decides only between equal places.
+  /// Groups the slices of a series into volumes (sets of parallel slices at different positions),
+  /// and orders them.
+  ///
+  /// - Parameter places: the position and numbers of each slice, in any order. Their order decides
+  ///   only between slices that are equal in both.
   public init(_ places: [SlicePlace]) {
     self.places = places
     var groups: [[Int]] = []
@@ -46,25 +53,33 @@ public struct SeriesGeometry: Sendable {
     order = isInOrder ? numbered : Array(stacks.joined().joined())
   }
 
-  /// The geometry of one file. The numbers of its frames take the part of instance numbers.
+  /// Creates the geometry of the frames of one file. The frames' numbers serve as instance numbers.
   public init(frames: [SlicePlace]) {
     self.init(zip(0..., frames).map { SlicePlace(position: $1.position, instanceNumber: $0) })
   }
 
-  /// All slices, by how well each stands for the series: the largest volume from its middle
-  /// outwards, and then the other volumes.
+  /// The indices of all slices of the series, the most representative first. Each volume (a set of
+  /// parallel slices at different positions) is listed from its middle outwards, and the volume
+  /// with the most slices comes first.
   public var middleFirst: [Int] { largestFirst.flatMap(Self.outwards) }
 
-  /// The middle slice of each volume, in the order of ``middleFirst``.
+  /// The index of the middle slice of each volume (a set of parallel slices at different positions)
+  /// of the series. The volume with the most slices comes first.
   public var middles: [Int] { largestFirst.map { $0[$0.count / 2] } }
 
-  /// One slice for each 15 mm of up to four volumes of each orientation, in ascending order.
-  /// The middle of the series is among them, so that it finds its series as a query.
+  /// Chooses the key slices, which represent the series in searches, and returns their indices,
+  /// ascending.
+  ///
+  /// It takes one slice for each 15 mm of a volume (a set of parallel slices at different
+  /// positions). Of each orientation it uses up to four volumes, or more if they are too short for
+  /// the lower bound of `count`. The middle slice of the series is chosen if it is a candidate, so
+  /// that a query with that slice finds the series.
   ///
   /// - Parameters:
-  ///   - count: a short series gets about the lower bound, and no series more than the upper one.
+  ///   - count: the number of key slices. A short series gets about the lower bound, and no series
+  ///     more than the upper one.
   ///   - candidates: the slices that may be chosen; nil for all.
-  ///   - present: these stay as far as possible, so that a growing series keeps its key slices.
+  ///   - present: the key slices so far. They are preferred, so that a growing series keeps them.
   public func keySlices(
     _ count: ClosedRange<Int>, among candidates: Set<Int>? = nil, keeping present: Set<Int> = []
   ) -> [Int] {

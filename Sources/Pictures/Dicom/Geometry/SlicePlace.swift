@@ -1,11 +1,13 @@
-/// What ``SeriesGeometry`` must know about one file or frame.
+/// The position in the patient, the instance number, and the echo or time of one file or frame.
+/// ``SeriesGeometry`` orders a series by these values.
 ///
 /// All values come from attributes that pseudonymisation keeps, so all sites find the same order.
 public struct SlicePlace: Sendable, Equatable {
   public struct Position: Sendable, Equatable {
-    /// The three components of the normal, each a byte with the value 128 + 100 x.
+    /// The unit vector that is perpendicular to the slice, packed into the three low bytes with the
+    /// first component highest. A component c is stored as 128 + 100 * c, rounded.
     public let normal: UInt32
-    /// The distance from the patient's origin along the normal.
+    /// The slice's distance from the patient's origin along its normal.
     public let micrometres: Int32
 
     public init(normal: UInt32, micrometres: Int32) {
@@ -13,7 +15,8 @@ public struct SlicePlace: Sendable, Equatable {
       self.micrometres = micrometres
     }
 
-    /// Fails for a distance beyond two kilometres.
+    /// Creates a slice's position from its unit normal and its distance along that normal. Returns
+    /// nil for a distance beyond about two kilometres.
     public init?(normal: [Double] = [0, 0, 1], millimetres: Double) {
       guard let micrometres = Int32(exactly: (1000 * millimetres).rounded()) else { return nil }
       self.init(
@@ -29,12 +32,16 @@ public struct SlicePlace: Sendable, Equatable {
   }
 
   public var position: Position?
-  /// Orders the slices of one position before the instance number does. From the highest bits:
-  /// magnitude, phase, real or imaginary part (2), echo (8), and time or acquisition (22).
+  /// A number that orders the slices of a series that lie at the same position. If it is equal too,
+  /// the instance number decides.
+  ///
+  /// Its highest 2 bits tell whether an MR image is the magnitude (0), phase (1), real (2) or
+  /// imaginary part (3). The next 8 bits are the echo number, and the lowest 22 bits the temporal
+  /// position or else the acquisition number.
   public var repetition: UInt32
   public var instanceNumber: UInt32
 
-  /// A file with more frames keeps its own order.
+  /// The most frames of a file that are ordered by position. A file with more keeps its own order.
   public static let maximumFrames = 4096
 
   public init(position: Position? = nil, repetition: UInt32 = 0, instanceNumber: UInt32 = 0) {
@@ -43,7 +50,7 @@ public struct SlicePlace: Sendable, Equatable {
     self.instanceNumber = instanceNumber
   }
 
-  /// The place of a file among the others of its series, which is the place of its first frame.
+  /// Reads the position of a file among the others of its series, which is that of its first frame.
   public init(ofFile set: DataSet) {
     func number(_ tag: DicomTag, bits: UInt32) -> UInt32? {
       set.integer(tag).map { min(UInt32(clamping: $0), 1 << bits - 1) }
@@ -57,7 +64,9 @@ public struct SlicePlace: Sendable, Equatable {
       instanceNumber: UInt32(clamping: set.integer(.instanceNumber) ?? 0))
   }
 
-  /// A place for each frame of an enhanced object, and otherwise only the place of the file.
+  /// Returns the place in the series of each frame of an enhanced multi-frame DICOM object. Returns
+  /// one place, that of the whole file, for other objects and for those with more than
+  /// ``maximumFrames`` frames.
   public static func all(in set: DataSet) -> [SlicePlace] {
     let file = SlicePlace(ofFile: set)
     let count = set.items(.frameGroups).count

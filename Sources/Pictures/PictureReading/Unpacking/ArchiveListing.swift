@@ -65,7 +65,8 @@ struct ArchiveListing {
     return files
   }
 
-  /// A link adds a file only if its target is hidden, as in a repository of git-annex.
+  /// Returns the files that links add. A link adds one only if its target is hidden, as in a
+  /// repository of git-annex.
   private func linkedFiles() -> [File] {
     guard !links.isEmpty else { return [] }
     var unseen = Set(links.values.compactMap { $0 })
@@ -122,7 +123,7 @@ struct ArchiveListing {
     path.pathParts.contains { String($0).isHiddenName || $0 == "__MACOSX" }
   }
 
-  /// From the archive's root, which is "", to the file's own folder.
+  /// Returns the folders above a file, from the archive's root, which is "", to its own folder.
   private static func folders(above path: String) -> [String] {
     let bytes = path.utf8
     return [""]

@@ -8,7 +8,7 @@ struct Extraction {
   struct Outcome {
     let files: [ArchiveListing.File]
     let contents: Scratch
-    /// The input was one gzip file, so libarchive has not seen it.
+    /// Whether the input was one gzip file, so that libarchive has not seen it.
     var usedOnlyZlib = false
   }
 
@@ -17,7 +17,7 @@ struct Extraction {
   private let limits: Unpacker.Limits
   private let allowedBytes: Int
 
-  /// Enough to recognize each format.
+  /// The length of a file's start that suffices to recognize each format.
   private static let startBytes = 64 << 10
   /// The signatures of gzip, bzip2, xz and Zstandard.
   private static let compressionMarks: [[UInt8]] = [
@@ -76,7 +76,7 @@ struct Extraction {
     return Outcome(files: files, contents: contents)
   }
 
-  /// False for a compressed NIfTI file, which is stored as it is.
+  /// Whether a file must be decompressed. A compressed NIfTI file is not; it is stored as it is.
   private func isCompressed(_ range: Range<Int>, of input: Scratch) throws -> Bool {
     let start = try input.read(range.prefix(Self.startBytes))
     return Self.compressionMarks.contains { start.starts(with: $0) }

@@ -16,7 +16,7 @@ final class Scratch: @unchecked Sendable {
 
   private static let blockBytes = 64 << 10
   private static let sealedBytes = blockBytes + AES256GCM.macBytes
-  /// Space that stays for the audit journal and the keys.
+  /// The disk space that stays free for the audit journal and the keys.
   private static let reserveBytes = 512 << 20
 
   init(folder: String, memoryBytes: Int) {
@@ -26,7 +26,7 @@ final class Scratch: @unchecked Sendable {
 
   var count: Int { writtenBlocks * Self.blockBytes + tail.count }
 
-  /// An empty one in the same folder.
+  /// Returns empty storage in the same folder.
   func another() -> Scratch { Scratch(folder: folder, memoryBytes: memoryBytes) }
 
   func append(_ bytes: [UInt8]) throws {
@@ -63,7 +63,7 @@ final class Scratch: @unchecked Sendable {
     return bytes
   }
 
-  /// Does not block.
+  /// Returns a reader of a range. Unlike the other methods, it does not block.
   func reader(of range: Range<Int>) -> BulkReader {
     let rest = Locked(range)
     return BulkReader(count: range.count) {

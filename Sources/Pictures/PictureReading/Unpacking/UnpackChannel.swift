@@ -1,13 +1,14 @@
 import Messages
 
-/// A reader's connection to its daemon during one job of unpacking.
+/// A confined reader's connection to its daemon while it unpacks one archive or compressed file.
 package struct UnpackChannel {
   package static let pieceBytes = 128 << 10
 
   package let job: UnpackJob
   let socket: ReaderSocket
 
-  /// At most ``pieceBytes`` of the input; none at its end.
+  /// Fetches at most ``pieceBytes`` of the packed input from the daemon. Returns no bytes at its
+  /// end.
   package func read(at offset: UInt64) throws -> [UInt8] {
     guard offset < job.inputBytes else { return [] }
     try socket.send(UnpackEvent(step: .read, offset: offset))
@@ -15,7 +16,7 @@ package struct UnpackChannel {
     return bytes
   }
 
-  /// Sends at most ``pieceBytes`` of a file.
+  /// Sends the next piece of an unpacked file to the daemon, at most ``pieceBytes``.
   package func write(_ bytes: ArraySlice<UInt8>) throws {
     try socket.send(UnpackEvent(step: .content), bulk: Array(bytes))
   }

@@ -6,23 +6,25 @@ import RPC
 /// Unpacks archives and compressed files in confined readers (docs/design/reader.md). Copies of a
 /// value share their readers.
 public struct Unpacker: Sendable {
+  /// One file of an unpacked archive: its path, and its content or why it cannot be unpacked.
   public struct Entry: Sendable {
-    /// Never empty. For a single compressed file, its name without the ending.
+    /// The file's path in the archive, which is never empty. For a single compressed file it is the
+    /// name without the ending of the compression.
     public let path: String
-    /// The entry's folder or one above it has a DICOMDIR.
+    /// Whether the entry's folder or one above it has a DICOMDIR, as on a patient's CD.
     public let isOnMedium: Bool
     public let content: Result<BulkReader, RPCError>
   }
 
-  /// For one archive, with the compressed files in it.
+  /// The limits for one archive, with the compressed files in it.
   struct Limits {
-    /// Any archive may unpack to so many bytes, because masks are almost empty.
+    /// The size to which any archive may unpack, because masks are almost empty.
     var freeBytes = 256 << 20
-    /// Each byte of the archive allows so many more.
+    /// The further unpacked bytes that each byte of the archive allows.
     var ratio = 100
     var totalBytes = 64 << 30
     var entries = 200_000
-    /// The paths of all entries, which stay in memory.
+    /// The total size of the paths of all entries, which stay in memory.
     var pathBytes = 32 << 20
     /// The processor time of a small archive. A larger one gets a second more for each 256 KiB.
     var seconds = 30.0
@@ -34,22 +36,24 @@ public struct Unpacker: Sendable {
   private let memoryBytes: Int
   private let gate = AdmissionGate(
     name: "archives being unpacked", places: 4, bytes: 1, queueLimit: 256)
-  /// Saves the start of a process for each file of a folder of gzip files.
+  /// Readers that can be used again. This saves a process for each file of a folder of gzip files.
   private let idle = Locked<[ReaderPool.Reader]>([])
 
+  /// Creates an unpacker that keeps large contents encrypted in `spoolFolder`.
+  ///
   /// - Parameter wholeFileBytes: the most bytes of a file that may be in memory.
   public init(spoolFolder: String, wholeFileBytes: Int) {
     self.spoolFolder = spoolFolder
     memoryBytes = min(wholeFileBytes, 4 << 20)
   }
 
-  /// Unpacks the whole archive, and then calls `each` for one file after the other. So an archive
-  /// that is cut off (UnreadableArchive) or a bomb (ArchiveTooLarge) yields no entry.
+  /// Unpacks a whole archive, and then calls `each` for one file after the other. So an archive
+  /// that is cut off (`UnreadableArchive`) or expands too much (`ArchiveTooLarge`) yields no entry.
   ///
   /// - Parameters:
-  ///   - start: the bytes before `rest`.
-  ///   - rest: may have bytes left after an error.
-  ///   - each: may leave the content unread.
+  ///   - start: the first bytes of the archive, which were read already.
+  ///   - rest: the other bytes of the archive. Some may be left unread after an error.
+  ///   - each: a function that gets each file. It may leave the content unread.
   public func unpack(
     name: String, start: [UInt8], rest: BulkReader, each: (Entry) async throws -> Void
   ) async throws {

@@ -1,15 +1,21 @@
-/// Shares the places of a list among the plausible values of a label (docs/design/heads.md).
+/// Arranges a list of results like a differential diagnosis: it divides the list's places among the
+/// plausible values of a label (docs/design/heads.md).
 public struct Differential<Case> {
-  /// What the arrangement needs to know about a case.
+  /// The facts about a case that decide its place in a list of results that is grouped by a label.
   public struct Facts {
     let unit: UInt64
     let value: String?
     let isCopy: Bool
     let standsOut: Bool
 
+    /// Creates the facts that decide where one search result goes in a list that is grouped by a
+    /// label.
+    ///
     /// - Parameters:
-    ///   - unit: its patient or its series. Each gets one place.
-    ///   - value: nil if it has none that the head knows.
+    ///   - unit: the number of the result's patient or series. The list has each number only once.
+    ///   - value: the result's value of the label, or nil if it has none that the head knows.
+    ///   - isCopy: whether the result is the query's own picture; see ``Match/isCopy``.
+    ///   - standsOut: whether the result is much nearer to the query than those of other patients.
     public init(unit: UInt64, value: String?, isCopy: Bool, standsOut: Bool) {
       self.unit = unit
       self.value = value
@@ -19,26 +25,37 @@ public struct Differential<Case> {
   }
 
   public typealias Group = (value: String, cases: [Case])
-  /// The group is empty if only the case's appearance counts.
+  /// One entry of a grouped list of search results: the result, and the label value of the group in
+  /// which it is shown. `group` is empty for a result that is in no group, and is listed only for
+  /// its similarity to the query.
   public typealias Place = (item: Case, group: String)
 
   private let nearest: [Case]
   private let facts: (Case) -> Facts
 
-  /// Each group costs a scan.
+  /// The most label values, of those that a head finds plausible for a query, for which callers
+  /// search a group of results. Each such search scans all pictures. The limit does not apply to
+  /// groups that are formed from the ranking itself, when no plausible values are given.
   public static var maximumGroups: Int { 10 }
 
-  /// - Parameter nearest: the ranking without labels, one case for each unit.
+  /// Prepares to group the results of a search by the values of a label; see ``places(_:among:)``.
+  ///
+  /// - Parameters:
+  ///   - nearest: the ranking without labels, with one result for each patient or series.
+  ///   - facts: a function that returns a result's label value and the other ``Facts`` about it.
   public init(nearest: [Case], facts: @escaping (Case) -> Facts) {
     self.nearest = nearest
     self.facts = facts
   }
 
-  /// Returns copies of the query, the groups, and the near cases that the head cannot judge. The
-  /// rest of the ranking follows, also beyond `count`.
+  /// Returns the search results in the order to show. Copies of the query picture come first. Then
+  /// comes one group for each label value; the groups take turns to fill the list to `count`
+  /// places. Then come some near results that the head cannot judge, such as unlabelled ones, for
+  /// which places are reserved. The rest of the ranking follows, also beyond `count`.
   ///
-  /// - Parameter plausible: with their nearest cases. If it is empty, the first `count` cases of
-  ///   the ranking form the groups.
+  /// - Parameter plausible: the label values that a head finds plausible for the query, each with
+  ///   the nearest results that have it. If it is empty, the first `count` results of the ranking
+  ///   are grouped by their own values.
   public func places(_ count: Int, among plausible: [Group]) -> [Place] {
     var taken: Set<UInt64> = []
     func take(_ item: Case) -> Bool { taken.insert(facts(item).unit).inserted }

@@ -1,7 +1,7 @@
-/// What a search has learned from the labels of one key: which values are plausible for a picture
-/// (docs/design/heads.md).
+/// A classifier that is learned from the labels of one key. It says which of the key's values are
+/// plausible for a picture (docs/design/heads.md).
 public struct Head: Sendable {
-  /// Why labels give no head.
+  /// The error that too few patients have labels to learn a head.
   public struct TooFewLabels: Error, Sendable, CustomStringConvertible {
     public var description: String {
       "it needs two values with \(Head.fewestPatients) embedded patients each"
@@ -9,43 +9,49 @@ public struct Head: Sendable {
   }
 
   public let key: String
-  /// The value of each class.
+  /// The label value of each of the head's classes.
   public let values: [String]
   public let weights: HeadWeights
   public let pictures: Int
   public let validation: HeadValidation
-  /// Nil unless several sites have fitted it.
+  /// The campaign in which several sites have fitted the head, or nil if one site has.
   public let campaign: String?
   /// Embeddings that stand for the labelled pictures: [anchor][768].
   let anchors: [Float]
-  /// The head is for queries within this squared distance of an anchor.
+  /// The squared distance from an anchor within which the head applies to a query.
   let reach: Float
 
   public var isUsable: Bool { validation.verdict != .nothing }
   public var ranksByDescriptors: Bool { validation.verdict == .descriptors }
 
-  /// The values that the head cannot tell from the one that it prefers, that one first.
+  /// Returns the label values that are plausible for a query, the best first: the value with the
+  /// head's highest output, and all whose outputs are within ``HeadValidation/margin`` of it.
   public func plausibleValues(for query: Embedding) -> [String] {
     zip(weights.shortfalls(query), values).filter { Double($0.0) <= validation.margin }
       .sorted(by: <).map(\.1)
   }
 
-  /// The first of a case's values that is a class, as the head writes it.
+  /// Returns the first of a case's label values that is one of the head's classes, in the head's
+  /// spelling. Capitals do not matter.
   public func knownValue(among stated: [String]) -> String? {
     stated.lazy.compactMap { one in values.first { $0.lowercased() == one.lowercased() } }.first
   }
 
-  /// These limits bound the time of a fit and of a query. The most frequent classes count.
+  /// The most classes and pictures from which a head is fitted. These limits bound the time of a
+  /// fit and of a query. The most frequent classes are kept.
   public static let (maximumClasses, maximumPictures) = (100, 10_000)
   private static let maximumAnchors = 1024
   static let fewestPatients = 3
 }
 
 extension Head {
-  /// Fits and validates a head. Takes up to a few seconds.
+  /// Fits and validates a head for a label key, such as `diagnosis`. Takes up to a few seconds.
+  /// Throws unless two classes have three patients each.
   /// - Parameters:
-  ///   - pictures: in random order. Their labels may be any numbers.
-  ///   - spread: that of the encoder.
+  ///   - key: the label key.
+  ///   - pictures: the labelled pictures in random order. Their class numbers may be any integers.
+  ///   - spread: the scale of the encoder's distances; see ``EncoderCalibration/spread(of:)``.
+  ///   - value: a function that returns the label value of a class number.
   public init(
     key: String, _ pictures: [LabelledPicture], spread: Double,
     value: (_ label: Int) -> String = { "\($0)" }
@@ -77,9 +83,12 @@ extension Head {
       reach: 1.5 * Likeness.nothingAlikeFrom * Float(spread))
   }
 
-  /// The head whose labelled pictures are nearest to the query, among those that have won their
-  /// validation. Nil if the query is of another kind than all of them.
-  /// - Parameter preferred: the key that wins if several label the same pictures.
+  /// Returns the head to use for a query: the one whose labelled pictures are nearest to the query,
+  /// among those that have passed their validation. Returns nil if no such head has pictures near
+  /// the query. A head whose validation recommends ranking by descriptors counts only if it has the
+  /// preferred key, or if no other head has pictures near the query.
+  /// - Parameter preferred: a label key whose head wins even if another is nearer, provided that
+  ///   the query is clearly near its pictures.
   public static func choose(among heads: [Head], for query: Embedding, preferring preferred: String)
     -> Head?
   {

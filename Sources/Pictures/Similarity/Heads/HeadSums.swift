@@ -5,7 +5,7 @@ public struct LabelledPicture: Sendable {
   public let embedding: Embedding
   public let descriptor: Descriptor
   public let patient: UInt64
-  /// The number of its class, from 0.
+  /// The number of the picture's class, from 0.
   public let label: Int
 
   public init(embedding: Embedding, descriptor: Descriptor, patient: UInt64, label: Int) {
@@ -15,8 +15,9 @@ public struct LabelledPicture: Sendable {
   }
 }
 
-/// All that a ridge regression from embeddings to classes needs of its pictures
-/// (docs/design/heads.md). The sums of several sets of pictures are those of their union.
+/// The sums over labelled pictures from which a head is fitted, by a ridge regression from
+/// embeddings to classes (docs/design/heads.md). Adding the sums of several sets of pictures gives
+/// those of their union.
 public struct HeadSums: Sendable {
   private static let size = Embedding.count
   /// The penalty, relative to the variance within a class. The total variance would be too large if
@@ -80,8 +81,9 @@ public struct HeadSums: Sendable {
     return max((total - explained) / count, 1e-3)
   }
 
-  /// Regresses the classes, one output each, on the centred embeddings. Nil if the sums cannot be
-  /// those of any pictures.
+  /// Computes the weights of a head from these sums, by a ridge regression from the centred
+  /// embeddings to one output for each class. Returns nil if the sums cover no picture, or are so
+  /// inconsistent that the regression has no solution.
   public func solve() -> HeadWeights? {
     let (size, count) = (Self.size, count)
     guard count >= 1 else { return nil }
@@ -105,9 +107,12 @@ public struct HeadSums: Sendable {
   }
 }
 
-/// The form for the secure sum, which returns a weighted mean.
+/// The form of the sums for a campaign's secure sum, which returns a weighted mean.
 extension HeadSums {
-  /// The sums, divided by the number of pictures. The norm is at most the root of 3.
+  /// The sums for fitting a head as one vector, which sites can average in a campaign of training.
+  /// It has the number of pictures in each class, the sum of each class's embeddings, and the lower
+  /// triangle of the sum of x x^T over all embeddings x, all divided by the number of pictures. Its
+  /// norm is at most sqrt 3.
   public var moments: [Float] {
     let count = count
     let triangle = (0..<Self.size).flatMap { products[$0 * Self.size...$0 * Self.size + $0] }
@@ -118,7 +123,8 @@ extension HeadSums {
     classes * (1 + size) + size * (size + 1) / 2
   }
 
-  /// Nil unless the moments have the size for these classes, and are finite.
+  /// Restores the sums for a head from their ``moments`` and the number of pictures. Returns nil
+  /// unless the moments have the size for these classes, and a magnitude of at most 2.
   /// - Parameter error: the root mean square of the rounding error in each sum.
   public init?(moments: [Float], pictures: Int, classes: Int, error: Double = 0) {
     guard moments.count == Self.momentCount(classes: classes), moments.allSatisfy({ abs($0) <= 2 })
@@ -139,13 +145,13 @@ extension HeadSums {
 
 /// A linear map from embeddings to one output for each class.
 public struct HeadWeights: Sendable, Equatable {
-  /// [class][768]
+  /// The head's weights, in the shape [class][768].
   public let values: [Float]
   let intercepts: [Float]
 
   public var classes: Int { values.count / Embedding.count }
 
-  /// Nil if a value is not finite or absurdly large.
+  /// Creates the weights. Returns nil if a value is not finite or absurdly large.
   init?(_ values: [Float], intercepts: [Float]) {
     guard values.count == intercepts.count * Embedding.count,
       (values + intercepts).allSatisfy({ abs($0) < 1e6 })
@@ -154,27 +160,28 @@ public struct HeadWeights: Sendable, Equatable {
     self.values = values
   }
 
-  /// For each class, how far its output lies below the highest one.
+  /// Returns for each class how far its output lies below the highest one.
   func shortfalls(_ embedding: Embedding) -> [Float] {
     let scores = zip(outputs(embedding.unit), intercepts).map(+)
     let best = scores.max() ?? 0
     return scores.map { best - $0 }
   }
 
-  /// The outputs without the intercepts.
-  /// - Parameter rows: [picture][768].
-  /// - Returns: [picture][class].
+  /// Returns the head's outputs without the intercepts, in the shape [picture][class].
+  /// - Parameter rows: embeddings of length 1, in the shape [picture][768].
   package func outputs(_ rows: [Float]) -> [Float] {
     Matrix.products(rows, values, inner: Embedding.count)
   }
 }
 
+/// Operations on row-major matrices of single-precision numbers.
 package enum Matrix {
   static func squaredDistance(_ left: ArraySlice<Float>, _ right: ArraySlice<Float>) -> Float {
     zip(left, right).reduce(0) { $0 + ($1.0 - $1.1) * ($1.0 - $1.1) }
   }
 
-  /// The product of each row of `left` with each row of `right`: [left][right].
+  /// Returns the dot product of each row of `left` with each row of `right`, in the shape
+  /// [left][right]. Each row has `inner` values.
   package static func products(_ left: [Float], _ right: [Float], inner: Int) -> [Float] {
     let (rows, columns, k) = (
       blasint(left.count / inner), blasint(right.count / inner), blasint(inner)

@@ -1,42 +1,58 @@
-/// A cross-validation by patient: how often a head that has not seen the query's patient prefers
-/// the right class, and the share of that class among the nearest other patients.
+/// The result of a head's cross-validation by patient: how often a head that has not seen the
+/// query's patient prefers the right class, and the share of that class among the nearest other
+/// patients.
 public struct HeadValidation: Sendable, Equatable {
-  /// What the labels recommend for pictures of their kind.
+  /// The ranking that a head's cross-validation recommends for queries that resemble the head's
+  /// labelled pictures: grouped by the head, by descriptors, or unchanged.
   public enum Verdict: String, Sendable {
-    /// The head chooses the groups.
+    /// The head improves the results, so it chooses their groups.
     case head
-    /// The hash network knows these classes better than the encoder, and resists attacks.
+    /// The descriptors should rank the results: the hash network knows these classes better than
+    /// the encoder, and resists attacks.
     case descriptors
     case nothing
   }
 
   public let queries: Int
-  /// With the head, or by descriptors if that is the verdict.
+  /// The precision that a head's cross-validation has measured, from 0 to 1: the share of queries
+  /// for which the head prefers the true class. If ``verdict`` is `descriptors`, it is instead the
+  /// mean share of the true class among the nearest other patients by descriptors, at most ten.
   public let precision: Double
-  /// By the fused ranking, or by descriptors if these are better and are not the verdict.
+  /// The baseline with which ``precision`` is compared, from 0 to 1: the mean share of a query's
+  /// true class among the nearest other patients, at most ten, in a ranking without the head. That
+  /// ranking uses embeddings and descriptors together. It uses descriptors alone if they do better
+  /// and ``verdict`` is not `descriptors`.
   public let precisionWithout: Double
   public let verdict: Verdict
-  /// The true class is this close to the preferred one for 95 % of new pictures (conformal
-  /// prediction; Vovk et al., 2005).
+  /// The distance from the head's highest output within which the true class's output lies for 95 %
+  /// of new pictures (conformal prediction; Vovk et al., 2005).
   public let margin: Double
 
   private static let folds = 5
   private static let coverage = 0.95
   private static let maximumQueries = 500
-  /// Smaller differences of the precision do not matter.
+  /// The least gain of precision that matters.
   private static let leastGain = 0.02
 
-  /// The figures of a campaign, whose errors are not known.
+  /// Creates the validation of a head from figures that several sites have measured in a campaign
+  /// of training. Their statistical errors are not known, so the ``verdict`` is `head` if
+  /// `precision` exceeds `precisionWithout` by at least 0.02, and otherwise `nothing`.
   public init(queries: Int, precision: Double, precisionWithout: Double, margin: Double) {
     self.margin = margin
     (self.queries, self.precision, self.precisionWithout) = (queries, precision, precisionWithout)
     verdict = precision - precisionWithout >= Self.leastGain ? .head : .nothing
   }
 
+  /// Cross-validates the head that is fitted from `sums`, in five folds by patient.
+  ///
   /// - Parameters:
-  ///   - pictures: in random order. They are both the queries and the stored pictures.
-  ///   - containsThem: whether the sums include these pictures, which each fold must take out.
-  ///   - mayChooseDescriptors: false if only the head's figures are wanted.
+  ///   - pictures: the labelled pictures in random order. They are both the queries and the stored
+  ///     pictures.
+  ///   - sums: the sums over labelled pictures from which the head is fitted.
+  ///   - containsThem: whether `sums` include `pictures`. Each fold then subtracts its own
+  ///     pictures.
+  ///   - mayChooseDescriptors: whether the ``verdict`` may recommend ranking by descriptors instead
+  ///     of using the head.
   public init(
     _ pictures: [LabelledPicture], of sums: HeadSums, containsThem: Bool,
     mayChooseDescriptors: Bool = false

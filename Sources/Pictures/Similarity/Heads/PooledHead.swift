@@ -8,20 +8,20 @@ public struct PooledHead: Sendable {
   }
 
   public let head: Head
-  /// The first digits of the version of the encoder whose embeddings it takes.
+  /// The first digits of the version of the encoder whose embeddings the head takes.
   public let encoder: String
-  /// SHA-256 of the file in hexadecimal.
+  /// The pooled head's version: the SHA-256 of its file in hexadecimal.
   public let version: String
 
   private static let field = "head"
-  /// Nearly all pictures are within this multiple of the variance around their class's mean.
+  /// The multiple of the variance around their class's mean within which nearly all pictures lie.
   private static let reach = 3.0
 
   public static func recognizes(_ file: [UInt8]) -> Bool {
     (try? Safetensors(bytes: file))?.metadata[field] != nil
   }
 
-  /// Solves the pooled sums, and returns the file.
+  /// Fits a head from the sums of all sites in a campaign, and returns it as a safetensors file.
   public static func file(
     _ sums: HeadSums, key: String, values: [String], campaign: String, encoder: String,
     _ validation: HeadValidation

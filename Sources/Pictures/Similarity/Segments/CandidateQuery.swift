@@ -1,10 +1,12 @@
-/// What the first stage of a search must know to find the pictures that ``Search`` then ranks.
+/// The input of the first stage of a search, which preselects the stored pictures that ``Search``
+/// then ranks: the query's descriptor and embedding, examples from relevance feedback, the filter,
+/// and the number of wanted results.
 public struct CandidateQuery: Sendable {
   public let descriptor: DescriptorQuery
   let encoded: Search.Encoded?
   let examples: [Feedback.Example]
   public let scope: SearchScope
-  /// The search wants this many different units.
+  /// The number of different patients, series or pictures that the search wants.
   public let count: Int
   public let unit: ResultUnit
 
@@ -20,7 +22,9 @@ public struct CandidateQuery: Sendable {
     self.unit = unit
   }
 
-  /// The embeddings of the query and of its liked examples. Empty if descriptors rank alone.
+  /// The embeddings whose neighbours a search must find: that of the query, and those of the last
+  /// four examples that a person has marked as relevant. The list is empty if the query has no
+  /// embedding.
   public var embeddings: [Embedding] {
     encoded.map { [$0.embedding] + examples.compactMap(\.embedding) } ?? []
   }

@@ -2,7 +2,7 @@ import CKernels
 import COpenBLAS
 
 /// 48 bytes in place of each embedding of a segment: its first 47 principal components, and the
-/// length of the rest (docs/design/index.md#two-stages).
+/// length of the rest (docs/design/catalogue.md#two-stages).
 struct EmbeddingSketches: Sendable {
   /// A query in the coordinates of these sketches.
   struct Probe {
@@ -11,13 +11,14 @@ struct EmbeddingSketches: Sendable {
     fileprivate var offset: Float = 0
   }
 
-  /// [47][768], and the reciprocal length of each row.
+  /// The principal axes as [47][768], and the reciprocal length of each row.
   private var basis: [Int8] = []
   private var scales: [Float] = []
-  /// A coordinate is its middle plus its byte times its step: [48].
+  /// The middle and the step of each of the 48 coordinates. A coordinate is its middle plus its
+  /// byte times its step.
   private var middles: [Float] = []
   private var steps: [Float] = []
-  /// [block][pair][picture][2]
+  /// The sketches, in the layout [block][pair][picture][2].
   private var values: [Int8] = []
   /// The squared distance from the middle, or infinity without an embedding. Empty if no picture
   /// has one.
@@ -59,7 +60,8 @@ struct EmbeddingSketches: Sendable {
     }
   }
 
-  /// Subspace iteration (Halko et al., 2011) without centring. Axes beyond the rank are zeros.
+  /// Finds the axes by subspace iteration (Halko et al., 2011) without centring. Axes beyond the
+  /// rank are zeros.
   private static func principalAxes(of embeddings: [Embedding]) -> [[Float]] {
     let width = Embedding.count
     let count = size - 1

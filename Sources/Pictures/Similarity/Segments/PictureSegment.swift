@@ -1,10 +1,10 @@
 import Base
 import CKernels
 
-/// Up to 4,096 pictures of whole objects, with sketches in place of their embeddings
-/// (docs/design/index.md). A segment changes only by removals.
+/// A part of the search index: up to 4,096 pictures of whole objects, with sketches in place of
+/// their embeddings (docs/design/catalogue.md). A segment changes only by removals.
 public struct PictureSegment: Sendable {
-  /// The pictures of one object.
+  /// The consecutive pictures of one object in a segment of the search index.
   public struct Run: Sendable {
     public let object: ObjectID
     let patient: UInt64
@@ -29,11 +29,15 @@ public struct PictureSegment: Sendable {
   public private(set) var runs: [Run] = []
   public private(set) var removedPictures = 0
   private var slots: [Slot] = []
-  /// In the layout of ``DescriptorSet/Chunk/values``.
+  /// The descriptors, in the layout of ``DescriptorSet/Chunk/values``.
   let descriptors: [Int8]
   let sketches: EmbeddingSketches
 
-  /// - Parameter objects: the pictures of each. They share patient and place.
+  /// Builds a segment of the search index, and computes the sketches of its embeddings.
+  ///
+  /// - Parameter objects: the pictures of each object: at least one for each, and at most
+  ///   ``capacity`` in all. The pictures of one object must have the same patient and the same
+  ///   ``SeriesPlace``.
   public init(_ objects: [[DescriptorSet.Entry]]) {
     var chunk = DescriptorSet.Chunk()
     var embeddings: [Embedding?] = []
@@ -60,7 +64,7 @@ public struct PictureSegment: Sendable {
     sketches = EmbeddingSketches(embeddings)
   }
 
-  /// Includes the removed pictures.
+  /// The number of pictures in the segment, including the removed ones.
   public var count: Int { slots.count }
 
   public mutating func remove(run: Int) {
@@ -69,7 +73,10 @@ public struct PictureSegment: Sendable {
 
   func run(of slot: Int) -> Run { runs[Int(slots[slot].run)] }
 
-  /// - Parameter embedding: returns one of the segment's embeddings by its number, from 0.
+  /// Returns the picture at a position of the segment, with its descriptor and its embedding.
+  ///
+  /// - Parameter embedding: a function that returns one of the segment's embeddings by its number,
+  ///   from 0.
   public func picture(at slot: Int, embedding: (Int) throws -> Embedding?) rethrows
     -> DescriptorSet.Entry
   {
@@ -96,7 +103,7 @@ public struct PictureSegment: Sendable {
     }
   }
 
-  /// The form for a file, before any removal.
+  /// The segment as the bytes of its file. Take them before any removal.
   public var bytes: [UInt8] {
     var columns = Columns()
     columns.write(runs)
@@ -106,7 +113,8 @@ public struct PictureSegment: Sendable {
     return columns.bytes
   }
 
-  /// The bytes must be authentic.
+  /// Reads a segment of the search index from its ``bytes``. The caller must have authenticated
+  /// them.
   public init(bytes: [UInt8]) throws {
     var columns = Columns(bytes)
     runs = try columns.read()

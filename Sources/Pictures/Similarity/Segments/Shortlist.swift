@@ -1,11 +1,17 @@
 import CKernels
 
-/// The first stage of a search: finds the pictures of segments whose embeddings are worth reading
-/// (docs/design/index.md#two-stages).
+/// The first stage of a search. It scans the descriptors and sketches in the segments of the search
+/// index, and selects the pictures that may be nearest, so that only their full embeddings must be
+/// read (docs/design/catalogue.md#two-stages).
 public struct Shortlist {
-  /// The length of each list.
+  /// The sizes of the first stage of a search: how many blocks of 16 stored pictures it examines
+  /// closely, and how many pictures it passes on as candidates for each ranking (by descriptors
+  /// alone, or with embeddings).
   public struct Size: Sendable {
-    /// Blocks of 16 pictures, which are compared in all views.
+    /// The number of blocks of 16 stored pictures that the first stage of a search keeps after a
+    /// rough estimate, for each ranking (by descriptors alone, or with embeddings). Only their
+    /// descriptors are compared exactly with the query. The search raises the number if the blocks
+    /// have too few different results.
     public var blocks: Int
     public var pictures = Search.shortlist
 
@@ -18,16 +24,19 @@ public struct Shortlist {
 
   private static let block = SFMEDIR_DESCRIPTOR_BLOCK
   private static let blocksInSegment = PictureSegment.capacity / block
-  /// The first values of a descriptor depend least on the view.
+  /// The number of pairs of a descriptor's values from which distances are estimated. Its first
+  /// values depend least on the view.
   private static let estimatedPairs = 16
-  /// Estimates may not tell which slice of a patient is the nearest.
+  /// The pictures that are kept of each unit, because estimates may not tell which slice of a
+  /// patient is the nearest.
   private static let picturesOfUnit = 4
   /// The minima of `sfmedir_block_minima`, and the one that stands for infinity.
   private static let orders = 3
   private static let infinite = 0x7F80
 
-  /// Returns the ascending slots for each segment. Scans all pictures, so do not call it on an
-  /// event loop.
+  /// Selects the stored pictures that may be nearest to a query, and returns their positions in
+  /// each segment of the search index, ascending. Scans all pictures, so do not call it on an event
+  /// loop.
   public static func slots(
     in segments: [PictureSegment], for query: CandidateQuery, size given: Size? = nil
   ) -> [[Int]] {
@@ -187,7 +196,8 @@ public struct Shortlist {
     return distances
   }
 
-  /// Gathers the blocks, because each call of the kernel prepares all views.
+  /// Writes the descriptors' distances of some blocks. It gathers them first, because each call of
+  /// the kernel prepares all views.
   private func compare(
     _ blocks: [Int], of segment: PictureSegment, into p: UnsafeMutablePointer<UInt32>
   ) {

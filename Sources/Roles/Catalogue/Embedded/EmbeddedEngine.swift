@@ -5,7 +5,8 @@ import Words
 
 extension Database.Row: SQLRow {}
 
-/// An SQLite database in memory, and a ``PictureStore``. After an error it is discarded.
+/// The engine of an index in this process: an SQLite database in memory, and a ``PictureStore``.
+/// After an error it is discarded.
 final class EmbeddedEngine: IndexEngine {
   private let database: Database
   let texts: TextIndex
@@ -13,6 +14,8 @@ final class EmbeddedEngine: IndexEngine {
   let words: WordReader
   let seed: [UInt8]
 
+  /// Creates an empty engine, or loads a checkpoint.
+  ///
   /// - Parameter saved: a checkpoint with its files, or nil for an empty index.
   init(
     _ lists: WordLists, _ store: PictureStore,
@@ -58,7 +61,7 @@ final class EmbeddedEngine: IndexEngine {
     return (manifest, [file] + segments)
   }
 
-  /// FTS5 merges its changes at a commit.
+  /// Commits the running transaction, so that FTS5 merges its changes, and begins the next one.
   func commit() throws {
     try database.commit()
     try database.begin()

@@ -5,21 +5,23 @@ import RPC
 import Similarity
 
 /// The pictures of an embedded index. The recent ones are wholly in memory, and all others in
-/// segments (docs/design/index.md).
+/// segments (docs/design/catalogue.md).
 ///
 /// If no segment can be written, more pictures stay in memory. One thread makes all calls.
 final class PictureStore {
   private let folder: IndexFolder?
   private let damage: IndexDamage
   private var recent = DescriptorTable()
-  /// A dissolved segment leaves a gap, which a later one fills.
+  /// The segments by their numbers. A dissolved segment leaves a gap, which a later one fills.
   private var segments: [StoredSegment?] = []
   private var places: [ObjectID: (segment: Int32, run: Int32)] = [:]
   private var nextAttempt = Instant.now
 
   private static let pauseAfterFailure = Duration.seconds(30)
 
-  /// - Parameter folder: nil keeps all pictures in memory.
+  /// Creates an empty store.
+  ///
+  /// - Parameter folder: the folder for segments, or nil to keep all pictures in memory.
   init(in folder: IndexFolder?, damage: IndexDamage) {
     self.folder = folder
     self.damage = damage
@@ -27,7 +29,7 @@ final class PictureStore {
 
   // MARK: Changes
 
-  /// Returns false if there is no room.
+  /// Adds the pictures of one object. Returns false if there is no room.
   func insert(_ pictures: [DescriptorSet.Entry]) -> Bool {
     let count = segments.count * PictureSegment.capacity + recent.pictures.count + pictures.count
     guard count <= DescriptorTable.maximumCount else { return false }
@@ -62,7 +64,7 @@ final class PictureStore {
     writeFullSegments()
   }
 
-  /// The recent objects, as they fit into segments.
+  /// The pictures of the recent objects, in groups that each fit into a segment.
   private var batches: [[[DescriptorSet.Entry]]] {
     var batches: [[[DescriptorSet.Entry]]] = []
     var room = 0
@@ -104,7 +106,7 @@ final class PictureStore {
 
   // MARK: Checkpoints
 
-  /// Writes the recent pictures, and returns the files of all.
+  /// Writes the recent pictures, lists all segments in the manifest, and returns their files.
   func save(in folder: IndexFolder, to manifest: inout IndexFolder.Manifest) throws -> [SealedFile]
   {
     writeFullSegments()
@@ -126,7 +128,7 @@ final class PictureStore {
 
   // MARK: Reads
 
-  /// The pictures lack their embeddings if these cannot be read.
+  /// Returns the pictures of an object. They lack their embeddings if these cannot be read.
   func pictures(of object: ObjectID) -> [DescriptorSet.Entry] {
     guard let place = places[object], let stored = segments[Int(place.segment)] else {
       return recent.entries(of: object)
@@ -136,7 +138,7 @@ final class PictureStore {
       ?? stored.picturesWithoutEmbeddings(at: slots)
   }
 
-  /// All recent pictures, and a shortlist of the others.
+  /// The source of a search's candidates: all recent pictures, and a shortlist of the others.
   var candidates: CandidateSource {
     { [recent = recent.pictures, stored = segments.compactMap { $0 }, damage] query in
       if stored.isEmpty { return recent }
@@ -156,13 +158,16 @@ final class PictureStore {
   }
 }
 
-/// Notes that a file of an index cannot be read. The index must then be fetched again.
+/// Records that a file of a saved index cannot be read. The index must then be filled again from
+/// the masters.
 package final class IndexDamage: Sendable {
   private let found = Locked<String?>(nil)
 
+  /// The error with which a file of the saved index could not be read, or nil if none has failed.
   package var cause: String? { found.withLock { $0 } }
 
-  /// Throws `CatalogueBehind` if the read fails.
+  /// Runs a read of the index's files. If it fails, this records lasting damage and throws
+  /// `CatalogueBehind`.
   func watching<Value>(_ read: () throws -> Value) throws -> Value {
     do { return try read() } catch {
       let isPassing =

@@ -11,12 +11,13 @@ import Words
 final class TextIndex {
   private let database: Database
   private let words: WordReader
-  /// By the number of a series: its position, or 0.
+  /// The position of each series by its number, or 0 for an unused number.
   private(set) var positions: [Int64] = []
-  /// By the number of reports: the series that share them.
+  /// The series that share reports, by the number of these reports.
   private var sharing: [[UInt32]] = []
 
-  /// Keeps the terms of two clauses too far apart for NEAR. No term is an x alone.
+  /// The filler between two clauses, which keeps their terms too far apart for NEAR. No term is an
+  /// x alone.
   private static let gap = String(repeating: " x", count: Terms.clauseTerms - 1) + " "
 
   private static let columns = "terms, content = '', columnsize = 0, tokenize = 'ascii'"
@@ -27,7 +28,7 @@ final class TextIndex {
     CREATE TABLE shared_reports (number INTEGER PRIMARY KEY, name TEXT UNIQUE, series INTEGER);
     """
 
-  /// All series of the database must be indexed.
+  /// Opens the indexes of a database, in which all series must be indexed already.
   init(in database: Database, words: WordReader) throws {
     self.database = database
     self.words = words
@@ -56,14 +57,14 @@ final class TextIndex {
     sharing[reports].append(UInt32(number))
   }
 
-  /// FTS5 keeps the terms of deleted rows until it merges its segments.
+  /// Merges the segments of both indexes, because FTS5 keeps the terms of deleted rows until then.
   func forgetDeletedTerms() throws {
     for table in ["series_terms", "report_terms"] {
       try database.execute("INSERT INTO \(table) (\(table)) VALUES ('optimize')")
     }
   }
 
-  /// An index without content deletes a row by the same texts that have added it.
+  /// Removes a series. An FTS5 index without content needs the same texts that have added the row.
   func remove(_ texts: SeriesTexts, at position: Int64) throws {
 
     let number = Int(SeriesPosition.number(at: position))
@@ -73,7 +74,8 @@ final class TextIndex {
     }
   }
 
-  /// Returns the number of the reports, if there are any.
+  /// Adds a series to both indexes if `step` is 1, or removes it if `step` is -1. Returns the
+  /// number that identifies its reports, if it has any.
   private func change(_ texts: SeriesTexts, at position: Int64, by step: Int64) throws -> Int? {
     func write(_ terms: Terms, after facets: String = "", to table: String, row: Int64) throws {
       let parts = [
@@ -115,8 +117,8 @@ final class TextIndex {
 
   // MARK: Reads
 
-  /// The series whose reports match, on all dates that the span touches, and the first position of
-  /// the next date with a match. FTS5 finds that match in any case.
+  /// Returns the series whose reports match, on all dates that the span touches, and the first
+  /// position of the next date with a match. FTS5 finds that match in any case.
   func series(reporting query: TermQuery, in span: ClosedRange<Int64>) throws -> (
     found: SeriesSet, next: Int64
   ) {

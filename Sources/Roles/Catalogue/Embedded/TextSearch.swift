@@ -7,7 +7,7 @@ final class TextSearch {
   private indirect enum Plan {
     case series(TermQuery)
     case reports(TermQuery)
-    /// Invariant: at most one part is of `series`, and it is the last.
+    /// An intersection. Invariant: at most one part is of `series`, and it is the last.
     case all([Plan])
     case any([Plan])
   }
@@ -20,14 +20,16 @@ final class TextSearch {
   private let excluded: Plan?
   /// The last answer to each query of reports. Spans only ascend.
   private var reported: [TermQuery: (span: ClosedRange<Int64>, found: SeriesSet, next: Int64)] = [:]
-  /// The next series that is known to match each query.
+  /// The position of the next series that is known to match each query.
   private var nextSeries: [TermQuery: Int64] = [:]
 
   /// The assumed cost of a lookup, in scanned rows.
   private static let rowsForEachLookup = 500
-  /// The spans of dates are chosen from about this many series.
+  /// The approximate number of series from which the spans of dates are chosen.
   private static let sampleSize = 1024
 
+  /// Plans a search.
+  ///
   /// - Parameters:
   ///   - facets: a series must have a token of each list.
   ///   - everything: the token that all series have.
@@ -44,7 +46,8 @@ final class TextSearch {
     excluded = words.excluded.isEmpty ? nil : Self.plan(.any(words.excluded))
   }
 
-  /// The first positions. A frequent word fills a page from the latest dates, so spans grow.
+  /// Returns the first positions that match. It searches growing spans of dates, because a frequent
+  /// word fills a page from the latest dates.
   func first(_ limit: Int, in range: ClosedRange<Int64>) throws -> [Int64] {
     var found: [Int64] = []
     for span in required == nil && excluded == nil ? [range] : growingSpans(of: range)
@@ -57,7 +60,9 @@ final class TextSearch {
     return found
   }
 
-  /// - Parameter range: whole dates.
+  /// Returns all matching series in a range of positions.
+  ///
+  /// - Parameter range: must cover whole dates.
   func all(in range: ClosedRange<Int64>) throws -> SeriesSet {
     var found = SeriesSet()
     if required != nil, !hasFilter { return try byWords(in: range).wanted ?? found }
@@ -105,7 +110,7 @@ final class TextSearch {
     series.members.map { index.positions[Int($0)] }.filter(span.contains).sorted()
   }
 
-  /// The whole span, or short parts if there are few candidates.
+  /// Returns the ranges to scan: the whole span, or short parts of it if there are few candidates.
   private func parts(of span: ClosedRange<Int64>, with candidates: SeriesSet?) -> [ClosedRange<
     Int64
   >] {
@@ -119,7 +124,8 @@ final class TextSearch {
     return parts
   }
 
-  /// The result may also have series of the span's first and last date that lie outside of it.
+  /// Returns the series in the span that match a plan. The result may also have series of the
+  /// span's first and last date that lie outside the span.
   private func series(_ plan: Plan, in span: ClosedRange<Int64>, among candidates: SeriesSet? = nil)
     throws -> SeriesSet
   {

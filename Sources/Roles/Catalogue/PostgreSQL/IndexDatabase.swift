@@ -9,21 +9,28 @@ public struct IndexDatabase: Sendable {
   let url: String
   /// The start of the names of this site's schemas.
   let prefix: String
-  /// Gives the researchers' index a schema of its own.
+  /// Whether this is the index for researchers, which has only pseudonymised files and gets a
+  /// schema of its own.
   package var isPseudonymised = false
 
-  /// Why the URL cannot be used; nil if it can.
+  /// Returns why a PostgreSQL connection URL cannot be used, or nil if it can.
   package static func problem(withURL url: String) -> String? { Connection.problem(withURL: url) }
 
-  /// - Parameter site: the cluster and the site. Sites do not share an index.
+  /// Describes the database at a connection URL, without connecting to it.
+  ///
+  /// - Parameters:
+  ///   - url: the PostgreSQL connection URL.
+  ///   - site: the names of the cluster and the site. Sites do not share an index.
   package init(url: String, site: String) {
     self.url = url
     prefix = "sfmedir_" + sha256(Array(site.utf8)).hex.prefix(12) + "_"
   }
 
-  /// Throws unless an index can be made here. Blocks.
+  /// Connects to the database and its shards, and checks that they can hold an index: pgvector 0.8
+  /// or later, UTF8, and the right to create a schema. Blocks.
   ///
-  /// - Returns: a summary.
+  /// - Returns: a summary for the operator.
+  /// - Throws: `IndexDatabaseFailed` if a check fails.
   package func check() throws -> String {
     let connection = Connection(url: url)
     return try translating {
@@ -57,6 +64,8 @@ public struct IndexDatabase: Sendable {
 }
 
 extension Connection {
+  /// Runs SQL on a shard or on the database itself.
+  ///
   /// - Parameter shard: a foreign server; nil for the database itself.
   func execute(_ sql: String, on shard: String?) throws(PostgreSQLError) {
     guard let shard else { return try execute(sql) }
@@ -67,7 +76,7 @@ extension Connection {
   }
 }
 
-/// Gives the errors of the database the reason `IndexDatabaseFailed`.
+/// Runs `body`, and converts errors of the database to the reason `IndexDatabaseFailed`.
 func translating<Value>(_ body: () throws -> Value) throws -> Value {
   do { return try body() } catch let error as PostgreSQLError {
     throw RPCError(.indexDatabaseFailed, error.description)

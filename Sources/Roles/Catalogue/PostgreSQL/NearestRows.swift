@@ -14,19 +14,23 @@ struct NearestRows {
   private let query: CandidateQuery
   private let connection: Connection
   private let schema: String
-  /// The parts of each shard. Empty if the main server has them all.
+  /// The numbers of the picture tables on each shard. It is empty if the main server has all
+  /// tables.
   private var shards: [String: [Int]] = [:]
 
-  /// A search compares this many pictures for each vector, as ``Search`` does.
+  /// The number of pictures that a search compares for each vector, as ``Search`` does.
   private static let shortlist = 1024
-  /// The parts have different shares of the nearest pictures.
+  /// The most pictures from one table. This is twice its even share, because the nearest pictures
+  /// are not spread evenly.
   private static let perPart = 2 * shortlist / PictureRows.parts
-  /// Up to this many series are compared exactly.
+  /// The most admitted series whose pictures are compared exactly, without the approximate index.
   private static let fewSeries = 2000
-  /// One patient may have all nearest pictures. Further rounds leave out the patients so far.
+  /// The most queries for one vector. One patient may have all nearest pictures, so each further
+  /// query leaves out the patients that were found so far.
   private static let maximumRounds = 16
 
-  /// After an error the connection must be discarded, because shards may still owe it answers.
+  /// Connects to the shards. After an error the connection must be discarded, because answers of
+  /// shards may still be pending on it.
   init(_ query: CandidateQuery, in schema: String, on connection: Connection) throws {
     self.query = query
     self.connection = connection
@@ -75,7 +79,8 @@ struct NearestRows {
     return pictures
   }
 
-  /// A bit for each admitted series, and a last byte of zeros. Nil unless they are many.
+  /// A bit for each admitted series, and a last byte of zeros; nil unless more than `fewSeries` are
+  /// admitted.
   private var bitmap: [UInt8]? {
     query.scope.series.flatMap { $0.count > Self.fewSeries ? $0.bitmap + [0] : nil }
   }
@@ -90,8 +95,8 @@ struct NearestRows {
     ) { PictureRows.read($0) }
   }
 
-  /// All shards work at once. Each merges its parts, and sends its embeddings in their binary form.
-  /// Foreign tables would print and parse each number.
+  /// Queries all shards at once. Each merges its parts, and sends its embeddings in their binary
+  /// form. Foreign tables would print and parse each number.
   private func ofShards(_ vector: Vector, besides units: Set<UInt64>) throws -> [DescriptorSet
     .Entry?]
   {
@@ -117,7 +122,8 @@ struct NearestRows {
     }
   }
 
-  /// The query for the parts' share of the shortlist. `vector` and `bitmap` are SQL expressions.
+  /// Returns the query for these parts' share of the shortlist. `vector` and `bitmap` are SQL
+  /// expressions.
   private func selection(
     _ kind: Vector, from parts: [Int], besides units: Set<UInt64>, vector: String,
     bitmap bits: String
@@ -132,7 +138,7 @@ struct NearestRows {
       rules.append("get_bit(\(bits), int8smaller(series, \(8 * bitmap.count - 1))) <> 0")
     } else if let series = scope.series {
       rules.append("series = ANY (\(list(series.members.map(Int64.init))))")
-      // The sum keeps the planner from the approximate index.
+      // Adding 0 keeps the planner from using the approximate index.
       order = "(\(order)) + 0"
     }
     if scope.planes != .max {
@@ -152,7 +158,7 @@ struct NearestRows {
       WHERE \(rules.joined(separator: " AND ")) ORDER BY distance LIMIT \(Self.perPart))
       """
     }
-    // The outer query allows a sole part, which has an order of its own.
+    // The outer query makes the SQL valid for a single part too, which has an ORDER BY of its own.
     return "SELECT * FROM (\(selections.joined(separator: " UNION ALL "))) parts"
       + " ORDER BY distance LIMIT \(Self.shortlist * parts.count / PictureRows.parts)"
   }

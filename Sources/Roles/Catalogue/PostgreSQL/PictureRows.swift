@@ -2,8 +2,8 @@ import Base
 import PostgreSQL
 import Similarity
 
-/// The tables `pictures_0` to `pictures_15`. An erasure rewrites only one of them, and shards take
-/// whole ones.
+/// The tables `pictures_0` to `pictures_15`, called parts. An erasure rewrites only the part with
+/// its object, and each shard holds whole parts.
 enum PictureRows {
   static let parts = 16
   static let definition = """

@@ -14,10 +14,10 @@ final class PostgreSQLEngine: IndexEngine {
   private let tables: SharedTables
   private let connection: Connection
   private(set) var seed: [UInt8] = []
-  /// A new random number after each update.
+  /// The revision of the tables that this engine has loaded. Each update sets a new random number.
   private var revision: Int64 = 0
   private var hasShards = false
-  /// What the running update has done to each part.
+  /// The numbers of pictures and removals that the running update has added to each part.
   private var changes: [Int: (pictures: Int64, removals: Int64)] = [:]
   private var translated: [String: String] = [:]
 
@@ -31,7 +31,7 @@ final class PostgreSQLEngine: IndexEngine {
 
   // MARK: Progress
 
-  /// Creates the tables if they do not exist.
+  /// Reads the progress of the index, and first creates the tables if they do not exist.
   func load() throws -> IndexProgress {
     try translating {
       do { return try read() } catch let error as PostgreSQLError where error.state == "42P01" {

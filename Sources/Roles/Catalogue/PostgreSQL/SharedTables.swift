@@ -5,9 +5,8 @@ import RPC
 import Similarity
 import Words
 
-/// The schema of one site and one set of models and word lists.
-/// Searches and maintenance have connections of their
-/// own, so that lists never wait for them.
+/// The PostgreSQL schema with the index of one site, for one set of models and word lists. Searches
+/// and maintenance have connections of their own, so that lists of series never wait for them.
 package final class SharedTables: Sendable {
   private let database: IndexDatabase
   private let schema: String
@@ -15,7 +14,8 @@ package final class SharedTables: Sendable {
   private let searches = AdmissionGate(
     name: "searches in PostgreSQL", places: 4, bytes: 1, queueLimit: 4096)
 
-  /// A smaller part is scanned as a whole.
+  /// The fewest pictures for which a part gets vector indexes. A smaller part is scanned as a
+  /// whole.
   private static let leastIndexedPictures = 2000
   private static let catalogueTables = [
     "series", "objects", "named", "reports", "records", "labels",
@@ -27,7 +27,8 @@ package final class SharedTables: Sendable {
     schema = database.prefix + sha256(Array(models.utf8)).hex.prefix(12)
   }
 
-  /// The index is a cache, so a crash may lose its last updates.
+  /// Returns a connection to the schema. Its commits are asynchronous: the index is a cache, so a
+  /// crash may lose its last updates.
   func connect(timeout: Duration = .seconds(30)) -> Connection {
     Connection(
       url: database.url,
@@ -74,7 +75,7 @@ package final class SharedTables: Sendable {
     }
   }
 
-  /// The next ``PostgreSQLEngine/load()`` creates the schema again.
+  /// Drops the schema. The next ``PostgreSQLEngine/load()`` creates it again.
   func drop(on connection: Connection) throws {
     try connection.execute("DROP SCHEMA IF EXISTS \(schema) CASCADE")
   }
@@ -103,7 +104,8 @@ package final class SharedTables: Sendable {
       ("labels", "id, classes"),
     ].map(withoutStatistics).joined()
 
-  /// The planner's statistics keep samples, which no erasure would reach.
+  /// Returns SQL that turns off the planner's statistics for these columns. They keep sample
+  /// values, which no erasure would reach.
   private static func withoutStatistics(_ table: String, _ columns: String) -> String {
     let names = columns.split(separator: ", ") + (table.contains("pictures") ? ["embedding"] : [])
     let changes = names.map { "ALTER \($0) SET STATISTICS 0" }
@@ -121,7 +123,8 @@ package final class SharedTables: Sendable {
         return try translating {
           let start = Instant.now
           if let used = idle.withLock({ $0.popLast() }) {
-            // Its connection to a shard may be from before that shard's restart.
+            // After a quick failure, try a new connection: this one's link to a shard may be from
+            // before that shard's restart.
             do { return try search(on: used) } catch  where .now < start + .seconds(1) {}
           }
           return try search(on: connect(timeout: .seconds(10)))
@@ -136,7 +139,8 @@ package final class SharedTables: Sendable {
     number: Int, shard: String?, pictures: Int64, indexed: Int64, removals: Int64, purged: Int64
   )
 
-  /// Runs long statements. Only one daemon at a time does so.
+  /// Runs long statements under a lock that only one daemon holds at a time. Returns nil if another
+  /// daemon has the lock and `waits` is false.
   private func maintaining<Value: Sendable>(
     waits: Bool, _ body: @escaping @Sendable (Connection, [Part]) throws -> Value
   ) async throws -> Value? {
@@ -165,8 +169,12 @@ package final class SharedTables: Sendable {
     }
   }
 
-  /// Checks the shards, and indexes the vectors of each part that has doubled. IVFFlat learns its
-  /// lists from the rows, so an old index becomes slow.
+  /// Checks that the PostgreSQL index still has its tables of pictures on all its servers (shards),
+  /// and rebuilds the vector indexes of each table whose rows have doubled. pgvector's IVFFlat
+  /// index clusters the rows when it is built, so an old one becomes slow. If a table is missing,
+  /// the schema is dropped and later filled again.
+  ///
+  /// - Parameter buildsIndexes: false to check only, as while the index is first filled.
   package func maintain(buildsIndexes: Bool = true) async throws {
     _ = try await maintaining(waits: false) { [self] connection, parts in
       _ = try IndexDatabase.shards(connection)
@@ -201,9 +209,9 @@ package final class SharedTables: Sendable {
     }
   }
 
-  /// Removes the bytes of deleted rows from all files of the servers.
+  /// Removes the bytes of deleted rows from all files of the PostgreSQL server and its shards.
   ///
-  /// - Returns: sentences about what may be left.
+  /// - Returns: sentences about what may be left, such as rows in the write-ahead log.
   package func purge() async throws -> [String] {
     try await maintaining(waits: true) { [self] connection, parts in
       let servers = [nil] + Set(parts.compactMap(\.shard)).sorted()
@@ -236,7 +244,8 @@ package final class SharedTables: Sendable {
     } ?? []
   }
 
-  /// Drops the indexes of earlier models. A daemon that still uses one purges it itself.
+  /// The SQL that drops the schemas of earlier models. A daemon that still uses one purges it
+  /// itself.
   private var unusedSchemas: String {
     """
     DO $$ DECLARE other TEXT; BEGIN
@@ -250,8 +259,8 @@ package final class SharedTables: Sendable {
     """
   }
 
-  /// Drops what a shard has of these, and waits for the transactions that keep deleted rows alive:
-  /// readers of this database, and writers of any.
+  /// Returns SQL that drops the site's schemas except the given ones, and waits for the
+  /// transactions that keep deleted rows alive: readers of this database, and writers of any.
   private func preparation(keeping schemas: [String]) -> String {
     """
     DO $$ DECLARE other TEXT; start XID8 := pg_current_xact_id(); BEGIN

@@ -6,26 +6,29 @@ import ImagePipeline
 import Keys
 import Messages
 
-/// The folder of a saved index (docs/design/index.md#the-folder). Calls block.
+/// The folder in which a user's daemon saves its index if that is not in PostgreSQL. It has a copy
+/// of the index (the checkpoint) and the later changes (docs/design/catalogue.md#the-folder). Calls
+/// block on the disk.
 ///
-/// Only the manifest has the keys of the other files. So a new manifest destroys all that it omits.
+/// A sealed file, the manifest, lists the files of the checkpoint, and only it has their encryption
+/// keys. So a new manifest makes all files that it omits unreadable.
 package final class IndexFolder: Sendable {
   /// Describes a checkpoint.
   struct Manifest: Codable {
     struct Segment: Codable {
       let headerBytes: Int
       let removedRuns: [Int]
-      /// Its pictures return to memory.
+      /// Whether the segment's pictures return to memory when the checkpoint is loaded.
       let isRecent: Bool
     }
 
-    /// The catalogue, and then the segments.
+    /// The names of the catalogue's file, and then of the segments' files.
     var files: [String] = []
     var cataloguePages = 0
     var segments: [Segment] = []
     var seed: [UInt8] = []
     var progress = IndexProgress()
-    /// An encoded `ObjectChanges` without changes.
+    /// The position in the masters' changes, as an encoded `ObjectChanges` without changes.
     var mark: [UInt8] = []
   }
 
@@ -41,12 +44,18 @@ package final class IndexFolder: Sendable {
   private let state = Locked(State())
 
   private static let manifestName = "manifest"
-  /// The number changes with the layout of the files.
+  /// The purpose for which the manifest's key is derived. Its number changes with the layout of the
+  /// files.
   private static let keyUse = "SFMedIR/index/1"
-  /// The audit journal may share the disk.
+  /// The space that the index leaves free, because the audit journal may share the disk.
   private static let reservedBytes = 64 << 20
 
-  /// - Parameter site: its image key seals the manifest.
+  /// Describes the folder of a saved index, without touching the disk.
+  ///
+  /// - Parameters:
+  ///   - path: the folder, which need not exist yet.
+  ///   - site: the site whose image key seals the manifest, the file with the keys of the saved
+  ///     index.
   package init(path: String, site: String) {
     self.path = path
     keyName = .image(CollectionName(site: site))
@@ -54,19 +63,24 @@ package final class IndexFolder: Sendable {
 
   private var manifestPath: String { "\(path)/\(Self.manifestName)" }
 
-  /// The file for the changes since the checkpoint, or since the start of a listing without one.
+  /// The path of the file with the masters' changes since the last saved copy of the index (the
+  /// checkpoint). Without a checkpoint, the file has all changes since the masters began to list
+  /// all objects for the index.
   package var changesPath: String {
     "\(path)/\(state.withLock { $0.saved.first } ?? "all").changes"
   }
 
-  /// Whether the files are there with which a start begins.
+  /// Whether the files from which a restarted daemon begins to load its index still exist: the file
+  /// of the masters' changes and, if a copy of the index is saved, that copy's list of files (the
+  /// manifest) and its catalogue.
   package var isIntact: Bool {
     let checkpoint =
       state.withLock { $0.saved.first }.map { [manifestPath, "\(path)/\($0)"] } ?? []
     return (checkpoint + [changesPath]).allSatisfy(Runtime.disk.exists)
   }
 
-  /// Creates the folder, and throws unless its disk has room.
+  /// Creates the folder of the index if it is missing. Throws `ENOSPC` unless its disk has room for
+  /// `count` bytes and a reserve of 64 MiB.
   package func prepare(forBytes count: Int) throws {
     _ = try Runtime.disk.createDirectory(path)
     guard try Runtime.disk.freeSpaceBytes(path) >= count + Self.reservedBytes else {
@@ -83,7 +97,8 @@ package final class IndexFolder: Sendable {
     }
   }
 
-  /// Removes the files that neither the checkpoint nor an index in memory needs.
+  /// Deletes the files in the index's folder that neither the saved copy of the index (the
+  /// checkpoint) nor an index in memory needs.
   package func sweep() throws {
     guard state.withLock({ exchange(&$0.mayHaveUnused, with: false) }), Runtime.disk.exists(path)
     else { return }
@@ -97,7 +112,7 @@ package final class IndexFolder: Sendable {
     if !unused.isEmpty { try Runtime.disk.synchronizeDirectory(path) }
   }
 
-  /// Durably removes the checkpoint and its changes.
+  /// Durably deletes the saved checkpoint of the index, and the file of changes that follows it.
   package func dropCheckpoint() throws {
     adopt([])
     try sweep()
@@ -110,7 +125,8 @@ package final class IndexFolder: Sendable {
     }
   }
 
-  /// The text has the length of the JSON in four bytes, the JSON, and the keys of its files.
+  /// Seals and writes the manifest. Its plain text has the length of the JSON in four bytes, the
+  /// JSON, and the keys of the files.
   func write(_ manifest: Manifest, with files: [SealedFile], schema: String, keys: KeyRing) throws {
     guard let (version, key) = keys.current(keyName) else {
       throw PipelineError.keyMissing(keyName, version: 0)
@@ -131,7 +147,8 @@ package final class IndexFolder: Sendable {
     adopt(manifest.files)
   }
 
-  /// Returns nil if there is no checkpoint. Throws if it is damaged, or has another key or schema.
+  /// Reads the manifest, or returns nil if there is no checkpoint. Throws if it is damaged, or has
+  /// another key or schema.
   func read(schema: String, keys: KeyRing) throws -> (Manifest, [SealedFile])? {
     guard Runtime.disk.exists(manifestPath) else { return nil }
     let sealed = try Runtime.disk.read(manifestPath, maximumBytes: 256 << 20)

@@ -27,6 +27,8 @@ final class SealedFile: Sendable {
       try file.write(bytes, at: UInt64(offset))
     }
 
+    /// Reads and opens one record.
+    ///
     /// - Parameter count: the bytes of the plain text.
     func read(_ count: Int, at offset: Int) throws -> [UInt8] {
       let sealed = try file.read(at: UInt64(offset), count: count + SealedRecord.overheadBytes)
@@ -51,7 +53,7 @@ final class SealedFile: Sendable {
   private let path: String
   private let folder: IndexFolder
 
-  /// The folder keeps the file as long as this value exists.
+  /// Refers to a file of the folder, which keeps the file as long as this value exists.
   init(_ name: String, key: SecretBytes, in folder: IndexFolder) {
     self.name = name
     self.key = key

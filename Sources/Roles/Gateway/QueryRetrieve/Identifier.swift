@@ -32,13 +32,13 @@ struct Identifier {
   private let set: DataSet
   private let top: QueryLevel
 
-  /// Enough for 16,000 UIDs.
+  /// The size of the largest identifier, which is enough for 16,000 UIDs.
   static let maximumBytes = 1 << 20
   private static let maximumKeys = 500
   private static let levels = ["PATIENT", "STUDY", "SERIES", "IMAGE"]
   /// The unique key of each level.
   private static let unique: [DicomTag] = [.patientID, .studyUID, .seriesUID, .instanceUID]
-  /// These describe the request itself.
+  /// The attributes that describe the request itself, and so are no matching keys.
   private static let notKeys: [DicomTag] = [
     .characterSet, .level, DicomTag(0x0008, 0x0053, .cs), .retrieveTitle,
     DicomTag(0x0008, 0x0201, .sh),
@@ -87,7 +87,7 @@ struct Identifier {
     }
   }
 
-  /// The requested attributes of a match, and its unique keys.
+  /// Returns the requested attributes of a match, and its unique keys.
   func response(_ match: DataSet, to query: SearchQuery, from title: String) -> DataSet {
     var response = Self.selection(query.keys, of: match)
     for tag in Self.unique[top.rawValue...level.rawValue] { response[tag] = match[tag] }
@@ -113,7 +113,7 @@ struct Identifier {
     return selected
   }
 
-  /// Nil if a text has other letters.
+  /// Returns the data set with its texts in Latin-1, or nil if a text has other characters.
   private static func inLatin1(_ set: DataSet) -> DataSet? {
     var converted = set
     for tag in set.elements.map(\.tag) {
@@ -131,7 +131,8 @@ struct Identifier {
 
   // MARK: C-MOVE and C-GET
 
-  /// Finds the series to retrieve. Only unique keys count, and none may stand for everything.
+  /// Returns the query for the series to retrieve, and the named instances. Only unique keys count,
+  /// and none may match everything.
   func retrieval() throws -> (series: SearchQuery, instances: Set<String>?) {
     let keys = try Self.unique[top.rawValue...level.rawValue].map {
       try MatchingKey([$0], [set.text($0)])

@@ -21,7 +21,7 @@ struct OutgoingObject: Sendable {
       instance.isConvertible || stored.transferSyntax == TransferSyntax.explicitLittleEndian
   }
 
-  /// The forms in which it can be sent, the best first.
+  /// The syntaxes in which the object can be sent, the best first.
   var syntaxes: [Syntax] {
     guard DicomUID.isValid(stored.classUID), DicomUID.isValid(stored.transferSyntax) else {
       return []
@@ -34,16 +34,18 @@ struct OutgoingObject: Sendable {
 /// The data set of an object on its way from the user's daemon to a peer. Pixels pass in pieces.
 struct OutgoingContent {
   private let reader: FileStream
-  /// What comes before the bytes that pass unchanged, and their number.
+  /// The newly encoded bytes that come first. `unchangedBytes` counts the bytes that follow
+  /// unchanged.
   private var start: [UInt8] = []
   private var unchangedBytes: UInt64 = 0
   private var memory: AdmissionPass?
 
-  /// Of attributes that are encoded anew, and of a damaged file that is checked.
+  /// The size limit for attributes that are encoded anew, and for a damaged file that is checked.
   private static let maximumBytes = 16 << 20
   private static let implicit = TransferSyntax.implicitLittleEndian
 
-  /// Throws before the peer has got anything.
+  /// Reads and checks the start of the object, so that an error is thrown before the peer has got
+  /// anything.
   init(_ object: OutgoingObject, in syntax: Syntax, from reader: FileStream, _ gate: AdmissionGate)
     async throws
   {
@@ -78,7 +80,7 @@ struct OutgoingContent {
     }
     guard reader.leftBytes - unchangedBytes <= Self.maximumBytes else { throw DicomError.tooLarge }
     guard reader.leftBytes > 0 || !start.isEmpty else { throw DicomError.truncated }
-    // The pixels of a large object may take an hour.
+    // Release the memory early, because sending the pixels of a large object may take an hour.
     let heldBytes = start.count + Int(reader.leftBytes - unchangedBytes)
     if heldBytes < 1_000_000 { memory = nil }
   }

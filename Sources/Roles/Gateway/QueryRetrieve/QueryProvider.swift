@@ -12,7 +12,7 @@ struct QueryProvider: Sendable {
   let negotiation: Negotiation
   let host: String
 
-  /// The responses count with 16 bits.
+  /// The most instances of one retrieval, because the responses count them with 16 bits.
   private static let maximumInstances = 65_535
 
   /// The classes that the peer takes in a C-GET.

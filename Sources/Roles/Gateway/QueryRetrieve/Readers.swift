@@ -15,12 +15,12 @@ final class Readers: Sendable {
   private let daemons: SiteDaemonAddresses
   private let folder: String
   private let bulletin = Locked(Bulletin())
-  /// A join file works once.
+  /// Lets one peer join at a time, because a join file works only once.
   private let joining = AdmissionGate(name: "certificates", places: 1, bytes: 1, queueLimit: 256)
   private let memory = AdmissionGate(
     name: "attributes", places: 64, bytes: 64 << 20, queueLimit: 256)
 
-  /// Blocks on the disk.
+  /// Creates the folder for the peers' certificates. Blocks on the disk.
   init(_ node: Node, _ daemons: SiteDaemonAddresses) throws {
     self.node = node
     self.daemons = daemons
@@ -30,7 +30,8 @@ final class Readers: Sendable {
 
   func follow(_ news: Bulletin) { bulletin.withLock { $0 = news } }
 
-  /// Throws unless the peer has the right to read.
+  /// Opens connections with the certificate of a peer. Throws unless the peer has the right to
+  /// read.
   func open(_ title: String) async throws -> Reader {
     let member = try await joining.run(for: nil) {
       try await BlockingQueue().host { try await self.identity(of: title) }
@@ -54,7 +55,8 @@ final class Readers: Sendable {
       channels: daemons.channels(of: node, dialer), memory: memory)
   }
 
-  /// A new join file replaces the former certificate.
+  /// Returns the identity of a peer. If the peer has a new join file, that replaces its former
+  /// certificate.
   private func identity(of title: String) async throws -> NodeIdentity {
     let path = "\(folder)/\(title.replacing("%", with: "%25").replacing("/", with: "%2F"))"
     let isNew = try Runtime.disk.contains(path + ".join")

@@ -3,7 +3,7 @@ import DicomNetwork
 
 /// The peer that waits for the responses to a C-FIND, C-MOVE or C-GET.
 final class Requester {
-  /// The peer has sent C-CANCEL.
+  /// The error that is thrown when the peer has sent C-CANCEL.
   struct Cancelled: Error {}
 
   let association: Association
@@ -15,7 +15,8 @@ final class Requester {
     self.association = association
   }
 
-  /// Throws ``Cancelled``, or an error if the peer is gone.
+  /// Throws ``Cancelled`` if the peer has cancelled the request, or another error if the peer is
+  /// gone.
   func checkCancellation() async throws {
     if await association.hasInput { try note(await association.receiveCommand()) }
     if hasCancelled { throw Cancelled() }

@@ -11,7 +11,7 @@ final class Transfer {
   private var remaining: ArraySlice<OutgoingObject>
   private var completed = 0
   private var warned = 0
-  /// The UID of an unreadable object is not known, and is empty here.
+  /// The UIDs of the failed objects. That of an unreadable object is not known, and is empty here.
   private var failed: [String]
   private var isCancelled = false
   /// The cause of the last failure.
@@ -35,7 +35,7 @@ final class Transfer {
     "\(sent) of \(sent + failed.count + remaining.count)"
   }
 
-  /// After an error of `send`, all remaining objects have failed.
+  /// Runs the sub-operations. If `send` throws, all remaining objects count as failed.
   func run(_ send: () async throws -> Void) async {
     do { try await send() } catch is Requester.Cancelled { isCancelled = true } catch {
       while !remaining.isEmpty { fail(error) }
@@ -58,7 +58,7 @@ final class Transfer {
         return true
       }.count
       try await context.call(destination, proposing: syntaxes) { peer in
-        // A cancellation releases the association in order.
+        // After a cancellation, the association is released and not aborted.
         do {
           try await send(count, to: peer, originator: originator) { _ in true }
         } catch is Requester.Cancelled { isCancelled = true }
@@ -136,7 +136,7 @@ final class Transfer {
       try await content.send(to: peer)
       status = try await requester.status(of: store, from: peer)
     } catch {
-      // Nothing else tells the peer that its part of an object is not the whole.
+      // Only an abort tells the peer that the object that it has got is incomplete.
       peer.abort()
       throw error
     }

@@ -3,14 +3,15 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Raises alarms about callers who change much. The masters keep the sums, so neither a restart nor
-/// a second owner resets them.
+/// Raises alarms about callers who change many series or files within a day. The masters keep the
+/// sums of each caller's changes, so neither a restart nor a second owner resets them.
 final class ChangeAlarms: Sendable {
   private struct Raised: Hashable {
     let person: String
-    /// The start of the 24 hours.
+    /// The start of the 24 hours that the alarm is about, in milliseconds since 1970.
     let since: UInt64
-    /// Counts how often the sums have doubled. 0 stands for a refusal.
+    /// The level of the alarm: 1 when a sum has reached its limit, one more each time it has
+    /// doubled, and 0 for a refused change.
     let step: Int
   }
 
@@ -58,10 +59,12 @@ final class ChangeAlarms: Sendable {
 }
 
 extension ChangeEffects {
-  /// A scanner sends a series within this time.
+  /// The time within which a scanner sends a whole series. A file that arrives later counts as a
+  /// change of the stored series.
   static let lateMilliseconds: UInt64 = 3_600_000
 
-  /// Compares rows with their stored versions, whatever has changed them.
+  /// Counts the series and files that the rows change. The rows are compared with their stored
+  /// versions, so the count does not depend on the method that has changed them.
   ///
   /// - Parameter record: the object that is stored with the rows.
   init(of rows: [PlainRow], in draft: Draft, storing record: ObjectRecord?) {
@@ -89,7 +92,8 @@ extension ChangeEffects {
     series += UInt64(touchedSeries.count)
   }
 
-  /// Returns whether the object loses files.
+  /// Counts the files that an object's row removes, restores, or adds to a stored series late or
+  /// for another person. Returns whether the object loses files.
   private mutating func add(object row: PlainRow, _ before: PlainRow, _ new: UInt32, _ draft: Draft)
     -> Bool
   {
@@ -111,7 +115,7 @@ extension ChangeEffects {
     switch row.name.kind {
     case .consent: return row.facts.withheld != before.facts.withheld
     case .study:
-      // A further Patient ID brings its objection with it.
+      // A further Patient ID counts, because that patient's objection then applies to the study.
       return !before.content.patient.isEmpty && row.facts != before.facts
     case .series:
       let study = draft.before(RowName(.study, before.facts.parent))

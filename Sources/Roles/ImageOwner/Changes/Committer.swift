@@ -3,14 +3,15 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Commits drafts for one command. Every change of stored data passes it, so budgets and alarms
-/// hold for all methods (docs/design/archive.md, section 4).
+/// Commits drafts for one command. Every change of stored data goes through this type, so removal
+/// budgets and alarms hold for all methods (docs/design/archive.md, section 4).
 struct Committer: Sendable {
   let owner: ImageOwner
   private(set) var context: CallContext
   let command: PlainRow.Command
 
-  /// Each concurrent change of the same rows can win once.
+  /// The most attempts at one commit. Each concurrent change of the same rows can make one attempt
+  /// fail.
   private static let attempts = 32
   private static let conflicts: [Reason?] = [
     .rowChanged, .instanceExists, .instanceRejected, .instanceErased, .patientWithheld,
@@ -22,7 +23,8 @@ struct Committer: Sendable {
     command = PlainRow.Command(action, by: (context.caller ?? owner.identity).node, id: id)
   }
 
-  /// For changes that follow from the stored rows alone, and so undo no later command.
+  /// A committer that commits even if the caller has given up. Use it for changes that follow from
+  /// the stored rows alone, and so cannot undo a later command.
   var unattended: Committer {
     var committer = self
     committer.context = context.unattended
@@ -57,7 +59,8 @@ struct Committer: Sendable {
     }
   }
 
-  /// Writes the draft in as few commits as possible. Returns `undo_days`, or 0 if it was empty.
+  /// Writes the draft in as few commits as possible. Returns the masters' `undo_days`, or 0 if the
+  /// draft has no changes.
   @discardableResult
   func commit(_ draft: Draft) async throws -> UInt32 {
     let rows = draft.changes.map { $0.next(by: command) }
@@ -77,7 +80,8 @@ struct Committer: Sendable {
       < RowLimits.commitBytes / 2 - 1024
   }
 
-  /// Stores an object together with the draft, which has its row. Returns the size of its shadows.
+  /// Stores an object together with the draft, which must have the object's row. Returns the size
+  /// of the object's shadows in bytes.
   func commit(_ draft: Draft, with object: SealedObject) async throws -> UInt64 {
     let rows = draft.changes.map { $0.next(by: command) }
     var shadowBytes: UInt64 = 0
@@ -85,7 +89,7 @@ struct Committer: Sendable {
       rows, draft.conditions(besides: rows), of: draft, storing: object.record
     ) { commit in
       var record = object.record
-      // K_IDX may have got a new version since the object was sealed.
+      // The index key (K_IDX) may have got a new version since the object was sealed.
       let keys = owner.keys.ring
       if record.pictures.first?.code?.indexKeyVersion != keys.current(.index)?.version {
         let cipher = PictureCipher(ObjectKeys(own: object.key))
@@ -157,6 +161,7 @@ struct Committer: Sendable {
 extension CallContext {
   var isFromGateway: Bool { caller?.role == .gateway }
 
-  /// Only a person with a certificate removes without a limit. A gateway's files can remove others.
+  /// Whether the caller's removals are limited by `removals_per_day`. Only a person who calls with
+  /// a certificate has no limit. A gateway has one, because its files can remove other files.
   var hasRemovalBudget: Bool { isFromGateway || standIn != nil }
 }

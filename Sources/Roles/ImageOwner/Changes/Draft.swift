@@ -4,15 +4,15 @@ import Keys
 import Messages
 import RPC
 
-/// A change in preparation: what it has read from the leader, and the rows that it will write.
+/// A change in preparation: what was read from the leader, and the rows to write.
 ///
-/// A draft is for one attempt. Its commit fails if another one has changed these rows meanwhile.
+/// A draft serves one attempt. Its commit fails if another commit has changed its rows meanwhile.
 final class Draft {
   /// How much a lookup returns.
   enum Depth {
     /// One object of each study.
     case samples
-    /// The same, and the descriptions of named files.
+    /// One object of each study, and the descriptions of the named files.
     case descriptions
     /// All objects, with the labels of their files.
     case objects
@@ -27,7 +27,8 @@ final class Draft {
   private var stored: [RowName: PlainRow] = [:]
   /// The rows that do not open. `stored` has harmless values in their place.
   private(set) var damaged: Set<RowName> = []
-  /// The ids of visible files that an upload must replace.
+  /// The ids of visible files that have lost their shadows or their key. An upload of the same file
+  /// must replace them.
   private(set) var lost: Set<[UInt8]> = []
   private var edited: [RowName: PlainRow] = [:]
   private var conditions: Set<RowName> = []
@@ -41,7 +42,7 @@ final class Draft {
 
   // MARK: Reading
 
-  /// Looks up ids and tokens.
+  /// Looks up ids and tokens at the leader, and adds the objects and rows to the draft.
   ///
   /// - Parameter study: the study whose rejection notes count.
   func load(_ names: some Sequence<[UInt8]>, _ depth: Depth, study: StudyID? = nil) async throws {
@@ -63,10 +64,12 @@ final class Draft {
     }
   }
 
-  /// Saves a lookup. The commit fails if one of these rows exists.
+  /// Assumes that the rows do not exist, which saves a lookup. The commit fails if one of them
+  /// exists.
   func assumeAbsent(_ names: [RowName]) { absent += names }
 
-  /// Asks which of these stored files have lost their shadows or their key for good.
+  /// Asks the leader which of these stored files have lost their shadows or their key for good, and
+  /// adds them to `lost`.
   func findLost(among ids: [[UInt8]]) async throws {
     if ids.isEmpty { return }
     let reply = try await owner.ask(
@@ -74,14 +77,16 @@ final class Draft {
     lost.formUnion(zip(ids, reply.stored).filter { !$1 }.map(\.0))
   }
 
-  /// Reads a row that may have no object, such as a study that its series have left.
+  /// Reads one row by its name. This also finds a row without an object, such as a study whose
+  /// series have all moved.
   func load(row name: RowName) async throws {
     guard stored[name] == nil else { return }
     let request = ReadRowsRequest(selection: .kind(name.kind), id: name.id)
     try add(try await owner.rows.read(request, context).rows, keys: owner.keys.ring)
   }
 
-  /// Takes present rows. Throws if one needs a key that this daemon has not received yet.
+  /// Opens the current versions of rows, and adds them to the draft. Throws if a row needs a key
+  /// that this daemon has not received yet.
   func add(_ rows: [SealedRow], keys ring: KeyRing) throws(PipelineError) {
     let cipher = RowCipher(site: owner.identity.site, keys: ring)
     for row in rows where stored[row.name] == nil {
@@ -95,28 +100,29 @@ final class Draft {
     }
   }
 
-  /// A row as it is stored.
+  /// Returns a row as it is stored, or an empty row if the draft has not read it.
   func before(_ name: RowName) -> PlainRow { stored[name] ?? PlainRow(name) }
 
   // MARK: Changing
 
-  /// A row as it will be.
+  /// Accesses a row as it will be after the commit.
   subscript(name: RowName) -> PlainRow {
     get { edited[name] ?? before(name) }
     set { edited[name] = newValue }
   }
 
-  /// Lets the commit fail if a row changes that it only depends on.
+  /// Makes the commit fail if another commit changes this row, even if the draft does not write it.
   func depend(on name: RowName) { conditions.insert(name) }
 
-  /// The stored labels of one subject, as they will be.
+  /// Returns the subject's own labels as they will be after the commit.
   func labels(of subject: Subject) -> [Label] { self[.labels(subject)].content.labels }
 
   func isWithheld(_ study: StudyID) -> Bool {
     self[.study(study)].facts.consents.contains { self[.consent($0)].facts.withheld }
   }
 
-  /// The patient and the study that a series will have.
+  /// Returns the patient and the study that a series will have after the commit, or nil if the
+  /// draft lacks their rows.
   func lineage(of series: SeriesID) -> Lineage? {
     guard let study = StudyID(self[.series(series)].facts.parent),
       let patient = PatientID(self[.study(study)].facts.parent)
@@ -124,7 +130,8 @@ final class Draft {
     return Lineage(patient: patient, study: study, series: series)
   }
 
-  /// Lets a study depend on the consent of further patients. It never forgets one by itself.
+  /// Makes a study depend on the consent of further patients, and keeps its present ones. Throws
+  /// `SeveralPatients` if the study would have too many.
   func add(consents: [[UInt8]], to study: StudyID) throws(RPCError) {
     var all = self[.study(study)].facts.consents
     for token in consents where !all.contains(token) { all.append(token) }
@@ -148,14 +155,14 @@ final class Draft {
     return found.files(of: object).filter { !removed.contains($0.file.number) }
   }
 
-  /// The files of a subject that are loaded and will not be removed.
+  /// Returns the loaded files of a subject that will be visible after the commit.
   func visibleFiles(of subject: Subject) -> [FileCopy] {
     subject.level == .file
       ? found.copies(subject.bytes).filter(isVisible)
       : found.objects(of: subject).flatMap(visibleFiles)
   }
 
-  /// The visible file that has the id or the instance of a removed one.
+  /// Returns the visible file that has the same id or the same instance as a removed copy, if any.
   func rival(of copy: FileCopy) -> FileCopy? {
     (found.copies(copy.file.fileID) + found.copies(copy.file.instanceToken)).first(where: isVisible)
   }
@@ -178,7 +185,7 @@ final class Draft {
       labels(of: source), of: target, in: new.object.lineage.series, describedBy: new.object.common)
   }
 
-  /// Runs one of many edits. If it throws, the draft stays as it was.
+  /// Runs one of many edits. If the edit throws, the named rows get their former values back.
   func atomically<Value>(touching names: [RowName], _ edit: () throws -> Value) rethrows -> Value {
     let saved = names.map { edited[$0] }
     do { return try edit() } catch {
@@ -201,7 +208,8 @@ final class Draft {
       .map { (rank: rank($0), row: $0) }.sorted { $0.rank < $1.rank }.map(\.row)
   }
 
-  /// Throws if a change would replace the key of files that stay. The true key may return.
+  /// Throws `SealBroken` if writing a damaged row would replace the key of an object that keeps
+  /// files. The true key may become readable again.
   func checkDamagedObjects() throws(RPCError) {
     for name in damaged where name.kind == .object {
       guard let row = edited[name], row.objectKey == before(name).objectKey else { continue }
@@ -215,8 +223,9 @@ final class Draft {
     }
   }
 
-  /// The versions that the changes depend on. A written row states its own version, but masters
-  /// would skip a first version that exists.
+  /// Returns the row versions that the commit depends on. Written rows state their own versions and
+  /// are left out, unless they were assumed absent: masters would skip the first version of a row
+  /// that exists.
   func conditions(besides written: [PlainRow]) -> [RowVersion] {
     conditions.subtracting(written.map(\.name)).union(absent).map {
       RowVersion(kind: $0.kind, id: $0.id, version: before($0).version)
@@ -225,8 +234,9 @@ final class Draft {
 }
 
 extension PlainRow {
-  /// Stands for a row whose key is lost or whose seal is broken, so that a person can remove its
-  /// files and store them again. Its facts are not authentic, so it shares nothing.
+  /// Creates a substitute for a row whose key is lost or whose seal is broken, so that a person can
+  /// remove its files and store them again. The facts of such a row are not authentic, so the
+  /// substitute is in no shared collection.
   fileprivate init(inPlaceOf row: SealedRow) {
     self.init(row.name)
     version = row.version
@@ -252,12 +262,13 @@ extension RowName {
 }
 
 extension Array {
-  /// Consecutive parts with at most `size` elements.
+  /// Splits the array into consecutive parts with at most `size` elements.
   func parts(of size: Int) -> [[Element]] {
     stride(from: 0, to: count, by: size).map { Array(self[$0...].prefix(size)) }
   }
 
-  /// Consecutive parts within a number of bytes. A larger element is a part of its own.
+  /// Splits the array into consecutive parts of at most `limit` bytes. A larger element is a part
+  /// of its own.
   func parts(ofBytes limit: Int, sizeBytes: (Element) -> Int) -> [[Element]] {
     var parts: [[Element]] = []
     var room = 0

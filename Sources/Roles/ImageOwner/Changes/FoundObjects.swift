@@ -4,13 +4,13 @@ import Keys
 import Messages
 import RPC
 
-/// What lookups have returned.
+/// The objects and files that the lookups of a draft have returned.
 struct FoundObjects {
   private var objects: [[UInt8]: FoundObject] = [:]
   private var matches: [[UInt8]: NameMatch] = [:]
-  /// By the id of their object, without those that are gone.
+  /// The files that are not gone, by the id of their object and by their number.
   private var files: [[UInt8]: [UInt32: ObjectFile]] = [:]
-  /// By file id and by instance token.
+  /// The object and the number of each copy of a file, by file id and by instance token.
   private var places: [[UInt8]: [(object: [UInt8], number: UInt32)]] = [:]
 
   mutating func add(_ new: [FoundObject], _ matches: [NameMatch], for names: [[UInt8]]) {
@@ -33,10 +33,10 @@ struct FoundObjects {
 
   func match(_ name: [UInt8]) -> NameMatch { matches[name] ?? NameMatch() }
 
-  /// What a name covers, without removed files.
+  /// Returns how many studies, series and files an id or a token covers, without removed files.
   func counts(_ name: [UInt8]) -> SubjectCounts { match(name).counts ?? SubjectCounts() }
 
-  /// The objects that the masters state for a name. The caller must verify them.
+  /// Returns the objects that the masters list for an id or a token. The caller must verify them.
   func objects(named name: [UInt8]) -> [FoundObject] {
     match(name).objectIDs.compactMap { objects[$0] }
   }
@@ -48,12 +48,12 @@ struct FoundObjects {
 
   func object(_ id: [UInt8]) -> FoundObject? { objects[id] }
 
-  /// The known files of an object, also removed ones.
+  /// Returns the loaded files of an object, including removed ones.
   func files(of object: FoundObject) -> [FileCopy] {
     (files[object.id] ?? [:]).values.map { FileCopy(object: object, file: $0) }
   }
 
-  /// The known files with an id or an instance token, also removed ones.
+  /// Returns the loaded files that have this id or instance token, including removed ones.
   func copies(_ name: [UInt8]) -> [FileCopy] {
     (places[name] ?? []).compactMap { place in
       guard let object = objects[place.object], let file = files[place.object]?[place.number] else {
@@ -64,14 +64,15 @@ struct FoundObjects {
   }
 }
 
-/// An object of the own site.
+/// An object of the owner's site that a lookup has returned.
 final class FoundObject: Sendable {
   let record: ObjectRecord
-  /// An object that does not open has none. It can only be removed or repaired.
+  /// The opened record, or nil if it does not open. Such an object can only be removed or repaired.
   let view: CaseView?
   let lineage: Lineage
 
-  /// Returns nil if the record lacks a row.
+  /// Opens a record as far as possible. Returns nil if it lacks the row of its object, series or
+  /// study.
   init?(_ record: ObjectRecord, keys: KeyRing) {
     func parent(_ kind: RowKind, _ id: [UInt8]) -> [UInt8] {
       record.rows.first { $0.kind == kind && $0.id == id }?.facts?.parent ?? []
@@ -88,7 +89,7 @@ final class FoundObject: Sendable {
   var id: [UInt8] { record.objectID }
   var row: RowName { RowName(.object, id) }
 
-  /// What its files have in common, without stored labels.
+  /// The metadata that the object's files have in common, without stored labels.
   var common: FileMetadata { view?.summary.common ?? FileMetadata() }
 }
 
@@ -97,6 +98,6 @@ struct FileCopy: Sendable {
   let object: FoundObject
   let file: ObjectFile
 
-  /// The verified description, if it was looked up and opens.
+  /// The file's verified description, or nil if it was not looked up or does not open.
   var opened: OpenedFile? { try? object.view?.open(file) }
 }

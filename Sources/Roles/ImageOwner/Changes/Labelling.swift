@@ -7,10 +7,11 @@ import RPC
 /// Changes the labels of patients, studies, series and files (docs/formats/labels.md).
 struct Labelling {
   let draft: Draft
-  /// Statements are not ranked.
+  /// Whether labels are set as given, as in an import. Otherwise a new diagnosis is ignored if the
+  /// present one has later or stronger evidence.
   var isVerbatim = false
 
-  /// The keys that place a file which does not name its patient or its study.
+  /// The label keys that assign a file to a patient or a study if the file itself names none.
   static let placingKeys = [Label.patient, Label.study]
 
   static func answer(_ request: LabelRequest, at owner: ImageOwner, _ context: CallContext)
@@ -54,7 +55,7 @@ struct Labelling {
       studies: sum(\.studies), series: sum(\.series), files: sum(\.files))
   }
 
-  /// The other studies that series may join by their new labels.
+  /// Returns the ids of the other studies that series may join because of their new labels.
   private func studiesNamed(by change: LabelChange, _ resolution: TargetResolver.Resolution)
     -> [[UInt8]]
   {
@@ -102,7 +103,8 @@ struct Labelling {
     }
   }
 
-  /// A label of a patient or a study must not contradict the one that has placed its series.
+  /// Throws if a change would set the label `patient` or `study` on a whole patient, or on a study
+  /// against the value that has placed one of its series.
   private func refuseRenaming(_ subject: Subject, by changes: [Label], _ objects: [FoundObject])
     throws(PipelineError)
   {
@@ -117,7 +119,9 @@ struct Labelling {
     }
   }
 
-  /// A picture that is a series of its own keeps only frames and boxes at its file.
+  /// Divides the changes between the subject and its series. A file passes the labels `patient` and
+  /// `study` to its series. A file that is a series of its own keeps only labels with a frame or a
+  /// box.
   private func levels(of changes: [Label], for subject: Subject, in object: FoundObject)
     -> [(Subject, [Label])]
   {
@@ -133,7 +137,7 @@ struct Labelling {
     return [(series, raised.map { Label(key: $0.key, value: $0.value) }), (subject, own)]
   }
 
-  /// Changes the row of one subject.
+  /// Changes the row of labels of one subject.
   ///
   /// - Parameter file: any file of the subject, for the name of its patient.
   func set(
@@ -154,7 +158,7 @@ struct Labelling {
     draft[row.name] = row
   }
 
-  /// The labels that a series will have, with those of its study and its patient.
+  /// Returns the labels that a series will have, with those of its study and its patient.
   private func joined(in series: SeriesID) -> [Label] {
     (draft.lineage(of: series)?.subjects ?? []).reduce([]) {
       $0.overridden(by: draft.labels(of: $1))
@@ -198,7 +202,7 @@ struct Labelling {
     draft[.study(study)].content.patient = metadata.patient.id
   }
 
-  /// Says if readers will not see the values that the person has asked for.
+  /// Returns a remark if readers will not see the values that the person has asked for.
   private func remark(on changes: [Label], of subject: Subject, in object: FoundObject) -> String? {
     if isVerbatim { return nil }
     let levels =

@@ -35,13 +35,14 @@ struct Removal {
         let files = try request.restores ? restore(subjects, &outcome) : remove(subjects)
         reached += files.map(\.file.fileID)
         outcome.counts = SubjectCounts(of: files)
-        // A call whose answer was lost finds its own work.
+        // A retry after a lost answer finds the changes of its own command, and reports them too.
         outcome.changed = !files.isEmpty || subjects.contains(where: isDone)
       }
     }
   }
 
-  /// DICOM files with one Patient ID and different birth dates may be of different people.
+  /// Throws `SeveralPatients` if the subjects include several patients with DICOM files. Files with
+  /// one Patient ID and different birth dates may be of different people.
   private func refuseNamesakes(among subjects: [Subject]) throws(RPCError) {
     let patients = subjects.filter { subject in
       subject.level == .patient
@@ -93,7 +94,8 @@ struct Removal {
     return restored
   }
 
-  /// The files that the latest removal has hidden. Earlier removals stay.
+  /// Returns the subject's files that its latest removal has hidden, without those of earlier
+  /// removals.
   private func lastRemoval(of subject: Subject) -> [FileCopy] {
     let all =
       subject.level == .file

@@ -28,7 +28,8 @@ struct Sharing {
     return reply
   }
 
-  /// Lets the objects of these series follow them, also those that arrived during their move.
+  /// Gives the objects of these series the collection of their series, including objects that
+  /// arrived during the move.
   static func align(_ series: [SeriesID], by committer: Committer) async throws {
     try await committer.attempting { draft in
       try await draft.load(series.map(\.bytes), .everything)
@@ -80,7 +81,7 @@ struct Sharing {
     }
   }
 
-  /// The subject, or for a file its series.
+  /// Returns the subject itself or, for a file, its series.
   private func whole(_ subject: Subject) -> Subject? {
     guard subject.level == .file else { return subject }
     return draft.visibleFiles(of: subject).first.map { .series($0.object.lineage.series) }
@@ -92,7 +93,9 @@ struct Sharing {
     var remark: String?
   }
 
-  /// - Parameter objects: all of one series.
+  /// Moves one series and its objects into a collection.
+  ///
+  /// - Parameter objects: all objects of the series.
   private func move(_ objects: [FoundObject], into collection: String, named: Set<[UInt8]>)
     -> Result<Move, RPCError>
   {
@@ -124,7 +127,8 @@ struct Sharing {
     return .success(move)
   }
 
-  /// Gives an object the collection of its series, if it may have that.
+  /// Gives an object the collection of its series if it may be shared there, and otherwise the
+  /// default collection.
   func align(_ object: FoundObject) {
     let collection = draft[.series(object.lineage.series)].facts.collection
     // Writing a damaged row would replace its key.
@@ -143,7 +147,8 @@ struct Sharing {
 }
 
 extension ImageOwner {
-  /// The name of a collection as rows state it. Throws if the site has no such collection.
+  /// Returns the name of a collection as rows state it, which is empty for the default collection.
+  /// Throws `NoSuchCollection` if the site has no such collection.
   func stated(collection name: String) async throws -> String {
     if name == CollectionName.defaultName { return "" }
     let collection = CollectionName(site: identity.site, name: name.shortened(toBytes: 64))

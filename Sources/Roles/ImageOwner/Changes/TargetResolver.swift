@@ -35,7 +35,7 @@ struct TargetResolver {
       try await draft.load(names, needed)
       if needed == depth || depth == .samples { loaded.formUnion(names) }
     }
-    // See `hits(accession:)`.
+    // `hits(accession:)` needs the number of files in the studies of removed copies.
     let removed = targets.compactMap(\.accession).flatMap {
       found.objects(named: naming.token(.accession, $0))
     }
@@ -48,8 +48,8 @@ struct TargetResolver {
     return results
   }
 
-  /// The sorted ids that an erasure of the target names. A Patient ID also stands for a patient
-  /// whose studies were all corrected, because their replaced copies still have it.
+  /// Returns the sorted ids that an erasure of the target names. A Patient ID also stands for a
+  /// patient whose studies were all corrected, because their replaced copies still have that ID.
   func erasedIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
     var ids: Set<[UInt8]> = []
     switch try await resolve([target], .samples)[0] {
@@ -156,7 +156,8 @@ struct TargetResolver {
     }
   }
 
-  /// After a correction only removed copies have the former number. It no longer names the study.
+  /// Returns the studies with this accession number. After a correction only removed copies have
+  /// the former number, which then no longer names the study.
   private func hits(accession: String) -> [Hit] {
     found.objects(named: naming.token(.accession, accession))
       .filter { $0.common.dicom?.accession == accession }
@@ -164,7 +165,8 @@ struct TargetResolver {
       .map { Hit(subject: .study($0.lineage.study), object: $0) }
   }
 
-  /// Removed copies count only if there are no others, because a correction leaves them behind.
+  /// Returns the hits, or throws `SeveralPatients` if they are not of one patient. Removed copies
+  /// count only if there are no others, because a correction leaves them behind.
   private func ofOnePatient(_ all: [Hit], _ name: String) throws(RPCError) -> [Hit] {
     let visible = all.filter { $0.object.view?.visibleFiles != 0 }
     let hits = visible.isEmpty ? all : visible
@@ -188,7 +190,7 @@ extension SubjectTarget {
     }
   }
 
-  /// What a lookup must return to resolve the target; nil if anything will do.
+  /// The depth of the lookup that resolves the target, or nil if any depth will do.
   fileprivate var depth: Draft.Depth? {
     switch name {
     case .patient: .everything
@@ -200,7 +202,8 @@ extension SubjectTarget {
 }
 
 extension TargetOutcome {
-  /// Runs the edit for one target. Its failure does not stop the others.
+  /// Runs the edit for one target, and records an error as the outcome, so that other targets go
+  /// on.
   init(
     _ resolution: TargetResolver.Resolution, edit: ([Subject], inout TargetOutcome) throws -> Void
   ) {

@@ -24,8 +24,10 @@ struct Withholding {
       request.withheld ? .withhold : .release, id: request.command, at: owner, context)
   }
 
-  /// Masters hide a withheld patient from other sites at once. The series then leave their
-  /// collections, so that the keys for these sites are gone, and a release shares nothing.
+  /// Withholds or releases the patients of the request.
+  ///
+  /// Masters hide a withheld patient from other sites at once. The patient's series then leave
+  /// their collections, so that the keys for these sites are gone, and a release shares nothing.
   func answer() async throws -> ChangeReply {
     if !request.withheld { try await unshare() }
     let reply = try await committer.run { draft in
@@ -42,7 +44,7 @@ struct Withholding {
     return reply
   }
 
-  /// The Patient IDs of all withheld patients.
+  /// Returns the sorted Patient IDs of all withheld patients.
   static func objections(at owner: ImageOwner, _ context: CallContext) async throws -> [String] {
     let found = try await owner.rows.read(ReadRowsRequest(selection: .kind(.consent)), context)
     return try found.rows.map { try found.cipher.open($0) }.filter(\.facts.withheld)
@@ -84,7 +86,8 @@ struct Withholding {
     }
   }
 
-  /// An objection holds for all who have a Patient ID. Naming one of them must not release another.
+  /// Throws `SeveralPatients` if the release of one patient would also release another. An
+  /// objection holds for all patients who share a Patient ID.
   private func refuseRelease(of consents: Set<Consent>, by target: SubjectTarget, _ draft: Draft)
     throws(RPCError)
   {
@@ -135,7 +138,8 @@ struct Withholding {
     return outcome
   }
 
-  /// The release of its present patient frees a corrected study from those that no file names.
+  /// Removes from a corrected study the consents of former patients whom no visible file names. The
+  /// release of the study's present patient calls this.
   private func forgetFormerPatients(
     of study: StudyID, _ objects: [FoundObject], keeping consent: Consent, _ draft: Draft
   ) {

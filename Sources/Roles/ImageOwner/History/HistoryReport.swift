@@ -3,17 +3,18 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Collects changes as entries for people, who think in series and not in objects.
+/// Collects changes as entries of a history. Entries name series, because people do not know
+/// objects.
 struct HistoryReport {
-  /// What a version has done to files of an object.
+  /// The effect that a version of an object's row has had on files.
   enum FileChange: String {
     case stored, removed, restored
   }
 
-  /// Why a change is not taken back.
+  /// The reason why an undo does not take a change back.
   struct Obstacle: Hashable {
     var text = ""
-    /// It is a rule of undo, and no failure.
+    /// Whether the change stays by a rule of undo, which is no failure.
     var isKept = false
   }
 
@@ -81,8 +82,10 @@ struct HistoryReport {
     single.append(entry("the row '\(step.after.name)' became unreadable", step, obstacle))
   }
 
-  /// - Parameter first: one of the files. A sole instance that was removed or restored is named
-  ///   instead of its series.
+  /// Adds a number of files that a step has stored, removed or restored.
+  ///
+  /// - Parameter first: one of the files. If a single DICOM instance was removed or restored, the
+  ///   entry names it instead of its series.
   mutating func add(
     _ change: FileChange, files: Int, first: FileCopy? = nil, of step: RowHistory.Step,
     _ obstacle: Obstacle = Obstacle()
@@ -117,7 +120,7 @@ struct HistoryReport {
     Set(entries.map(\.subject) + groups.keys.map(\.series)).subtracting([[]])
   }
 
-  /// The oldest first.
+  /// All entries, the oldest first.
   var entries: [HistoryEntry] {
     let counted = groups.map { group, sum in
       var entry = sum.entry
@@ -142,7 +145,8 @@ struct HistoryReport {
 }
 
 extension RowHistory.Step {
-  /// The numbers of the files that this version of an object's row has stored, removed or restored.
+  /// Returns the numbers of the files that this version of an object's row has stored, removed or
+  /// restored.
   func fileChanges(of object: FoundObject) -> [(HistoryReport.FileChange, Set<UInt32>)] {
     guard let before else { return [] }
     if before.version == 0 {

@@ -5,19 +5,21 @@ import RPC
 
 /// The kept versions of one row, as the steps between them.
 struct RowHistory: Sendable {
-  /// One version.
+  /// One version of the row, with the version before it.
   struct Step: Sendable {
-    /// The last readable version before it. It is missing if masters no longer keep one.
+    /// The last readable version before this one, or nil if masters no longer keep one.
     let before: PlainRow?
     let after: PlainRow
-    /// The version does not open. `after` then has its command, and the former values.
+    /// Whether the version does not open. `after` then has its command and the former values.
     let isDamaged: Bool
   }
 
   let present: SealedRow
-  /// The oldest first.
+  /// The steps, the oldest first.
   private(set) var steps: [Step] = []
 
+  /// Opens the versions of one row.
+  ///
   /// - Parameter versions: at least one.
   private init(_ versions: [SealedRow], _ cipher: RowCipher) {
     let versions = versions.sorted { $0.version < $1.version }
@@ -41,9 +43,9 @@ struct RowHistory: Sendable {
     }
   }
 
-  /// Reads the histories that may have selected steps, and lets the draft know their objects.
+  /// Reads the histories of the rows with selected steps, and loads their objects into the draft.
   ///
-  /// - Parameter subjects: those of the selection's target.
+  /// - Parameter subjects: the subjects of the selection's target.
   static func read(_ selection: ChangeSelection, of subjects: [Subject] = [], into draft: Draft)
     async throws -> (histories: [RowHistory], undoDays: UInt32)
   {
@@ -65,7 +67,7 @@ struct RowHistory: Sendable {
       let found = try await draft.owner.rows.read(
         ReadRowsRequest(selection: question), draft.context,
         wanting: selection.person.isEmpty ? nil : isSelected)
-      // An undo must not revive a token.
+      // Settings are left out, because an undo must not bring back a revoked access token.
       let rows = Dictionary(grouping: found.rows.filter { $0.kind != .setting }, by: \.name)
       histories.merge(try await compute { rows.mapValues { RowHistory($0, found.cipher) } }) { $1 }
       undoDays = found.undoDays
@@ -79,7 +81,8 @@ struct RowHistory: Sendable {
 }
 
 extension ChangeSelection {
-  /// A damaged version has no time of its own, so each selection by time includes it.
+  /// Returns whether the selection has the step. A damaged version has no time of its own, so each
+  /// selection by time includes it.
   func includes(_ step: RowHistory.Step) -> Bool {
     let row = step.after
     return row.command.hex.hasPrefix(commandDigits.lowercased())
@@ -91,17 +94,17 @@ extension ChangeSelection {
 
 /// A value of a row that is shown and taken back on its own.
 enum RowField: Hashable {
-  /// All values of a key. `diagnosis` stands for its whole statement.
+  /// All values of one label key. The key `diagnosis` stands for all labels of its statement.
   case label(String)
   case parent
   case collection
   case withheld
-  /// The patients whom a release has taken from a study.
+  /// The consents that a study depends on. A release can remove those of former patients.
   case consents
   case objectKey
   case list
 
-  /// The fields in which two versions differ, except the removed files of an object.
+  /// Returns the fields in which two versions differ, except the removed files of an object.
   static func changed(from before: PlainRow, to after: PlainRow) -> [RowField] {
     let fields: [RowField] =
       switch after.name.kind {
@@ -159,7 +162,8 @@ enum RowField: Hashable {
     }
   }
 
-  /// The change for people. Without a former version it says only the present value.
+  /// Describes the change for people. Without a former version, the text has only the present
+  /// value.
   func text(from before: PlainRow?, to after: PlainRow) -> String {
     func change(_ name: String, _ value: (PlainRow) -> String) -> String {
       let values = [before, after].compactMap { $0 }.map(value).map { $0.isEmpty ? "(none)" : $0 }

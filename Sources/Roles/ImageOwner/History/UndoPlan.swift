@@ -17,11 +17,11 @@ struct UndoPlan {
   /// The row versions of the confirmed plan. A retry must not undo later ones.
   private var confirmed: [RowName: UInt32]?
   private var report = HistoryReport()
-  /// Series that selected uploads have begun. They have changed nothing, so they stay.
+  /// The series that selected uploads have created. They have changed no stored data, so they stay.
   private var newSeries: Set<[UInt8]> = []
   /// The selected uploads, by the rows of their objects.
   private var uploads: [RowName: Step] = [:]
-  /// The removed files that return unless another copy is in their place.
+  /// The removed files to restore, unless another copy has taken their place.
   private var returning: [(copy: FileCopy, step: Step)] = []
 
   static func answer(_ call: ServerCall<UndoRequest, HistoryReply>, at owner: ImageOwner)
@@ -38,7 +38,7 @@ struct UndoPlan {
       var plan = UndoPlan(draft: draft, selection: selection, confirmed: confirmed)
       reply.undoDays = try await plan.prepare()
       confirmed = plan.confirmed
-      // A later attempt finds a part of its work done.
+      // Keep the digest of the first attempt, because a later one finds a part of its work done.
       if reply.plan.isEmpty {
         reply.plan = sha256(plan.report.entries.filter { !$0.isKept }.flatMap { $0.encoded() })
       }
@@ -178,7 +178,7 @@ struct UndoPlan {
     }
   }
 
-  /// Why a row must not get its former value.
+  /// Returns the rule that forbids giving a field its former value, or nil if there is none.
   private func rule(against field: RowField, in row: PlainRow, _ step: Step) -> String? {
     if field == .withheld, !row.facts.withheld {
       return "an undo never ends an objection; release the patient instead"
@@ -192,6 +192,8 @@ struct UndoPlan {
     return "an undo never shares a patient again who has objected"
   }
 
+  /// Takes back the uploads, removals and restorations of an object's files.
+  ///
   /// - Parameter steps: the newest first.
   private mutating func revert(_ steps: [Step], in object: FoundObject) {
     let files = Dictionary(draft.found.files(of: object).map { ($0.file.number, $0) }) { $1 }
@@ -224,12 +226,14 @@ struct UndoPlan {
     }
   }
 
-  /// A rejection note is a new series too, but it would keep its instances out.
+  /// Returns whether the undo keeps the object because it belongs to a new series. A rejection note
+  /// is a new series too, but does not stay, because it would keep its instances out.
   private func stays(_ object: FoundObject) -> Bool {
     newSeries.contains(object.lineage.series.bytes) && !object.common.isRejectionNote
   }
 
-  /// If an instance was replaced several times, the copy from before the first time returns.
+  /// Restores the files in `returning`. If an instance was replaced several times, the copy from
+  /// before the first replacement returns.
   private mutating func returnFiles() async throws {
     let files = returning.sorted {
       $0.step.after.content.writtenAtMilliseconds < $1.step.after.content.writtenAtMilliseconds

@@ -8,7 +8,7 @@ import Messages
 import RPC
 
 /// Embeds the key slices of some stored objects, and of the other files of their series
-/// (docs/design/search.md). Its readers have a low priority, so it goes on beside uploads.
+/// (docs/design/search.md). Its readers have a low priority, so it can run during uploads.
 struct EmbeddingPass: Sendable {
   private struct Work: Sendable {
     let view: CaseView
@@ -18,13 +18,14 @@ struct EmbeddingPass: Sendable {
   let owner: ImageOwner
   let encoder: PictureEncoder
 
-  /// A restart loses at most this many embeddings for each reader.
+  /// The embeddings that each reader computes between two commits. A restart loses at most these.
   private static let framesBetweenCommits = 8
 
-  /// Each reader holds a copy of the encoder.
+  /// The number of readers that embed at once. Each holds a copy of the encoder.
   private var readers: Int { min(owner.limits.workers, 8) }
 
-  /// Returns how many objects the masters have taken. One that fails does not stop the others.
+  /// Embeds the series of the records, and returns how many objects the masters have accepted. An
+  /// object that fails does not stop the others.
   func run(_ records: [ObjectRecord]) async throws -> Int {
     var seen: Set<SeriesID> = []
     var queue: ArraySlice<Work> = []
@@ -48,7 +49,8 @@ struct EmbeddingPass: Sendable {
         try await encoder.verify()
         let embedded = try await perform(step)
         try await encoder.verify()
-        // Further key slices of the same encoder are no sign of owners that disagree.
+        // Only a change of the encoder counts as a re-coding: it may mean that owners have
+        // different models.
         let isNewEncoder = step.contains { $0.view.record.coding.encoder != encoder.id }
         done += try await isNewEncoder ? owner.setNewCodes(embedded) : owner.setCodes(embedded)
       }
@@ -63,7 +65,7 @@ struct EmbeddingPass: Sendable {
     }
   }
 
-  /// The objects whose key slices differ from what they should be.
+  /// Returns the objects whose embeddings are not those of the chosen key slices and this encoder.
   private func plan(_ views: [CaseView]) -> [Work] {
     zip(views, KeySlices.chosen(among: views, encoder: encoder.id)).compactMap { view, chosen in
       let present = view.record.pictures.filter { !$0.sealedEmbedding.isEmpty }.map(\.index)

@@ -17,7 +17,8 @@ struct FurtherSlices: Sendable {
     waiting.withLock { if $0.count < Self.maximumWaiting { $0[series] = 0 } }
   }
 
-  /// Tries each waiting series once. Meanwhile the neighbours of its middle stand for it.
+  /// Tries once to describe the missing slices of each waiting series. Until that succeeds,
+  /// searches find a series by the neighbours of its middle slice.
   func describe(at owner: ImageOwner) async throws {
     for series in waiting.withLock({ Array($0.keys) }) {
       // A retry waits until the inference server works again.

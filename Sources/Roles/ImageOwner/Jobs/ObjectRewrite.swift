@@ -5,13 +5,14 @@ import Logging
 import Messages
 import RPC
 
-/// Replaces stored objects by one that has their files, except those that are gone.
+/// Replaces stored objects with one new object that has all their files, except those that are
+/// gone.
 struct ObjectRewrite {
   let owner: ImageOwner
-  /// Invariant: not empty.
+  /// The objects to replace. Invariant: not empty.
   let sources: [RewriteSource]
 
-  /// The versions of a row that fit one commit.
+  /// The number of versions of a row that fit into one commit.
   private static let maximumVersions = 128
 
   func run() async throws {
@@ -48,7 +49,8 @@ struct ObjectRewrite {
       metadata: ["objects": "\(sources.count)", "files": "\(object.record.fileCount)"])
   }
 
-  /// An id just above those of the sources. So a listing in the order of ids misses no file.
+  /// Returns an id just above those of the sources, so that a listing in the order of ids misses no
+  /// file.
   private func nextID() -> [UInt8] {
     let highest = sources.compactMap { UInt64(bigEndian: $0.view.id.bytes, at: 0) }.max() ?? 0
     var id: [UInt8] = []
@@ -56,7 +58,7 @@ struct ObjectRewrite {
     return ObjectID(marking: id + owner.entropy.bytes(8)).bytes
   }
 
-  /// The history of the sources, with the new key and the new numbers of the files.
+  /// Returns the history of the sources' rows, with the new key and the new numbers of the files.
   private func versions(for object: SealedObject, _ merge: PlainRow.Command) -> [PlainRow] {
     let source = sources[0]
     let numbers = Dictionary(object.record.files.map { ($0.fileID, $0.number) }) { $1 }
@@ -77,7 +79,7 @@ struct ObjectRewrite {
     }
   }
 
-  /// Returns the first of these files; at least one.
+  /// Fetches and decrypts as many of the first wanted files as one call returns, at least one.
   private func fetch(_ wanted: ArraySlice<ObjectFile>, of view: CaseView) async throws
     -> [PreparedFile]
   {

@@ -17,17 +17,19 @@ extension ImageOwner {
     var filesToRecode: UInt64 = 0
     var filesToEmbed: UInt64 = 0
 
-    /// A file that needs both counts twice.
+    /// The sum of both counts. A file that needs codes and embeddings counts twice.
     var files: UInt64 { filesToRecode + filesToEmbed }
   }
 
   private static let recordsInPage: UInt32 = 100
-  /// Two owners with different models would otherwise replace each other's work for ever.
+  /// The most re-codings of one object by this process. Without a limit, two owners with different
+  /// models would replace each other's work for ever.
   private static let maximumRecodings: UInt8 = 4
-  /// Below the masters' limit.
+  /// The size of the objects in one `SetCodes` call, which is below the masters' limit.
   private static let batchBytes = 192 << 10
 
-  /// Backs off while only objects that fail are left.
+  /// Starts the worker that re-codes and embeds. It backs off while only objects that fail are
+  /// left.
   func startRecoding(on workers: Workers, if runsJobs: @escaping @Sendable () -> Bool) {
     let backoff = Backoff(first: .seconds(2), longest: .seconds(3600))
     var (stalls, leftBefore, lastUpload) = (0, UInt64.max, uploads.lastEnd)
@@ -44,7 +46,7 @@ extension ImageOwner {
       }
       let (done, left): (Int, UInt64)
       do { (done, left) = try await recode() } catch {
-        // Without known work, a master that is away is no news from here.
+        // If no work is known, this worker need not report that the masters are unreachable.
         guard backlog.withLock({ $0.files }) > 0 else { return .idle }
         throw error
       }
@@ -62,7 +64,8 @@ extension ImageOwner {
     }
   }
 
-  /// Tries each object once that needs it.
+  /// Tries once to re-code or embed each object that needs it. Returns the number of objects that
+  /// are done, and of files that are left.
   func recode() async throws -> (done: Int, left: UInt64) {
     var done = 0
     try await furtherSlices.describe(at: self)
@@ -108,8 +111,8 @@ extension ImageOwner {
     backlog.withLock { [left] in $0 = left }
   }
 
-  /// Waits for a pause between uploads. A stream without pauses slows the work, but does not end
-  /// it.
+  /// Waits up to 5 s for a pause between uploads. So uploads without pauses slow the background
+  /// work, but do not stop it.
   func yieldToUploads() async throws {
     try await uploads.waitUntilQuiet(for: .milliseconds(200), atMost: .seconds(5))
     try Task.checkCancellation()
@@ -122,7 +125,8 @@ extension ImageOwner {
     return counts.compactMap(\.coding)
   }
 
-  /// Returns how many the masters have taken. An object that fails does not stop the others.
+  /// Re-codes the objects, and returns how many the masters have accepted. An object that fails
+  /// does not stop the others.
   private func recode(_ records: [ObjectRecord]) async throws -> Int {
     var objects: [RecodedObject] = []
     var failure: Logger.Metadata?
@@ -141,7 +145,8 @@ extension ImageOwner {
     return try await setNewCodes(objects)
   }
 
-  /// Like ``setCodes(_:)``, for pictures that a network has computed.
+  /// Sends newly computed codes or embeddings with ``setCodes(_:)``, and counts them in
+  /// `recodings`.
   func setNewCodes(_ objects: [RecodedObject]) async throws -> Int {
     let done = try await setCodes(objects)
     recodings.withLock { counts in
@@ -152,7 +157,8 @@ extension ImageOwner {
     return done
   }
 
-  /// Returns how many the masters have taken.
+  /// Sends the objects' new codes in batches, and returns how many objects the masters have
+  /// accepted.
   func setCodes(_ objects: [RecodedObject]) async throws -> Int {
     var done = 0
     for batch in objects.parts(
@@ -163,7 +169,8 @@ extension ImageOwner {
     return done
   }
 
-  /// The masters refuse a call for one bad object. Halving finds it, so that it blocks no others.
+  /// Sends one batch, and returns how many objects the masters have accepted. They refuse a whole
+  /// call for one bad object, so a refused batch is halved until that object is alone.
   private func send(_ objects: [RecodedObject]) async throws -> Int {
     do {
       let reply = try await ask(
@@ -184,7 +191,8 @@ extension ImageOwner {
   private func recoded(_ record: ObjectRecord) async throws -> RecodedObject {
     let view = try await CaseView(record, keys: keys)
     let cipher = view.pictureCipher()
-    // New codes would remove the evidence before the user's daemon sees it.
+    // Report a broken picture here: new codes would remove the evidence before the user's daemon
+    // sees it.
     if view.visiblePictures.contains(where: { cipher.descriptor(of: $0) == nil }) {
       damage.note(
         PipelineError.sealBroken("a picture"), of: "object \(view.id)", files: [view.id.bytes])
@@ -194,7 +202,7 @@ extension ImageOwner {
     return try await coder.recoded(by: models.model, keys: keys.ring)
   }
 
-  /// The objects of a series that open, and have pictures and visible files.
+  /// Returns the objects of a series that open, and that have pictures and visible files.
   func searchableObjects(of series: SeriesID, withAllFiles: Bool = false) async throws -> [CaseView]
   {
     let request = LookupRequest(
@@ -214,7 +222,7 @@ extension ImageOwner {
     return views
   }
 
-  /// The coder fetches each file when it reads it.
+  /// Returns a coder for the object, which fetches each file from the masters when it needs it.
   func coder(of view: CaseView) -> ObjectCoder {
     ObjectCoder(view, by: readers) { [self] in try await file($0, of: view) }
   }

@@ -9,7 +9,7 @@ import RPC
 struct Rewrapping: Sendable {
   let owner: ImageOwner
 
-  /// Asks less and less often while the closed keys stay the same.
+  /// Starts the worker that rewraps. Its pauses grow while the set of closed keys stays the same.
   func start(on workers: Workers, if runsJobs: @escaping @Sendable () -> Bool) {
     let backoff = Backoff(first: .milliseconds(500), longest: .seconds(300))
     var known: Set<KeyID> = []
@@ -30,7 +30,8 @@ struct Rewrapping: Sendable {
     }
   }
 
-  /// Returns the number of rows. A row that fails does not stop the others.
+  /// Seals the rows under closed keys anew, and returns their number. A row that fails does not
+  /// stop the others; its error is thrown at the end.
   func rows() async throws -> Int {
     let command = PlainRow.Command(.rewrap, by: owner.identity.node)
     var request = ReadRowsRequest(selection: .outdated(Empty()))
@@ -56,7 +57,8 @@ struct Rewrapping: Sendable {
     throw failure
   }
 
-  /// A row that somebody has changed meanwhile has the current keys. Halving finds it.
+  /// Commits the rows, and returns how many were written. A row that somebody has changed meanwhile
+  /// already has the current keys; halving the batch finds that row and skips it.
   private func commit(_ rows: [PlainRow]) async throws -> Int {
     do {
       try await owner.rows.commit(rows, .background())
@@ -67,7 +69,7 @@ struct Rewrapping: Sendable {
     }
   }
 
-  /// Returns the number of objects.
+  /// Masks the codes under closed keys anew, and returns the number of their objects.
   func codes() async throws -> Int {
     var count = 0
     var failure: (any Error)?

@@ -6,17 +6,17 @@ import RPC
 /// A stored object with the history of its row.
 struct RewriteSource: Sendable {
   let view: CaseView
-  /// The versions that open. Invariant: the oldest is first, and the present one last.
+  /// The versions of the row that open. Invariant: the oldest is first, and the present one last.
   let versions: [PlainRow]
 
-  /// The daemon holds a merged object in memory, plain and encrypted.
+  /// The size of the largest merged object. The daemon holds it in memory, plain and encrypted.
   private static let mergedBytes: UInt64 = 128 << 20
 
   var present: PlainRow { versions[versions.count - 1] }
   var files: [ObjectFile] { view.record.files.filter { !$0.isGone } }
   private var common: FileMetadata { view.summary.common ?? FileMetadata() }
 
-  /// The objects that an id covers, if they open.
+  /// Returns the objects that an id covers, except those that do not open.
   static func all(named id: [UInt8], in draft: Draft) async throws -> [RewriteSource] {
     try await draft.load([id], .everything)
     let history = try await draft.owner.rows.read(
@@ -37,8 +37,8 @@ struct RewriteSource: Sendable {
       && versions.allSatisfy(\.facts.removed.isEmpty)
   }
 
-  /// The objects that become one each: equal files that one person has stored within an hour. So a
-  /// late file keeps its own history.
+  /// Returns the groups of objects to merge: objects with the same common metadata and collection
+  /// that one person has stored within an hour. So a late file keeps its own history.
   static func groups(of sources: [RewriteSource]) -> [[RewriteSource]] {
     let kinds = Dictionary(grouping: sources) {
       [

@@ -17,7 +17,7 @@ struct Rewriting: Sendable {
 
   private let owner: ImageOwner
   private let scannedUntil = Locked<UInt64>(0)
-  /// The objects and series that have failed, by their ids.
+  /// The next attempt for each object or series that has failed, by its id.
   private let retries = Locked<[[UInt8]: Retry]>([:])
 
   private static let backoff = Backoff(first: .seconds(5), longest: .seconds(3600))
@@ -35,18 +35,19 @@ struct Rewriting: Sendable {
       do {
         return try await pass() ? .busy : .idle
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
-        // A master that is away is no news from here.
+        // This worker need not report that the masters are unreachable.
         return .idle
       }
     }
   }
 
-  /// Returns whether further series wait.
+  /// Compacts all listed objects and merges one page of series. Returns whether further series
+  /// wait.
   @discardableResult
   func pass() async throws -> Bool {
     let listed = try await compactObjects()
     let failed = retries.withLock { $0.keys.filter { Subject($0) != nil } }
-    // Two owners rarely choose the same series at the same time.
+    // In a random order, two owners rarely choose the same series at the same time.
     for id in Array(Set(listed.seriesIDs + failed)).shuffled(using: &Runtime.random) {
       guard try await attempt(id, { try await merge(id, storedSince: listed.oldestMilliseconds) })
       else { continue }

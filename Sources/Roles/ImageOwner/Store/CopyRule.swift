@@ -13,7 +13,8 @@ struct CopyRule {
 
   let draft: Draft
 
-  /// Throws if the file is refused or dropped.
+  /// Decides whether to store the file or to keep the stored copy. Throws if the file is refused or
+  /// dropped.
   func verdict(on file: PreparedFile) throws -> Verdict {
     if let same = draft.found.copies(file.id.bytes).first(where: draft.isVisible) {
       return draft.lost.contains(same.file.fileID) ? .store(replacing: same) : .keep(same)
@@ -25,7 +26,7 @@ struct CopyRule {
       if match.erased, draft.context.isFromGateway {
         throw RPCError(.instanceErased, "officers have erased this instance")
       }
-      // Otherwise a rejection note would make room for forged pixels.
+      // A removed copy counts too. Otherwise a rejection note would make room for forged pixels.
       if draft.context.hasRemovalBudget,
         !copies.contains(where: { $0.file.fileID == file.id.bytes })
       {
@@ -43,7 +44,8 @@ struct CopyRule {
   /// Whether a new copy of an instance takes the place of the stored one.
   private func supersedes(_ file: PreparedFile, _ stored: FileCopy, isRemoved: Bool) throws -> Bool
   {
-    // Otherwise any copy could replace the original while its slaves are away.
+    // Refuse if the stored copy cannot be read. Otherwise any copy could replace the original while
+    // its slaves are unreachable.
     guard stored.file.sealed != nil || isRemoved else {
       throw RPCError(
         .notEnoughShadows,
@@ -80,8 +82,8 @@ struct CopyRule {
 extension FileIdentity {
   fileprivate var isDamaged: Bool { metadata?.damage != "" }
 
-  /// Why a copy with other content may be another instance. Returns nil for a better or a worse
-  /// copy of the same picture, and for a new version of a document.
+  /// Returns why a copy with other content may be another instance. Returns nil for a better or a
+  /// worse copy of the same picture, and for a new version of a document.
   fileprivate func conflict(with old: FileIdentity, isLesser: Bool) -> String? {
     let (before, after) = (
       old.metadata?.dicom ?? DicomAttributes(), metadata?.dicom ?? DicomAttributes()

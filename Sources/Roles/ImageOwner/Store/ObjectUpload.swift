@@ -10,7 +10,7 @@ struct ObjectUpload {
   private let expectsNew: Bool
   private var owner: ImageOwner { committer.owner }
 
-  /// The rows do not fit into one commit.
+  /// The error of an attempt whose rows do not fit into one commit.
   private struct TooManyRows: Error {}
 
   init(_ committer: Committer, expectsNew: Bool) {
@@ -18,7 +18,7 @@ struct ObjectUpload {
     self.expectsNew = expectsNew
   }
 
-  /// Returns one answer for each file.
+  /// Stores the files, and returns one answer for each.
   func store(_ files: [Arrival]) async -> [StoreReply] {
     // A second copy of an instance is compared with the first one when that is stored.
     var seen: Set<[UInt8]> = []
@@ -34,11 +34,14 @@ struct ObjectUpload {
     return repeated.isEmpty ? replies : await replies + store(repeated)
   }
 
+  /// Stores files of different instances, in several objects if their rows do not fit one commit.
+  ///
   /// - Parameter refusal: the answer for files that would replace others.
   private func store(distinct files: [Arrival], refusal: RPCError? = nil) async -> [StoreReply] {
     var rejected: [[UInt8]] = []
     do {
-      // An uploader does not send a stored note again. So its effects must come before its commit.
+      // An uploader does not send a stored rejection note again. So its instances must be removed
+      // before the note is committed.
       rejected = try await removeInstances(rejectedBy: files[0])
       var sealed: SealedObject?
       var replies = try await committer.attempting {
@@ -60,7 +63,10 @@ struct ObjectUpload {
     }
   }
 
-  /// - Parameter sealed: the object of an earlier attempt.
+  /// Makes one attempt to store the files with a new draft.
+  ///
+  /// - Parameter sealed: the object of an earlier attempt, which is reused if it has the same
+  ///   files.
   private func attempt(
     _ files: [Arrival], _ draft: Draft, refusal: RPCError?, sealed: inout SealedObject?
   ) async throws -> [StoreReply] {
@@ -148,7 +154,8 @@ struct ObjectUpload {
     }
   }
 
-  /// Removes the instances of its own study that a note rejects. Returns their ids.
+  /// Removes the instances that a rejection note names, if they are of the note's own study.
+  /// Returns their file ids.
   private func removeInstances(rejectedBy arrival: Arrival) async throws -> [[UInt8]] {
     let note = arrival.file
     guard !note.rejectedInstances.isEmpty else { return [] }

@@ -11,17 +11,18 @@ struct SeriesPlacement {
   var replaced: [FileID: FileCopy] = [:]
 
   private let draft: Draft
-  /// Any of the files, with the labels of the upload.
+  /// The metadata of any one of the files, with the labels of the upload.
   private let metadata: FileMetadata
   private let labels: [Label]
   /// The collection that the sender has named, or empty.
   private let requested: String
-  /// The place that the files and their labels name.
+  /// The patient, study and series that the files and their labels name.
   private let named: Lineage
   private let consents: [[UInt8]]
   private let namesFormerPatient: Bool
 
-  /// Bounds what is encrypted and sent in vain if a file is stored already.
+  /// The size of the largest file that is stored without a lookup. It bounds what is encrypted and
+  /// sent in vain if the file is stored already.
   private static let unaskedBytes: UInt64 = 256 << 10
 
   init(of arrival: Arrival, in draft: Draft) {
@@ -34,13 +35,16 @@ struct SeriesPlacement {
     consents = metadata.patientIDs.map { draft.naming.consentToken($0) }
   }
 
-  /// The place that the files will have. A person may have moved their series or their study.
+  /// The patient, study and series that the files will have. They differ from `named` if a person
+  /// has moved the series or the study.
   var lineage: Lineage { draft.lineage(of: named.series) ?? named }
 
   var hasStoredFiles: Bool { draft.found.counts(named.series.bytes).files > 0 }
 
-  /// - Parameter expectsNew: lets the commit find out whether the file is stored, if no other file
-  ///   can belong to its series, study or patient.
+  /// Loads the stored copies of the files, and their series and study, into the draft.
+  ///
+  /// - Parameter expectsNew: skips the lookup if no other file can belong to the file's series,
+  ///   study or patient. The commit then finds out whether the file is stored.
   func load(_ files: [PreparedFile], expectsNew: Bool = false) async throws {
     let isAlone = metadata.dicom == nil && consents.isEmpty && metadata.labels[Label.study] == nil
     let mayBeShared = !requested.isEmpty || !draft.owner.rules.isEmpty
@@ -104,7 +108,8 @@ struct SeriesPlacement {
       consents: consents + former.flatMap { draft[.study($0)].facts.consents }, to: study)
   }
 
-  /// A PACS corrects a patient by a note that rejects the whole study, which it then sends again.
+  /// Returns whether the study has no files, or only a rejection note. A PACS corrects a patient by
+  /// a note that rejects the whole study, which it then sends again.
   private func isEmptied(_ study: StudyID) -> Bool {
     let counts = draft.found.counts(study.bytes)
     let sample = draft.found.objects(of: .study(study)).first
@@ -154,7 +159,7 @@ struct SeriesPlacement {
 
   // MARK: Labels
 
-  /// Passes the labels of replaced copies on, and adds those of the upload.
+  /// Copies the labels of replaced copies to the new files, and adds the labels of the upload.
   ///
   /// - Parameter present: the stored copies of files that are not new.
   func label(_ new: [PreparedFile], _ present: [FileCopy]) async throws {

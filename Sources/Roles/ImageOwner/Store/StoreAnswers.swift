@@ -17,7 +17,7 @@ final class StoreAnswers: Sendable {
 
   init(_ call: StoreStream.Call) { self.call = call }
 
-  /// Holds the answer of an archive back until one more of its files is answered.
+  /// Holds back the answer for an archive until one more of its files is answered.
   func expectFile(in archive: UInt32) {
     archives.withLock { $0[archive, default: Archive()].unansweredFiles += 1 }
   }
@@ -54,7 +54,7 @@ final class StoreAnswers: Sendable {
 struct FileSlot: Sendable {
   let index: UInt32
   let header: StoreHeader
-  /// Empty unless the file is in an archive.
+  /// The path of the file inside its archive, or empty if it is in no archive.
   var innerPath = ""
 
   var name: String { innerPath.isEmpty ? header.fileName : innerPath }
@@ -65,7 +65,8 @@ struct FileSlot: Sendable {
     return reply
   }
 
-  /// Some refusals count as success, because a PACS would keep such a file in its queue for ever.
+  /// Returns the answer for a refused file. Some refusals are reported as a successful drop,
+  /// because a PACS would keep such a file in its queue for ever.
   func reply(_ error: any Error) -> StoreReply {
     let refusal = RPCError(answering: error)
     let isDropped = [.ownAnswer, .instanceRejected, .instanceErased].contains(refusal.reason)

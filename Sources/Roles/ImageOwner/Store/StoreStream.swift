@@ -20,7 +20,8 @@ struct StoreStream: Sendable {
   private let answers: StoreAnswers
   private let waiting = Locked(WaitingFiles())
   private let turns = SeriesTurns()
-  /// A sender who repeats one file usually repeats many.
+  /// Whether no file of this stream was stored already. A sender who repeats one file usually
+  /// repeats many.
   private let expectsNew = Locked(true)
 
   private static let tasksAtOnce = 6
@@ -75,7 +76,8 @@ struct StoreStream: Sendable {
     try await pauses
   }
 
-  /// A sender that pauses may wait for its answers, and others may wait for the memory.
+  /// Stores the waiting files whenever the sender pauses, until the stream ends. The sender may be
+  /// waiting for its answers, and other uploads for the memory.
   private func storeAfterPauses(until end: Wakeup) async throws {
     while !waiting.withLock({ $0.hasEnded }) {
       await end.wait(atMost: owner.limits.seriesPause / 4, on: Runtime.clock)
@@ -88,7 +90,8 @@ struct StoreStream: Sendable {
 
   private typealias Work = @Sendable () async throws -> Void
 
-  /// Throws only if the stream itself is broken.
+  /// Receives one file or archive, and starts the work on it. A refused file gets an answer; the
+  /// method throws only if the stream itself is broken.
   private func receive(_ slot: FileSlot, start: (@escaping Work) async throws -> Void) async throws
   {
     let bytes = AnnouncedBytes(count: Int(slot.header.fileBytes), of: call)
@@ -137,7 +140,7 @@ struct StoreStream: Sendable {
   /// Receives the rest of a file, and returns what remains to be done with it.
   private func work(for slot: FileSlot, _ first: [UInt8], _ rest: BulkReader) async throws -> Work {
     let labels = slot.header.labels
-    // A wrong name or label must not show only after gigabytes.
+    // Check name and labels first, so that a mistake does not show only after gigabytes.
     _ = try IncomingFile(bytes: [], path: slot.name, labels: labels)
     let count = first.count + rest.remaining
     let isLarge = count > owner.limits.wholeFileBytes
@@ -163,7 +166,7 @@ struct StoreStream: Sendable {
         let file = try await prepare(
           spooled.map { try IncomingFile($0, path: slot.name, labels: labels) }
             ?? IncomingFile(bytes: bytes, path: slot.name, labels: labels), slot)
-        // For the plain and the encrypted form.
+        // Reserve memory for the plain and the encrypted form.
         let memory = try await owner.waitingFiles.enter(
           sizeBytes: 2 * file.memoryBytes, for: call.context.caller)
         arrival = Arrival(slot: slot, file: file, memory: memory, activity: activity)
@@ -221,7 +224,8 @@ struct StoreStream: Sendable {
   }
 }
 
-/// The bytes of one file in a stream. A failure loses the start of the next file.
+/// The bytes of one file in a stream. After a failure the stream is broken, because the start of
+/// the next file is unknown.
 private struct AnnouncedBytes {
   let reader: BulkReader
   private let left: Locked<Result<Int, RPCError>>

@@ -34,7 +34,8 @@ struct StoredCheck {
     return CheckFilesReply(files: replies)
   }
 
-  /// An instance is intact only if its description opens from the shadows.
+  /// Answers `CheckInstances`. An instance is intact only if its description opens from the
+  /// shadows.
   func instances(_ request: CheckInstancesRequest) async throws -> CheckInstancesReply {
     guard request.instanceUids.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) instances")

@@ -14,16 +14,18 @@ struct WaitingFiles {
   private struct Group {
     var files: [Arrival] = []
     var bytes = 0
-    /// The value of `arrivals` at its latest file.
+    /// The value of `arrivals` when the group's latest file arrived.
     var latest = 0
     let start = Instant.now
   }
 
   private static let objectBytes = 64 << 20
-  /// Senders that mix series need several groups.
+  /// The size of all waiting files. It exceeds that of an object, because senders that mix series
+  /// need several groups.
   private static let maximumBytes = 96 << 20
   private static let maximumFiles = 2048
-  /// Bounds how long a slow sender waits for an answer, and holds memory.
+  /// The longest wait of a group, in multiples of the pause. It bounds how long a slow sender waits
+  /// for an answer and holds memory.
   private static let longestWaitInPauses = 15
 
   private var groups: [Kind: Group] = [:]
@@ -31,7 +33,9 @@ struct WaitingFiles {
   private var lastArrival = Instant.now
   private(set) var hasEnded = false
 
-  /// - Parameter kind: ``PreparedFile/kind``.
+  /// Adds a file to its group, and returns the groups that must be stored now.
+  ///
+  /// - Parameter kind: the file's ``PreparedFile/kind``. If it is nil, the file is stored alone.
   mutating func add(_ arrival: Arrival, of kind: [UInt8]?, isMemoryShort: Bool) -> [[Arrival]] {
     arrivals += 1
     lastArrival = .now
@@ -53,7 +57,7 @@ struct WaitingFiles {
     return closed
   }
 
-  /// All groups if no file has arrived for this long, and otherwise those that are too old.
+  /// Takes all groups if no file has arrived during `pause`, and otherwise those that are too old.
   mutating func take(idleFor pause: Duration) -> [[Arrival]] {
     let now = Instant.now
     let due = groups.filter {
@@ -67,7 +71,8 @@ struct WaitingFiles {
     return take(Array(groups.keys))
   }
 
-  /// In the order of the stream, so that the later of two copies of an instance comes later.
+  /// Takes these groups in the order of the stream, so that the later of two copies of an instance
+  /// is stored later.
   private mutating func take(_ keys: [Kind]) -> [[Arrival]] {
     keys.compactMap {
       groups.removeValue(forKey: $0)?.files.sorted { $0.slot.index < $1.slot.index }
@@ -81,6 +86,6 @@ struct Arrival: Sendable {
   let slot: FileSlot
   let file: PreparedFile
   let memory: AdmissionPass
-  /// Background work yields as long as the file exists.
+  /// Makes background work yield as long as this value exists.
   let activity: UploadActivity.Token
 }

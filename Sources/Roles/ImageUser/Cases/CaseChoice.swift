@@ -11,18 +11,21 @@ struct CaseChoice {
   let header: QueryImagesHeader
   let access: CaseAccess
 
-  /// Two cases that share one of these texts are of one patient.
+  /// Returns texts that identify a file's patient and study. Two cases that share one of them are
+  /// of one patient.
   static func marks(of metadata: FileMetadata, at site: String) -> Set<String> {
     let study = metadata.dicom?.studyUid ?? ""
     return Set(metadata.patientIDs.map { "patient \(site) \($0)" })
       .union(study.isEmpty ? [] : ["study \(study)"])
   }
 
-  /// The ranking without those whom the call may not see and, on request, the query's patient.
+  /// Returns the ranking without the cases that the call may not see and, on request, without the
+  /// query's patient.
+  ///
   /// - Parameter places: the number of results that the groups of a head share.
   func ranking(places: Int) async throws -> Ranking {
     var ranking = try await grouped(places: places)
-    // A box or examples order the results by something else than the term describes.
+    // A box or examples order the results by something other than their likeness terms.
     if header.region == nil, header.exampleCount == 0 { ranking.alignTermsWithOrder() }
     return ranking
   }

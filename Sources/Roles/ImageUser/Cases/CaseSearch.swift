@@ -10,7 +10,7 @@ struct CaseSearch: Sendable {
 
   let query: Query
   var cases: [FoundCase] = []
-  /// What a reader must know about the results, in sentences.
+  /// The sentences that a reader must know about the results.
   var notes: [String] = []
 
   var subject: DicomAttributes { query.metadata.dicom ?? DicomAttributes() }
@@ -24,7 +24,8 @@ struct CaseSearch: Sendable {
 }
 
 extension ImageUser {
-  /// Leaves room for patients who are withheld, or whose records are false.
+  /// The number of patients to rank. It leaves room for patients who are withheld, or whose records
+  /// are false.
   private static let rankedPatients: UInt32 = 68
   static func attributes(of file: [UInt8]) throws(RPCError) -> DicomObject {
     do { return try DicomObject(prefix: file) } catch {
@@ -32,7 +33,10 @@ extension ImageUser {
     }
   }
 
-  /// - Parameter anyKind: as in `QueryImagesHeader`.
+  /// Finds the most similar cases of other patients for a summary picture.
+  ///
+  /// - Parameter anyKind: also compares pictures of other modalities and planes, as in
+  ///   `QueryImagesHeader`.
   func findCases(like query: Query, anyKind: Bool = false, _ context: CallContext) async throws
     -> CaseSearch
   {

@@ -4,9 +4,10 @@ import ImagePipeline
 import Imaging
 import Messages
 
-/// The words of the summary picture.
+/// The texts of a summary picture.
 enum CaseText {
-  /// More than a card can show. Metadata of other sites can have any length.
+  /// The limit for one part of a text, which is more than a card can show. Metadata of other sites
+  /// can have any length.
   private static let maximumPartBytes = 64
 
   static func joined(_ parts: String..., separator: String = ", ") -> String {

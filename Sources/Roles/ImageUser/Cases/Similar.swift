@@ -10,7 +10,7 @@ extension ImageUser {
   func similar(_ call: ServerCall<SimilarHeader, SimilarHeader>) async throws {
     let header = try await call.receiveMessage()
     let (query, study, link) = try await receiveQuery(header.fileBytes, of: call) { [self] file in
-      // A copy of the start, so that the attributes do not keep the whole file in memory.
+      // Parse a copy of the start, so that the attributes do not keep the whole file in memory.
       let attributes = try await compute {
         try Self.attributes(of: Array(file.prefix(4 << 20))).dataSet
       }
@@ -23,7 +23,7 @@ extension ImageUser {
       var query = try await Query(
         file: file, QueryImagesHeader(), previewSide: CaseSheet.pictureSide, at: self,
         for: call.context.caller)
-      // The summary would have to hide their pictures.
+      // Leave out files without a modality, because the summary would have to hide their pictures.
       query.admitsUnstated = false
       return (query, attributes, await keptLink(to: file, for: call.context.identity))
     }
@@ -38,7 +38,8 @@ extension ImageUser {
     try await call.send(bulk: file)
   }
 
-  /// The search for this file on the page. A full disk must not keep cases from readers.
+  /// Keeps the query file, and returns the link to its search on the site's page. Returns nil
+  /// without a page or after a failure, because a full disk must not keep cases from readers.
   private func keptLink(to file: [UInt8], for gateway: Identity) async -> String? {
     guard let pageURL else { return nil }
     do { return "\(pageURL)/#q/\(try await queries.keep(file, for: gateway).hex)" } catch {
@@ -49,8 +50,9 @@ extension ImageUser {
 }
 
 extension CaseSearch {
-  /// A retry gets the same UIDs, so the PACS keeps one copy. If the cases have changed, the picture
-  /// is another instance of the same series.
+  /// Draws the summary picture as a DICOM file of the study. A retry gets the same UIDs, so the
+  /// PACS keeps one copy. If the cases have changed, the picture is another instance of the same
+  /// series.
   fileprivate func answer(in study: DataSet, link: String?, showing keys: Set<String>) -> [UInt8] {
     let sheet = CaseSheet(
       query: CaseSheet.Card(
@@ -70,8 +72,10 @@ extension CaseSearch {
 }
 
 extension FoundCase {
-  /// The card enters another patient's record, so it has no name, number, date, site or free text.
-  /// - Parameter keys: of the labels that the administrator allows besides a coded diagnosis.
+  /// Returns the case's card for a summary picture. The card enters another patient's record, so it
+  /// has no name, number, date, site or free text.
+  ///
+  /// - Parameter keys: the label keys that the administrator allows besides a coded diagnosis.
   func card(rank: Int, showing keys: Set<String> = []) -> CaseSheet.Card {
     let metadata = result.metadata ?? FileMetadata()
     let dicom = metadata.dicom ?? DicomAttributes()

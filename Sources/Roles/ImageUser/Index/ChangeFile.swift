@@ -1,10 +1,12 @@
 import Base
 import Messages
 
-/// The masters' changes since the last checkpoint of the index. Their records stay sealed.
+/// The file with the masters' changes since the last checkpoint of the index. The objects' records
+/// in it stay sealed.
 ///
-/// Writes are not synchronized: anything that cannot be read is fetched again. Each record has a
-/// length and a CRC-32C, four bytes each in network byte order, and an encoded `ObjectChanges`.
+/// Writes are not flushed: anything that cannot be read is fetched again. Each record of the file
+/// has a length and a CRC-32C, four bytes each in network byte order, and an encoded
+/// `ObjectChanges`.
 ///
 /// Not thread-safe. ``SavedIndex`` owns it.
 final class ChangeFile {
@@ -14,7 +16,8 @@ final class ChangeFile {
   private var hasGap = false
   private static let headerBytes = 8
   private static let maximumRecordBytes = 1 << 20
-  /// Enough for the largest index. Changes beyond this size are fetched again at each start.
+  /// The largest size of the file, which is enough for the largest index. Changes beyond this size
+  /// are fetched again at each start.
   private static let maximumBytes: UInt64 = 32 << 30
 
   /// Opens or creates the file.
@@ -26,7 +29,8 @@ final class ChangeFile {
     }
   }
 
-  /// The next record, or nil at the end. A truncated or damaged rest of the file is removed.
+  /// Reads the next record, or returns nil at the end. A truncated or damaged rest of the file is
+  /// removed.
   func next() throws -> ObjectChanges? {
     if let changes = try whole() { return changes }
     if try end < file.sizeBytes() { try file.truncate(toSizeBytes: end) }
@@ -46,11 +50,11 @@ final class ChangeFile {
     return changes
   }
 
-  /// - Parameter changes: if they start a new listing, they replace the content of the file.
+  /// Appends a record. Changes that start a new listing replace the content of the file.
   func append(_ changes: ObjectChanges) throws {
     if changes.startsAgain {
       try file.truncate(toSizeBytes: 0)
-      // A receipt may say that the old content is gone.
+      // Flush, because the receipt of a purge may state that the old content is gone.
       try file.synchronize()
       (end, hasGap) = (0, false)
     }

@@ -14,16 +14,16 @@ actor IndexKeeper {
   struct Snapshot: Sendable {
     var index: CatalogueIndex
     var files: Int
-    /// False during the initial fill.
+    /// Whether the index can be searched: false during the initial fill or a database outage.
     var isComplete: Bool
     /// Number of stored files according to the masters, except those without a picture.
     var storedFiles: UInt64
     var unreadablePictures: UInt64
     var filesToRecode: Int
     var filesToEmbed: Int
-    /// Why the last update failed. Empty if it succeeded.
+    /// The reason why the last update failed, or empty if it succeeded.
     var problem = ""
-    /// When the index last had all changes, or 0.
+    /// The time at which the index last had all changes, or 0 if that is unknown.
     var asOfMilliseconds: UInt64 = 0
   }
 
@@ -66,22 +66,24 @@ actor IndexKeeper {
   private var waiting: [AsyncStream<Void>.Continuation] = []
   private var isCatchingUp = false
   private var hasReadFile = false
-  /// The next update from the leader starts a new listing.
+  /// Whether the next update from the leader must start a new listing.
   private var mustListAgain = false
   /// Calls that wait for a checkpoint without deleted bytes, which must lie between two updates.
   private var purges: [CheckedContinuation<Void, any Error>] = []
-  /// Writes a checkpoint. Only updates that have changes wait for it.
+  /// The task that writes a checkpoint, if one runs. Only updates that have changes wait for it.
   private(set) var saving: Task<Void, Never>?
   /// Whether another daemon has changed the database during this update.
   private var wasOvertaken = false
-  /// Why the database cannot be read. Empty if it can.
+  /// The reason why the database cannot be read, or empty if it can.
   private(set) var outage = ""
   private var nextListingNanoseconds: UInt64 = 0
   private static let listingInterval = Duration.seconds(600)
 
+  /// Creates a keeper whose index is empty until the first update.
+  ///
   /// - Parameters:
-  ///   - path: the folder of the saved index. Nil keeps everything in memory.
-  ///   - database: it replaces the folder.
+  ///   - path: the folder of the saved index, or nil to keep everything in memory.
+  ///   - database: the database that replaces the folder, if any.
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
     models: ModelSet, lists: WordLists, keys: KeySource, site: String, path: String?,
@@ -108,7 +110,7 @@ actor IndexKeeper {
 
   // MARK: - Searching
 
-  /// The index with all changes from before this call, or its state at a timeout or an outage.
+  /// Returns the index with all earlier changes or, after a timeout or in an outage, as it is.
   func current(timeout: Duration) async -> Snapshot {
     do { return try await link.run { await self.caughtUp(timeout: timeout) } } catch {
       var snapshot = snapshot
@@ -117,14 +119,14 @@ actor IndexKeeper {
     }
   }
 
-  /// The index as it is, if it has had all changes within the last day.
+  /// Returns the index as it is, or nil unless it had all changes at some time within the last day.
   func ofLastDay() -> Snapshot? {
     let snapshot = snapshot
     let age = Int128(Runtime.clock.wallMilliseconds()) - Int128(snapshot.asOfMilliseconds)
     return snapshot.isComplete && abs(age) <= ImageUserLimits.outageMilliseconds ? snapshot : nil
   }
 
-  /// Like ``current(timeout:)``, but it also waits during an outage.
+  /// Waits for all earlier changes, as ``current(timeout:)`` does, but also during an outage.
   func caughtUp(timeout: Duration) async -> Snapshot {
     let (stream, continuation) = AsyncStream<Void>.makeStream()
     waiting.append(continuation)
@@ -143,7 +145,7 @@ actor IndexKeeper {
     return snapshot
   }
 
-  /// Reports and other objects without a picture are not missing from the index.
+  /// The number of stored files without those that have no picture, such as reports.
   private var searchableFiles: UInt64 {
     storedFiles - min(storedFiles, UInt64(latest.counts.withoutPictures))
   }
@@ -164,7 +166,7 @@ actor IndexKeeper {
   func contradictsConsent(of view: CaseView) async -> Bool {
     func isKnown() async -> Bool {
       let searched = previous ?? latest
-      // Without its database the daemon has only the masters' word.
+      // Without its database, the daemon must trust the masters' rows.
       guard outage.isEmpty, searched.counts.withheld > 0 || !searched.counts.unopened.isEmpty else {
         return false
       }
@@ -176,7 +178,7 @@ actor IndexKeeper {
     return await isKnown()
   }
 
-  /// Says how many records of a site cannot be opened; nil if all can.
+  /// Returns a text about how many records of a site cannot be opened, or nil if all can.
   func unopenedText(of site: String) -> String? {
     let count = latest.counts.unopened[site] ?? 0
     return count == 0
@@ -193,7 +195,7 @@ actor IndexKeeper {
     return before.wouldOpenMore(with: keys.ring)
   }
 
-  /// For the daemon's status.
+  /// Adds the counts and the problem of the index to a status reply.
   func describe(in reply: inout NodeStatusReply) {
     reply.indexedFiles = UInt64(latest.counts.searchable)
     reply.storedFiles = searchableFiles
@@ -207,7 +209,7 @@ actor IndexKeeper {
 
   // MARK: - Updating
 
-  /// Returns when the folder or the database has nothing that was deleted before this call.
+  /// Removes from the folder or the database everything that was deleted before this call.
   ///
   /// - Returns: sentences about what may be left.
   func purge(isErasure: Bool) async throws -> [String] {
@@ -269,7 +271,7 @@ actor IndexKeeper {
 
   /// Time limit of an update. The next one continues a longer listing.
   private static let roundTimeout = Duration.seconds(60)
-  /// Time limit for the leader while it is unreachable. Other masters have answered before.
+  /// The time limit for a leader that was unreachable. The other masters were asked first.
   private static let probeTimeout = Duration.seconds(2)
 
   private func follow(_ source: Source, within timeout: Duration, isLeader: Bool = true)
@@ -285,7 +287,7 @@ actor IndexKeeper {
     throw RPCError(.catalogueBehind, Self.catchingUp)
   }
 
-  /// Continues where the database is.
+  /// Takes over the progress of the shared database, which other daemons may have advanced.
   private func adoptDatabase() async throws {
     adopt(try await latest.index.refresh())
   }
@@ -305,7 +307,7 @@ actor IndexKeeper {
       StreamChangesRequest(position: listsAgain ? ChangePosition() : position), timeout
     ) { changes in
       let hasNews = await self.hasNews(changes)
-      // A listing that this daemon has asked for follows an update, and has no news.
+      // This daemon's own listing follows an update, so its objects need not be opened again.
       if !listsAgain { await self.queueForOpening(changes) }
       if hasNews { await self.saving?.value }
       try await self.apply(changes)
@@ -324,7 +326,7 @@ actor IndexKeeper {
     await opener?.note(message.changes, isListing: isListing, replacements: replacements)
   }
 
-  /// Only messages with changes are written to the file. Others would only make it longer.
+  /// Whether the message changes objects or the position. Only such messages go to the file.
   private func hasNews(_ message: ObjectChanges) -> Bool {
     message.startsAgain || !message.changes.isEmpty || message.position != position
   }
@@ -486,7 +488,7 @@ actor IndexKeeper {
 }
 
 extension KeySource {
-  /// The keys, fetched again if the records need newer ones.
+  /// Returns the keys, and fetches them again first if the records need newer ones.
   func ring(opening records: [ObjectRecord]) async -> KeyRing {
     for (site, records) in Dictionary(grouping: records, by: \.site) {
       _ = await ring(opening: records.flatMap(\.rows), at: site)

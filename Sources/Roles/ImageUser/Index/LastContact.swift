@@ -1,12 +1,13 @@
 import Base
 import Messages
 
-/// When the index last had all changes. A file keeps that for a restart during an outage: the
-/// time, the log index and their CRC-32C, in network byte order.
+/// The time at which the index last had all changes. A file keeps it for a restart during an
+/// outage: the time, the log index and their CRC-32C, in network byte order.
 final class LastContact: Sendable {
   private struct State {
     var milliseconds: UInt64 = 0
-    /// An index before this position is an older copy.
+    /// The log index from the file. An index before this position is an older copy, for which the
+    /// time does not hold.
     var leastIndex: UInt64 = 0
     var nextWrite = Instant.now
   }
@@ -18,7 +19,7 @@ final class LastContact: Sendable {
 
   init(path: String?) { self.path = path }
 
-  /// 0 if the time is unknown.
+  /// Returns when an index at this position last had all changes, or 0 if that is unknown.
   func milliseconds(at position: ChangePosition) -> UInt64 {
     state.withLock { position.index >= $0.leastIndex ? $0.milliseconds : 0 }
   }

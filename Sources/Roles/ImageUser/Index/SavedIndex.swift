@@ -4,14 +4,15 @@ import Keys
 import Logging
 import Messages
 
-/// Keeps an embedded index on disk: a checkpoint, and the changes since (docs/design/index.md).
+/// Keeps an embedded index on disk: a checkpoint, and the changes since (docs/design/catalogue.md).
 ///
 /// It has a thread of its own, because it blocks on the disk. ``IndexKeeper`` waits for each call.
 actor SavedIndex {
   nonisolated let folder: IndexFolder
   private let logger: Logger
   private let queue = BlockingQueue()
-  /// Nil after a failure. The next checkpoint or listing begins another file.
+  /// The file of changes, or nil after a failure. The next checkpoint or listing begins another
+  /// file.
   private var file: ChangeFile?
   private var changesInFile = 0
   private var pace = CheckpointPace()
@@ -24,7 +25,8 @@ actor SavedIndex {
     self.logger = logger
   }
 
-  /// Returns nil if there is no usable checkpoint. In both cases ``next()`` has the changes since.
+  /// Loads the checkpoint into the index, or returns nil if there is no usable one. In both cases
+  /// ``next()`` returns the later changes.
   func load(into index: CatalogueIndex, keys: KeyRing) async -> (
     progress: IndexProgress, mark: ObjectChanges
   )? {
@@ -66,7 +68,8 @@ actor SavedIndex {
     do { try folder.sweep() } catch { report(error) }
   }
 
-  /// Returns when no key opens anything that the compacted index lacks.
+  /// Replaces the saved files, so that no key opens anything that the compacted index lacks. If the
+  /// checkpoint fails, the saved index is deleted.
   func purge(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing) async throws {
     try await save(index, at: mark, keys: keys, purges: true) ? folder.sweep() : clear()
   }
@@ -117,13 +120,14 @@ actor SavedIndex {
   }
 }
 
-/// Weighs the time that checkpoints take against the changes that a start must apply again.
+/// Decides when a checkpoint is due. It weighs the time that checkpoints take against the changes
+/// that a start must apply again.
 struct CheckpointPace {
   private var next = Instant.now
   private var nextAfterMany = Instant.now
 
   private static let fewChanges = 2000
-  /// So many come only from a listing or an import.
+  /// The number of changes that shortens the pause. So many come only from a listing or an import.
   private static let manyChanges = 10_000
 
   func isDue(changes: Int, isBroken: @autoclosure () -> Bool, at now: Instant) -> Bool {

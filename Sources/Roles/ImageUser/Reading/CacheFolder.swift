@@ -4,9 +4,9 @@ import ImageCipher
 
 /// Sealed parts of objects in a folder of bounded size (docs/design/cache.md#the-folder).
 ///
-/// Nothing is synchronized, and a failure of the disk is a miss.
+/// Writes are not flushed, and a failure of the disk counts as a cache miss.
 final class CacheFolder: Sendable {
-  /// A part of a file, or without one of its object.
+  /// The name of an entry: a part of a file or, if `file` is nil, a part of the object itself.
   struct Name: Hashable, Sendable {
     let object: ObjectID
     var file: FileID?
@@ -61,23 +61,24 @@ final class CacheFolder: Sendable {
   private let path: String
   private let capacityBytes: Int
   private let state = Locked(State())
-  /// Makes all changes of the folder, in order.
+  /// The queue that makes all changes of the folder, in order.
   private let writer = BlockingQueue()
 
-  /// An empty file in the folder of an object that a person has looked at.
+  /// The name of an empty file that marks an object at which a person has looked.
   private static let viewedMark = "viewed"
-  /// The audit journal and the index may share the disk.
+  /// The space that the cache leaves free, because the audit journal and the index may share the
+  /// disk.
   private static let reservedBytes: UInt64 = 512 << 20
   private static let pauseAfterFailure = Duration.seconds(10)
   private static let diskBlockBytes = 4096
 
-  /// A cache that keeps nothing.
+  /// Creates a cache that keeps nothing.
   init() {
     path = "/dev/null"
     capacityBytes = 0
   }
 
-  /// Reads what the folder has. Blocks.
+  /// Opens the folder and lists its entries. Blocks on the disk.
   init(path: String, capacityBytes: Int) {
     self.path = path
     self.capacityBytes = capacityBytes
@@ -106,7 +107,7 @@ final class CacheFolder: Sendable {
     return true
   }
 
-  /// Rounds up to blocks, with room for the seal.
+  /// Returns the disk space of an entry: whole disk blocks, with room for the seal.
   private static func diskBytes(for count: Int) -> Int {
     ((count + 64) / diskBlockBytes + 1) * diskBlockBytes
   }
@@ -121,7 +122,8 @@ final class CacheFolder: Sendable {
 
   func has(_ name: Name) -> Bool { state.withLock { $0.folders[name.object]?.sizes[name] != nil } }
 
-  /// The object from which the folder has a part of the file. The id may mean another copy now.
+  /// Returns the object from which the folder has a part of the file. The id may mean another copy
+  /// now.
   func object(of file: FileID) -> ObjectID? { state.withLock { $0.objects[file] } }
 
   func read(_ name: Name, key: SecretBytes) async -> [UInt8]? {
@@ -150,7 +152,9 @@ final class CacheFolder: Sendable {
     return bytes
   }
 
-  /// - Parameter isWanted: is asked in order with removals, so a late entry cannot outlive one.
+  /// Seals and writes the entries.
+  ///
+  /// - Parameter isWanted: is called in order with removals, so a late entry cannot outlive one.
   func write(_ entries: [Entry], if isWanted: @escaping @Sendable (ObjectID) -> Bool) async {
     state.withLock { $0.usage.misses += UInt64(entries.count) }
     guard isWritable, !entries.isEmpty else { return }
@@ -165,7 +169,7 @@ final class CacheFolder: Sendable {
     }
   }
 
-  /// Protects the object from exports.
+  /// Marks the object as viewed, so that the files of an export do not evict it.
   func noteViewed(_ object: ObjectID) {
     guard isWritable, state.withLock({ $0.folders[object]?.isViewed }) == false else { return }
     state.withLock { $0.folders[object]?.isViewed = true }
@@ -232,7 +236,7 @@ final class CacheFolder: Sendable {
 
   func remove(_ object: ObjectID) async { await writer.run { self.drop(object) } }
 
-  /// Returns when the removal is durable.
+  /// Removes all entries, and returns when the removal is durable.
   func removeAll() async throws {
     try await writer.run { [self] in
       objects.forEach(drop)

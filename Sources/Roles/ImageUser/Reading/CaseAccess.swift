@@ -3,11 +3,13 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// What one call may see. All methods get their files through it, and only it checks consent.
+/// Decides what one call may see. All methods get their files through this type, and only it checks
+/// consent.
 struct CaseAccess: Sendable {
-  /// What the files are for (docs/design/cache.md#uses).
+  /// The purpose for which a call reads files (docs/design/cache.md#uses).
   enum Use {
-    /// The call knows all changes from before its start. The others may be 5 s behind.
+    /// A call that knows all changes from before its start. Calls with other uses may be 5 s
+    /// behind.
     case exact
     case glance, viewer, export
 
@@ -17,9 +19,9 @@ struct CaseAccess: Sendable {
 
   let user: ImageUser
   let context: CallContext
-  /// Masters give the files of withheld patients only to their own site.
+  /// Whether the call may see withheld patients. Masters give their files only to their own site.
   let showsWithheld: Bool
-  /// Not 0: any master may answer, if its state is at most this old.
+  /// The greatest age of the state from which any master may answer, or 0 if only the leader may.
   let maximumAgeMilliseconds: UInt64
   var use: Use
   private let start = Instant.now
@@ -50,16 +52,17 @@ struct CaseAccess: Sendable {
     return user.watch.covers(use != .exact && user.watch.isListening ? oldest : max(start, oldest))
   }
 
-  /// Not 0: the call goes on without the masters, with what the index had at this time.
+  /// The time of the index if the call goes on without the masters, and otherwise 0.
   var asOfMilliseconds: UInt64 { asOf.withLock { $0 } }
   var isOffline: Bool { asOfMilliseconds > 0 }
 
-  /// Throws if the call has gone on without the masters, so that a case may seem to be missing.
+  /// Throws if the call has gone on without the masters, because a stored case may then seem to be
+  /// missing.
   func requireOnline() throws(RPCError) {
     if isOffline { throw ListSeriesReply(asOfMilliseconds: asOfMilliseconds).outage }
   }
 
-  /// The index during an outage. From now on the call sees only the own site. Throws
+  /// Returns the index during an outage. From then on the call sees only its own site. Throws
   /// `MastersUnreachable` if the index is too old.
   func offlineIndex() async throws -> IndexKeeper.Snapshot {
     guard let snapshot = await user.index.ofLastDay() else {
@@ -151,9 +154,9 @@ extension CaseAccess {
 struct CaseFile: Sendable {
   let view: CaseView
   let description: OpenedFile
-  /// Empty if only the description was requested.
+  /// The decrypted content, which is empty if only the description was requested.
   var content = PlainFile.whole([])
-  /// Released after the file has been sent.
+  /// The pass for the file's memory. It is released after the file has been sent.
   var memory: AdmissionPass?
 
   var metadata: FileMetadata { description.metadata }

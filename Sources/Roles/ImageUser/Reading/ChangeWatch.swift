@@ -15,6 +15,8 @@ final class ChangeWatch: Sendable {
   private let state = Locked(State())
   private let forget: @Sendable ([ObjectID]?) -> Void
 
+  /// Creates a watch that has not asked the leader yet.
+  ///
   /// - Parameter forget: gets the changed objects, or nil if any may have changed.
   init(forget: @escaping @Sendable ([ObjectID]?) -> Void) { self.forget = forget }
 
@@ -26,7 +28,7 @@ final class ChangeWatch: Sendable {
   /// Whether a call waits at the leader, so that a change arrives at once.
   var isListening: Bool { state.withLock { $0.isListening } }
 
-  /// Makes one of the calls that follow each other as long as the daemon runs.
+  /// Makes one call of the long poll that runs as long as the daemon does.
   func listen(to leader: ServiceClient, within timeout: Duration, waits: Bool) async throws {
     var succeeded = false
     defer { state.withLock { [succeeded] in $0.isListening = succeeded } }
@@ -35,7 +37,8 @@ final class ChangeWatch: Sendable {
     succeeded = true
   }
 
-  /// Calls may overlap. A late answer repeats changes, and omits none.
+  /// Asks the leader for changes, and passes them to `forget`. Calls may overlap: a late answer
+  /// repeats changes, but omits none.
   func ask(_ leader: ServiceClient, waits: Bool = false, _ options: CallOptions) async throws {
     let start = Instant.now
     let position = state.withLock { $0.position }

@@ -14,10 +14,10 @@ struct KnownObjects {
   private struct Object {
     let series: SeriesID
     var files: [FileID: (file: ObjectFile, view: CaseView)] = [:]
-    /// Not empty: all its files.
+    /// The pages with all files of the object, or empty if it was not listed.
     var pages: [CaseView] = []
     var runs: [Run] = []
-    /// When a viewer has entered each run, by its first file.
+    /// The time at which a viewer has entered each run, by the run's first file.
     var entered: [FileID: Instant] = [:]
     var bytes = 0
     var lastUse = Instant.now
@@ -26,29 +26,33 @@ struct KnownObjects {
 
   private let site: String
   private var objects: [ObjectID: Object] = [:]
-  /// The own copy that each id means.
+  /// The object with the own site's copy of each file.
   private var copies: [FileID: ObjectID] = [:]
-  /// The same for other sites. After any change an id may mean an own copy instead.
+  /// The object with another site's copy of each file. After any change an id may mean an own copy
+  /// instead.
   private var foreignCopies: [FileID: ObjectID] = [:]
   private var bytes = 0
-  /// Rises with each report of changes. Read it before asking the masters.
+  /// A counter that rises with each report of changes. Read it before asking the masters.
   private(set) var revision: UInt64 = 0
   private var changes: [ObjectID: UInt64] = [:]
-  /// Any object may have changed at this revision.
+  /// The last revision at which any object may have changed.
   private var lastUnknownChange: UInt64 = 0
 
   private static let maximumBytes = 128 << 20
   private static let maximumChanges = 10_000
-  /// A cache that cannot keep a run must not fetch it again for each of its files.
+  /// The time for which a run is not read ahead again. A cache that cannot keep a run must not
+  /// fetch it for each of its files.
   private static let lifeOfVisit = Duration.seconds(30)
-  /// Decoded summaries and rows, besides the size of the record.
+  /// The estimated memory for a view's decoded summary and rows, besides the size of its record.
   private static let bytesOfView = 8 << 10
 
   init(site: String) { self.site = site }
 
   // MARK: Changes
 
-  /// - Parameter ids: nil stands for all objects.
+  /// Forgets changed objects, and advances the revision.
+  ///
+  /// - Parameter ids: the objects, or nil for all.
   mutating func forget(_ ids: [ObjectID]?) {
     revision += 1
     foreignCopies = [:]
@@ -72,9 +76,11 @@ struct KnownObjects {
     for file in object.files.keys { foreignCopies[file] = nil }
   }
 
+  /// Keeps the masters' answer, unless the object has changed since the revision `earlier`.
+  ///
   /// - Parameters:
-  ///   - views: of one object. Invariant: not empty.
-  ///   - isList: they have all its files. Otherwise they answer a request by the ids of files.
+  ///   - views: records of one object. Invariant: not empty.
+  ///   - isList: the views have all its files. Otherwise they answer a request by the ids of files.
   mutating func keep(_ views: [CaseView], isList: Bool, askedAt earlier: UInt64) {
     let id = views[0].id
     guard isUnchanged(id, since: earlier) else { return }
@@ -144,8 +150,8 @@ struct KnownObjects {
     return runs
   }
 
-  /// The run of a file and two on each side in its series, the nearest first. Empty unless the
-  /// object is listed and the viewer has just entered the run.
+  /// Returns the run of a file and two runs on each side in its series, the nearest first. Returns
+  /// none unless the object is listed and the viewer has just entered the run.
 
   mutating func runs(around file: FileID, in id: ObjectID) -> [Run] {
     guard let own = objects[id]?.runs.first(where: { $0.files.contains(file) }),

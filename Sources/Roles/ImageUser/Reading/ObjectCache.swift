@@ -11,11 +11,12 @@ import RPC
 final class ObjectCache: Sendable {
   let folder: CacheFolder
   let known: Locked<KnownObjects>
-  /// Signalled when the folder has an object that has changed.
+  /// Wakes the index worker when the folder has an object that has changed.
   let doubts = Wakeup()
   private let site: String
   private let keys: KeySource
-  /// The changed objects of the folder that the catalogue has not judged yet, with their revisions.
+  /// The changed objects of the folder that were not yet checked against the catalogue, with their
+  /// revisions.
   private let doubted = Locked<[ObjectID: UInt64]>([:])
 
   private static let blockBytes = 512 << 10
@@ -33,7 +34,9 @@ final class ObjectCache: Sendable {
 
   // MARK: Changes
 
-  /// - Parameter ids: nil stands for all objects.
+  /// Forgets the records of changed objects, and marks their entries in the folder for review.
+  ///
+  /// - Parameter ids: the objects, or nil for all.
   func noteChanges(of ids: [ObjectID]?) {
     known.withLock { $0.forget(ids) }
     doubt(ids ?? folder.objects)
@@ -58,7 +61,8 @@ final class ObjectCache: Sendable {
     }
   }
 
-  /// For an object of which something does not open.
+  /// Removes an object from memory and from the folder. Call it if a part of the object does not
+  /// open.
   func remove(_ id: ObjectID) async {
     known.withLock { $0.forget([id]) }
     await folder.remove(id)
@@ -69,7 +73,9 @@ final class ObjectCache: Sendable {
     try await folder.removeAll()
   }
 
-  /// - Parameter revision: from before the masters were asked.
+  /// Writes the entries of objects that have not changed since a revision.
+  ///
+  /// - Parameter revision: the revision from before the masters were asked.
   func write(_ entries: [CacheFolder.Entry], askedAt revision: UInt64) async {
     @Sendable func isUnchanged(_ id: ObjectID) -> Bool {
       known.withLock { $0.isUnchanged(id, since: revision) }
@@ -97,7 +103,8 @@ final class ObjectCache: Sendable {
       .first { folder.has($0.0) }
   }
 
-  /// Records are on disk only for an outage, so only those of the own site.
+  /// Returns the entry that saves the records. They are on disk only for an outage, so it has only
+  /// those of the own site.
   private func entry(of records: [ObjectRecord], in object: ObjectID, file: FileID? = nil)
     -> [CacheFolder.Entry]
   {
@@ -118,6 +125,8 @@ final class ObjectCache: Sendable {
     await write(entry(of: pages.map(\.record), in: first.id), askedAt: revision)
   }
 
+  /// Keeps the records and the encrypted contents of fetched files.
+  ///
   /// - Parameter skips: selects the files whose encrypted contents are not worth keeping.
   func keep(_ files: [FetchedFile], askedAt revision: UInt64, skips: (OpenedFile, CaseView) -> Bool)
     async
@@ -148,7 +157,8 @@ final class ObjectCache: Sendable {
     savedName(of: object) != nil
   }
 
-  /// The saved list of an own object, or the record of one file. Any of them may be outdated.
+  /// Returns the saved list of an own object, or the saved record of one file. Both may be
+  /// outdated.
   func savedRecords(of object: ObjectID, file: FileID? = nil) async -> [ObjectRecord] {
     guard doubted.withLock({ $0[object] == nil }),
       let (name, key) = savedName(of: object, file: file),
@@ -173,7 +183,8 @@ final class ObjectCache: Sendable {
     } ?? false
   }
 
-  /// The entry with the decompressed and verified file. It opens faster, and takes more space.
+  /// Returns the name of the entry with the decompressed and verified file. That entry opens
+  /// faster, and takes more space.
   static func unpacked(_ file: FileID, in object: ObjectID) -> CacheFolder.Name {
     .init(object: object, file: file, part: "unpacked")
   }

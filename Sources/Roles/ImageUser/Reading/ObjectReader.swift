@@ -11,12 +11,14 @@ struct ObjectReader: Sendable {
 
   private var user: ImageUser { access.user }
   private var cache: ObjectCache { user.cache }
-  /// The watch follows the leader, and says nothing about the answers of another master.
+  /// Whether the call may use the cache. The watch follows the leader, and says nothing about the
+  /// answers of another master.
   private var usesCache: Bool { cache.folder.isEnabled && access.maximumAgeMilliseconds == 0 }
 
   // MARK: Files
 
-  /// The first of the files, at least one. An error is about the first one.
+  /// Returns a batch with the first of the files, at least one. A thrown error is about the first
+  /// file.
   func batch(_ ids: [FileID], withContents: Bool) async throws -> SealedBatch {
     try await orSaved {
       guard usesCache else { return try await SealedBatch(ids, withContents: withContents, access) }
@@ -69,7 +71,7 @@ struct ObjectReader: Sendable {
     return batch
   }
 
-  /// Whether the cache keeps the file ready for its reader.
+  /// Whether the cache keeps the file decompressed and verified, so that it opens faster.
   func unpacks(_ file: OpenedFile) -> Bool {
     usesCache && access.use == .viewer && file.metadata.fileBytes <= FetchBatch.contentBytes
       && !file.isLarge(for: user.limits.wholeFileBytes)
@@ -111,9 +113,9 @@ struct ObjectReader: Sendable {
 
   // MARK: Lists
 
-  /// Pages with the descriptions of all files of an object, in anatomical order.
+  /// Returns pages with the descriptions of all files of an object, in anatomical order.
   ///
-  /// - Parameter isBrief: without remainders, and not for the cache.
+  /// - Parameter isBrief: omits the remainders of the descriptions, and does not fill the cache.
   func records(of object: ObjectID, isBrief: Bool = false) async throws -> [ObjectRecord] {
     try await orSaved {
       if usesCache, let pages = try await confirmed({ $0.pages(of: object) }) {

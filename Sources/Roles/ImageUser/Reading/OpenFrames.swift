@@ -19,13 +19,14 @@ final class OpenFrames: Sendable {
     }
   }
 
-  /// The least recently used first.
+  /// The open files, the least recently used first.
   private let entries = Locked<[Entry]>([])
 
   private static let maximumFiles = 16
   private static let maximumBytes = 256 << 20
   private static let life = Duration.seconds(120)
-  /// A smaller file is parsed for each frame.
+  /// The size from which the frames of a file are located once. A smaller file is parsed for each
+  /// frame.
   private static let locatedFromBytes = 1 << 20
 
   func open(_ id: FileID, _ access: CaseAccess) async throws -> Opened {

@@ -6,7 +6,7 @@ import RPC
 final class ReadAhead: Sendable {
   private struct State {
     var viewers = 0
-    /// The files that are on their way.
+    /// The files that are being fetched.
     var fetching: Set<FileID> = []
     /// Files that wait for their viewer, the oldest first. This saves reading them from the folder.
     var ready: [(name: CacheFolder.Name, bytes: [UInt8], end: Instant)] = []
@@ -16,13 +16,15 @@ final class ReadAhead: Sendable {
   private let arrivals = Broadcast()
 
   private static let maximumViewers = 8
-  /// After this time a viewer fetches its file itself.
+  /// The time for which a viewer waits for a file that is being fetched, before it fetches the file
+  /// itself.
   private static let patience = Duration.seconds(2)
 
   private static let readyBytes = 32 << 20
   private static let readyLife = Duration.seconds(30)
 
-  /// Returns a decrypted file once. The caller must have admitted it.
+  /// Removes a decrypted file from the waiting ones, and returns it. The caller must have admitted
+  /// the file.
   func take(_ name: CacheFolder.Name) -> [UInt8]? {
     state.withLock { state in
       state.ready.firstIndex { $0.name == name }.map { state.ready.remove(at: $0).bytes }
@@ -44,7 +46,7 @@ final class ReadAhead: Sendable {
 
   var isIdle: Bool { state.withLock { $0.viewers == 0 } }
 
-  /// Returns when the file is not on its way.
+  /// Waits until the file is no longer being fetched, at most for `patience`.
   func wait(for file: FileID) async {
     let deadline = Instant.now + Self.patience
     while case let seen = arrivals.count, state.withLock({ $0.fetching.contains(file) }),
@@ -84,8 +86,8 @@ final class ReadAhead: Sendable {
     return state.withLock { state in missing.filter { state.fetching.insert($0).inserted } }
   }
 
-  /// No person has asked for the files, so the call is the daemon's own. A viewer that needs one
-  /// of them after a failure gets the error then.
+  /// Fetches the files into the cache. No person has asked for them, so the call is the daemon's
+  /// own. After a failure, a viewer gets the error when it needs one of the files.
   private func fetch(_ files: [FileID], _ use: CaseAccess.Use, at user: ImageUser) async {
     if files.isEmpty { return }
     let reader = CaseAccess(

@@ -28,7 +28,7 @@ struct SavedObjects {
     return found
   }
 
-  /// Nil unless the cache has the descriptions of all files.
+  /// Returns the saved records of an object, or nil unless they describe all its visible files.
   func list(of id: ObjectID) async throws -> [ObjectRecord]? {
     guard cache.wasListed(id), let object = try await admitted(id) else { return nil }
     var records = await cache.savedRecords(of: id)

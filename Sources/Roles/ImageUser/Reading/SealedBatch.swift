@@ -5,14 +5,14 @@ import RPC
 
 /// One answer of the masters: the first of the requested files, with encrypted contents.
 struct SealedBatch: Sendable {
-  /// In the requested order. Invariant: not empty.
+  /// The files in the requested order. Invariant: not empty.
   private(set) var files: [FetchedFile] = []
-  /// Counts the encrypted contents, and the files that are made of them.
+  /// The pass for the memory of the encrypted contents, and of the files that are made of them.
   private(set) var memory: AdmissionPass?
 
   private static let memoryBytes = 24 << 20
 
-  /// Fetches as many of the files as one call returns. An error is about the first one.
+  /// Fetches as many of the files as one call returns. A thrown error is about the first file.
   init(_ ids: [FileID], withContents: Bool, _ access: CaseAccess) async throws {
     let age = access.maximumAgeMilliseconds
     let request = FetchFilesRequest(
@@ -50,7 +50,7 @@ struct SealedBatch: Sendable {
     }
   }
 
-  /// A file whose content the cache has, or that is read by ranges.
+  /// Creates a batch of one file whose content the cache has, or that is read by ranges.
   init(_ file: FetchedFile, _ access: CaseAccess) async throws {
     files = [file]
     guard file.wantsContent else { return }
@@ -101,7 +101,7 @@ struct FetchedFile: Sendable {
   let view: Result<CaseView, PipelineError>
   let description: Result<OpenedFile, PipelineError>
   let wantsContent: Bool
-  /// Encrypted. Absent if the cache has it, or if it must be fetched by ranges.
+  /// The encrypted content, or nil if the cache has it or it must be fetched by ranges.
   var content: [UInt8]?
 
   init(_ file: ObjectFile, in view: Result<CaseView, PipelineError>, wantsContent: Bool) {

@@ -3,8 +3,8 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Tells the masters' audit who has got another site's files from the cache. That site cannot read
-/// this daemon's journal.
+/// Reports to the masters' audit who has got another site's files from the cache. That site cannot
+/// read this daemon's audit journal.
 final class Sightings: Sendable {
   private struct Viewer: Hashable {
     let person: Identity?
@@ -20,7 +20,7 @@ final class Sightings: Sendable {
   private let pending = Locked<[Viewer: Report]>([:])
   private let news = Wakeup()
 
-  /// A viewer with so many files waits for their report.
+  /// The number of unreported files at which a viewer must wait for their report.
   private static let maximumFiles = 500
 
   func note(_ files: [[UInt8]], of view: CaseView, onlyMetadata: Bool = false, _ access: CaseAccess)
@@ -41,13 +41,13 @@ final class Sightings: Sendable {
 
   func start(on workers: Workers, to leader: ServiceClient) {
     workers.start(Worker("sightings", every: .seconds(60), wakeOn: news)) { [self] in
-      // One call names the slices of half a second.
+      // Pause, so that one call reports the slices of half a second.
       if try await send(to: leader) { try await Runtime.clock.sleep(for: .milliseconds(500)) }
       return .idle
     }
   }
 
-  /// Returns whether there was anything to report.
+  /// Sends the pending reports to the leader. Returns whether there were any.
   @discardableResult func send(to leader: ServiceClient) async throws -> Bool {
     let reports = pending.withLock { $0 }
     for (viewer, var report) in reports {

@@ -10,14 +10,15 @@ struct CaseLists: Sendable {
   static let maximumEntries = 1000
   private static let (maximumOfAuthor, maximumLists) = (100, 2000)
   private static let (maximumNameBytes, maximumNoteBytes) = (200, 4000)
-  /// A list fits into one row.
+  /// The size of the largest encoded list. A list must fit into one row.
   private static let maximumBytes = 500 << 10
-  /// One read returns all lists. Beyond their total limit, only small lists can grow.
+  /// The limit for all lists together, because one read returns them all. Beyond it, only small
+  /// lists can grow.
   private static let maximumTotalBytes = 32 << 20
   private static let smallBytes = 16 << 10
   private static let unknown = RPCError(.noSuchList, "there is no such list")
 
-  /// The latest change first.
+  /// Returns all lists of the site, the most recently changed first.
   func all(_ context: CallContext) async throws -> [CaseList] {
     try await rows.all(context).compactMap(Self.list).sorted {
       $0.changedAtMilliseconds > $1.changedAtMilliseconds
@@ -29,7 +30,7 @@ struct CaseLists: Sendable {
     return list
   }
 
-  /// Returns the list when the change is committed. A deleted list has no entries.
+  /// Commits a change, and returns the changed list. A deleted list has no entries.
   ///
   /// - Parameter change: names only files, and has its author.
   func apply(_ change: ChangeListRequest, _ context: CallContext) async throws -> CaseList {
@@ -81,7 +82,7 @@ struct CaseLists: Sendable {
     }
   }
 
-  /// Leaves out the files whose removal can still be undone.
+  /// Returns the files that are gone for good, without those whose removal can still be undone.
   private static func gone(among ids: [[UInt8]], at master: ServiceClient, _ context: CallContext)
     async throws -> Set<[UInt8]>
   {

@@ -4,9 +4,10 @@ import Keys
 import Messages
 import RPC
 
-/// The files of searches, so that their links outlast a restart.
+/// A sealed store on disk for the query files of searches, so that links to a search outlast a
+/// restart. A file is kept for 28 days, or until the quota needs its space.
 ///
-/// It has a thread of its own, because it blocks on the disk.
+/// The actor has a thread of its own, because it blocks on the disk.
 public actor KeptQueries {
   private struct Entry {
     let id: String
@@ -20,7 +21,7 @@ public actor KeptQueries {
 
   static let lifeMilliseconds: UInt64 = 28 * 86_400_000
   private static let idBytes = 8
-  /// Small files count as this size, which bounds their number.
+  /// The size that smaller files count as, which bounds their number.
   private static let leastBytes = 128 << 10
 
   private let queue = BlockingQueue()
@@ -31,7 +32,8 @@ public actor KeptQueries {
 
   public nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
-  /// Blocks on the disk.
+  /// Opens or creates the folder `queries` in the daemon's state directory, and lists the query
+  /// files in it. Blocks on the disk.
   public init(stateDirectory: String, keys: KeySource) throws {
     try self.init(SealedFolder(stateDirectory + "/queries", keys: keys))
   }
@@ -51,7 +53,7 @@ public actor KeptQueries {
     entries = found
   }
 
-  /// Returns the id of the file when it is on stable storage.
+  /// Keeps a query file, and returns its id when the file is on stable storage.
   func keep(_ file: [UInt8], for caller: Identity) throws -> [UInt8] {
     // A researcher's copy must not pass to the next person who keeps the same file.
     let named = caller.isResearcher ? sha256(file) + Self.keeper(caller).utf8 : file
@@ -71,16 +73,17 @@ public actor KeptQueries {
     Array(sha256(Array(Identity.person(named: caller.author).utf8)).prefix(8)).hex
   }
 
-  /// Throws `NoSuchQuery` if a researcher names the file of someone else, which may have a name.
+  /// Throws `NoSuchQuery` if a researcher asks for the file of someone else, which may name a
+  /// patient.
   func admit(_ id: [UInt8], to caller: Identity?) throws {
     guard let caller, caller.isResearcher else { return }
     guard try entry(id).keeper == Self.keeper(caller) else { throw Self.unknown }
   }
 
-  /// An upper bound. Throws `NoSuchQuery`.
+  /// Returns an upper bound for the size of a kept file. Throws `NoSuchQuery`.
   func sizeBytes(of id: [UInt8]) throws -> Int { try entry(id).sizeBytes }
 
-  /// Throws `NoSuchQuery`.
+  /// Reads and decrypts a kept file. Throws `NoSuchQuery`.
   func file(_ id: [UInt8]) throws -> [UInt8] {
     let name = try entry(id).name
     guard let file = try? folder.read(name) else { throw Self.unknown }

@@ -53,7 +53,8 @@ struct ListService {
     return try await shown(user.lists.apply(change, context), in: view)
   }
 
-  /// Replaces each entry of a wider level by one for the central file of each of its series.
+  /// Replaces each entry of a patient, study or series with entries for the central files of its
+  /// series.
   private func files(of entries: [CaseListEntry], in view: CatalogueView) async throws
     -> [CaseListEntry]
   {
@@ -78,6 +79,8 @@ struct ListService {
     return files
   }
 
+  /// Checks the caller's roles, and returns the catalogue as the call sees it.
+  ///
   /// - Parameter forSite: the call is part of an export or an import.
   private func catalogue(_ context: CallContext, forSite: Bool) async throws -> CatalogueView {
     let caller = context.identity

@@ -23,7 +23,7 @@ struct SealedFolder: Sendable {
   func sizeBytes(of name: String) throws -> Int { try FileReader("\(path)/\(name)").sizeBytes }
   func remove(_ name: String) throws { try Runtime.disk.removeDurably("\(path)/\(name)") }
 
-  /// Returns when the file is on stable storage.
+  /// Seals and writes a file, and returns when it is on stable storage.
   func write(_ bytes: [UInt8], as name: String) throws {
     let (version, nonce) = (currentVersion, Runtime.entropy.bytes(AES256GCM.nonceBytes))
     var (header, text) = ([UInt8](), bytes)
@@ -52,7 +52,7 @@ struct SealedFolder: Sendable {
     }
   }
 
-  /// A hash that reveals nothing about the bytes to those without the key.
+  /// Returns a hash that reveals nothing about the bytes to those without the key.
   func keyedHash(of bytes: [UInt8]) throws -> [UInt8] {
     try withKey(currentVersion, for: "name") { hmacSHA256(key: $0, parts: [bytes]) }
   }

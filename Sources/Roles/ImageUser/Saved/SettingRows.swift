@@ -7,12 +7,12 @@ import RPC
 final class SettingRows: Sendable {
   private let rows: ValueRows
   private let alarms: RecordAlarms
-  /// The rows of the last read. A replayed one could bring back a revoked token.
+  /// The rows of the last read, to detect replays. A replayed row could bring back a revoked token.
   private let lastRead = Locked<[PlainRow]>([])
 
   static let maximumCount = 4096
   private static let maximumValueBytes = 8 << 10
-  /// So many settings fit a commit, and a message.
+  /// The number of settings that fit into one commit, and into one message.
   private static let batchCount = 48
 
   init(_ rows: ValueRows, alarms: RecordAlarms) {

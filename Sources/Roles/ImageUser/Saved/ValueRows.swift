@@ -11,11 +11,11 @@ struct ValueRows: Sendable {
   let damage: DamageAlarm
   let logger: Logger
 
-  /// One of the concurrent writers wins each round.
+  /// The most attempts at one write. In each round, one of the concurrent writers succeeds.
   private static let maximumAttempts = 100
 
-  /// The present rows, also the deleted ones. A row that does not open has no value, so that it
-  /// costs nothing else, and can be overwritten.
+  /// Returns the present rows, including deleted ones. A row that does not open is returned without
+  /// a value, so that it affects no other row and can be overwritten.
   func all(_ context: CallContext) async throws -> [PlainRow] {
     let found = try await rows.read(ReadRowsRequest(selection: .kind(kind)), context)
     return try await compute(sizeBytes: found.rows.reduce(0) { $0 + $1.sealed.count }) {
@@ -34,7 +34,7 @@ struct ValueRows: Sendable {
     }
   }
 
-  /// The row has no value if it does not exist. Throws if it does not open.
+  /// Returns one row, without a value if it does not exist. Throws if the row does not open.
   func row(_ id: [UInt8], _ context: CallContext) async throws -> PlainRow {
     let name = RowName(kind, id)
     guard id.count == ObjectLimits.tokenBytes else { return PlainRow(name) }

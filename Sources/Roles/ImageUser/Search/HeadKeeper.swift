@@ -15,13 +15,15 @@ actor HeadKeeper {
 
   private var fits: [String: Fit] = [:]
   private var isFitting = false
-  /// Fits take at most a fifth of a processor, also while labels keep arriving.
+  /// The earliest start of the next fit. Fits take at most a fifth of a processor, even while
+  /// labels keep arriving.
   private var nextFit = Instant.now
   private static let patience = Duration.seconds(2)
 
-  /// Starts the fits that are due. A head never outlives the removal of one of its pictures.
+  /// Returns the present heads, and starts the fits that are due. A head never outlives the removal
+  /// of one of its pictures.
   ///
-  /// - Parameter waits: also for the heads that have a predecessor. The wait is short.
+  /// - Parameter waits: also waits briefly for the new fit of a key that has an older head.
   /// - Returns: the heads, with pooled ones in the place of the site's own, and a status for each
   ///   key.
   func current(of index: CatalogueIndex, _ models: ModelSet, waits: Bool = false) async

@@ -17,7 +17,7 @@ struct IndexSearch: Sendable {
   /// A picture of the stored query, whose patient or series is no result.
   private var own: DescriptorSet.Entry?
 
-  /// Candidates beyond the requested results.
+  /// The number of candidates beyond the requested results.
   private static let spares = 32
 
   private var user: ImageUser { view.access.user }
@@ -45,7 +45,7 @@ struct IndexSearch: Sendable {
     if let stored = query.stored { own = try await view.index.pictures(of: stored.object).first }
   }
 
-  /// Adds the candidates, and says how they were ranked.
+  /// Adds the candidates to a ranking, and notes in its summary how they were ranked.
   func completed(_ started: Ranking) async throws -> Ranking {
     var ranking = started
     let examples = try await QueryExamples(header, view, withEmbeddings: encoded != nil)
@@ -91,7 +91,8 @@ struct IndexSearch: Sendable {
     return ranking
   }
 
-  /// The best picture of the nearest units that meet a narrower condition, without the guard.
+  /// Returns the best picture of each of the nearest units that meet a narrower condition, without
+  /// the guard against manipulated queries.
   func nearest(
     _ count: Int, of unit: ResultUnit, meeting condition: Condition, _ encoded: Search.Encoded?
   )
@@ -145,8 +146,8 @@ struct IndexSearch: Sendable {
     return groups
   }
 
-  /// The nearest key slice of the query's own series, unless that is first. The query may be
-  /// no key slice, and then another series could be nearer.
+  /// Returns the nearest key slice of the query's own series, unless that series is first anyway.
+  /// The query may be no key slice, and then another series could be nearer.
   private func ownSeries(before first: Match?) async throws -> [Candidate] {
     guard query.stored == nil, let uid = query.metadata.dicom?.seriesUid, !uid.isEmpty,
       case let own = condition.narrowed(toSeries: uid, at: user.site),
@@ -156,8 +157,8 @@ struct IndexSearch: Sendable {
     return try await candidates(nearest(1, of: .picture, meeting: own, encoded))
   }
 
-  /// The head that the request names, or else the one that suits the query. A box or examples say
-  /// better what the reader wants.
+  /// Returns the head that the request names, or else the one that suits the query. A search with a
+  /// box or examples gets none, because they say better what the reader wants.
   private static func head(
     for query: Query, _ header: QueryImagesHeader, _ snapshot: IndexKeeper.Snapshot,
     at user: ImageUser

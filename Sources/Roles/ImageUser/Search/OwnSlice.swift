@@ -4,7 +4,8 @@ import Enrollment
 import Messages
 import RPC
 
-/// Finds the query's own file in an object. A ranking knows only key slices, so it has a neighbour.
+/// Finds the query's own file in an object. A ranking knows only key slices, so it may have a
+/// neighbouring slice instead.
 struct OwnSlice {
   let query: Query
   let view: CatalogueView

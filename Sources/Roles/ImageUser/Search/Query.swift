@@ -12,16 +12,16 @@ struct Query: Sendable {
   let metadata: FileMetadata
   /// The SHA-256 of a DICOM file; empty for other files and for a stored picture.
   var digest: [UInt8] = []
-  /// Absent unless the query is a stored file.
+  /// The file, object and site of a stored query, or nil if the query is no stored file.
   var stored: (file: FileID, object: ObjectID, site: String)?
-  /// Whether its own kind includes files that state no modality.
+  /// Whether ``ownKind(for:)`` also admits files that state no modality.
   var admitsUnstated = true
 
-  /// Radiographs have one of these, depending on the detector.
+  /// The modalities of radiographs. Which one a file has depends on the detector.
   private static let radiography = ["CR", "DX"]
 
-  /// The modalities and planes that a search admits by default, unless the filter names its own.
-  /// Files that state no plane are always admitted.
+  /// Returns the modalities and planes that a search admits by default, unless the filter names its
+  /// own. Files that state no plane are always admitted.
   func ownKind(for header: QueryImagesHeader) -> SeriesFilter {
     var kind = SeriesFilter()
     guard !header.anyKind, let dicom = metadata.dicom else { return kind }
@@ -39,8 +39,10 @@ struct Query: Sendable {
 }
 
 extension Query {
-  /// Receives the file that follows the header, or fetches the stored picture that it names.
-  /// - Parameter previewSide: 0 asks for no preview.
+  /// Receives the file that follows the header, or fetches the stored picture that the header
+  /// names.
+  ///
+  /// - Parameter previewSide: the side of the preview in pixels, or 0 for none.
   init<Reply>(
     _ header: QueryImagesHeader, previewSide: Int, of call: ServerCall<QueryImagesHeader, Reply>,
     at user: ImageUser

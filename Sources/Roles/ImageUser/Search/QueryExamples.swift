@@ -27,7 +27,8 @@ struct QueryExamples: Sendable {
           Feedback.Example(
             descriptor: descriptor, embedding: embedding, isLiked: number < header.like.count))
       } catch  where !ResultRelay.endsQuery(RPCError(answering: error)) {
-        // A link with examples must outlive one of its cases. The reply has a remark.
+        // Skip the example, so that a link still works when one of its cases is gone. The reply has
+        // a remark.
       }
     }
   }

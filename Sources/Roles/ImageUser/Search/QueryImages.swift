@@ -13,12 +13,12 @@ extension ImageUser {
   struct AnalysedQuery: Sendable {
     var codes: [MaskedCode]
     var views: DescriptorQuery
-    /// Nil without an encoder, and for a search that omits it.
+    /// The query's embedding, or nil without an encoder and for a search that does not use it.
     var embedding: Embedding?
     var region: RegionQuery?
     var remarks: [PictureRemark]
     var preview: ShownImage?
-    /// Of the picture as it is displayed.
+    /// The size of the picture as it is displayed, in pixels.
     var size: (width: Int, height: Int)
   }
 
@@ -100,15 +100,17 @@ extension ImageUser {
     try await queries.admit(id, to: context.caller)
     let sizeBytes = try await queries.sizeBytes(of: id)
     context.audit(detail: "query \(id.hex)")
-    // For the sealed file and two copies while it is opened.
+    // Reserve memory for the sealed file and for two copies while it is opened.
     let memory = try await filesInMemory.enter(sizeBytes: 3 * sizeBytes, for: context.caller)
     defer { memory.leave() }
     return try await read(queries.file(id))
   }
 
+  /// Decodes a query picture, and computes its codes, descriptors and embedding.
+  ///
   /// - Parameters:
-  ///   - header: its frame, its region and its way of ranking count.
-  ///   - previewSide: 0 asks for no preview.
+  ///   - header: gives the frame, the region and the way of ranking.
+  ///   - previewSide: the side of the preview in pixels, or 0 for none.
   ///   - known: the embedding of the frame, if it is a stored key slice.
   func analyse(
     _ file: PlainFile, _ header: QueryImagesHeader, previewSide: Int,

@@ -10,12 +10,12 @@ import Similarity
 /// Stored pictures in the order of their similarity to a query, with a summary of the search.
 struct Ranking: Sendable {
   struct Candidate: Sendable {
-    /// Invariant: its entry has a valid id.
+    /// The candidate's file. Invariant: its entry has a valid id.
     var file: CatalogueFile
     var frame: UInt32 = 0
     /// The Hamming distance, for a search by codes.
     var distance = 0
-    /// These are for the other searches.
+    /// The likeness term. A search by codes sets neither it nor the next three fields.
     var likeness = Messages.Likeness.unspecified
     var percent = 0
     var isCopy = false
@@ -26,18 +26,19 @@ struct Ranking: Sendable {
   }
 
   var summary = QuerySummary()
-  /// More than requested, because a file may be deleted before it is fetched.
+  /// The ranked files. There are more than requested, because a file may be deleted before it is
+  /// fetched.
   var candidates: [Candidate] = []
   /// The head that groups the results, and the nearest cases of its plausible values.
   var head: Head?
   var groups: [Differential<Candidate>.Group] = []
-  /// The index that has ranked them. Nil for a search by codes.
+  /// The index that has ranked the candidates, or nil for a search by codes.
   var index: CatalogueIndex?
   /// Whether the candidates have all changes from before the query.
   var isCurrent = false
 
-  /// Lowers a term that is better than one before it in its group. Pictures with and without an
-  /// embedding have different scales.
+  /// Lowers each likeness term that is better than one before it in its group. Pictures with and
+  /// without an embedding have different scales.
   mutating func alignTermsWithOrder() {
     var last: [String: Candidate] = [:]
     for at in candidates.indices where candidates[at].likeness != .samePicture {
@@ -53,7 +54,7 @@ struct Ranking: Sendable {
 }
 
 extension Ranking.Candidate {
-  /// Returns nil if its file was removed since the search.
+  /// Creates the candidate for a match. Returns nil if its file was removed since the search.
   init?(_ match: Match, in object: CatalogueObject?) {
     guard let file = object?.namedFile(UInt32(match.file)) else { return nil }
     self.init(match, at: file, frame: match.frame)
@@ -65,7 +66,7 @@ extension Ranking.Candidate {
       isCopy: match.isCopy, match: match)
   }
 
-  /// Takes the picture of the object with the nearest code.
+  /// Creates the candidate for the object's picture with the nearest code.
   fileprivate init?(_ result: SearchResult, nearestTo codes: [MaskedCode], keys: KeyRing) {
     guard let record = result.record, let id = ObjectID(record.objectID) else { return nil }
     if record.rows.isEmpty {
@@ -87,7 +88,7 @@ extension Ranking.Candidate {
 }
 
 extension ImageUser {
-  /// How long a search by codes waits for the first counts of the index.
+  /// The time for which a search by codes waits for the first counts of the index.
   private static let countTimeout = Duration.milliseconds(500)
   /// Number of records that the masters rank by code during the initial fill.
   private static let preselected = 1000
@@ -183,12 +184,13 @@ extension ImageUser {
       return snapshot
     }
     var saved = try await access.offlineIndex()
-    // The summary has its age instead.
+    // The summary states the age of the index instead of a problem.
     saved.problem = ""
     return saved
   }
 
-  /// The search of the paper: the masters compare masked codes.
+  /// Returns the records with the nearest hash codes. This is the search of the paper: the masters
+  /// compare masked codes.
   private func nearestByCode(
     _ query: AnalysedQuery, _ count: Int, idsOnlyFromFiles: UInt32 = 0,
     _ header: QueryImagesHeader, _ context: CallContext

@@ -21,7 +21,7 @@ struct RegionRanking: Sendable {
   private var header: QueryImagesHeader { parent.header }
   private var comparesLooks: Bool { encoded != nil && region.hasPatches }
 
-  /// Empty if there is nothing to compare the region with.
+  /// Returns the ordered candidates, or none if there is nothing to compare the region with.
   func candidates(_ count: Int, in search: Search) async throws -> [Candidate] {
     let marked = try await markedFindings()
     let units = Set(marked.compactMap(\.match).map(header.unit.name))
@@ -74,7 +74,7 @@ struct RegionRanking: Sendable {
     }
   }
 
-  /// Adds the rank by the examples to the rank by the region.
+  /// Orders the items by the sum of their rank by the region and their rank by the examples.
   private func steered<Item>(_ items: [Item], by match: (Item) -> Match) -> [Item] {
     let series = Set(items.map { match($0).series })
     let ranks = Dictionary(

@@ -12,13 +12,14 @@ struct ResultRelay: Sendable {
   let ranking: Ranking
   let header: QueryImagesHeader
   let access: CaseAccess
-  /// For failed results of a search by codes. Only the first ones wait until it is current.
+  /// The catalogue that describes failed results of a search by codes. Only the first of them wait
+  /// until it is current.
   private let catalogue = Locked<IndexKeeper.Snapshot?>(nil)
 
   /// A candidate, and what is known about it so far.
   private struct Item: Sendable {
     enum Source {
-      /// It was deleted after the ranking.
+      /// The file was deleted after the ranking.
       case gone
       case catalogue
       case masters
@@ -41,13 +42,13 @@ struct ResultRelay: Sendable {
   private var user: ImageUser { access.user }
   private var context: CallContext { access.context }
 
-  /// The candidates that the catalogue alone describes. An outdated one may have files that this
-  /// site may no longer open.
+  /// The candidates that the catalogue alone describes. There are none if it is outdated, because
+  /// it may have files that this site may no longer open.
   private var described: ArraySlice<Ranking.Candidate> {
     ranking.candidates.prefix(header.needsFiles || !ranking.isCurrent ? 0 : Int(header.count))
   }
 
-  /// One call tells the masters' audit which files of other sites the reader sees.
+  /// Reports to the masters' audit, in one call, which files of other sites the reader sees.
   private func reportOtherSites() async throws {
     let ids = described.map(\.file.entry).filter { $0.site != user.site }.map(\.fileID)
     if ids.isEmpty || header.byCode { return }
@@ -110,7 +111,8 @@ struct ResultRelay: Sendable {
     }
   }
 
-  /// Takes the first items, with at most one call to the masters. Nil if there are none.
+  /// Returns a batch of the first items, with at most one call to the masters, or nil if there are
+  /// no items.
   private func batch(from items: ArraySlice<Item>) async throws -> Batch? {
     guard var first = items.first else { return nil }
     guard first.needsMasters else { return (items.prefix { !$0.needsMasters }.map { $0 }, nil) }
@@ -154,8 +156,8 @@ struct ResultRelay: Sendable {
     }
   }
 
-  /// Returns nil if the file was removed or withheld. If it cannot be fetched or decrypted, the
-  /// result contains the problem.
+  /// Opens the case of an item. Returns nil if the file was removed or withheld. If it cannot be
+  /// fetched or decrypted, the result contains the problem.
   private func answer(for item: Item) async throws -> FoundCase? {
     var found = FoundCase(result: item.result)
     do {
@@ -227,7 +229,8 @@ struct ResultRelay: Sendable {
     found.result.fileBytes = UInt64(opened.content.byteCount)
   }
 
-  /// A search during an outage lists a case whose file it cannot get.
+  /// Returns whether the error only means that the cache lacks a file during an outage. The search
+  /// still lists such a case.
   private func isMissingInCache(_ error: RPCError) -> Bool {
     ranking.summary.asOfMilliseconds > 0 && error.reason == .mastersUnreachable
   }
@@ -251,7 +254,7 @@ struct FoundCase: Sendable {
   var result: QueryResult
   var picture: ShownImage?
   var file: PlainFile?
-  /// Why picture or file are missing.
+  /// The reason why the picture or the file is missing.
   var failure: RPCError?
 }
 

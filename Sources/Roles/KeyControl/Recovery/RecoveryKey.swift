@@ -2,8 +2,10 @@ import Base
 import Enrollment
 import Shadows
 
-/// The printed key that opens the root, and so the archive (docs/formats/journal.md#the-sheet).
+/// The key on the recovery sheet. It decrypts the root, and so the archive
+/// (docs/formats/journal.md#the-sheet).
 package struct RecoveryKey: Sendable {
+  /// The reason why a recovery key cannot be read from the given sheets.
   package enum Failure: Error, Equatable, CustomStringConvertible {
     case missingLine(Int, sheet: String)
     case mistypedLine(Int, sheet: String)
@@ -23,17 +25,20 @@ package struct RecoveryKey: Sendable {
     }
   }
 
+  /// The number of lines in which a recovery sheet prints its key.
   package static let lineCount = 6
   private static let lineBytes = 6
   private static let byteCount = 32
-  /// The number of needed sheets, the sheet's own number, and two bytes that identify the key.
+  /// The size of a sheet's header: the number of needed sheets, the sheet's own number, and two
+  /// bytes that identify the key.
   private static let headerBytes = 4
 
   private let secret: SecretBytes
 
   init() { secret = SecretBytes(randomCount: Self.byteCount, entropy: Runtime.entropy) }
 
-  /// Reads the texts of enough sheets. It ignores all but their numbered lines.
+  /// Reads the recovery key from the text of its sheet, or of enough sheets if the key is split.
+  /// Only the numbered lines count. The names of the sheets appear in errors.
   package init(sheets: [(name: String, text: [UInt8])]) throws(Failure) {
     var values: [[UInt8]] = []
     var headers: [[UInt8]] = []
@@ -59,7 +64,8 @@ package struct RecoveryKey: Sendable {
     guard tag[...] == headers[0][2...] else { throw .mixedSheets }
   }
 
-  /// Seals the root. The key store has only this key, so it cannot print the sheet again.
+  /// The derived key that seals the root. The key store has only this key, so it cannot print the
+  /// sheet again.
   var rootKey: SealKey {
     var bytes = secret.withBytes {
       HKDF.derive(salt: [], inputKeyMaterial: $0, info: "SFMedIR/root/1", byteCount: 32)
@@ -172,7 +178,8 @@ package struct RecoveryKey: Sendable {
     return bytes.map { $0 }
   }
 
-  /// Accepts small letters, and the letters that look like 0 and 1.
+  /// Returns the value of a hexadecimal digit. Accepts small letters, and the letters that look
+  /// like 0 and 1.
   private static func value(of character: UInt8) -> UInt8? {
     let capital = (97...122).contains(character) ? character - 32 : character
     if capital == UInt8(ascii: "O") { return 0 }

@@ -4,20 +4,23 @@ import Keys
 import Messages
 import RPC
 
-/// The key store of one root, with what it must take from the others
-/// (docs/design/archive.md, section 6).
+/// A key store that a restore has read from one root on the slaves, and that it completes from the
+/// other roots (docs/design/archive.md, section 6).
 package struct RestoredKeyStore: Sendable {
   private(set) var contents: KeyStoreContents
   private let serial: UInt64
-  /// A thief may have made the later roots. They must not fill the store, or a rekey would fail.
+  /// How many more keys are taken from later roots. A thief may have made these roots. They must
+  /// not fill the store, or a rekey would fail.
   private var roomForLaterKeys = 256
   private static let maximumRevocations = 20_000
-  /// The keys that a later root has retired.
+  /// The keys that a restore to an earlier time brings back into use, although they were retired
+  /// (destroyed) after that time, as a later root shows.
   package private(set) var revived: [KnownKey] = []
-  /// The numbers of the erasures that only later roots have.
+  /// The numbers of the orders to erase files that a restore to an earlier time undoes, because
+  /// they were given after that time, as a later root shows.
   package private(set) var undoneErasures: Set<UInt64> = []
 
-  /// Returns nil if the key does not open the root.
+  /// Decrypts a root with the recovery key. Returns nil if the key does not open it.
   package init?(_ root: SealedBlock, key: RecoveryKey) {
     guard let contents = KeyStoreContents(root: root, key: key) else { return nil }
     self.contents = contents
@@ -26,22 +29,28 @@ package struct RestoredKeyStore: Sendable {
 
   package var cluster: String { contents.state.cluster }
 
+  /// The keys of the restored key store, except the keys of the certificate authorities and the key
+  /// that seals the root.
   package var ring: KeyRing {
     KeyRing(
       keys: contents.secrets.filter { ![.authority, .root].contains($0.key.name) },
       known: contents.state.keys)
   }
 
-  /// Takes the keys that this store lacks, because nodes may hold them. From a later root it also
-  /// takes all that ends an access. Pass the roots in the order of their serial numbers.
+  /// Merges another version of the root, the sealed key store on the slaves, into this key store.
+  /// Pass the roots in the order of their serial numbers.
   ///
-  /// - Parameter isLater: the root arrived after the time that is restored.
+  /// This store takes the keys that it lacks, because nodes may hold them. From a later root it
+  /// also takes the revocations and the withdrawals of grants.
+  ///
+  /// - Parameter isLater: Whether the other root arrived after the time to which the restore
+  ///   returns.
   package mutating func merge(_ other: RestoredKeyStore, isLater: Bool) {
     let theirs = other.contents
     for key in theirs.state.keys where key.version < 1 << 30 && key.revivals < 1 << 30 {
       take(key, of: theirs, isLater: isLater)
     }
-    // A thief must not use up the numbers.
+    // A thief must not be able to use up the serial numbers.
     if other.serial < BlockName.sequenceLimit / 2 {
       contents.state.rootSerial = max(contents.state.rootSerial, other.serial)
     }
@@ -85,7 +94,8 @@ package struct RestoredKeyStore: Sendable {
   /// The names of all present and former members.
   package var names: [String] { contents.state.members.map(\.name) }
 
-  /// The settings of the former key control entity, as lines of its configuration.
+  /// The settings of the former key control entity, as lines for its configuration file. The list
+  /// is empty if the root has none.
   package var settings: [String] {
     let state = contents.state
     guard state.officersNeeded > 0 else { return [] }
@@ -95,7 +105,8 @@ package struct RestoredKeyStore: Sendable {
     ]
   }
 
-  /// Revokes the daemons of the cluster and of the site "main", because a new server replaces them.
+  /// Revokes the certificates of all daemons that serve the whole cluster, such as masters and
+  /// slaves, and of the daemons of the site "main". After a restore, a new server replaces them.
   package mutating func revokeDaemons() throws {
     for entry in contents.directory
     where Role(rawValue: entry.role)?.servesOneSite == false
@@ -106,7 +117,9 @@ package struct RestoredKeyStore: Sendable {
     contents.state.primary = ""
   }
 
-  /// Ends all that a thief of the key control entity has, except the keys of the stored files.
+  /// Locks out a thief of the key control entity: drops all members, and makes a new certificate
+  /// authority, new versions of the keys and a new recovery key, whose sheet it writes to `sheet`.
+  /// The thief keeps the keys of the files that are stored already.
   package mutating func rekey(sheet: String) throws {
     let now = Runtime.clock.wallMilliseconds()
     let old = contents.state
@@ -128,7 +141,8 @@ package struct RestoredKeyStore: Sendable {
     contents.use(key, at: now)
   }
 
-  /// Throws if ``install(as:)`` would fail because of the configuration or a running daemon.
+  /// Checks that this key store can be installed. Throws if the configuration is for another
+  /// cluster, or if its daemon is running.
   package func check(_ configuration: KeyControlConfiguration) throws {
     let wanted = configuration.common.cluster
     guard wanted == cluster else {
@@ -138,8 +152,9 @@ package struct RestoredKeyStore: Sendable {
     try configuration.asDaemon { try configuration.lockState() }.release()
   }
 
-  /// Writes the key store under the configured seal key, and makes that key's file if it is
-  /// missing. A present store stays as `key-store.previous`.
+  /// Writes the restored key store to the configured state directory, encrypted under the
+  /// configured seal key. Creates that key's file if it is missing. A present store stays as
+  /// `key-store.previous`.
   package func install(as configuration: KeyControlConfiguration) throws {
     try check(configuration)
     let lock = try configuration.asDaemon { try configuration.lockState() }
@@ -147,7 +162,7 @@ package struct RestoredKeyStore: Sendable {
     try configuration.makeSealKeyIfMissing()
     var contents = contents
     let now = Runtime.clock.wallMilliseconds()
-    // A root does not follow renewals. A revocation must outlast those.
+    // A root does not record renewals, and a later revocation must outlast renewed certificates.
     for (place, member) in contents.state.members.enumerated() where member.isActive {
       contents.state.members[place].expiresAtMilliseconds = max(
         member.expiresAtMilliseconds, now + configuration.policy.nodeLifetime)

@@ -13,12 +13,14 @@ extension KeyStoreContents {
     advanceRoot(at: now)
   }
 
-  /// The date keeps the order of roots even if an older copy of the store has made one.
+  /// Gives the root a new serial number. The number starts from the date, which keeps the order of
+  /// roots even if an older copy of the store has made one.
   mutating func advanceRoot(at now: UInt64) {
     state.rootSerial = min(max(now, state.rootSerial + 1), BlockName.sequenceLimit - 1)
   }
 
-  /// Renewed certificates and open decisions need no new root.
+  /// Whether the change since `old` must reach the slaves in a new root. Renewed certificates and
+  /// open decisions need none.
   func needsRoot(after old: KeyStoreContents) -> Bool {
     func lasting(_ all: KeyStoreState) -> KeyStoreState {
       KeyStoreState(
@@ -43,7 +45,7 @@ extension KeyStoreContents {
       bytes: KeyStoreFormat.seal(shared, sealKey: key, entropy: Runtime.entropy))
   }
 
-  /// Returns nil if the root was altered or renamed, or belongs to another recovery key.
+  /// Decrypts a root. Returns nil if it was altered or renamed, or belongs to another recovery key.
   init?(root: SealedBlock, key: RecoveryKey) { self.init(root: root, sealedWith: key.rootKey) }
 
   init?(root: SealedBlock, sealedWith key: SealKey) {

@@ -6,12 +6,13 @@ import RPC
 
 /// One of the cluster's certificate authorities: a P-256 key and a self-signed certificate.
 struct CertificateAuthority: Sendable {
-  /// Certificates start this much in the past, so that they are valid on machines whose clock is
+  /// How far in the past a certificate starts, so that it is valid on machines whose clock is
   /// behind.
   static let backdatedMilliseconds: UInt64 = 300_000
 
   let certificate: Certificate
-  /// The same name and key, signed by the predecessor. Nil for the first authority.
+  /// A certificate with the same name and key, signed by the preceding authority. The first
+  /// authority has none.
   let endorsement: Certificate?
   let key: SigningKey
 
@@ -31,7 +32,8 @@ struct CertificateAuthority: Sendable {
 /// last certificate has expired.
 extension KeyStoreContents {
   private static let authorityLifetime = 3650 * TrustPolicy.day
-  /// A member that was away for less than this still recognizes the key control entity.
+  /// How long before an authority expires its successor is made. A member that was away for less
+  /// than this still recognizes the key control entity.
   private static let overlap = 730 * TrustPolicy.day
 
   /// The certificates of the trusted authorities, DER.
@@ -107,10 +109,11 @@ extension KeyStoreContents {
     return KnownKey(id)
   }
 
-  /// Starts and ends successions when they are due, and forgets what has lapsed.
+  /// Starts and ends successions of authorities when they are due, and forgets expired decisions,
+  /// releases and revocations.
   ///
-  /// - Parameter steady: the time since the date has jumped. Authorities and revocations stay until
-  ///   all certificates from before the jump have expired, because the date may be wrong.
+  /// - Parameter steady: The time since the date last jumped. Authorities and revocations stay
+  ///   until all certificates from before the jump have expired, because the date may be wrong.
   mutating func maintain(_ policy: TrustPolicy, at now: UInt64, steady: UInt64) throws {
     let (version, end) = (
       authorityVersion(at: now), try authority(at: now).certificate.expiresAtMilliseconds

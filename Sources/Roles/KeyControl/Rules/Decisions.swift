@@ -5,18 +5,19 @@ import RPC
 
 /// Something that an officer or an operator wants to do.
 struct Proposal: Sendable {
-  /// Names everything that the signatures permit.
+  /// The sentence that officers sign. It names everything that their signatures permit.
   var statement: String
-  /// One of the signing officers must be of this site. If it has none, one must be of the site that
-  /// runs the cluster.
+  /// The site to which one of the signing officers must belong. If it has no officer, one must
+  /// belong to the site that runs the cluster.
   var site = Identity.mainSite
-  /// False: the officer decides alone.
+  /// Whether several officers must sign. If false, the calling officer decides alone.
   var needsSignatures = true
 
-  /// The members of their own site that an officer adds alone. All others hold keys, or have power
-  /// over the whole cluster.
+  /// The roles that one officer may add alone at their own site. All other roles hold keys, or have
+  /// power over the whole cluster.
   static let addedAlone: Set<Role> = [.reader, .researcher, .uploader]
-  /// A stolen key must end quickly, but one officer must not be able to stop other sites.
+  /// The roles that one officer may revoke alone at their own site. A stolen key must end quickly,
+  /// but one officer must not be able to stop other sites.
   static let revokedAlone = addedAlone.union([
     .admin, .auditor, .imageOwner, .imageUser, .gateway, .web, .participant,
   ])

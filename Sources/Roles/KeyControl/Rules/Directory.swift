@@ -12,7 +12,7 @@ extension KeyStoreContents {
     return daemons.filter { $0.node == state.primary } + daemons.filter { $0.node != state.primary }
   }
 
-  /// The entry that a report asks for. Nil if the entry is invalid, or is stored already.
+  /// Returns the directory entry that a report asks for, or nil if it is invalid or stored already.
   func newAddress(in report: NodeReport, of caller: Identity) -> NodeAddress? {
     // These texts end up in configurations and in the header fields of web servers.
     func isPlain(_ text: String) -> Bool {

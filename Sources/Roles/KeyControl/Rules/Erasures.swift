@@ -14,7 +14,8 @@ extension KeyStoreContents {
     state.erasures.filter { $0.order?.site == site }
   }
 
-  /// Takes an order. A whole site loses its keys and its owners at once.
+  /// Numbers, signs and stores an erasure order. If it erases a whole site, that site loses its
+  /// keys and its owners at once.
   mutating func order(_ request: ErasureOrder, _ decision: Decision, at now: UInt64) throws
     -> ErasureOrder
   {
@@ -96,8 +97,9 @@ extension KeyStoreContents {
     state.erasures[place] = erasure
   }
 
-  /// Masters that were restored to an earlier time have the records again. Their unknown shadows
-  /// belong to the later time, so an order for those is not repeated.
+  /// Restarts the erasures that the leader's state lacks, because masters that were restored to an
+  /// earlier time have the records again. Their unknown shadows belong to the later time, so an
+  /// order for those is not repeated.
   private mutating func repeatErasures(missingAt leader: LeaderReport) {
     let completed = Set(leader.completedOrders)
     let oldest = completed.count < 1000 ? 0 : completed.min() ?? 0
@@ -138,6 +140,7 @@ extension Erasure {
 }
 
 extension ErasureOrder {
-  /// An id for officers, who must see if it stands for more than one file.
+  /// Returns an id with the name of its level, because officers must see whether it stands for more
+  /// than one file.
   static func text(of id: [UInt8]) -> String { "\(Subject(id)?.level.name ?? "id") \(id.hex)" }
 }

@@ -4,8 +4,8 @@ import Keys
 import Messages
 import RPC
 
-/// Collections and grants. Only the officers of their site decide about them, and
-/// those of the receiving site accept a grant: shared files are its input.
+/// The rules for collections and grants. Only the officers of a collection's site decide about it.
+/// Those of the receiving site must accept a grant, because shared files become its input.
 extension KeyStoreContents {
   private static let maximumCollectionsOfSite = 64
   private static let maximumGrantsOfSite = 512
@@ -100,7 +100,8 @@ extension KeyStoreContents {
     return Grant(site: user.site, node: user.name)
   }
 
-  /// Accepts a collection for the caller's site, or ends that. The offer stays.
+  /// Accepts an offered collection for the caller's site, or takes the acceptance back. The offer
+  /// stays.
   mutating func answerGrant(_ request: AnswerGrantRequest, by caller: Identity, at now: UInt64)
     throws -> Grant
   {

@@ -10,7 +10,8 @@ import RPC
 /// All times are in milliseconds since 1970.
 struct KeyStoreContents: Equatable, Sendable {
   var state: KeyStoreState
-  /// Invariant: has every key of `state` that is not retired, and those of the trusted authorities.
+  /// The values of the keys. Invariant: it has every key of `state` that is not retired, and those
+  /// of the trusted authorities.
   var secrets: [KeyID: SecretBytes] = [:]
 }
 
@@ -23,11 +24,11 @@ extension KeyStoreContents {
   }
 }
 
-/// The settings that the rules depend on.
+/// The settings of the key control entity for officers' decisions and for certificates.
 public struct TrustPolicy: Equatable, Sendable {
-  /// The signatures that a decision takes.
+  /// The number of officers who must sign a decision.
   public var officersNeeded = 2
-  /// The lifetime of a node's certificate.
+  /// The lifetime of a daemon's certificate, in days.
   public var certificateDays = 7
 
   public init() {}

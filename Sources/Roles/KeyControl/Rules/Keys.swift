@@ -6,11 +6,12 @@ import RPC
 
 /// The versions of keys, from their creation to their destruction.
 extension KeyStoreContents {
-  /// A search sends a code for each version of K_IDX. The limit also keeps one officer from filling
-  /// the inventory: only several together can retire a version.
+  /// The largest number of versions of one key that are not retired. A search sends a code for each
+  /// version of K_IDX. The limit also keeps one officer from filling the inventory: only several
+  /// together can retire a version.
   static let maximumLiveVersions = 16
   private static let maximumLiveKeysOfSite = 256
-  /// Inventory, grants and keys must fit one message.
+  /// The largest size of the inventory, because inventory, grants and keys must fit one message.
   static let maximumInventoryBytes = 300 << 10
   private static let inventoryLabel = Array("sfmedir-key-inventory-1\n".utf8)
 
@@ -171,8 +172,8 @@ extension KeyStoreContents {
     return advance(keys, to: .retired)
   }
 
-  /// Takes from a signed inventory what an older copy of the store has forgotten. It destroys no
-  /// value: the masters may be as old as the store, and need it.
+  /// Takes the later states of keys from a signed inventory, which an older copy of the store has
+  /// forgotten. It destroys no key: the masters may be as old as the store, and need it.
   ///
   /// - Returns: the versions that were retired and are back.
   mutating func adoptStates(of keys: [KnownKey]) -> [KnownKey] {

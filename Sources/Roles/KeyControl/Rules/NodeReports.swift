@@ -21,11 +21,12 @@ struct NodeReports: Sendable {
   private var lastLeader: (report: LeaderReport, atNanoseconds: UInt64)?
   /// The last outcome of each erasure, the latest at the end.
   private var outcomes: [ErasureOutcome] = []
-  /// The time of a monotonic clock. The owner sets it before each use.
+  /// The present time on a monotonic clock. The caller sets it before each use.
   var nowNanoseconds: UInt64 = 0
 
   mutating func record(_ report: NodeReport, from node: String) {
-    /// These texts end up in receipts, where a line feed could forge a line.
+    /// Shortens a text to printable ASCII. It ends up in receipts, where a line feed could forge a
+    /// line.
     func tamed(_ text: String) -> String {
       String(
         decoding: text.utf8.prefix(300).map { (32..<127).contains($0) ? $0 : UInt8(ascii: "?") },
@@ -67,12 +68,13 @@ struct NodeReports: Sendable {
     outcomes.lastIndex { $0.number == erasure.order?.number && $0.stage == erasure.stage }
   }
 
-  /// Nil if no leader has reported within the last seconds.
+  /// The last report of the leading master, or nil if none has come within ten seconds.
   var leader: LeaderReport? { lastLeader.flatMap { isFresh($0.atNanoseconds) ? $0.report : nil } }
 
   private func isFresh(_ time: UInt64) -> Bool { time + Self.freshNanoseconds > nowNanoseconds }
 
-  /// Of the coordinator that joined first; empty until it has reported.
+  /// Returns the address of the coordinator that joined first. It is empty until that coordinator
+  /// has reported.
   func coordinatorAddress(_ contents: KeyStoreContents) -> String {
     let first = contents.state.members.first {
       $0.isActive && $0.roles == Role.coordinator.rawValue
@@ -80,15 +82,16 @@ struct NodeReports: Sendable {
     return first.flatMap { entries[$0.name]?.address } ?? ""
   }
 
-  /// The daemons with an open alarm about loss. Neither their silence nor a restart of the key
-  /// control entity ends that; a revocation does.
+  /// Returns the daemons with an open alarm about loss. Neither their silence nor a restart of the
+  /// key control entity ends such an alarm; a revocation does.
   func holding(_ contents: KeyStoreContents) -> [String] {
     let silent = contents.state.holding.filter { entries[$0] == nil }
     let reporting = entries.filter { $0.value.verdict.hasLoss }.map(\.key)
     return (silent + reporting).filter { contents.member(named: $0) != nil }.sorted()
   }
 
-  /// Whether an earlier owner of the same site works, and so runs the background jobs.
+  /// Whether this owner leaves the background jobs to a working owner of its site that joined
+  /// earlier.
   func yieldsJobs(_ owner: Identity, _ contents: KeyStoreContents) -> Bool {
     contents.members(.imageOwner, of: owner.site).prefix { $0.name != owner.node }.contains {
       entries[$0.name].map { isFresh($0.atNanoseconds) && $0.verdict.problem.isEmpty } ?? false
@@ -107,7 +110,7 @@ struct NodeReports: Sendable {
     }.map(\.name).sorted()
   }
 
-  /// The nodes that have not completed a round, with reasons.
+  /// Returns the nodes that have not completed a purge round, with reasons.
   func awaited(forPurge round: UInt64, _ contents: KeyStoreContents, withSlaves: Bool = true)
     -> [String]
   {

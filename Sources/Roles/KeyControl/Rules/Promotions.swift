@@ -14,10 +14,10 @@ extension KeyStoreContents {
   /// Whether the cluster has had a standby.
   var isReplicated: Bool { !state.primary.isEmpty }
 
-  /// Makes this copy the one that counts. A restore does so too.
+  /// Makes this copy of the key store the primary one. A restore does so too.
   mutating func promote(_ node: String, at now: UInt64) throws {
     state.isStandby = false
-    // A root does not follow the use of decisions.
+    // Drop open decisions, because a root does not record which of them were used.
     state.decisions = []
     if isReplicated { register(primary: node, at: now) }
     advanceRoot(at: now)
@@ -32,7 +32,8 @@ extension KeyStoreContents {
       || state.erasures.last?.order != old.state.erasures.last?.order
   }
 
-  /// Takes the copy of the primary. Throws if that would destroy a key that it has not retired.
+  /// Replaces these contents by the primary's. Throws if that would destroy a key that the primary
+  /// has not retired.
   mutating func replace(by copy: KeyStoreContents) throws(RPCError) {
     let theirs = Set(copy.state.keys.map(\.fingerprint))
     let own = liveKeys.filter { !theirs.contains($0.fingerprint) }
@@ -48,8 +49,9 @@ extension KeyStoreContents {
       && hasSigned(promotion.signedBytes, signature: promotion.signature, by: trustedAuthorities)
   }
 
-  /// The first key control entity has never joined. It needs an entry so that members can find it,
-  /// and so that officers can revoke it after a promotion.
+  /// Records a node as the primary, and registers it as a member if it is none. The first key
+  /// control entity has never joined. It needs an entry so that members can find it, and so that
+  /// officers can revoke it after a promotion.
   mutating func register(primary node: String, at now: UInt64) {
     state.primary = node
     guard member(named: node) == nil else { return }

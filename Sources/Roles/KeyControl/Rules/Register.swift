@@ -33,7 +33,7 @@ extension KeyStoreContents {
   private static let maximumMembersOfSite = 2000
   private static let keptSerials = 16
   private static let keptAlarms = 256
-  /// A revocation is published for this long after the key's last certificate has expired.
+  /// How long a revocation is still published after the key's last certificate has expired.
   private static let revocationMargin = 30 * TrustPolicy.day
 
   func member(named name: String) -> MemberRecord? { state.members.first { $0.answers(to: name) } }
@@ -42,6 +42,8 @@ extension KeyStoreContents {
     state.members.filter { $0.isActive && $0.site == site && $0.roleSet == [role] }
   }
 
+  /// Returns the public keys of all active participants.
+  ///
   /// - Parameter known: an earlier result. It saves reading the certificates again.
   func participantKeys(reusing known: [ParticipantKey]) -> [ParticipantKey] {
     let keys = Dictionary(known.map { (sha256($0.nodeKey), $0.nodeKey) }) { first, _ in first }
@@ -88,7 +90,8 @@ extension KeyStoreContents {
     }
   }
 
-  /// Registers a key and issues its first certificate. The first daemons of a site get its keys.
+  /// Registers a key and issues its first certificate. For the first daemons of a site it also
+  /// creates the site's keys.
   mutating func admit(
     _ identity: Identity, _ key: PublicKey, addedBy: String, _ policy: TrustPolicy, at now: UInt64
   ) throws -> Certificate {

@@ -38,7 +38,8 @@ extension KeyStoreContents {
     state.releases = (state.releases + [Release(node: node, atMilliseconds: now)]).suffix(1000)
   }
 
-  /// A release lasts a day, but a voter's lasts until it is revoked.
+  /// Drops the releases that have expired. A release lasts a day, but a voter's lasts until it is
+  /// revoked.
   mutating func expireReleases(at now: UInt64) {
     state.releases = state.releases.filter {
       max(now, $0.atMilliseconds) - min(now, $0.atMilliseconds) < TrustPolicy.day

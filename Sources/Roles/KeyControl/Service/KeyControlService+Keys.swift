@@ -50,8 +50,8 @@ extension KeyControlService {
     }
   }
 
-  /// Only masters know all earlier keys. A new key with the version of a lost one would hide that
-  /// it is lost.
+  /// Throws unless a master has confirmed the key store and no key is lost. Only masters know all
+  /// earlier keys, and a new key with the version of a lost one would hide the loss.
   private func checkMayAddKeys() throws(RPCError) {
     try checkNoKeyIsLost()
     guard isConfirmed.withLock({ $0 }) else {
@@ -61,7 +61,8 @@ extension KeyControlService {
     }
   }
 
-  /// A key control entity signs its own certificates, so no revocation names their keys.
+  /// Throws if the caller is a key control entity that was replaced or revoked. Such a daemon signs
+  /// its own certificates, so no revocation names their keys.
   func checkIsNoFormerPeer(_ caller: Identity) throws(RPCError) {
     guard caller.role == .keyControl,
       caller.node == configuration.common.node || store.contents.member(named: caller.node) == nil
@@ -110,7 +111,7 @@ extension KeyControlService {
     let all = try contents.selected(by: request, of: context.identity).filter {
       $0.kind == request.kind && $0.version == request.version
     }
-    // A collection that is younger than the rotation still uses this number.
+    // A collection that is younger than the rotation may have this version as its current one.
     let current = contents.currentKeys
     let keys = all.filter { current[$0.name] != $0 }
     let name = "\(request.kind.name)/\(request.version)"

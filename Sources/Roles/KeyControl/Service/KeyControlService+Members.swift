@@ -57,7 +57,8 @@ extension KeyControlService {
     } catch let error as RPCError where error.reason == .standbyBehind {
       throw error
     } catch {
-      // Only failures meet the limit, so strangers cannot lock out a member with a token or a key.
+      // Only failures count against the limit, so strangers cannot lock out a member with a token
+      // or a key.
       let source = context.caller?.uri ?? context.network
       guard limiter.isOpen(to: source) else {
         throw RPCError(
@@ -179,7 +180,8 @@ extension KeyControlService {
         name: identity.node, roles: identity.roleNames, revokedAtMilliseconds: now,
         revokedBy: caller.node)
     }
-    // An unconfirmed command is repeated. It must not succeed while a join file has the name.
+    // A caller repeats an unconfirmed revocation. It must not succeed while a join file has the
+    // name.
     if contents.member(named: request.name) == nil,
       let revoked = contents.state.members.last(where: { $0.name == request.name }),
       try await blocking({ [tokens] in
@@ -192,7 +194,8 @@ extension KeyControlService {
     let member = contents.state.members[try contents.place(ofMember: request.name)]
     let proposal = Proposal(
       statement: "revoke \(member.name) (\(member.roles), key \(member.keyDigest.hex.prefix(16)))",
-      // Not the member's site, or its stolen officer could refuse.
+      // For a member of another site, `main` must sign. Otherwise a stolen officer of the member's
+      // site could refuse.
       site: member.site == caller.site
         ? Proposal.site(for: member.roleSet, at: member.site) : Identity.mainSite,
       needsSignatures: !member.answers(to: caller.node)
@@ -223,7 +226,7 @@ extension KeyControlService {
     let origin = JoinTokens.Origin.officer(keyDigest: try store.contents.officer(caller).keyDigest)
     return try await blocking { [tokens] in
       try tokens.remove { record in
-        // Those of the seal key must work against a stolen officer.
+        // Tokens made with the seal key stay, because they must work against a stolen officer.
         guard case .officer = record.origin, record.identity.node == name else { return false }
         return record.identity.site == caller.site || record.origin == origin
       }.first?.identity

@@ -42,7 +42,8 @@ extension KeyControlService {
     return reply
   }
 
-  /// Publishes a hold before it is stored, so that it takes effect on a full disk too.
+  /// Publishes and stores which daemons have an open alarm about loss, which stops all expiry. It
+  /// publishes first, so that the stop takes effect on a full disk too.
   private func followHolds() async throws {
     let holding = reports.holding(store.contents)
     if bulletin.holdsExpiry != (audit.holdsExpiry || !holding.isEmpty) { try publish() }
@@ -84,7 +85,8 @@ extension KeyControlService {
     return reply
   }
 
-  /// Beside a standby this daemon is in the register, so it reports like the others.
+  /// Records this daemon's own report. If the cluster has a standby, this daemon is in the
+  /// register, so it reports like the others.
   func report(own report: NodeReport, as identity: Identity) async throws {
     withReports { $0.record(report, from: identity.node) }
     try await storeAddress(in: report, of: identity)
@@ -101,7 +103,8 @@ extension KeyControlService {
     }
   }
 
-  /// Returns the erasure that waits for the caller.
+  /// Takes the voters and the leader's progress from a report. Returns the erasure that the caller
+  /// must work on, if it is the leader.
   private func followVoter(_ report: NodeReport, _ context: CallContext) async throws -> Erasure? {
     let caller = context.identity
     if !store.contents.newVoters(in: report, of: caller).isEmpty {
@@ -187,7 +190,8 @@ extension KeyControlService {
         : "erase at site \(site), with all copies: "
           + ids.map(ErasureOrder.text(of:)).joined(separator: ", ")
     context.audit(files: ids)
-    // The command was interrupted, and continues to wait.
+    // If the same order is running, the command was interrupted. It continues to wait for that
+    // order.
     let running = store.contents.state.erasures.filter { $0.receipt == nil }.compactMap(\.order)
     if let same = running.first(where: {
       ($0.site, $0.subjectIDs, $0.wholeSite) == (site, ids, order.wholeSite)

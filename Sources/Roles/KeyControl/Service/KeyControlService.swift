@@ -10,7 +10,7 @@ final class KeyControlService: Sendable {
   /// The burst and the rate of failed joins and renewals of one network that are audited.
   static let failedJoins = 20
   static let failedJoinsPerSecond = 1.0
-  /// The newest ones. More do not fit a message.
+  /// The number of newest revocations in a bulletin. More do not fit a message.
   private static let publishedRevocations = 6000
 
   private struct Published {
@@ -28,7 +28,7 @@ final class KeyControlService: Sendable {
   let moves: FailureLimiter
   /// The keys that nodes have shown to exist, and that the store lacked.
   let lost = Locked<[KnownKey]>([])
-  /// All masters get the same bytes.
+  /// The last sealed root. It is kept so that all masters get the same bytes.
   let root = Locked<SealedBlock?>(nil)
   /// Whether a master has compared its inventory with the key store since the start.
   ///
@@ -41,6 +41,8 @@ final class KeyControlService: Sendable {
   private let published = Locked(Published())
   private let nodeReports = Locked(NodeReports())
 
+  /// Creates the service, and publishes its first bulletin.
+  ///
   /// - Parameter certificates: those of this daemon's server, which follows its own bulletins.
   init(
     _ configuration: KeyControlConfiguration, store: KeyStore, certificates: CertificateKeeper,
@@ -117,7 +119,8 @@ final class KeyControlService: Sendable {
     }
   }
 
-  /// Sequences start from the time, so that every node takes the first bulletin after a start.
+  /// Makes a new bulletin if its content has changed. Sequence numbers start from the time, so that
+  /// every node takes the first bulletin after a start.
   func publish() throws {
     try published.withLock { published in
       let (contents, old) = (store.contents, published.bulletin)

@@ -21,6 +21,7 @@ actor Peers {
     self.node = node
   }
 
+  /// Exchanges reports with the other key control entities, and carries out a requested promotion.
   /// Throws if this is a standby that cannot follow a primary.
   func compare() async throws {
     guard contents.isReplicated else { return }
@@ -57,7 +58,8 @@ actor Peers {
       promotion: contents.state.promotion, verdict: node.selfCheck.verdict)
   }
 
-  /// Returns whether the peer is the primary.
+  /// Reports to a peer, and copies its key store if it is the primary and has a newer one. Returns
+  /// whether the peer is the primary.
   private func follow(_ peer: ServiceClient.Endpoint) async throws -> Bool {
     let expectation = PeerExpectation(
       cluster: node.identity.cluster, role: .keyControl, node: peer.node)
@@ -80,7 +82,8 @@ actor Peers {
     return isPrimary
   }
 
-  /// Returns whether a request was carried out.
+  /// Promotes this standby if the request file asks for that. Returns whether a request was carried
+  /// out.
   private func promoteIfAsked() async throws -> Bool {
     let path = service.configuration.promotionPath
     guard await blocking({ try? Runtime.disk.read(path, maximumBytes: 64) }) == [] else {

@@ -2,14 +2,14 @@ import Base
 import Messages
 import RPC
 
-/// A standby refuses changes. If it may have missed a revocation, it also refuses to issue
-/// certificates.
+/// Restricts what a standby serves. A standby refuses changes. If it may have missed a revocation,
+/// it also refuses to issue certificates.
 final class StandbyGate: ServerInterceptor {
   private let store: KeyStore
-  /// By the name of the voter; nil stands for the primary.
+  /// The last confirmation of the key store by each voter, by name; nil stands for the primary.
   private let confirmations = Locked<[String?: (until: Instant, keysSerial: UInt64)]>([:])
 
-  /// A new method is refused until it is added here.
+  /// The methods that a standby serves. A new method is refused until it is added here.
   private static let served: Set<String> = [
     KeyControlMethods.renew.name, KeyControlMethods.fetchKeys.name, KeyControlMethods.listKeys.name,
     KeyControlMethods.fetchRoot.name, KeyControlMethods.listGrants.name, TrustMethods.report.name,
@@ -21,7 +21,8 @@ final class StandbyGate: ServerInterceptor {
 
   init(_ store: KeyStore) { self.store = store }
 
-  /// Call this when the store has all revocations that a voter knows, or else the primary.
+  /// Records that the store has all revocations that a voter knows, or the primary if `voter` is
+  /// nil. The confirmation lasts ten seconds.
   func confirm(by voter: String? = nil, keysSerial: UInt64 = 0) {
     confirmations.withLock { $0[voter] = (.now + .seconds(10), keysSerial) }
   }
@@ -30,6 +31,7 @@ final class StandbyGate: ServerInterceptor {
     confirmations.withLock { $0.filter { .now < $1.until }.mapValues(\.keysSerial) }
   }
 
+  /// Throws on a standby unless the primary or most voters have recently confirmed its key store.
   /// One voter is not enough, because the missed revocation may be its own.
   ///
   /// - Parameter node: a member who renews. A voter always may, because it needs a valid

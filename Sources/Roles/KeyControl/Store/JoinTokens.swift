@@ -64,7 +64,8 @@ enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
 struct JoinTokens: Sendable {
   static let minimumLifetimeSeconds: UInt64 = 60
   static let maximumLifetimeSeconds: UInt64 = 30 * 86_400
-  /// For each origin. Bounds the disk space that a mistake or a stolen officer's key can use up.
+  /// The largest number of unused tokens of one origin. It bounds the disk space that a mistake or
+  /// a stolen officer's key can use up.
   static let maximumTokens = 1000
   private static let header = "sfmedir-token-2"
   private static let maximumFileBytes = 1024
@@ -106,7 +107,8 @@ struct JoinTokens: Sendable {
     }
   }
 
-  /// Returns a request for each node of a machine, or else this one.
+  /// Splits a request for a machine with several roles into one for each node. Returns other
+  /// requests unchanged.
   func split(_ request: CreateTokenRequest) throws(RPCError) -> [CreateTokenRequest] {
     guard let roles = Role.parse(request.roles),
       let members = Identity.members(cluster: cluster, roles: roles, name: request.name),

@@ -8,7 +8,7 @@ final class KeyStore: Sendable {
   let path: String
   private let sealKey: SealKey
   private let current: Locked<KeyStoreContents>
-  /// One change runs at a time; readers do not wait.
+  /// Lets one change run at a time. Readers do not wait.
   private let changes = AdmissionGate(
     name: "changes of the key store", places: 1, bytes: 1, queueLimit: 4096)
 
@@ -51,7 +51,8 @@ final class KeyStore: Sendable {
     try await changes.run(for: caller) { try await blocking { [self] in try changeAlone(body) } }
   }
 
-  /// The same while no other change can run. Blocks.
+  /// Makes a change like ``change(for:_:)``, but blocks. The caller ensures that no other change
+  /// runs.
   func changeAlone<Value>(_ body: (inout KeyStoreContents) throws -> Value) throws -> Value {
     let before = contents
     var changed = before

@@ -4,29 +4,30 @@ import Enrollment
 import Glibc
 import Keys
 
+/// An error in reading, writing or unsealing the key store of the key control entity.
 public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
   ExitStatusConvertible
 {
   case file(DiskError)
   case sealKey(SealKeyError)
-  /// The command for a new seal key prints the present one.
+  /// A reseal has no new seal key, because the configured command prints the present one.
   case sameSealKey
   case truncated(path: String)
   case notAKeyStore(path: String)
   case unknownVersion(path: String, UInt8)
-  /// The store was sealed with another seal key.
+  /// The key store at `path` was encrypted with another seal key than the given one.
   case sealedKey(path: String)
   case altered(path: String)
-  /// The seal is valid but the content is not: a faulty program wrote it.
+  /// The key store decrypts correctly, but its content is invalid: a faulty program wrote it.
   case malformed(path: String, reason: String)
   case wrongCluster(path: String, wanted: String, found: String)
   case malformedShare(path: String)
-  /// The share belongs to another seal key than the one of this key store.
+  /// The share at `path` belongs to another seal key than that of this key store.
   case foreignShare(path: String)
   case sharesNeeded(needed: Int, given: Int)
-  /// No daemon waits for shares.
+  /// No daemon in the state folder at `path` waits for shares of the seal key.
   case notWaiting(path: String)
-  /// Another process uses the state folder.
+  /// Another process has locked the state folder at `path`.
   case inUse(path: String)
 
   public var description: String {

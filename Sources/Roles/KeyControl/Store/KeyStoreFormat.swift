@@ -10,7 +10,8 @@ enum KeyStoreFormat {
   static let version: UInt8 = 3
   static let maximumFileBytes = 64 << 20
   private static let saltBytes = 16
-  /// Magic, version, seal key's identifier, needed shares, salt, nonce, length.
+  /// The size of the header: magic, version, seal key's identifier, needed shares, salt, nonce,
+  /// length.
   static let headerBytes = saltStart + saltBytes + AES256GCM.nonceBytes + 4
   private static let saltStart = 4 + 1 + SealKey.identifierBytes + 1
 

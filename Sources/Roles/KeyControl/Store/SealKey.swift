@@ -8,10 +8,11 @@ struct SealKey: Sendable {
   static let identifierBytes = 8
 
   var secret = SecretBytes(randomCount: byteCount, entropy: Runtime.entropy)
-  /// 0 if the key is not split.
+  /// The number of shares that yield the key, or 0 if the key is not split.
   var neededShares = 0
 
-  /// Distinguishes a wrong seal key from an altered file. Reveals nothing about the key.
+  /// A short hash of the key, which distinguishes a wrong seal key from an altered file. It reveals
+  /// nothing about the key.
   var identifier: [UInt8] {
     secret.withBytes {
       HKDF.derive(
@@ -20,7 +21,7 @@ struct SealKey: Sendable {
     }
   }
 
-  /// Throws if the file exists.
+  /// Writes the key to a new file. Throws if the file exists.
   func write(to path: String) throws { try secret.withBytes { try writeNewFile($0, to: path) } }
 
   /// Splits the key (Shamir). Any ``neededShares`` of the shares yield it.
@@ -36,7 +37,7 @@ struct SealKey: Sendable {
 }
 
 extension SealKey {
-  /// Blocks.
+  /// Reads the key from its file or command, which blocks.
   init(_ source: SealKeySource) throws(KeyStoreError) {
     do { self.init(secret: try source.read()) } catch {
       if case .file(let cause) = error { throw .file(cause) }
@@ -44,8 +45,8 @@ extension SealKey {
     }
   }
 
-  /// Tries all combinations, so that a forged share does not block the other officers.
-  /// Nil if none yields the key that the shares name.
+  /// Joins shares into the key. It tries all combinations, so that a forged share does not block
+  /// the other officers. Returns nil if none yields the key that the shares name.
   init?(shares given: [SealShare], needed: Int) {
     let shares = Array(given.suffix(SealShare.maximumCount))
     for choice in 1..<max(1, 1 << shares.count) where choice.nonzeroBitCount == needed {
@@ -71,13 +72,13 @@ struct SealShare: Equatable, Sendable {
   private static let valueStart = magic.count + SealKey.identifierBytes + 1
   static let byteCount = valueStart + SealKey.byteCount + 4
 
-  /// Of the seal key.
+  /// The identifier of the seal key that this share belongs to.
   let identifier: [UInt8]
-  /// From 1.
+  /// The number of the share, from 1.
   let index: Int
   let value: SecretBytes
 
-  /// Lends the content of the share's file.
+  /// Calls `body` with the content of the share's file, and wipes these bytes afterwards.
   func withBytes<Result>(_ body: ([UInt8]) throws -> Result) rethrows -> Result {
     var bytes = Self.magic + identifier + [UInt8(index)]
     bytes.reserveCapacity(Self.byteCount)

@@ -10,7 +10,8 @@ import Logging
 struct Unsealing: Sendable {
   private let directory: String
   private var pipePath: String { directory + "/unseal" }
-  /// Has "RECEIVED DIFFERENT" while the daemon waits: two numbers of shares.
+  /// The file that exists while the daemon waits. It has two numbers: of the received shares, and
+  /// of the different valid ones.
   private var statusPath: String { directory + "/unseal-status" }
 
   init(stateDirectory: String) { directory = stateDirectory }
@@ -19,7 +20,7 @@ struct Unsealing: Sendable {
   func wait(for identifier: [UInt8], needed: Int, logger: Logger) async throws -> SealKey {
     unlink(pipePath)
     try Runtime.disk.write(Array("0 0".utf8), to: statusPath)
-    // As a writer too, so that the pipe has no end between two officers.
+    // Open the pipe for writing too, so that it has no end of file between two officers.
     let pipe = mkfifo(pipePath, 0o600) == 0 ? open(pipePath, O_RDWR | O_NONBLOCK | O_CLOEXEC) : -1
     guard pipe >= 0 else { throw KeyStoreError.file(DiskError(.open, pipePath)) }
     defer {

@@ -5,7 +5,7 @@ import RPC
 /// Limits that several methods of the master share.
 enum CallLimits {
   static let maximumListed = 500
-  /// A reply must fit one frame.
+  /// The largest size of a reply's content, because a reply must fit one frame.
   static let replyBytes = 900_000
 
   static func check(_ names: [[UInt8]], atMost limit: Int) throws(RPCError) {

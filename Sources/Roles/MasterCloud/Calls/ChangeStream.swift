@@ -7,9 +7,9 @@ import RPC
 struct ChangeStream: Sendable {
   private let queries: StateQueries
   private let context: CallContext
-  /// The grants at the start of the call. The reader's position names them.
+  /// The caller's grants at the start of the call. The reader's position contains their digest.
   private let access: CollectionAccess
-  /// The count of the state's news before the grants were read.
+  /// The count of `ClusterState.news` before the grants were read.
   private let seen: UInt64
 
   private static let longestWait = Duration.seconds(2)
@@ -46,7 +46,8 @@ struct ChangeStream: Sendable {
     }
   }
 
-  /// Nil after a change of grants, because the reader's copy then has too many objects, or too few.
+  /// Returns the reader's position, or nil after a change of grants, because the reader's copy then
+  /// has too many objects, or too few.
   private func position(of request: StreamChangesRequest) -> ChangePosition? {
     request.position.flatMap { $0.grants == access.digest ? $0 : nil }
   }

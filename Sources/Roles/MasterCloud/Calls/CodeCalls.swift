@@ -4,11 +4,13 @@ import MasterState
 import Messages
 import RPC
 
-/// What an owner needs to compute codes and embeddings again, and to train models.
+/// Answers the calls that an owner needs to compute codes and embeddings again, and to train
+/// models.
 struct CodeCalls: Sendable {
   let log: any ReplicatedLog
   let queries: StateQueries
-  /// One `SetCodes` is as much work as many uploads, so only a few are in the log at a time.
+  /// Limits how many `SetCodes` commands are in the log at a time, because one is as much work as
+  /// many uploads.
   let recodings = AdmissionGate(name: "new codes", places: 2, bytes: 1, queueLimit: 256)
 
   func register(on router: inout Router) {
@@ -56,7 +58,8 @@ struct CodeCalls: Sendable {
     return ListFilesReply(records: records)
   }
 
-  /// Examines the next objects. `last` is nil if there are none.
+  /// Examines the next objects after `id`, and returns those that the request selects. `last` is
+  /// the last examined id, or nil if no object is left.
   private func next(
     _ request: ListRecordsRequest, after id: [UInt8], at site: String, _ reader: RecordReader
   ) throws -> (selected: [[UInt8]], last: [UInt8]?) {
@@ -111,7 +114,7 @@ struct CodeCalls: Sendable {
 }
 
 extension ObjectRecord {
-  /// The files of its pictures, for the audit.
+  /// The ids of the files that the record's pictures come from, for the audit journal.
   var pictureFileIDs: [[UInt8]] {
     let numbers = Set(pictures.map(\.file))
     return files.filter { numbers.contains($0.number) }.map(\.fileID)

@@ -62,7 +62,7 @@ struct FetchCalls: Sendable {
     for file in files where withContents { try await call.send(bulk: file.content) }
   }
 
-  /// Consecutive files of one object share a record.
+  /// Builds the header of the reply. Consecutive files of one object share a record.
   private func header(of files: [Found], for audience: Audience) -> FetchFilesHeader {
     var records: [ObjectRecord] = []
     for file in files {

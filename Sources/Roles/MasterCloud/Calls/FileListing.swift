@@ -11,7 +11,7 @@ struct FileListing: Sendable {
   let request: ListFilesRequest
   let context: CallContext
 
-  /// For each named object the numbers of its named files; nil stands for all.
+  /// The numbers of the named files of each named object. The number nil stands for all files.
   private typealias Selection = [[UInt8]: Set<UInt32?>]
 
   private var isOwner: Bool { context.identity.role == .imageOwner }
@@ -53,6 +53,8 @@ struct FileListing: Sendable {
     return matches.reduce(into: Selection()) { $0[$1.objectID, default: []].insert($1.file) }
   }
 
+  /// Returns the ids of the next objects that belong in the list, and advances `id`.
+  ///
   /// - Parameter id: becomes nil at the end of all objects.
   private func nextObjects(after id: inout [UInt8]?) async throws -> [[UInt8]] {
     let entries = try await queries.read(context) { [id] in
@@ -63,7 +65,7 @@ struct FileListing: Sendable {
       .filter { listsRemoved ? $0.keptFiles > $0.visibleFiles : $0.visibleFiles > 0 }.map(\.id)
   }
 
-  /// Returns nil if the object has no file for this list.
+  /// Returns the record of an object and its files for this list, or nil if it has no such file.
   private func files(of id: [UInt8], among numbers: Set<UInt32?>) async throws -> (
     ObjectRecord, [RequestedFile]
   )? {
@@ -104,7 +106,7 @@ struct FileListing: Sendable {
 }
 
 extension [RequestedFile] {
-  /// The first files that add at most so many bytes to a record; at least one.
+  /// Returns the first files that together add at most `bytes` to a record, but at least one.
   func first(fitting bytes: Int) -> [RequestedFile] {
     var room = bytes
     let fitting = prefix {

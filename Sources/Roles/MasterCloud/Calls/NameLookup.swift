@@ -43,7 +43,7 @@ struct NameLookup: Sendable {
     }
 
     let sent = try await addRecords(naming: files, to: &output)
-    // Its files may be in another object now.
+    // The files of a deleted object may be in another object now.
     guard sent.count == files.count else {
       throw RPCError(.aborted, "an object was deleted during the lookup")
     }
@@ -74,7 +74,8 @@ struct NameLookup: Sendable {
     return findings
   }
 
-  /// Returns the ids of the objects that still exist.
+  /// Adds the records of these objects to the output, and returns the ids of those that still
+  /// exist.
   private func addRecords(naming files: [[UInt8]: Set<UInt32>], to output: inout Output)
     async throws -> Set<[UInt8]>
   {
@@ -95,7 +96,8 @@ struct NameLookup: Sendable {
     return sent
   }
 
-  /// Repeats the record until each of these files has come with its description.
+  /// Adds a record to the output, several times if the descriptions of the files with these numbers
+  /// do not fit one message.
   private func add(_ record: ObjectRecord, describing numbers: Set<UInt32>, to output: inout Output)
     async throws
   {

@@ -87,7 +87,7 @@ struct OperatorCalls: Sendable {
   // MARK: Endangered objects
 
   private static let checkedAtOnce = 500
-  /// Objects that are checked for one reply.
+  /// The largest number of objects that are checked for one reply.
   private static let checkedForReply = 20_000
 
   private func listEndangered(_ request: ListEndangeredRequest) async throws -> ListEndangeredReply
@@ -118,7 +118,8 @@ struct OperatorCalls: Sendable {
     return reply
   }
 
-  /// Returns nil if the object has all its shadows.
+  /// Describes an object that lacks shadows or has some on a draining slave. Returns nil for other
+  /// objects, and with `lostOnly` for all that can still be read.
   private func endangered(_ sharing: ObjectSharing, lostOnly: Bool) async -> EndangeredObject? {
     var object = EndangeredObject(
       objectID: sharing.objectID, site: sharing.site, shadows: UInt32(sharing.places.count))

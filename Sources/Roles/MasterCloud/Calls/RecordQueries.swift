@@ -10,11 +10,11 @@ struct RecordQueries: Sendable {
   let features: Features
   let context: CallContext
 
-  /// Several messages share one request to a slave.
+  /// The bytes that are read in one batch, so that several messages share one request to a slave.
   private static let batchBytes = 1 << 20
 
-  /// Takes the first items, and returns their values in one or more parts. Each fits a message, and
-  /// only a sole part can be empty.
+  /// Removes the first items from `items`, and returns their values in one or more parts. Each part
+  /// fits a message, and only a sole part can be empty.
   func nextParts<Item: Sendable, Value: RecordCarrier>(
     of items: inout ArraySlice<Item>, _ query: @Sendable (RecordReader, Item) throws -> Value?
   ) async throws -> [[Value]] {

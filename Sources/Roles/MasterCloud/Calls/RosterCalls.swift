@@ -12,7 +12,8 @@ struct RosterCalls: Sendable {
   let bad: BadShadows
   let bulletin: Locked<Bulletin?>
   let logger: Logger
-  /// Concurrent calls must not each count as the only one.
+  /// Lets one change of a slave's condition run at a time. Concurrent calls must not each assume
+  /// that theirs is the only slave out of service.
   let conditions = AdmissionGate(name: "conditions of slaves", places: 1, bytes: 1, queueLimit: 64)
 
   func register(on router: inout Router) {
@@ -31,6 +32,8 @@ struct RosterCalls: Sendable {
     }
   }
 
+  /// Adds a slave to the cluster, or changes its address, after it has answered a status call.
+  ///
   /// - Parameter timeout: the time in which the slave must answer.
   func add(_ entry: SlaveEntry, timeout: Duration) async throws {
     guard var slave = SlaveAddress(entry) else {
@@ -65,7 +68,7 @@ struct RosterCalls: Sendable {
     guard request.replacement != request.slave else {
       throw RPCError(.invalidArgument, "slave '\(request.slave)' cannot replace itself")
     }
-    // An operator alone takes one slave out of service at a time.
+    // Without a decision of officers, an operator can take only one slave out of service at a time.
     let others = try await state.decisions().keys.filter { $0 != request.slave }
     if request.condition != .active, !others.isEmpty {
       try bulletin.withLock { $0 }?.requireRelease(of: request.slave)

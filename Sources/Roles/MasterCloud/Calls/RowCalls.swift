@@ -82,7 +82,8 @@ struct RowCalls: Sendable {
     if !hasSent { try await send([]) }
   }
 
-  /// The names may repeat, and their rows need not exist.
+  /// Returns the names of the rows that the request selects. Names may repeat, and their rows need
+  /// not exist.
   private func names(
     for request: ReadRowsRequest, in dates: ClosedRange<UInt64>, _ context: CallContext
   ) async throws -> [RowName] {
@@ -148,6 +149,8 @@ struct RowCalls: Sendable {
     return Array(names.prefix(Self.maximumOutdated))
   }
 
+  /// Returns the names of the rows that these commands have written since `time`.
+  ///
   /// - Parameter commands: nil stands for all commands.
   private func written(
     by commands: [[UInt8]?], since time: UInt64, in dates: ClosedRange<UInt64>,

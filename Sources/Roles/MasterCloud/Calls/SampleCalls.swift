@@ -3,7 +3,7 @@ import MasterState
 import Messages
 import RPC
 
-/// Answers `SampleObjects`, by which a site proves that its objects open.
+/// Answers `SampleObjects`, by which a site checks that it can still decrypt its objects.
 struct SampleCalls: Sendable {
   let log: any ReplicatedLog
   let queries: StateQueries
@@ -15,11 +15,13 @@ struct SampleCalls: Sendable {
 
   private enum Depth { case oneDescription, thorough, allFiles }
 
-  /// The audit entry has room for so many ids.
+  /// The largest number of objects in one call. The audit entry has room for that many ids.
   private static let maximumObjects = 32
-  /// The content of such a young object may never have been opened, so no budget applies to it.
+  /// The age up to which an object's content is sampled even beyond the caller's budget of bytes,
+  /// because it may never have been read.
   private static let newMilliseconds: UInt64 = 600_000
-  /// Has the table and the first stripe of an encrypted file.
+  /// The bytes of content in a sample: enough for the table and the first stripe of an encrypted
+  /// file.
   private static let contentBytes: UInt64 = 576 << 10
 
   func register(on router: inout Router) {

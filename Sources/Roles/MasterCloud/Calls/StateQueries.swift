@@ -9,7 +9,7 @@ struct StateQueries: Sendable {
   let state: ClusterState
   let keys: KeySource
   let gate: AdmissionGate
-  /// See ``FeatureReader/read(_:)``.
+  /// Reads features from the slaves (see ``FeatureReader/read(_:)``).
   let readFeatures: @Sendable ([FeaturePlace]) async throws -> [FeaturesFact?]
 
   static let itemsAtOnce = 100
@@ -60,13 +60,14 @@ struct StateQueries: Sendable {
     return values
   }
 
-  /// Bounds the memory of one call.
+  /// Throws OUT_OF_RANGE if a call has selected too many items. That bounds the memory of one call.
   static func checkSelection(_ count: Int) throws(RPCError) {
     if count <= maximumSelected { return }
     throw RPCError(.outOfRange, "this selects too much for one command; select a part")
   }
 
-  /// Takes the first items, and returns their values. These fit one message, and may be none.
+  /// Removes the first items from `items`, and returns their values. These fit one message, and may
+  /// be none.
   func nextBatch<Item: Sendable, Value: WireMessage>(
     of items: inout ArraySlice<Item>, _ context: CallContext,
     _ query: @Sendable (RecordReader, Item) throws -> Value?

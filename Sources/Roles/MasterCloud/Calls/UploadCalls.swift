@@ -103,7 +103,8 @@ struct UploadCalls: Sendable {
     return reply
   }
 
-  /// Returns nil if the object is new. Throws if the state refuses it.
+  /// Returns the reply to an earlier attempt that has stored this object, or nil if the object is
+  /// new. Throws if the state refuses the object.
   private func firstReply(to draft: CommitUpload, _ context: CallContext) async throws
     -> PutObjectReply?
   {

@@ -37,13 +37,15 @@ struct VoterCalls: Sendable {
     }
   }
 
-  /// Throws unless this master leads. It works while the state is refused as an older copy.
+  /// Returns the present voters. Throws unless this master leads. It also works while the state is
+  /// refused as an older copy.
   private func membership() async throws -> Membership {
     try await ConsensusLog(driver: voter.driver).readBarrier()
     return await voter.driver.status().membership
   }
 
-  /// Keeps a voter of an old version from joining between the checks of an upgrade and its entry.
+  /// Runs `body`, or throws ABORTED if the voters or the level are being changed. Keeps a voter of
+  /// an old version from joining between the checks of an upgrade and its entry.
   private func exclusively<Value>(_ body: () async throws -> Value) async throws -> Value {
     guard !isChangingVoters.withLock({ exchange(&$0, with: true) }) else {
       throw RPCError(.aborted, "another change of the voters or of the level is in progress")
@@ -54,6 +56,8 @@ struct VoterCalls: Sendable {
 
   // MARK: Voters
 
+  /// Adds, removes or replaces a voter.
+  ///
   /// - Parameter timeout: the time in which a new voter must answer.
   func carryOut(_ request: ChangeVotersRequest, timeout: Duration) async throws {
     try await exclusively { try await changeVoters(request, timeout: timeout) }
@@ -74,8 +78,9 @@ struct VoterCalls: Sendable {
       metadata: ["removed": "\(request.oldNode)", "added": "\(request.newNode)"])
   }
 
-  /// The operator may stop a removed voter next, but it is needed until the entry that ends the
-  /// joint consensus commits. The call's deadline cancels the wait.
+  /// Waits until all present log entries are committed. The operator may stop a removed voter next,
+  /// but that voter is needed until the entry that ends the joint consensus commits. The call's
+  /// deadline cancels the wait.
   private func waitUntilLogCommits() async throws {
     let last = await voter.driver.status().last.index
     while await voter.driver.status().commit < last {
@@ -84,7 +89,8 @@ struct VoterCalls: Sendable {
     }
   }
 
-  /// Returns nil if the request was carried out before.
+  /// Checks a request, and returns the change that it asks for, or nil if that was carried out
+  /// before.
   private func change(
     for request: ChangeVotersRequest, in membership: Membership
   ) throws -> MembershipChange? {
@@ -126,7 +132,8 @@ struct VoterCalls: Sendable {
     text.utf8.count <= MembershipCodec.maximumAddressBytes && Address(text) != nil
   }
 
-  /// Returns the address at which the new voter reaches this master.
+  /// Checks that a new voter answers and supports the cluster's level. Returns the address at which
+  /// it reaches this master.
   func checkJoin(of new: Voter, timeout: Duration) async throws -> String {
     let reply: CheckJoinReply
     do {

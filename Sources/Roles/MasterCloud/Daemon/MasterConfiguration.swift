@@ -5,27 +5,32 @@ import Messages
 import RPC
 import Raft
 
-/// What an operator sets for a master.
+/// The settings of a master.
 public struct MasterConfiguration: Sendable {
-  /// The slaves in the file. The leader adds them to those in the log.
+  /// The slaves that the master's configuration file lists. The leader adds them to those in the
+  /// replicated log.
   public var slaves: [SlaveAddress]
-  /// How many shadows an object gets, and on which slaves.
+  /// The rules for how many shadows an object gets, and on which slaves they are stored.
   public var placement = PlacementPolicy()
-  /// How long a reader waits for a shadow before it requests one more from another slave.
+  /// How long a master waits for a shadow before it requests one more from another slave.
   public var hedgeAfter = Duration.milliseconds(100)
-  /// Bounds the encrypted objects that uploads hold in memory; further uploads wait.
+  /// The limit for the bytes of encrypted objects that all uploads together hold in memory. Further
+  /// uploads wait.
   public var maximumUploadBytesInMemory = 1 << 30
-  /// The same bound for objects that users fetch.
+  /// The limit for the bytes of encrypted objects that all fetches together hold in memory. Further
+  /// fetches wait.
   public var maximumFetchBytesInMemory = 1 << 30
-  /// A removed file can be restored for this long. With 0 it is erased at once.
+  /// The number of days for which a removed file or a former version of a row can be restored. If
+  /// it is 0, a removed file is erased at once.
   public var undoDays = 14
   public var repair = RepairConfiguration()
-  /// The voters in the file; the log says who votes. If it is empty, a new master starts alone.
+  /// The voters that the configuration file lists. Once a log exists, the log says who votes. If
+  /// the list is empty, a new master starts alone.
   public var voters: [Voter] = []
   public var consensus = RaftConfiguration()
-  /// See ``StateMachine/keptChanges``.
+  /// The number of changes of objects that are kept for readers (see ``StateMachine/keptChanges``).
   var keptChanges = StateMachine.defaultKeptChanges
-  /// Tests raise it to run as a later version.
+  /// The highest cluster level that this master supports. Tests raise it to run as a later version.
   var highestLevel = ClusterLevel.highest
 
   public init(slaves: [SlaveAddress]) { self.slaves = slaves }
@@ -37,17 +42,19 @@ public struct MasterConfiguration: Sendable {
   }
 }
 
-/// How a master keeps every object at its full number of shadows.
+/// The settings of repair, which keeps every object at its full number of shadows.
 public struct RepairConfiguration: Sendable {
-  /// False turns repair, draining and balance off.
+  /// Whether the leader repairs shadows, drains slaves and balances their load.
   public var isOn = true
-  /// Shadows of a slave that is silent for longer are rebuilt on other slaves.
+  /// How long a slave may be unreachable before its shadows are rebuilt on other slaves.
   public var repairAfter = Duration.seconds(600)
-  /// Bytes of shadows written per second by repair, draining and balance; 0 for no limit.
+  /// The limit for the bytes of shadows that repair, draining and balancing write per second; 0 for
+  /// no limit.
   public var bytesPerSecond = 64 << 20
-  /// Objects repaired concurrently.
+  /// The number of objects that are repaired concurrently.
   public var parallel = 2
-  /// The share of time (0.01 to 1) in which repair works while owners and users are served.
+  /// The fraction of the time (0.01 to 1) in which repair may work while the master also serves
+  /// owners and users.
   public var shareWhenBusy = 0.25
   /// The pause before a retry of repairs that failed or found no slave.
   public var retryAfter = Duration.seconds(10)

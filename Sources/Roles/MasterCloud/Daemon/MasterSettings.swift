@@ -12,7 +12,8 @@ package struct MasterSettings: Sendable {
   var master: MasterConfiguration
   var isWitness: Bool
   private let path: String
-  /// Seals the copy of this master's keys, with which it starts while the KCE is unreachable.
+  /// The source of the key that seals the local copy of this master's keys. With that copy the
+  /// master starts while the KCE is unreachable.
   var sealKey: SealKeySource
 
   package init(path: String, isWitness: Bool) throws(ConfigurationError) {
@@ -158,7 +159,11 @@ package struct MasterSettings: Sendable {
     return repair
   }
 
-  /// Creates the node's log.
+  /// Creates the replicated log of a new master or witness in its state directory. Throws if the
+  /// node has a log or a state already.
+  ///
+  /// - Parameter joins: True if the node joins an existing cluster; false if it founds one with the
+  ///   voters in its configuration file.
   package func initialize(joins: Bool) async throws {
     guard !master.voters.isEmpty else {
       throw ConfigurationError.invalid(

@@ -20,7 +20,8 @@ extension ConsensusStatus {
 }
 
 extension MasterSettings {
-  /// Creates the master or the witness.
+  /// Creates the service of the master or the witness that these settings describe, and registers
+  /// its methods on the router.
   package func makeVoter(_ node: Node, _ router: inout Router) async throws -> any NodeService {
     if isWitness {
       let witness = try await makeWitness(node)
@@ -55,8 +56,8 @@ extension MasterSettings {
     RPCError(.halted, reason)
   }
 
-  /// Detects dead connections to other voters quickly. After a network partition heals, an old
-  /// connection may stay silent for long.
+  /// The limits of connections to other voters, which detect a dead connection quickly. After a
+  /// network partition heals, an old connection may stay silent for long.
   private var peerLimits: ConnectionLimits {
     var limits = ConnectionLimits()
     let election = master.consensus.electionTicks
@@ -69,7 +70,8 @@ extension MasterSettings {
   }
 }
 
-/// The data on disk is damaged; the program is not at fault.
+/// Gives a damaged log the exit status of an I/O error: the data on disk is at fault, not the
+/// program.
 extension JournalDamage: ExitStatusConvertible {
   public var exitStatus: ExitStatus { .inputOutput }
 }
@@ -77,7 +79,9 @@ extension JournalDamage: ExitStatusConvertible {
 extension DatabaseError: ExitStatusConvertible, RPCErrorConvertible {
   public var exitStatus: ExitStatus { .inputOutput }
 
-  /// A master halts if its disk is full or fails. Running calls can be repeated at the next leader.
+  /// The error that a caller gets for a failure of the database. If the disk is full or fails, the
+  /// master halts, and the caller can repeat the call at the next leader. All other failures are
+  /// internal errors.
   public var rpcError: RPCError {
     // SQLITE_IOERR and SQLITE_FULL
     [10, 13].contains(code & 0xff)

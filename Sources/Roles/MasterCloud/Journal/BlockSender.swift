@@ -7,12 +7,13 @@ import RPC
 
 /// Sends the blocks of this master's state to the slaves (docs/design/archive.md, section 5).
 final class BlockSender: Sendable {
-  /// Yields the sequence number up to which enough slaves have the journal.
+  /// One attempt to send the oldest unsent blocks. It yields the sequence number up to which enough
+  /// slaves have the journal.
   private typealias Round = Task<Result<UInt64, RPCError>, Never>
 
   let state: ClusterState
   let slaves: SlaveDirectory
-  /// Nil without a key control entity.
+  /// The source of the root, or nil if there is no key control entity.
   let roots: RootSource?
   private let keys: KeySource
   private let restores: RestoreGuard
@@ -39,7 +40,7 @@ final class BlockSender: Sendable {
   /// The number of slaves that must have a block.
   var copies: Int { (placement.minimumTolerance ?? 1) + 1 }
 
-  /// The slaves that are not declared lost.
+  /// The journals of all slaves that are not declared lost.
   var holders: [SlaveJournal] {
     let nodes = slaves.slaves.keys.filter { slaves.decision(on: $0).condition != .lost }
     return journals.withLock { known in

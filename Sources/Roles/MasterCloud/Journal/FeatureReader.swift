@@ -15,11 +15,11 @@ struct FeatureReader: Sendable {
     case late(String)
   }
 
-  /// The next slave is asked too after this time.
+  /// How long to wait for a slave before the next one is asked too.
   private static let patience = Duration.seconds(1)
 
-  /// Returns nil for features that no slave has. Throws UNAVAILABLE if one that may have them does
-  /// not answer.
+  /// Returns the features at each place, or nil for those that no slave has. Throws UNAVAILABLE if
+  /// a slave that may have them does not answer.
   func read(_ places: [FeaturePlace]) async throws -> [FeaturesFact?] {
     var found = places.map { $0.unsent.flatMap($0.verified) }
     let wanted = places.indices.filter { found[$0] == nil }

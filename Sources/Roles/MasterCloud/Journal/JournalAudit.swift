@@ -4,23 +4,23 @@ import MasterState
 import Messages
 import RPC
 
-/// Compares a slave's blocks with those of the state, and mends the difference.
+/// Compares a slave's journal blocks with those of the state, and repairs the difference.
 ///
-/// Every master does this, because any other may be a thief. Only the leader deletes.
+/// Every master does this, because any other master may be stolen. Only the leader deletes blocks.
 final class JournalAudit: Sendable {
-  /// A slave's copy as it was when it last had all blocks and a root.
+  /// The result of the last comparison after which a slave had all blocks and a root.
   struct Finding: Sendable {
     fileprivate var revision: UInt64
     fileprivate var lastKey: [UInt8]
     fileprivate var rootKey: [UInt8]?
-    /// The leader has then deleted all other blocks.
+    /// Whether this master was the leader then, and so has deleted all blocks that are not in use.
     var wasLeading: Bool
     var forgottenThrough: UInt64
   }
 
   private struct Listing {
     var revision: UInt64
-    /// Empty if the listing is complete.
+    /// The key after which the listing begins. It is empty if the listing has all keys.
     var after: [UInt8]
     var keys: Set<[UInt8]>
   }
@@ -33,17 +33,21 @@ final class JournalAudit: Sendable {
     var isEmpty: Bool { missing.isEmpty && surplus.isEmpty }
   }
 
-  /// A slave has a later root than this master, and no primary KCE has judged it.
+  /// The open case that a slave has a later root than this master, which no primary KCE has
+  /// confirmed or refuted yet.
   private struct Doubt {
-    /// For how long this master has tried to judge the root.
+    /// The time for which this master has tried to judge the root.
     private(set) var age = Duration.zero
     private var lastAttempt = Instant.now
-    /// This master's root, if it was deleted. The leader may have done so for the later one.
+    /// The key of this master's root, if the slave had deleted it. The leader may have deleted it
+    /// in favour of the later root.
     var restoredKey: [UInt8]?
-    /// Deleted first roots. Only the start of another generation is a reason for that.
+    /// The keys of first roots that the slave had deleted. Only the start of another generation
+    /// justifies that.
     var restoredFirstKeys: Set<[UInt8]> = []
 
-    /// A longer gap means that this machine was suspended, or that the slave was away.
+    /// The longest gap between two attempts that counts for `age`. A longer one means that this
+    /// machine was suspended, or that the slave was away.
     private static let longestGap = Duration.seconds(600)
 
     mutating func countAttempt() {
@@ -69,11 +73,12 @@ final class JournalAudit: Sendable {
   private let lastAlarms = Locked<[String: Instant]>([:])
 
   private static let maximumListed = 2_000_000
-  /// For so long, a replaced primary may not know of the promotion.
+  /// The time for which a replaced primary KCE may not know of the promotion.
   private static let promotionTime = Duration.seconds(30)
   private static let longestDoubt = Duration.seconds(3600)
   private static let page = 2000
-  /// The next comparison continues a long copy, so that the other slaves need not wait.
+  /// The time for which one comparison copies blocks. The next comparison continues a long copy, so
+  /// that the other slaves need not wait.
   private static let copyingTime = Duration.seconds(10)
 
   init(sender: BlockSender, log: any ReplicatedLog, trail: (any AuditTrail)?) {
@@ -126,7 +131,8 @@ final class JournalAudit: Sendable {
     try await position().forgottenThrough != earlier.forgottenThrough
   }
 
-  /// Lists only the new blocks if nothing else has changed.
+  /// Lists the keys of a slave's blocks: only the new ones if nothing else has changed since
+  /// `known`.
   private func list(_ slave: SlaveJournal, since known: Finding?) async throws -> Listing {
     var reply = try await slave.list(after: known?.lastKey ?? [])
     if let known, reply.revision != known.revision { return try await list(slave, since: nil) }
@@ -170,7 +176,8 @@ final class JournalAudit: Sendable {
     return result
   }
 
-  /// Blocks that a checkpoint or a restore has dropped are no reason for an alarm.
+  /// Raises an alarm if the slave has blocks that these masters have not written. Blocks that a
+  /// checkpoint or a restore has dropped do not count.
   private func report(_ surplus: [[UInt8]], on node: String, _ position: BlockTable.Position) async
   {
     let count = surplus.compactMap { BlockName($0) }.count { name in
@@ -186,7 +193,8 @@ final class JournalAudit: Sendable {
         + " sources were too old or damaged; otherwise see the runbook voter-stolen")
   }
 
-  /// Returns whether the slave has all these blocks now.
+  /// Has the slave undelete the missing blocks, or copies them from other slaves. Returns whether
+  /// the slave has all of them now.
   private func supply(
     _ missing: [[UInt8]], to slave: SlaveJournal, _ position: BlockTable.Position, isLeading: Bool
   ) async throws -> Bool {
@@ -221,7 +229,8 @@ final class JournalAudit: Sendable {
     return rest.isEmpty && lost.isEmpty
   }
 
-  /// Returns nil if no other slave has the block. Throws if one may have it, and does not answer.
+  /// Reads a block from any other slave. Returns nil if none has it. Throws if one may have it, and
+  /// does not answer.
   private func find(_ key: [UInt8], for slave: SlaveJournal) async throws -> SealedBlock? {
     var failure: RPCError?
     let availability = sender.slaves.availability()
@@ -240,7 +249,8 @@ final class JournalAudit: Sendable {
 
   // MARK: Roots
 
-  /// Returns false if the slave has a later root that cannot be judged now.
+  /// Gives the slave the present root, and checks its other roots; the leader also deletes the
+  /// replaced ones. Returns false if the slave has a later root that cannot be judged now.
   private func keepRoot(on slave: SlaveJournal, _ listed: Set<[UInt8]>, isLeading: Bool)
     async throws -> Bool
   {
@@ -307,8 +317,9 @@ final class JournalAudit: Sendable {
     return isJudged
   }
 
-  /// The first root of each set of keys must stay, because a stolen KCE could make later ones
-  /// garbage. Takes back those that were deleted, adds them to `doubt`, and returns all.
+  /// Undeletes the first root of each set of keys, adds the undeleted ones to `doubt`, and returns
+  /// the keys of all first roots. They must stay, because a stolen KCE could write garbage as later
+  /// roots.
   private func keepFirstRoots(
     on slave: SlaveJournal, _ listed: Set<[UInt8]>, upTo root: SealedBlock, from roots: RootSource,
     _ doubt: inout Doubt
@@ -334,7 +345,8 @@ final class JournalAudit: Sendable {
     return first
   }
 
-  /// One fault usually shows on all slaves, and in several comparisons.
+  /// Raises an alarm, but each kind at most once in 30 s: one fault usually shows on all slaves,
+  /// and in several comparisons.
   private func raise(_ action: String, _ detail: String, isLoss: Bool = true) async {
     let isDue = lastAlarms.withLock { times in
       if let last = times[action], Instant.now < last + .seconds(30) { return false }

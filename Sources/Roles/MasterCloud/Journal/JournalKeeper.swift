@@ -26,9 +26,10 @@ struct JournalKeeper: Sendable {
     audit = JournalAudit(sender: sender, log: log, trail: trail)
   }
 
-  /// Starts the jobs of every master.
+  /// Starts the journal's workers, which run on every master.
   func start(on workers: Workers, restores: RestoreGuard) {
-    /// A master that is behind would write blocks again that an erasure has deleted.
+    /// Whether this master is up to date. One that is behind would write blocks again that an
+    /// erasure has deleted.
     @Sendable func isCurrent() async -> Bool {
       (try? await log.readBarrier(noOlderThan: 2000)) != nil && restores.isSound
     }
@@ -53,12 +54,12 @@ struct JournalKeeper: Sendable {
     rootSender.start(on: workers, restores: restores)
   }
 
-  /// All on which the result of a comparison depends.
+  /// The inputs of a comparison with the slaves. While they stay the same, so does its result.
   private struct Situation: Equatable {
     let sequences: [UInt64]
     let root: [UInt8]?
     let period: Int?
-    /// Of each slave that answers.
+    /// The stamp of each reachable slave's journal, which changes with its blocks.
     var stamps: [String: UInt64] = [:]
   }
 
@@ -73,7 +74,8 @@ struct JournalKeeper: Sendable {
     return situation
   }
 
-  /// Compares all slaves that answer. Throws the first failure after all have ended.
+  /// Compares the journal of each reachable slave with the state. Throws the first failure after
+  /// all comparisons have ended.
   func compare() async throws {
     let isLeading = leadership.period != nil
     let failures = await withTaskGroup(of: String?.self) { group in
@@ -118,8 +120,8 @@ struct JournalKeeper: Sendable {
     try await state.read { try $0.blockTable.position().last }
   }
 
-  /// Has the slaves delete all blocks with facts that were dropped up to a position, and returns
-  /// those that have. Only the leader can.
+  /// Has the slaves delete all blocks with facts that were replaced or deleted up to the sequence
+  /// number `position`. Returns the slaves that have done so. Only the leader can call this.
   func slaves(havingForgotten position: UInt64) async throws -> Set<String> {
     while try await state.read({ try $0.blockTable.position().forgottenThrough }) < position {
       try await continueCheckpoint()
@@ -150,8 +152,9 @@ struct JournalKeeper: Sendable {
 }
 
 extension LogCommand {
-  /// Whether its proposer waits until the slaves have its facts. Operators must be able to replace
-  /// slaves while the journal fails, and the sweep waits itself before it deletes a moved shadow.
+  /// Whether the command's proposer waits until the slaves have its facts. Changes of slaves do not
+  /// wait, because operators must be able to replace slaves while the journal fails. Moves do not
+  /// wait, because the sweep waits itself before it deletes a moved shadow.
   var awaitsJournal: Bool {
     switch command {
     case .beginUpload, .abortUpload, .shadowsCollected, .beginMove, .commitMove, .abortMove,

@@ -9,7 +9,8 @@ final class RootSender: Sendable {
   private let requests = Wakeup()
   private let progress = Broadcast()
 
-  /// Short, because the next revocation waits meanwhile.
+  /// How long `hasSent` waits for the slaves. It is short, because the next revocation waits
+  /// meanwhile.
   private static let patience = Duration.milliseconds(200)
 
   init(_ sender: BlockSender) { self.sender = sender }

@@ -39,7 +39,7 @@ final class RootSource: Sendable {
     }
   }
 
-  /// The last fetched root, if it has these keys.
+  /// The last fetched root, or nil unless it has all keys under which this master accepts data.
   var latest: SealedBlock? {
     fetched.withLock { $0 }.flatMap { $0.name.digest == neededDigest ? $0 : nil }
   }
@@ -49,7 +49,7 @@ final class RootSource: Sendable {
     latest.map { $0.name.sequence < bulletin.withLock { $0?.rootSerial ?? 0 } } ?? true
   }
 
-  /// Whether a slave with these keys of blocks has such a root.
+  /// Whether these keys from a slave's journal include a root with all keys that this master needs.
   func isAmong(_ listed: some Sequence<[UInt8]>) -> Bool {
     let needed = neededDigest
     return listed.contains { BlockName($0).map { $0.isRoot && $0.digest == needed } == true }
@@ -60,7 +60,8 @@ final class RootSource: Sendable {
 
   var hasStandby: Bool { bulletin.withLock { $0?.daemons(.keyControl).count ?? 0 } > 1 }
 
-  /// Asks only the primary of the last bulletin, because a standby may lag behind the slaves.
+  /// Fetches the root only from the primary that the last bulletin names, because a standby may lag
+  /// behind the slaves.
   func fetchFromPrimary() async throws -> SealedBlock {
     guard let known = bulletin.withLock({ $0 }) else {
       throw RPCError(.keyControlUnreachable, "the primary key control entity is not known yet")

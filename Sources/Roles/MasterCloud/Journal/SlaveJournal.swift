@@ -92,7 +92,8 @@ final class SlaveJournal: Sendable {
     _ = try await call.receiveOnly()
   }
 
-  /// Returns nil if the slave lacks the block, or has other bytes.
+  /// Reads a block from the slave. Returns nil if the slave lacks it, or has other bytes under its
+  /// key.
   func block(_ key: [UInt8]) async throws(RPCError) -> SealedBlock? {
     do throws(RPCError) {
       let call = try await channel.open(SlaveCloudMethods.getBlock, Self.options)
@@ -120,7 +121,7 @@ final class SlaveJournal: Sendable {
     }
   }
 
-  /// Takes deleted blocks back, and returns their keys.
+  /// Undeletes blocks on the slave, and returns the keys of those that are back.
   func restore(_ keys: [[UInt8]]) async throws(RPCError) -> Set<[UInt8]> {
     var restored: Set<[UInt8]> = []
     for names in Self.calls(keys) {

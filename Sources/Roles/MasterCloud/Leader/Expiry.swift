@@ -15,7 +15,8 @@ struct Expiry: Sendable {
   /// Whether an open alarm about loss stops all expiry.
   var isHeld: Bool { audit?.holdsExpiry == true }
 
-  /// A new leader waits a whole interval first, so the running time is never ahead.
+  /// Starts the worker that advances the running time. A new leader waits a whole interval first,
+  /// so the running time is never ahead.
   func startTicking(on workers: Workers, while isSound: @escaping @Sendable () -> Bool) {
     let interval = Duration.milliseconds(RunningTime.tickMilliseconds)
     // A proposal that has failed may be applied, so its retry has the same time.

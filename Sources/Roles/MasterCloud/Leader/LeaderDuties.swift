@@ -23,7 +23,7 @@ struct LeaderDuties: Sendable {
   let erasures: OrderedErasure
   let journal: JournalKeeper
   let newcomers: Newcomers
-  /// A group that only this type starts and stops.
+  /// The group of the leader's workers. Only this type starts and stops it.
   let workers: Workers
   /// The end of the log when this master first saw each closed threshold key.
   let closedAt: Locked<[KeyID: UInt64]>
@@ -39,7 +39,8 @@ struct LeaderDuties: Sendable {
       if case let current = leadership.period, current != period {
         await workers.stop()
         (period, hasStarted) = (current, false)
-        // Also while the state is refused: the voters may be restored from different copies.
+        // Compare even while the state is refused: the voters may be restored from different
+        // copies.
         if period != nil { startComparingStates() }
       }
       guard period != nil, !hasStarted else { return .idle }
@@ -81,7 +82,7 @@ struct LeaderDuties: Sendable {
     }
   }
 
-  /// The step is left out while the state may be an older copy.
+  /// Starts a worker that skips its step while the state may be an older copy.
   private func startWhileSound(
     _ name: String, every interval: Duration = .seconds(1),
     _ step: @escaping @Sendable () async throws -> Void
@@ -92,8 +93,8 @@ struct LeaderDuties: Sendable {
     }
   }
 
-  /// Copies the slaves of this leader's file to the log, so that other masters need no list.
-  /// Returns false if it must wait.
+  /// Copies the slaves in this leader's configuration file to the log, so that other masters need
+  /// no list. Returns false if it must wait until the slaves have confirmed the state.
   @discardableResult
   func recordConfiguredSlaves() async throws -> Bool {
     // New entries could make a restored state look as long as the one that it replaced.
@@ -118,7 +119,8 @@ struct LeaderDuties: Sendable {
     }
   }
 
-  /// Nil unless this master leads with a sound state.
+  /// Returns the leader's report to the key control entity, or nil unless this master leads and the
+  /// slaves have confirmed its state.
   func report(erasure: Erasure?) async -> LeaderReport? {
     let outcome = erasures.follow(erasure)
     let status = await voter.driver.status()

@@ -14,7 +14,8 @@ final class LeadershipWatch: Sendable {
   private let state = Locked(State())
   let changes = Wakeup()
 
-  /// Another number each time that this master becomes the leader; nil while it does not lead.
+  /// A number that identifies this master's present leadership, or nil while it does not lead. It
+  /// changes each time that this master becomes the leader.
   var period: Int? { state.withLock { $0.isLeading && !$0.isOver ? $0.elections : nil } }
 
   func set(_ leadership: Leadership) {
@@ -40,7 +41,8 @@ final class LeadershipWatch: Sendable {
     }
   }
 
-  /// A handler for the halt of the voter. This master never leads again, so all waiters return.
+  /// Returns a handler for the halt of the voter, which resumes all waiters and then calls
+  /// `onHalt`. This master never leads again after a halt.
   func ending(before onHalt: @escaping @Sendable (String) -> Void) -> @Sendable (String) -> Void {
     { reason in
       self.end()

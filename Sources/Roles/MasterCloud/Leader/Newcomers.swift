@@ -13,7 +13,8 @@ struct Newcomers: Sendable {
 
   private static let timeout = Duration.seconds(3)
 
-  /// A node that cannot be added does not hold up the others.
+  /// Adds the announced slaves, and at most one voter. A node that cannot be added does not hold up
+  /// the others.
   func add() async throws {
     let announced = roster.bulletin.withLock { $0?.directory.filter(\.isPublic) } ?? []
     if announced.isEmpty { return }
@@ -55,8 +56,9 @@ struct Newcomers: Sendable {
       && !membership.removed.contains(NodeID(entry.node))
   }
 
-  /// Two voters fail twice as often as one. So a single master waits until a witness and a master
-  /// are both there. A fourth voter waits for an operator, because it is meant to replace one.
+  /// Returns the announced node that should become a voter next, if any. Two voters fail twice as
+  /// often as one. So a single master waits until a witness and a master are both there. A fourth
+  /// voter waits for an operator, because it is meant to replace one.
   static func nextVoter(among announced: [NodeAddress], for membership: Membership) -> NodeAddress?
   {
     func waiting(_ role: Role) -> NodeAddress? {

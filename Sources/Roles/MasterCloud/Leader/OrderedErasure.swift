@@ -14,7 +14,8 @@ struct OrderedErasure: Sendable {
   /// The progress of the stage "deleting", after all objects are written anew.
   private struct Deletion {
     let journalPosition: UInt64
-    /// One of these may be a refused rewrite that has an erased file.
+    /// The uploads that were pending at the start. One may be a refused rewrite that contains an
+    /// erased file.
     let uploads: Set<PendingUpload>
     var done: [SlaveDeletion] = []
   }
@@ -23,12 +24,13 @@ struct OrderedErasure: Sendable {
   let audit: SlaveAudit
   private let journal: JournalKeeper
   private let work = Locked(Work())
-  /// By the number of the order.
+  /// The progress of each order in the stage "deleting", by the number of the order.
   private let deletions = Locked<[UInt64: Deletion]>([:])
 
   private var state: ClusterState { audit.state }
   private var log: any ReplicatedLog { audit.log }
-  /// A slave from a master's file can have shadows before the roster has it.
+  /// The slaves that are not declared lost. They come from the directory, because a slave from a
+  /// master's configuration file can have shadows before the roster has it.
   private var slaves: [SlaveHealth] { audit.slaves.summary([:]).filter { $0.condition != .lost } }
 
   init(upkeep: RecordUpkeep, audit: SlaveAudit, journal: JournalKeeper) {
@@ -37,7 +39,8 @@ struct OrderedErasure: Sendable {
     self.journal = journal
   }
 
-  /// Takes what the key control entity has sent. Returns the outcome of its stage, if any.
+  /// Sets the erasure that the key control entity has assigned. Returns the outcome of its present
+  /// stage, if there is one yet.
   func follow(_ erasure: Erasure?) -> ErasureOutcome? {
     work.withLock { work in
       if work.erasure != erasure { work = Work(erasure: erasure) }
@@ -140,7 +143,7 @@ struct OrderedErasure: Sendable {
     return done
   }
 
-  /// Asks the slave, because its last poll may be older than its last deletion.
+  /// Asks a slave for its status, because its last poll may be older than its last deletion.
   private func status(of slave: String) async -> SlaveStatusReply? {
     guard audit.slaves.isReachable(slave) else { return nil }
     return try? await audit.slaves.channel(to: slave).unary(

@@ -39,7 +39,8 @@ struct RecordUpkeep: Sendable {
     if isNews { try await log.propose(.keepInventory(KeepInventory(inventory: inventory))).check() }
   }
 
-  /// Encrypts the thresholds under closed versions of K_rEK with the current one.
+  /// Encrypts each threshold that is under a closed version of K_rEK again under the current
+  /// version.
   func rewrapThresholds() async throws {
     let outdated = try await state.read { try $0.keyTable.outdatedKeys(of: nil) }.filter {
       $0.name == .threshold
@@ -76,7 +77,7 @@ struct RecordUpkeep: Sendable {
 }
 
 extension KeyRing {
-  /// The commands that delete the former versions under retired keys.
+  /// The commands that delete the former versions of rows that are sealed under retired keys.
   var retiredHistory: [ForgetHistory] {
     retired.filter { $0.name.kind == .image }.map { ForgetHistory(retiredKey: KnownKey($0)) }
   }

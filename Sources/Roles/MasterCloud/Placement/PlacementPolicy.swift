@@ -6,28 +6,35 @@ import Shadows
 /// Decides which slaves get the shadows of an object. This file has all placement rules.
 ///
 /// The policy is a pure value: it reads no clock, no disk and no network. Callers pass the slaves,
-/// the places that the object has, the purpose and a source of random numbers.
+/// the present places of the object's shadows, the purpose (upload, repair or balancing) and a
+/// source of random numbers.
 ///
 /// When a shadow moves, ``StateMachine`` checks again that no slave gets two shadows of an object.
-/// A mistake here cannot make repair or balance break that rule.
+/// So a mistake in this policy cannot make repair or balancing break that rule.
 public struct PlacementPolicy: Sendable {
-  /// The smallest s - r: how many lost slaves every object survives. Nil: two if s can be 6, and
-  /// else one.
+  /// The smallest s - r of a new object: how many lost slaves it must survive. If it is nil, the
+  /// tolerance is two where the cluster has slaves for six shadows, and otherwise one.
   public var minimumTolerance: Int?
-  /// See ``ThresholdPolicy/maximumExpansionPercent``.
+  /// The largest size of an object's shadows together, in percent of the object's size (s / r). It
+  /// is exceeded if no (r, s) within it is usable. See ``ThresholdPolicy/maximumExpansionPercent``.
   public var maximumExpansionPercent = 150
-  /// The largest r.
+  /// The largest threshold r that a new object may get.
   public var maximumThreshold = BaiScheme.maximumThreshold
-  /// Live slaves that get no shadow of a new object, so that repair finds a free slave.
+  /// The number of live slaves that get no shadow of a new object, so that repair finds a free
+  /// slave.
   public var spareSlaves = 1
-  /// A cluster with fewer slaves gives up its spare ones before it refuses an object.
+  /// The number of active slaves from which on ``spareSlaves`` is binding. A smaller cluster also
+  /// places shadows on the slaves that it would keep free for repair, instead of refusing an
+  /// object.
   public var fewestSlavesForSpares = 0
-  /// New objects survive the loss of any one domain of this level.
+  /// The kind of failure domain (host, rack or zone) of which any one may be lost without losing a
+  /// new object.
   public var surviveLossOf = FailureDomain.host
-  /// (r, s) for every object; nil: a random (r, s) for each object.
+  /// The threshold r and the number of shadows s for every new object. If it is nil, each object
+  /// gets a random (r, s).
   public var fixedSharing: Sharing?
-  /// Balance starts when the used part of a slave differs from the mean by more than this (0 to 1).
-  /// 0 turns balance off.
+  /// How far the used fraction of a slave's space (0 to 1) may differ from the mean of all slaves
+  /// before shadows are moved to balance them. A value of 0 turns balancing off.
   public var balanceThreshold = 0.1
 
   public init() {}
@@ -251,7 +258,7 @@ public struct PlacementPolicy: Sendable {
   struct BalanceStep: Sendable, Equatable {
     var source: String
     var target: String
-    /// After this many bytes one of the two slaves reaches the mean.
+    /// The number of bytes to move, after which one of the two slaves reaches the mean.
     var bytes: UInt64
   }
 

@@ -7,14 +7,15 @@ struct SlaveSnapshot: Sendable, Hashable {
   var decision = SlaveDecision()
   var isReachable = true
   var isReadOnly = false
-  /// It failed to store a shadow recently and is given time to recover.
+  /// Whether the slave is given time to recover, because a write has failed recently or its status
+  /// is overdue.
   var isResting = false
   var freeBytes: UInt64
   /// Free bytes that the slave wants to keep.
   var reserveBytes: UInt64 = 0
   var storedBytes: UInt64 = 0
   var shadows: UInt64 = 0
-  /// Shadows found missing or corrupt on it since this master started.
+  /// The number of shadows found missing or corrupt on the slave since this master started.
   var lostShadows: UInt64 = 0
 }
 
@@ -23,6 +24,6 @@ struct TakenPlace: Sendable, Hashable {
   /// The shadow's index.
   var shadow: UInt32
   var slave: String
-  /// The object no longer uses this place, but the slave may still hold the shadow.
+  /// Whether the object no longer uses this place. The slave may still hold the shadow.
   var isGarbage = false
 }

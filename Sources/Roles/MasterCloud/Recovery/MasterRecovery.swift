@@ -15,7 +15,8 @@ package final class MasterRecovery: Sendable {
   private let voters: [Voter]
   private let lock: any DiskLock
 
-  /// Throws UNAVAILABLE if the daemon uses the directory. Blocks.
+  /// Locks a stopped master's state directory for a restore, and creates the directory if it is
+  /// missing. Throws UNAVAILABLE if the daemon uses it. Blocks on the disk.
   package init(directory: String, cluster: String, node: String, voters: [Voter]) throws {
     try Runtime.disk.createDirectories(directory)
     guard let lock = try Runtime.disk.lock(directory + "/master.lock") else {
@@ -40,12 +41,15 @@ package final class MasterRecovery: Sendable {
       voters: settings.master.voters)
   }
 
-  /// The voters that must join with empty folders.
+  /// The names of the other voters of the restored cluster. They must join this master with empty
+  /// state directories.
   package var otherVoters: [String] { voters.map(\.id.name).filter { $0 != node } }
 
-  /// Puts the state into use. The previous state and log stay in the folder `recovery.old`. Blocks.
+  /// Installs a restored state as this master's state, with a new log. The previous state and log
+  /// stay in the folder `recovery.old`. Blocks on the disk.
   ///
-  /// - Parameter path: a closed file on the same file system.
+  /// - Parameter path: The restored SQLite file. It must be closed, and on the same file system as
+  ///   the state directory.
   package func install(stateAt path: String) async throws {
     let disk = Runtime.disk
     // Former voters that return have another identity of their log, and are refused.
@@ -65,7 +69,7 @@ package final class MasterRecovery: Sendable {
     try disk.open(path, mode: .readWrite).synchronize()
     try disk.rename(path, to: "\(unfinished)/\(RecoveryFolder.newState)")
     try disk.synchronizeDirectory(unfinished)
-    // This rename decides. After a crash, the next start does the rest.
+    // This rename commits the recovery. After a crash, the next start does the rest.
     try disk.rename(unfinished, to: RecoveryFolder.path(in: directory))
     try disk.synchronizeDirectory(directory)
     try RecoveryFolder.finish(in: directory)

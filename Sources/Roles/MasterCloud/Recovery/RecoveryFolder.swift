@@ -14,13 +14,14 @@ enum RecoveryFolder {
   static func unfinished(in directory: String) -> String { directory + "/recovery.new" }
   static func old(in directory: String) -> String { directory + "/recovery.old" }
 
-  /// Whether a decision is durable and not carried out yet. Until ``finish(in:)`` the present state
-  /// may be incomplete.
+  /// Whether a recovery is committed and not carried out yet. Until ``finish(in:)`` the present
+  /// state may be incomplete.
   static func isPending(in directory: String) throws -> Bool {
     try Runtime.disk.contains(path(in: directory))
   }
 
-  /// Moves state and log into place if there is such a folder. Removes an abandoned preparation.
+  /// Moves the state and the log of a committed recovery into place, if there is one. Removes an
+  /// abandoned preparation.
   ///
   /// The caller must hold the lock of the directory.
   static func finish(in directory: String) throws {

@@ -35,7 +35,8 @@ actor ClusterRepair {
   }
 
   private var surveyed: Situation?
-  /// A survey of many objects is slow: before this time, only a change in `unusable` starts one.
+  /// The monotonic time before which only a change in `unusable` starts a new survey, because a
+  /// survey of many objects is slow.
   private var surveyIsFreshUntil: UInt64 = 0
   private var nextSurvey: UInt64 = 0
   private var logged: (objects: Int, lost: Int)?
@@ -45,7 +46,7 @@ actor ClusterRepair {
 
   private static let pause = Duration.seconds(1)
   private static let balanceBatch = 64
-  /// Pages of 256 shadows that are searched for one batch.
+  /// The number of pages of 256 shadows that are searched for one batch of balancing moves.
   private static let balancePages = 16
 
   init(
@@ -75,7 +76,7 @@ actor ClusterRepair {
     audits = [:]
     // The end of the last leadership may have cancelled repairs.
     surveyed = nil
-    // Also without repair, or deleted shadows that objects need would expire.
+    // Audit even if repair is off. Otherwise deleted shadows that objects need would expire.
     workers.start(Worker("slave audit", every: Self.pause, priority: .utility)) {
       await self.inspectSlaves(on: workers)
       return .idle

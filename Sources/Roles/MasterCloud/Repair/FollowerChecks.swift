@@ -3,8 +3,8 @@ import MasterState
 import Messages
 import RPC
 
-/// What a follower checks, because the leader may be a thief who deletes or overwrites slowly and
-/// reports that all is well.
+/// Checks the slaves independently of the leader, because a stolen leader may delete or overwrite
+/// slowly and report that all is well.
 struct FollowerChecks: Sendable {
   let audit: SlaveAudit
   let leadership: LeadershipWatch

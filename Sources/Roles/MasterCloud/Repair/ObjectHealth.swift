@@ -5,15 +5,15 @@ import Messages
 /// How many shadows of an object are good, and which ones need repair.
 struct ObjectHealth: Sendable, Equatable {
   enum Fault: Sendable, Hashable {
-    /// Unreadable, missing or corrupt.
+    /// The shadow is unreadable, missing or corrupt.
     case bad
-    /// On a slave that is lost.
+    /// The shadow is on a slave that is lost.
     case lost
-    /// On a slave that an operator is draining.
+    /// The shadow is on a slave that an operator is draining.
     case leaving
   }
 
-  /// r
+  /// The threshold r: the number of shadows that restore the object.
   let threshold: Int
   /// Shadows that can be read now, including those on slaves that are being drained.
   private(set) var good = 0
@@ -55,7 +55,7 @@ struct ObjectHealth: Sendable, Equatable {
   var margin: Int { good - threshold }
   /// Whether the object cannot be rebuilt now.
   var isLost: Bool { margin < 0 }
-  /// Whether it cannot be rebuilt even if the silent slaves return.
+  /// Whether the object cannot be rebuilt even if the silent slaves return.
   var isLostForGood: Bool { margin + away < 0 }
   var isWhole: Bool { faults.isEmpty && away == 0 }
   /// Whether shadows are missing, not only about to move.

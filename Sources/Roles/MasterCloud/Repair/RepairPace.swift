@@ -30,7 +30,8 @@ final class RepairPace: Sendable {
   /// When the next write may begin at the configured rate.
   let nextWriteAt = Locked<UInt64>(0)
 
-  /// Rests grow with the time of the work before them, which a suspended machine inflates.
+  /// The longest pause of repair. Pauses grow with the time of the work before them, which a
+  /// suspended machine inflates.
   static let longestRest = Duration.seconds(120)
 
   init(
@@ -61,14 +62,15 @@ final class RepairPace: Sendable {
     return value
   }
 
-  /// Records written bytes.
+  /// Records written bytes, which delays the next write according to the configured rate.
   func record(_ bytes: UInt64, at now: UInt64) {
     guard configuration.bytesPerSecond > 0 else { return }
     let cost = UInt64(min(Double(bytes) * 1e9 / Double(configuration.bytesPerSecond), 3600e9))
     nextWriteAt.withLock { $0 = max($0, now) + cost }
   }
 
-  /// The rest in nanoseconds that gives work its share of the time.
+  /// Returns the pause that keeps work of this duration at its share of the time. Both are in
+  /// nanoseconds.
   func rest(after worked: UInt64) -> UInt64 {
     let rest = Double(worked) * (1 / configuration.shareWhenBusy - 1)
     return UInt64(min(rest, Double(Self.longestRest.wholeNanoseconds)))

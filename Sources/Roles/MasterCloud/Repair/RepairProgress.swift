@@ -9,7 +9,7 @@ final class RepairProgress: Sendable {
     /// Writes of the last minute.
     var writes: [(at: UInt64, bytes: UInt64)] = []
     var problems: [ObjectID: String] = [:]
-    /// The last pass left work, so the next one continues its counts.
+    /// Whether the last pass left work, so that the next one continues its counts.
     var hasUnfinishedWork = false
   }
 

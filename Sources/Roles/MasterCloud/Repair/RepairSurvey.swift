@@ -12,10 +12,10 @@ struct RepairItem: Sendable, Equatable {
   /// How many further losses the object survives; negative: it cannot be rebuilt now.
   let margin: Int
   let hasLosses: Bool
-  /// The files that are not gone.
+  /// The number of the object's files that are not gone.
   let files: Int
   let shadows: Int
-  /// The size of these shadows.
+  /// The total size of the shadows to repair or move.
   let bytes: UInt64
 
   /// Orders the most endangered objects first and lost objects last. Among equals, objects with
@@ -37,10 +37,10 @@ struct RepairSurvey: Sendable {
   let logger: Logger
 
   struct Findings: Sendable {
-    /// The most urgent item is last, so that `popLast` returns it.
+    /// The objects to repair. The most urgent one is last, so that `popLast` returns it.
     var items: [RepairItem] = []
     var lostObjects = 0
-    /// Their files that are not removed.
+    /// The number of files in lost objects, without removed files.
     var lostFiles = 0
     /// Lost objects whose threshold cannot be decrypted, so that nothing more is known about them.
     var unreadableObjects = 0
@@ -106,7 +106,8 @@ struct RepairSurvey: Sendable {
     }
   }
 
-  /// Throws if the object's threshold cannot be decrypted.
+  /// Returns the health of an object, and its repair if it needs one. Throws if the object's
+  /// threshold cannot be decrypted.
   func check(
     _ sharing: ObjectSharing
   ) async throws(RPCError) -> (ObjectHealth, RepairItem?) {

@@ -23,7 +23,8 @@ struct ShadowAdoption: Sendable {
   /// The time for which a slave may send shadows that are none of the missing ones.
   private static let patience = Duration.seconds(5)
 
-  /// Returns whether a shadow of these objects was adopted. The next survey retries what fails.
+  /// Searches the slaves for moved shadows of these objects, and records their new places. Returns
+  /// whether it has adopted one. The next survey retries what fails.
   func adopt(for ids: [ObjectID]) async throws -> Bool {
     var hasAdopted = false
     // Repairs wait meanwhile, so a slave that fails or stalls is not asked again.
@@ -64,7 +65,8 @@ struct ShadowAdoption: Sendable {
         patience -= .now - began
         continue
       }
-      // One command: after a crash between the two of a usual move, the sweep would delete it.
+      // Use one command. A usual move has two, and after a crash between them the sweep would
+      // delete the shadow.
       let move = BeginMove(
         objectID: id, epoch: object.epoch, index: old.index, oldName: old.name, slave: slave,
         name: name, adopted: true)

@@ -124,7 +124,7 @@ struct ShadowMover: Sendable {
           mustRebuild: rebuilding(placement.index))
       }
     }
-    // It allows for 1 MiB of the object each second, within the limit of a call.
+    // Allow one more second for each MiB of the object, within the limit of a call.
     let extra = Duration.seconds(min(3400, sharing.layout.secretByteCount >> 20))
     let context = CallContext(
       method: "", caller: nil,
@@ -250,8 +250,8 @@ struct ShadowMover: Sendable {
     progress.wrote(bytes: body.content.byteCount, rebuilt: body.isRebuilt)
   }
 
-  /// Best effort: the sweep aborts the moves for which this fails. It has no effect on a move that
-  /// committed.
+  /// Tries to abort a move; the sweep aborts those for which this fails. It has no effect on a move
+  /// that has committed.
   private func abort(_ move: Move) async {
     let abort = AbortMove(
       objectID: move.pending.objectID, epoch: move.pending.epoch, index: move.pending.index,

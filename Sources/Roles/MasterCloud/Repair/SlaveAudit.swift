@@ -17,7 +17,8 @@ struct SlaveAudit: Sendable {
   let bad: BadShadows
   let trail: (any AuditTrail)?
   let logger: Logger
-  /// A follower's state may be behind, so it only reports what is missing.
+  /// Whether the audit only reports what is missing. A follower sets this, because its state may be
+  /// behind.
   var isReadOnly = false
 
   struct Result: Sendable, Equatable {
@@ -27,7 +28,7 @@ struct SlaveAudit: Sendable {
     /// Missing shadows that were not known to be bad.
     var lost = 0
     var restored = 0
-    /// False if more shadows are missing than ``BadShadows`` can hold. The audit has to run again
+    /// Whether ``BadShadows`` could hold all missing shadows. If not, the audit has to run again
     /// after repair.
     var isWhole = true
   }
@@ -37,6 +38,8 @@ struct SlaveAudit: Sendable {
 
   private static let timeout = Duration.seconds(1800)
 
+  /// Audits one slave, and raises an alarm if it has lost or deleted shadows that are in use.
+  ///
   /// - Parameter found: gets the names of unknown shadows.
   func run(_ slave: String, found: ([[UInt8]]) async throws -> Void = { _ in }) async throws
     -> Result

@@ -3,7 +3,7 @@ import Monitoring
 import Raft
 
 extension WitnessService {
-  /// Adds the state of the consensus.
+  /// Adds the metrics of the witness's replicated log to the page.
   public func collect(into page: inout MetricsPage) async {
     let status = await voter.driver.status()
     status.collect(into: &page)

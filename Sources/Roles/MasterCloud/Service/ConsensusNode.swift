@@ -71,12 +71,12 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
 
   func start() { driver.start(links) }
 
-  /// All voters, sorted.
+  /// The sorted names of all voters.
   var names: [String] {
     get async { await driver.status().membership.everyone.map(\.id.name).sorted() }
   }
 
-  /// For a leader: whether the other masters lack only a few entries.
+  /// Returns whether the other masters lack at most 64 committed entries. Only a leader knows that.
   func mastersFollow() async -> Bool {
     let status = await driver.status()
     return status.peers.allSatisfy { $0.voter.role != .data || $0.match + 64 >= status.commit }
@@ -105,14 +105,14 @@ struct JournalBox: @unchecked Sendable {
   init(_ journal: Journal) { self.journal = journal }
 }
 
-/// The folder of a voter's journal inside the daemon's state directory.
+/// Creates and repairs the folder in a voter's state directory that holds its replicated log.
 public enum ConsensusFolder {
-  /// Copies of the state that are in the state directory while they are transferred.
+  /// The names of the snapshots that lie in the state directory while they are transferred.
   static let transferFiles = ["snapshot.incoming", "snapshot.outgoing"]
 
   static func path(in directory: String) -> String { directory + "/raft" }
 
-  /// Creates the journal of a new voter.
+  /// Creates the journal of a new voter, which holds its replicated log. Throws if one exists.
   ///
   /// A node does this once in its life. If its folder is lost, its votes are lost too, so the node
   /// must come back under another name.
@@ -147,8 +147,8 @@ public enum ConsensusFolder {
     }
   }
 
-  /// Rewrites the journal with another term and without a vote while the daemon is stopped. The old
-  /// journal is kept as `raft.old`.
+  /// Rewrites a stopped voter's journal with another Raft term and without a vote. The old journal
+  /// is kept as `raft.old`.
   ///
   /// Use it if a voter's term is far ahead of the others', because terms never decrease by
   /// themselves. All voters must be stopped and get the same term, which must be higher than the
@@ -211,6 +211,7 @@ public enum ConsensusFolder {
     try disk.synchronizeDirectory(directory)
   }
 
+  /// Returns whether the state directory has a voter's journal.
   public static func exists(in directory: String) -> Bool {
     (try? Runtime.disk.listDirectory(path(in: directory)).isEmpty) == false
   }

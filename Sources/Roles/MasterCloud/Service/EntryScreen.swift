@@ -35,7 +35,7 @@ final class EntryScreen: Sendable {
     (self.audit, self.clock) = (audit, clock)
   }
 
-  /// The refusal within the last hour; empty if there was none.
+  /// The reason why an entry was refused within the last hour, or empty if none was.
   var alarm: String {
     let last = refusal.withLock { $0 }
     return last.flatMap {
@@ -44,7 +44,8 @@ final class EntryScreen: Sendable {
       ?? ""
   }
 
-  /// The version of K_rEK and an HMAC under it. The witness has no keys.
+  /// Returns the MAC of a log entry: the version of K_rEK, and an HMAC under that key. The witness
+  /// has no keys, so it cannot forge one. The result is empty if the ring lacks the key.
   static func mac(_ entry: Entry, at index: Index, _ ring: KeyRing, version: UInt32? = nil)
     -> [UInt8]
   {
@@ -75,7 +76,8 @@ final class EntryScreen: Sendable {
     }
   }
 
-  /// A restore can revive a key before this master gets the entry.
+  /// Whether a key is retired, or was so once. A restore can revive a key before this master gets
+  /// the entry.
   private func wasRetired(_ key: KeyID) -> Bool {
     keys.ring.retired.contains(key) || keys.ring.closed.contains { $0.id == key && $0.revivals > 0 }
   }
@@ -90,8 +92,8 @@ final class EntryScreen: Sendable {
     return until <= limit - min(limit, UInt64(undoDays) * 24 * Self.hour)
   }
 
-  /// All times of the state come from the dates of commands. A wrong one destroys nothing, so the
-  /// entry is accepted.
+  /// Raises an alarm if the date of a command is implausible, because all times of the state come
+  /// from these dates. A wrong date destroys nothing, so the entry is accepted.
   private func checkDate(of command: LogCommand, at index: Index, from sender: Identity)
     async throws
   {
@@ -124,7 +126,7 @@ final class EntryScreen: Sendable {
     }
     guard case .command(let bytes) = entry.payload, let command = try? LogCommand(decoding: bytes)
     else { return nil }
-    // An estimate must precede a false date, which would loosen the first one.
+    // Make the first estimate now. A false date in this entry would otherwise loosen it.
     if running.withLock({ $0.isUnknown }) { _ = try await runningLimit() }
     try await checkDate(of: command, at: index, from: sender)
     if case .tick(let tick) = command.command {

@@ -3,7 +3,8 @@ import Messages
 import Monitoring
 
 extension MasterService {
-  /// Adds the state of the consensus and alarms. The leader adds objects, repair and slaves.
+  /// Adds the metrics of the replicated log and of the master's alarms to the page. The leader also
+  /// adds those of objects, repair and slaves.
   public func collect(into page: inout MetricsPage) async {
     let status = await voter.driver.status()
     status.collect(into: &page)

@@ -47,9 +47,9 @@ public final class MasterService: Sendable {
   let erasures: OrderedErasure
   private let closedAt = Locked<[KeyID: UInt64]>([:])
   private let massRemoval: LossAlarm
-  /// Nil without a key control entity.
+  /// The last bulletin of the key control entity, or nil if there is none.
   let bulletin = Locked<Bulletin?>(nil)
-  /// A group that ``stop()`` stops.
+  /// The group of this master's workers, which ``stop()`` stops.
   let workers: Workers
   private let leaderWorkers: Workers
   private let isChangingVoters = Locked(false)
@@ -57,15 +57,16 @@ public final class MasterService: Sendable {
   private static let maximumObjectsInMemory = 1024
   private static let maximumWaitingCalls = 1024
 
-  /// Opens the state and the log in `directory`, which must exist.
+  /// Creates a master, and opens its state and its log in `directory`, which must exist.
   ///
   /// A master that is alone creates its log on the first start. The logs of several masters are
   /// created once, by ``ConsensusFolder/create(in:cluster:node:voters:)``.
   ///
   /// - Parameters:
   ///   - dialer: Connects to the slaves.
-  ///   - peers: Connects to the other masters and the witness; nil: `dialer` does.
-  ///   - keyControl: Gives the root; nil: the journal has none.
+  ///   - peers: Connects to the other masters and the witness. If it is nil, `dialer` does that.
+  ///   - keyControl: The channel to the KCE, from which the master fetches the root for the slaves.
+  ///     If it is nil, the slaves get no root.
   ///   - audit: Records erasures and alarms.
   ///   - onHalt: Called when this master leaves the consensus for good and must be restarted.
   public init(
@@ -229,8 +230,8 @@ public final class MasterService: Sendable {
       configuration: configuration.repair, clock: clock, logger: survey.logger)
   }
 
-  /// The signed inventory of keys in the state in `directory`; nil if there is none. The daemon
-  /// sends it with its first request to the key control entity.
+  /// Returns the signed list of the cluster's keys from the master's state in `directory`, or nil
+  /// if there is none. The daemon sends it with its first request to the key control entity.
   public static func storedInventory(in directory: String) async throws -> SignedInventory? {
     guard hasState(directory), try !RecoveryFolder.isPending(in: directory) else { return nil }
     return try await blocking {
@@ -244,7 +245,7 @@ public final class MasterService: Sendable {
 
   // MARK: Start and stop
 
-  /// Joins the consensus, polls the slaves once, and starts the workers.
+  /// Starts the master: it joins the consensus, polls the slaves once, and starts its workers.
   public func start() async {
     await startLog()
     try? await poller.poll()
@@ -253,7 +254,7 @@ public final class MasterService: Sendable {
     duties.follow(leadership, on: workers)
     FollowerChecks(audit: erasures.audit, leadership: leadership).start(
       on: workers)
-    // On followers too, because the leader may be the thief.
+    // This runs on followers too, because the leader may be stolen.
     workers.start(Worker("removals", every: .seconds(10), priority: .utility)) { [self] in
       let counts = try await state.counts()
       try await massRemoval.check(
@@ -285,7 +286,9 @@ public final class MasterService: Sendable {
 
   public func follow(_ bulletin: Bulletin) { self.bulletin.withLock { $0 = bulletin } }
 
-  /// Confirms a change of keys, grants or members only when a restore would bring it back.
+  /// Returns whether this master may tell the KCE that it has applied a bulletin, the KCE's
+  /// published state. That is so once enough slaves store the version of the root that the bulletin
+  /// names. Only then would a restore keep the bulletin's changes of keys, grants or members.
   public func confirms(_ bulletin: Bulletin) async -> Bool {
     // Readers that wait for changes must learn of new grants.
     state.news.signal()
@@ -294,7 +297,12 @@ public final class MasterService: Sendable {
 
   public func voters() async -> [String] { await voter.names }
 
-  /// Nil unless this master leads with a sound state.
+  /// Returns what the leader reports to the key control entity: the voters, the slaves, how many
+  /// records still need old keys, and the progress of erasures. `erasure` is the KCE's order to
+  /// erase files that the leader must carry out now, if there is one.
+  ///
+  /// Returns nil unless this master leads, and the slaves have confirmed that its state is not an
+  /// outdated copy.
   public func leaderReport(erasure: Erasure?) async -> LeaderReport? {
     await duties.report(erasure: erasure)
   }

@@ -27,6 +27,8 @@ protocol ReplicatedLog: Sendable {
 extension ReplicatedLog {
   private static var greatestAgeMilliseconds: UInt64 { 86_400_000 }
 
+  /// Returns once the applied state is at most this old.
+  ///
   /// - Parameter maximumAgeMilliseconds: The value from the request. 0 means the current state,
   ///   which only the leader knows.
   func readBarrier(maximumAgeMilliseconds: UInt64) async throws(RPCError) {
@@ -82,11 +84,11 @@ struct ConsensusLog: ReplicatedLog {
     }
   }
 
-  /// ``GuardedLog`` adds the journal.
+  /// Does nothing. ``GuardedLog`` adds the wait for the journal.
   func flushJournal() {}
 
   func close() async { await driver.stop() }
 
-  /// A command and its envelope must fit one frame.
+  /// The largest size of a command, because it must fit one frame together with its envelope.
   private static let maximumCommandBytes = 640 << 10
 }

@@ -26,6 +26,8 @@ final class RestoreGuard: Sendable {
   private let slaves: SlaveDirectory
   private let logger: Logger
 
+  /// Creates a guard that has not compared the state yet.
+  ///
   /// - Parameter log: The log without this guard.
   init(log: any ReplicatedLog, state: ClusterState, slaves: SlaveDirectory, logger: Logger) {
     self.log = log
@@ -54,7 +56,7 @@ final class RestoreGuard: Sendable {
     }
   }
 
-  /// Omits the comparison if the slaves only repeat marks that the state has.
+  /// Compares the state with the slaves' marks, unless they only repeat marks that the state has.
   func compareIfChanged() async throws(RPCError) {
     let known = confirmed.withLock { $0 }
     if isSound, slaves.marks(withVoidOnes: true).marks.allSatisfy(known.contains) { return }
@@ -110,7 +112,7 @@ final class RestoreGuard: Sendable {
     }
   }
 
-  /// The mark to send to slaves; nil unless this master leads and its state is sound.
+  /// Returns the mark to send to the slaves, or nil unless they have confirmed this master's state.
   func markForSlaves() async -> MasterMark? {
     guard verdict.withLock({ $0 == .sound }) else { return nil }
     return try? await state.mark()
@@ -124,8 +126,9 @@ extension MasterMark {
   }
 }
 
-/// The log as the rest of the master uses it: closed while the state is an older copy, and for
-/// commands above the cluster's level. A change returns when the slaves have it.
+/// The log as the rest of the master uses it. It refuses all commands while the state is an older
+/// copy, and those above the cluster's level. A proposal returns when the slaves have the change in
+/// their journal.
 struct GuardedLog: ReplicatedLog {
   let log: any ReplicatedLog
   let restores: RestoreGuard

@@ -12,7 +12,7 @@ struct RunningTimeLimit: Sendable {
     let monotonicMilliseconds: UInt64
   }
 
-  /// For clocks that differ or drift.
+  /// The allowance for clocks that differ or drift.
   private static let slackMilliseconds: UInt64 = 12 * 3_600_000
 
   private var tightest: Estimate?

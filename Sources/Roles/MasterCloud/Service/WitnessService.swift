@@ -12,8 +12,8 @@ public final class WitnessService: Sendable {
   private let consensus: ConsensusService<NoStateMachine>
   let maximumLogBytes: UInt64
 
-  /// Opens the log in `directory`, which ``ConsensusFolder/create(in:cluster:node:voters:)``
-  /// created.
+  /// Creates the witness, and opens its replicated log in `directory`, which
+  /// ``ConsensusFolder/create(in:cluster:node:voters:)`` created.
   ///
   /// - Parameters:
   ///   - peers: Connects to the masters.
@@ -43,7 +43,8 @@ public final class WitnessService: Sendable {
 
   public func register(on router: inout Router) { consensus.register(on: &router) }
 
-  /// Closes the log. Call it after the server has drained.
+  /// Closes the witness's log and unlocks its directory. Call it after the server's last call has
+  /// ended.
   public func stop() async {
     await voter.driver.stop()
     lock.release()

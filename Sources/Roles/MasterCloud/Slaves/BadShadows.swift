@@ -13,8 +13,8 @@ final class BadShadows: Sendable {
   }
 
   private let state = Locked(State())
-  /// The maximum for one slave. When it is reached, audits wait until repair has removed some
-  /// names.
+  /// The largest number of names for one slave. When it is reached, audits wait until repair has
+  /// removed some names.
   let maximumNames: Int
 
   init(maximumNames: Int = 100_000) { self.maximumNames = maximumNames }
@@ -22,6 +22,8 @@ final class BadShadows: Sendable {
   /// How many names were inserted so far.
   var insertions: UInt64 { state.withLock { $0.insertions } }
 
+  /// Records a bad shadow, unless the slave's list is full.
+  ///
   /// - Parameter isLoss: The slave had the shadow, so this counts as a loss.
   /// - Returns: Whether the name is new.
   @discardableResult
@@ -45,7 +47,8 @@ final class BadShadows: Sendable {
     state.withLock { _ = $0.names[slave]?.remove(name) }
   }
 
-  /// Removes a shadow that the slave did not lose, because it had moved.
+  /// Removes a name and takes back its loss, because the slave had not lost the shadow: it had
+  /// moved, or was undeleted.
   func forgive(_ name: [UInt8], on slave: String) {
     state.withLock { state in
       guard state.names[slave]?.remove(name) != nil, let losses = state.losses[slave] else {

@@ -8,11 +8,12 @@ import RPC
 /// Whether the shadows on a slave can be counted on.
 enum SlaveAvailability: Hashable, Sendable {
   case good
-  /// It does not answer, but may come back.
+  /// The slave does not answer, but may come back.
   case away
-  /// An operator is draining it.
+  /// An operator is draining the slave.
   case leaving
-  /// An operator declared it lost, it was silent for too long, or it is no member.
+  /// An operator has declared the slave lost, it was silent for too long, or it is not in the
+  /// cluster.
   case lost
 }
 
@@ -26,7 +27,7 @@ final class SlaveDirectory: Sendable {
   private struct Health: Sendable {
     var reachable = false
     var lastSeenMilliseconds: UInt64 = 0
-    /// On the monotonic clock; nil while the slave answers.
+    /// Since when the slave has not answered, on the monotonic clock; nil while it answers.
     var silentSinceNanoseconds: UInt64?
     /// How often the slave came back or reopened its segments. Its shadows may differ after that.
     var arrivals: UInt64 = 0
@@ -40,7 +41,7 @@ final class SlaveDirectory: Sendable {
     var misses = 0
     /// Why the slave is unreachable or read-only.
     var message = ""
-    /// Failed writes of shadows. The slave may still answer status calls.
+    /// The number of failed writes of shadows. The slave may still answer status calls.
     var failedWrites = 0
     /// Successful writes since the last failure.
     var goodWrites = 0
@@ -54,7 +55,8 @@ final class SlaveDirectory: Sendable {
     /// When the oldest status call without an answer began, on the monotonic clock.
     var unansweredSinceNanoseconds: UInt64?
 
-    /// Uploads and reads avoid such a slave long before it counts as unreachable.
+    /// Whether a status call has had no answer for a second. Uploads and reads avoid such a slave
+    /// long before it counts as unreachable.
     func isOverdue(at now: UInt64) -> Bool {
       unansweredSinceNanoseconds.map { $0 + 1_000_000_000 < now } ?? false
     }
@@ -65,7 +67,7 @@ final class SlaveDirectory: Sendable {
   private struct State {
     var roster = SlaveRoster()
     var slaves: [String: Slave] = [:]
-    /// Invariant: it has the keys of `slaves`.
+    /// The health of each slave. Invariant: it has the same keys as `slaves`.
     var health: [String: Health] = [:]
     var unknownShadows: [String: UInt64] = [:]
     /// When the last poll of all slaves ended.
@@ -82,10 +84,13 @@ final class SlaveDirectory: Sendable {
   private let clock: any Clock
 
   static let statusTimeout = Duration.seconds(5)
-  /// A busy slave may miss one or two status calls. A dead one refuses them or misses every one.
+  /// The number of consecutive status calls that may time out. A busy slave may miss one or two
+  /// status calls. A dead one refuses them or misses every one.
   private static let toleratedMisses = 2
   private static let maximumReasonBytes = 200
 
+  /// Creates a directory with the slaves of the configuration file.
+  ///
   /// - Parameter repairAfter: A slave that is silent for longer counts as lost.
   init(
     _ configured: [SlaveAddress], cluster: String, dialer: Dialer, repairAfter: Duration,
@@ -202,7 +207,7 @@ final class SlaveDirectory: Sendable {
       storedBytes: status.storedBytes, shadows: status.shadows, lostShadows: bad.losses(on: node))
   }
 
-  /// The reply to the last poll.
+  /// Returns the slave's reply to the last poll.
   func status(of node: String) -> SlaveStatusReply? { state.withLock { $0.health[node]?.status } }
 
   func arrivals(of node: String) -> UInt64 { state.withLock { $0.health[node]?.arrivals ?? 0 } }
@@ -221,7 +226,7 @@ final class SlaveDirectory: Sendable {
     }
   }
 
-  /// One of the unknown shadows of the last audit is known now.
+  /// Records that one of the slave's unknown shadows from the last audit is known now.
   func adopted(on node: String) {
     state.withLock { state in
       let count = state.unknownShadows[node] ?? 0
@@ -351,10 +356,12 @@ final class SlaveDirectory: Sendable {
 
   // MARK: Reads of shadows
 
-  /// Longer than the three status calls that it takes to declare a silent slave unreachable.
+  /// How long reads avoid a late slave. It is longer than the three status calls that it takes to
+  /// declare a silent slave unreachable.
   private static let lateNanoseconds: UInt64 = 20_000_000_000
 
-  /// Records that a hedged read got its shadows from slaves that it asked after these.
+  /// Records that these slaves were overtaken by slaves that a read asked later. Reads then prefer
+  /// other slaves for a while.
   func reportLate(_ nodes: [String]) {
     for node in nodes {
       let until = clock.monotonicNanoseconds() + Self.lateNanoseconds
@@ -376,7 +383,7 @@ final class SlaveDirectory: Sendable {
   // MARK: Writes of shadows
 
   private static let firstRestNanoseconds: UInt64 = 1_000_000_000
-  /// The longest rest is 2^6 s, about a minute.
+  /// How often the pause after a failed write doubles. The longest pause is 2^6 s, about a minute.
   private static let maximumRestDoublings = 6
   private static let goodWritesToRecover = 20
 
@@ -416,6 +423,8 @@ final class SlaveDirectory: Sendable {
 
   // MARK: Status for operators
 
+  /// Returns the health of all slaves for a status reply, ordered by name.
+  ///
   /// - Parameter counts: Placed shadows and garbage of the slaves for which they were counted.
   func summary(_ counts: [String: (placed: Int, garbage: Int)]) -> [SlaveHealth] {
     let now = clock.monotonicNanoseconds()

@@ -9,7 +9,8 @@ struct SlavePoller: Sendable {
   let slaves: SlaveDirectory
   let restores: RestoreGuard
 
-  /// A follower places no shadows, so it polls half as often.
+  /// Starts the workers that poll the slaves and send them the mark. A follower places no shadows,
+  /// so it polls half as often.
   func start(on workers: Workers, leadership: LeadershipWatch) {
     var rounds = 0
     workers.start(Worker("slaves", every: .seconds(1), after: .seconds(1))) {
@@ -25,7 +26,7 @@ struct SlavePoller: Sendable {
     }
   }
 
-  /// Tells the slaves the position of the masters' state, if this master leads.
+  /// Tells the slaves the position of this master's state, if they have confirmed that state.
   func sendMark() async {
     if let mark = await restores.markForSlaves() { await slaves.send(mark) }
   }

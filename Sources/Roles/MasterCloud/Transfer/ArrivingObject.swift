@@ -27,7 +27,7 @@ final class ArrivingObject: Sendable {
       try checkSeal(start)
     } else {
       let reader = call.bulkReader(count: byteCount)
-      // The first bytes come before the pass, so that a mere announcement holds no memory.
+      // Read the first bytes before reserving memory, so that a mere announcement holds none.
       let first = try await reader.next(4096)
       memory = try await gate.enter(
         sizeBytes: min(byteCount, StripeLayout.windowBytes + ShadowFeed.backlogBytes),
@@ -37,7 +37,7 @@ final class ArrivingObject: Sendable {
     }
   }
 
-  /// An object that is in memory already.
+  /// Wraps an object that is in memory already.
   init(_ bytes: [UInt8]) {
     (byteCount, lastMac, start, memory, rest) = (bytes.count, Self.end(of: bytes), bytes, nil, nil)
   }
@@ -45,10 +45,10 @@ final class ArrivingObject: Sendable {
   func release() { memory?.leave() }
 
   var isInMemory: Bool { rest == nil }
-  /// Whether another attempt can read it from the start.
+  /// Whether another attempt can read the object from its start.
   var canRepeat: Bool { tail.withLock { $0 == nil } }
 
-  /// Ranges come in order, one at a time.
+  /// Returns a range of the object's bytes. Ask for the ranges in order, one at a time.
   func bytes(_ range: Range<Int>) async throws -> ArraySlice<UInt8> {
     guard let rest, range.upperBound > start.count else { return start[range] }
     let before = tail.withLock { exchange(&$0, with: []) } ?? Self.end(of: start)

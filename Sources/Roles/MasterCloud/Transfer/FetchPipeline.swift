@@ -13,7 +13,7 @@ struct FetchPipeline: Sendable {
   let state: ClusterState
   let keys: KeySource
 
-  /// What a fetch of so many bytes holds of them at a time.
+  /// Returns how many bytes a fetch of `count` bytes holds in memory at a time.
   static func memoryBytes(for count: UInt64) -> Int {
     min(Int(clamping: count), 2 * StripeLayout.windowBytes)
   }
@@ -24,7 +24,7 @@ struct FetchPipeline: Sendable {
     var stripes: @Sendable (StripeLayout) -> Range<Int> = { $0.stripes }
   }
 
-  /// Returns the first files, at least one. An error is about the first one.
+  /// Fetches the descriptions of the first files, at least one. An error is about the first file.
   ///
   /// - Parameters:
   ///   - withContents: also returns the encrypted contents. Together they must fit a window.
@@ -58,7 +58,8 @@ struct FetchPipeline: Sendable {
     return found
   }
 
-  /// As `describe`, but leaves out the descriptions that cannot be read.
+  /// Adds the descriptions to files of one object like `describe`, but leaves out those that cannot
+  /// be read.
   func describeIfReadable(
     _ files: inout [RequestedFile], mayBeOld: Bool, within context: CallContext
   ) async throws {

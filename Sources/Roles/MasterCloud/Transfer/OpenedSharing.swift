@@ -14,10 +14,11 @@ final class OpenedSharing: Sendable {
   let codec: ShadowCodec
 
   var layout: StripeLayout { codec.layout }
-  /// r
+  /// The threshold r: the number of shadows that restore the object.
   var threshold: Int { layout.threshold }
 
-  /// Throws FAILED_PRECONDITION (no key), UNAVAILABLE (no key yet) or DATA_LOSS.
+  /// Decrypts the threshold of an object. Throws FAILED_PRECONDITION (no key), UNAVAILABLE (no key
+  /// yet) or DATA_LOSS.
   init(_ object: StoredObject, keys: KeySource) async throws(RPCError) {
     guard let id = ObjectID(object.record.objectID) else {
       preconditionFailure("a stored object id has \(object.record.objectID.count) bytes")
@@ -51,7 +52,7 @@ final class OpenedSharing: Sendable {
 }
 
 extension StripeLayout {
-  /// The part of an object that a master holds at a time.
+  /// The size of a window: the part of an object that a master holds in memory at a time.
   static let windowBytes = Int(FetchBatch.contentBytes)
 
   init(of record: ObjectRecord, threshold: Int) throws(ShadowError) {
@@ -61,7 +62,7 @@ extension StripeLayout {
   var firstWindow: Range<Int> { window(in: stripes) }
   var lastWindow: Range<Int> { stripes.suffix(Self.windowBytes / Self.stripeBytes) }
 
-  /// The first stripes of these that fit a window.
+  /// Returns the first of these stripes that together fit a window.
   func window(in stripes: Range<Int>) -> Range<Int> { first(Self.windowBytes, of: stripes) }
 
   /// Divides stripes into windows.

@@ -9,7 +9,7 @@ struct ShadowCollection: Sendable {
   private let sharing: OpenedSharing
   private let stripes: Range<Int>
   private let order: [ShadowPlacement]
-  /// Positions in `order`.
+  /// The positions in `order` of the shadows that were not asked for yet.
   private var remaining: Range<Int>
   private var awaited: Set<Int> = []
   private var lastDelivered = 0
@@ -17,9 +17,11 @@ struct ShadowCollection: Sendable {
   private var due: Int
   private var problems: [String] = []
   private var corrupt = 0
-  /// Invariant: at most r.
+  /// The verified shadows so far. Invariant: at most r.
   private(set) var shadows: [Shadow] = []
 
+  /// Starts the search for these stripes of an object.
+  ///
   /// - Parameter order: The shadows that may be read, the best first.
   init(
     _ object: StoredObject, _ sharing: OpenedSharing, stripes: Range<Int>, order: [ShadowPlacement]
@@ -65,7 +67,8 @@ struct ShadowCollection: Sendable {
     }
   }
 
-  /// Only these slaves count as late: with a large object, all slaves are slow.
+  /// The slaves that still owe a shadow although one that was asked later has answered. Only these
+  /// count as late: with a large object, all slaves are slow.
   var overtakenSlaves: [String] { awaited.filter { $0 < lastDelivered }.map { order[$0].slave } }
 
   var failure: RPCError {

@@ -7,10 +7,10 @@ import Shadows
 /// The fastest slave sets the pace until another one has a full backlog. The feed then waits for
 /// that slave, and drops it if it stalls.
 actor ShadowFeed {
-  /// What is split for each change of threads.
+  /// The bytes of the object that are split in one step on a compute thread.
   private static let stepBytes = 1 << 20
   private static let backlogSteps = 6
-  /// The part of the object whose shadows may wait for a slave.
+  /// The number of the object's bytes whose shadows may wait for a slow slave.
   static let backlogBytes = backlogSteps * stepBytes
 
   /// How long a slave with a full backlog may take no piece.
@@ -21,7 +21,7 @@ actor ShadowFeed {
 
   /// The offsets of the shadows that were dropped.
   nonisolated let dropped: AsyncStream<Int>
-  /// Why the object has not arrived. No slave is to blame then.
+  /// The error that has kept the object from arriving. No slave is to blame then.
   private(set) var failure: (any Error)?
   /// The waiting pieces of each shadow; nil after ``close(_:)``.
   private(set) var waiting: [[[UInt8]]?]
@@ -33,9 +33,11 @@ actor ShadowFeed {
   private let drop: AsyncStream<Int>.Continuation
   private let room = Wakeup()
   private var unsplit: Range<Int>
-  /// Invariant: only this task reads the object.
+  /// The task that splits the next step. Invariant: only this task reads the object.
   private var splitting: Task<Void, Never>?
 
+  /// Creates a feed that gets the object's bytes from `read`.
+  ///
   /// - Parameter isDispensable: whether the upload can do without the shadows at these offsets.
   init(
     _ codec: ShadowCodec, shadowCount: Int, patience: Patience = Patience(),

@@ -14,7 +14,7 @@ struct ShadowReader: Sendable {
   let hedgeAfter: Duration
   let logger: Logger
 
-  /// A slave with a bucket gets this much more time.
+  /// The additional time that a slave with a bucket gets before another slave is asked.
   private static let bucketLatency = Duration.milliseconds(300)
 
   enum Arrival: Sendable {
@@ -27,7 +27,7 @@ struct ShadowReader: Sendable {
   struct Read: Sendable {
     let placement: ShadowPlacement
     let sharing: OpenedSharing
-    /// At most a window.
+    /// The stripes to read, at most a window.
     let stripes: Range<Int>
 
     var isWhole: Bool { stripes == sharing.layout.stripes }
@@ -144,7 +144,7 @@ struct ShadowReader: Sendable {
     return arrival
   }
 
-  /// Returns one arrival for each read.
+  /// Reads and verifies shadows from one slave, and returns one arrival for each read.
   private func read(
     _ reads: [Read], on slave: String, recordsFaults: Bool, within context: CallContext
   ) async -> [Arrival] {

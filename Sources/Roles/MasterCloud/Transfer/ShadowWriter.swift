@@ -4,7 +4,8 @@ import RPC
 /// Writes shadows to slaves.
 struct ShadowWriter: Sendable {
   let slaves: SlaveDirectory
-  /// Travels with the shadows, so that slaves notice masters that forget an upload.
+  /// The mark of the masters' state, which is sent with each shadow. Slaves store it, so that
+  /// masters that have forgotten an upload are detected.
   var mark: MasterMark?
 
   /// Returns once the shadow is durable on the slave.

@@ -21,7 +21,8 @@ struct UploadPipeline: Sendable {
 
   private let entropy = Runtime.entropy
 
-  /// Attempts of one upload. Each attempt avoids the slaves that failed before.
+  /// The largest number of attempts of one upload. Each attempt avoids the slaves that failed
+  /// before.
   private static let attempts = 4
 
   init(
@@ -285,7 +286,7 @@ struct UploadPipeline: Sendable {
       commit: outcome.commit, shadows: UInt32(sharing.shadowCount), shadowBytes: UInt64(bytes))
   }
 
-  /// Best effort: the sweep aborts the uploads for which this fails.
+  /// Tries to abort an upload; the sweep aborts those for which this fails.
   private func abort(_ upload: PendingUpload) async {
     let abort = AbortUpload(objectID: upload.objectID, epoch: upload.epoch)
     do {

@@ -3,48 +3,55 @@ import Enrollment
 import Messages
 import SQLite
 
-/// The blocks of the journal that are in use, and those that this master has yet to send.
+/// The table of the journal blocks that are in use, and of those that this master has yet to send
+/// to the slaves.
 package struct BlockTable: StateTable {
   package let database: Database
 
-  /// The column `stage`.
+  /// What checkpoints do with a block. It is stored in the column `stage`.
   enum Stage: Int64 {
-    /// A part whose facts all hold.
+    /// A full block from a checkpoint whose facts all still hold. Checkpoints leave it in place.
     case settled
-    /// The next checkpoint copies its facts.
+    /// A block whose facts the next checkpoint copies, so that the block can be deleted.
     case loose
-    /// The running checkpoint copies its facts.
+    /// A block whose facts the running checkpoint is copying.
     case leaving
 
     var value: DatabaseValue { .integer(rawValue) }
   }
 
+  /// A journal block that this master has yet to seal and send to the slaves.
   package struct Unsent: Sendable {
     package let name: BlockName
     package let keyVersion: UInt32
     package let text: [UInt8]
   }
 
+  /// A journal block that is in use.
   package struct Listed: Sendable {
     package let name: BlockName
-    /// Nil until this master has sent the block.
+    /// The key under which slaves store the block: its name and its checksum. It is nil until this
+    /// master has sent the block.
     package let key: [UInt8]?
   }
 
-  /// Sequence numbers that describe the journal.
+  /// The progress of the journal, as sequence numbers of blocks.
   package struct Position: Sendable {
     package let generation: UInt32
     package let last: UInt64
     package let sentThrough: UInt64
-    /// No block in use has a fact that was replaced or deleted up to here.
+    /// The sequence number of a block up to which checkpoints have cleaned the journal. No block in
+    /// use still has an item, such as a record or a row, that was replaced or deleted up to that
+    /// block.
     package let forgottenThrough: UInt64
-    /// The highest number that the last restore has seen on the slaves.
+    /// The highest sequence number of a block that the last restore has seen on the slaves.
     package let seenByRestore: UInt64
-    /// Blocks that it has needed, and could not read.
+    /// The sequence numbers of the blocks that the last restore needed and could not read.
     package let missedByRestore: [UInt64]
   }
 
-  /// The empty name counts as sequence number 0.
+  /// Returns the name of the journal's last block. It is empty before the first block, which counts
+  /// as sequence number 0.
   func lastName() throws -> [UInt8] { try database.consensus("last_block") }
 
   /// The version of K_rEK for new blocks.
@@ -64,13 +71,16 @@ package struct BlockTable: StateTable {
       missedByRestore: (0..<gaps.count / 8).compactMap { UInt64(bigEndian: gaps, at: 8 * $0) })
   }
 
+  /// Returns the sequence number of the newest block that this master has not sent, or nil if it
+  /// has sent all.
   package func lastUnsent() throws -> UInt64? {
     try database.first("SELECT sequence FROM outbox ORDER BY 1 DESC LIMIT 1", []) {
       UInt64($0.integer(0))
     }
   }
 
-  /// The oldest blocks that this master has not sent, with about so many bytes.
+  /// Returns the oldest journal blocks that this master has not sent, at most `limit`. The list
+  /// ends with the block that brings its size to `bytes`.
   package func unsent(limit: Int, bytes: Int) throws -> [Unsent] {
     var found: [Unsent] = []
     var total = 0
@@ -87,7 +97,8 @@ package struct BlockTable: StateTable {
     return found
   }
 
-  /// This change is local: it is in no log.
+  /// Records that the blocks with these keys are sent. The change is local to this master, and
+  /// bypasses the replicated log.
   func markSent(_ keys: [[UInt8]]) throws {
     for key in keys {
       let sequence = DatabaseValue.number(BlockName(key)?.sequence ?? 0)
@@ -111,28 +122,33 @@ package struct BlockTable: StateTable {
     }.compactMap { $0 }
   }
 
-  /// The number of blocks, and the size of their plain texts.
+  /// Returns the number of journal blocks in use, and the total size of their plain texts.
   package func totals() throws -> JournalStatus {
     try database.first("SELECT count(*), sum(size) FROM blocks", []) {
       JournalStatus(blocks: UInt64($0.integer(0)), sizeBytes: UInt64($0.integer(1)))
     } ?? JournalStatus()
   }
 
-  /// Also counts the blocks under a threshold key, because a restore must open them.
+  /// Returns `usage`, the number of records that need a version of a key, plus the number of
+  /// journal blocks that are sealed under that version, because a restore must open them. Only the
+  /// masters' threshold key (K_rEK) seals blocks, so the usage of other keys stays unchanged.
   package func adding(to usage: KeyUsage) throws -> KeyUsage {
     guard let key = usage.key, key.kind == .threshold else { return usage }
     return KeyUsage(
       key: key, records: try usage.records + count(underKey: key.version), site: usage.site)
   }
 
-  /// The number of blocks that need this version of K_rEK.
+  /// Returns the number of journal blocks in use that are sealed under this version of the masters'
+  /// key, the threshold key (K_rEK).
   package func count(underKey version: UInt32) throws(DatabaseError) -> UInt64 {
     try database.first("SELECT count(*) FROM blocks WHERE key_version = ?", [.number(version)]) {
       UInt64($0.integer(0))
     } ?? 0
   }
 
-  /// Makes the blocks for all that a command has changed.
+  /// Appends blocks to the journal with the new value of each item of the state (each "fact", such
+  /// as a record or a row) that an applied log entry has changed. Appends nothing if no item has
+  /// changed.
   package func recordChanges(
     of command: LogCommand, as kind: BlockKind = .change
   ) throws(DatabaseError) {
@@ -155,7 +171,7 @@ struct BlockWriter: StateTable {
   private var block: JournalBlock
   private var sizeBytes = 0
 
-  /// A block ends when it has this size.
+  /// The size in bytes at which a block is full, and the next one begins.
   static let fullBytes = 512 << 10
 
   init(_ kind: BlockKind, for command: LogCommand, in database: Database) throws {
@@ -187,7 +203,7 @@ struct BlockWriter: StateTable {
     sizeBytes += fact.encodedByteCount
   }
 
-  /// Names all blocks in use.
+  /// Writes a manifest: the list of the names of all blocks in use.
   mutating func writeManifest() throws {
     for name in try database.all("SELECT name FROM blocks ORDER BY sequence", [], { $0.blob(0) }) {
       if isFull { try write(continues: true) }
@@ -205,7 +221,7 @@ struct BlockWriter: StateTable {
     let name = BlockName(
       generation: UInt32(clamping: try database.meta("generation")), sequence: sequence,
       digest: BlockName.digest(of: text))
-    // Small parts are merged later.
+    // A checkpoint's block that is not full stays loose, so that the next checkpoint merges it.
     let stage: BlockTable.Stage = block.kind == .part && isFull ? .settled : .loose
     try database.query(
       "INSERT INTO blocks VALUES (?, ?, ?, ?, ?)",

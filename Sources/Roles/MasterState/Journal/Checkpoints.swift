@@ -3,10 +3,13 @@ import Keys
 import Messages
 import SQLite
 
-/// Bounds the journal: copies the facts of loose blocks into parts, and then drops these blocks
-/// (docs/formats/journal.md#checkpoints).
+/// Writes the checkpoints that bound the size of the journal. Blocks consist of facts: values of
+/// single items of the masters' state, such as a record or a row. A checkpoint copies the facts
+/// that still hold from outdated ("loose") blocks into new blocks ("parts"), and then drops the
+/// outdated blocks (docs/formats/journal.md#checkpoints).
 ///
-/// A block with a replaced fact is loose. So a deletion is dropped together with all that it hides.
+/// Every block with a replaced fact is loose. So a fact that states a deletion is dropped together
+/// with all facts that it has deleted.
 package struct Checkpoints: StateTable {
   package let database: Database
 
@@ -14,7 +17,8 @@ package struct Checkpoints: StateTable {
   private static let maximumChanges: Int64 = 20_000
   private static let week: UInt64 = 7 * 86_400_000
 
-  /// Whether a checkpoint runs, or should begin.
+  /// Returns whether a checkpoint of the journal is running or should begin. `now` is in
+  /// milliseconds since 1970.
   package func areDue(at now: UInt64) throws -> Bool {
     if try database.meta("checkpoint_kind") > 0 { return true }
     let changes = try database.meta("unchecked_blocks")
@@ -47,7 +51,9 @@ package struct Checkpoints: StateTable {
       [Stage.loose.value, .number(sequence)])
   }
 
-  /// The features that the leader must supply for the next step. They fill one part.
+  /// Returns the places of the features that the leader must read from the slaves for the next step
+  /// of the checkpoint. They fill one block. The list is empty unless the checkpoint is copying
+  /// features.
   package func nextFeatures() throws -> [FeaturePlace] {
     guard try database.meta("checkpoint_kind") == FactKind.features.rawValue else { return [] }
     var places: [FeaturePlace] = []
@@ -63,10 +69,11 @@ package struct Checkpoints: StateTable {
     return places
   }
 
-  /// What a fact of features takes besides its content.
+  /// The bytes that a fact of features needs at least in addition to its content.
   private static let leastFactBytes = 28
 
-  /// Returns the objects whose features are lost.
+  /// Applies one step of a checkpoint, which writes at most one new part. Returns the ids of the
+  /// objects whose features are lost.
   func apply(_ step: ContinueCheckpoint, of command: LogCommand) throws -> Set<[UInt8]> {
     for sequence in step.lost.prefix(1000) { try loosen(sequence) }
     let kind = try database.meta("checkpoint_kind")
@@ -88,7 +95,8 @@ package struct Checkpoints: StateTable {
     return lost
   }
 
-  /// Skips the features that have changed or moved since the leader has read them.
+  /// Copies the features that the leader has supplied into the part, except those that have changed
+  /// or moved since the leader read them. Returns the ids of the objects whose features are lost.
   private func copy(_ supplied: [Fact], to part: inout BlockWriter) throws -> Set<[UInt8]> {
     var lost: Set<[UInt8]> = []
     for fact in supplied where !part.isFull {
@@ -134,7 +142,8 @@ package struct Checkpoints: StateTable {
     try database.setMeta("unchecked_blocks", 0)
   }
 
-  /// Takes one kind after the other. Then a label or a repair loosens no part with large features.
+  /// Returns the key of the next fact to copy, or nil if none is left. Facts are copied kind by
+  /// kind, so that a later label or repair does not outdate a part with large features.
   private func nextFact() throws -> FactKey? {
     while case let kind = try database.meta("checkpoint_kind"), kind <= FactKind.features.rawValue {
       let found = try leaving(kind, limit: 1).first

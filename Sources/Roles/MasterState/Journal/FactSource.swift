@@ -13,7 +13,8 @@ struct FactSource: StateTable {
     let kind: FactKind
     let table: String
     var events = ["INSERT", "UPDATE", "DELETE"]
-    /// Selects scope, row kind, id and number of the key. "@" is the changed row.
+    /// The SQL that selects scope, row kind, id and number of the fact's key. "@" stands for the
+    /// changed row.
     let key: String
   }
 
@@ -43,7 +44,7 @@ struct FactSource: StateTable {
       key: "@.site, 0, x'', 0"),
   ]
 
-  /// Notes the changes of this connection from now on.
+  /// Installs the triggers that note all changes through this connection from now on.
   func watch() throws(DatabaseError) {
     var sql = """
       PRAGMA temp_store = MEMORY;
@@ -65,7 +66,8 @@ struct FactSource: StateTable {
     try database.execute(sql)
   }
 
-  /// The keys whose facts may have changed since the last call, in the same order on all masters.
+  /// Returns the keys whose facts may have changed since the last call, in the same order on all
+  /// masters.
   func takeTouched() throws -> [FactKey] {
     guard try database.hasRow("touched", []) else { return [] }
     let keys = try database.all(
@@ -80,8 +82,8 @@ struct FactSource: StateTable {
     return keys
   }
 
-  /// Returns a fact without a value if the state has none with this key. Features
-  /// have one only in the command that has brought them.
+  /// Returns the present fact for a key. The fact has no value if the state has none with this key.
+  /// Features have a value only during the command that has brought them.
   func fact(_ key: FactKey) throws -> Fact {
     var fact = Fact(key: key)
     let named: [DatabaseValue] = [.text(key.scope), .blob(key.id)]

@@ -2,8 +2,8 @@ import Enrollment
 import Messages
 import SQLite
 
-/// The descriptors, embeddings and regions of objects that an encoder has seen. Only the journal
-/// has them, and this table their places.
+/// The table that says where the journal has the features (descriptors, embeddings and regions) of
+/// each object that an encoder has processed. The state does not store the features themselves.
 package struct FeatureTable: StateTable {
   package let database: Database
 
@@ -16,7 +16,8 @@ package struct FeatureTable: StateTable {
     }
   }
 
-  /// Returns nil if the object has no features.
+  /// Returns where the journal has the features of an object, or nil if the object has no features.
+  /// The range of bytes includes the regions only if `withRegions` is true.
   package func place(of id: [UInt8], withRegions: Bool) throws -> FeaturePlace? {
     guard let entry = try objectTable.entry(id), let outline = try outline(of: entry) else {
       return nil
@@ -40,7 +41,8 @@ package struct FeatureTable: StateTable {
     } ?? nil
   }
 
-  /// Holds the features of new pictures for the block of this command, and returns the rest.
+  /// Takes the features out of new pictures, and keeps them for the journal block of this command.
+  /// Returns the pictures without features.
   func detach(from pictures: [SearchablePicture], of entry: ObjectEntry) throws
     -> [SearchablePicture]
   {
@@ -55,7 +57,7 @@ package struct FeatureTable: StateTable {
     return pictures.withoutFeatures
   }
 
-  /// Returns what ``detach(from:of:)`` holds, once.
+  /// Returns and forgets the features that ``detach(from:of:)`` has kept for an object.
   func takeNew(of id: [UInt8]) throws -> FeaturesFact? {
     try database.message("DELETE FROM new_features WHERE object_id = ? RETURNING fact", [.blob(id)])
   }

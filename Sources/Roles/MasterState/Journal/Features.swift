@@ -2,15 +2,17 @@ import Base
 import Enrollment
 import Messages
 
-/// The sizes of an object's features, and digests of their two parts.
+/// The sizes and digests of an object's features, by which a master verifies what it reads from a
+/// slave. Features have two parts: descriptors with embeddings, and regions.
 package struct FeatureOutline: Equatable, Sendable {
   let regionsStart: Int
   let size: Int
   let digests: [UInt8]
 
-  /// Above the largest valid features.
+  /// An upper bound of the size of an object's valid features.
   static let maximumBytes = 104 << 10
-  /// A slave cannot read the digests, so it can only guess.
+  /// The length of each digest. A short one is enough: a slave cannot read the digests, so it can
+  /// only guess.
   private static let digestBytes = 8
 
   fileprivate static func digests(of features: FeaturesFact) -> [UInt8] {
@@ -31,22 +33,26 @@ package struct FeaturePlace: Sendable {
   package let objectID: [UInt8]
   package let block: BlockName
   package let keyVersion: UInt32
-  /// The block's key on the slaves. Nil until this master has sent it.
+  /// The key under which slaves store the block with the features. It is nil until this master has
+  /// sent the block.
   package let key: [UInt8]?
-  /// The wanted bytes of the block's plain text.
+  /// The range of the wanted features in the plain text of their journal block, in bytes.
   package let range: Range<Int>
-  /// These bytes, while the block is not sent.
+  /// The bytes of the wanted features if this master has not sent their block yet, otherwise nil.
   package let unsent: [UInt8]?
   let outline: FeatureOutline
 
-  /// What the leader tells a checkpoint. Nil means that no slave has the features.
+  /// Wraps the features that the leader has read from this place as a `Fact`, an item of the
+  /// journal, so that the running checkpoint can copy them into a new block. Pass nil if no slave
+  /// has the features.
   package func fact(with read: FeaturesFact?) -> Fact {
     Fact(
       key: FactKey(kind: .features, id: objectID), position: block.sequence,
       value: read.map { .features($0) })
   }
 
-  /// Returns nil unless these are the bytes of ``range``.
+  /// Returns the features in `bytes`, or nil unless their length and digests match those that the
+  /// state has stored for this place.
   package func verified(_ bytes: [UInt8]) -> FeaturesFact? {
     let features = FeaturesFact(regionsStart: UInt32(outline.regionsStart), content: bytes)
     return bytes.count == range.count
@@ -55,8 +61,8 @@ package struct FeaturePlace: Sendable {
 }
 
 extension FeaturesFact {
-  /// Returns nil unless an encoder has seen the pictures. Pictures without descriptors have lost
-  /// their features.
+  /// Collects the features of an object's pictures. Returns nil if no encoder has processed the
+  /// pictures, or if one lacks its descriptor, which means that the features were lost.
   init?(of pictures: [SearchablePicture]) {
     guard pictures.first?.encoder ?? 0 != 0, !pictures.contains(where: \.sealedDescriptor.isEmpty)
     else { return nil }
@@ -78,7 +84,8 @@ extension FeaturesFact {
     [Array(content.prefix(Int(regionsStart))), Array(content.dropFirst(Int(regionsStart)))]
   }
 
-  /// Gives the pictures of the state their features back.
+  /// Copies these descriptors, embeddings and regions into the matching pictures, which the
+  /// masters' state stores without them.
   package func attach(to pictures: inout [SearchablePicture]) {
     // Two encoded lists in a row decode as one.
     for part in (try? PicturesFact(decoding: content))?.pictures ?? [] {
@@ -94,7 +101,8 @@ extension FeaturesFact {
 }
 
 extension [SearchablePicture] {
-  /// The pictures as the state keeps them.
+  /// The pictures as the state stores them. A picture that an encoder has processed keeps only its
+  /// hash code and the last bytes of its embedding.
   var withoutFeatures: [SearchablePicture] {
     map {
       $0.encoder == 0
@@ -107,7 +115,8 @@ extension [SearchablePicture] {
 }
 
 extension JournalBlock {
-  /// The offset of the content of all features in the encoded block, by their object's id.
+  /// The offset in the encoded block at which each object's features begin, by the id of the
+  /// object.
   var featureStarts: [[UInt8]: Int] {
     var starts: [[UInt8]: Int] = [:]
     guard facts.contains(where: { $0.key?.kind == .features }) else { return starts }

@@ -4,8 +4,9 @@ import Keys
 import Messages
 import SQLite
 
-/// The latest fact of each key among blocks that arrive in any order. They are in a file, so that a
-/// restore needs little memory and can continue.
+/// Collects the latest value of each item of the masters' state, such as a record or a row, from
+/// journal blocks that a restore reads in any order. These values are called facts. They are kept
+/// in an SQLite file, so that a restore needs little memory and can continue after an interruption.
 package struct StagedFacts {
   let database: Database
 
@@ -24,11 +25,15 @@ package struct StagedFacts {
       """)
   }
 
-  /// A block that was added before, without its facts.
+  /// Returns a journal block that this restore has added before, with all fields except its list of
+  /// facts (the records, rows and other items). Returns nil if the block was not added.
   package func outline(of name: BlockName) throws -> JournalBlock? {
     try database.message("SELECT outline FROM blocks WHERE sequence = ?", [.number(name.sequence)])
   }
 
+  /// Adds the facts of a decrypted journal block: its values of records, rows and other items of
+  /// the masters' state. For each item, the value from the block with the highest sequence number
+  /// stays.
   package func add(_ block: JournalBlock, from sealed: SealedBlock) throws {
     try database.begin()
     let starts = block.featureStarts
@@ -65,6 +70,8 @@ package struct StagedFacts {
       ])
   }
 
+  /// Returns the number of different items of the masters' state, such as records and rows, in the
+  /// journal blocks that were added. Deleted items count too.
   package func count() throws -> Int {
     try database.first("SELECT max(rowid) FROM facts", []) { Int($0.integer(0)) } ?? 0
   }

@@ -5,22 +5,25 @@ import Messages
 import RPC
 import SQLite
 
-/// Builds the masters' state from facts. After an interruption it continues with its last step.
+/// Builds the masters' state during a restore, from the facts of the journal: the latest values of
+/// records, rows and other items. After an interruption it continues with its last step.
 ///
-/// A stolen master may have written the facts, and a gap may have taken some. So each is checked,
-/// and an unusable one is left out.
+/// An attacker who controlled a master may have written the facts, and some may be missing because
+/// their block is lost. So each fact is checked, and an unusable one is left out.
 package struct StateBuilder: StateTable {
   package let machine: StateMachine
   private let path: String
   package var database: Database { machine.database }
 
-  /// What a new generation must know about the journal that it continues.
+  /// Describes the journal that a restore has read, so that the restored masters can continue it:
+  /// its last block, its highest sequence number, its unreadable blocks, and a generation, which is
+  /// a number that each restore raises.
   package struct Origin: Sendable {
     package var last: BlockName
     package var generation: UInt32
     package var highestSequence: UInt64
     package var copies: UInt32
-    /// The sequence numbers of the blocks that could not be read.
+    /// The sequence numbers of the journal blocks that the restore could not read.
     package var gaps: [UInt64] = []
 
     package init(last: BlockName, generation: UInt32, highestSequence: UInt64, copies: UInt32) {
@@ -42,10 +45,16 @@ package struct StateBuilder: StateTable {
     if try builtFacts() == 0, try appliedIndex() == 0 { try fileIndex.suspend() }
   }
 
+  /// Returns how many facts of the journal the restore has processed so far, including the unusable
+  /// ones. A fact is one keyed value in the journal, such as a version of a row or an object.
   package func builtFacts() throws -> Int { Int(try database.meta("built_facts")) }
+  /// Returns how many facts of the journal (keyed values such as rows and objects) the restore has
+  /// left out because they failed their checks.
   package func unusableFacts() throws -> Int { Int(try database.meta("unusable_facts")) }
 
-  /// Takes the next facts. Returns false if none is left.
+  /// Inserts the next batch of up to 200 facts into the masters' state, during a restore. Facts are
+  /// the keyed values of the journal, such as rows and objects; `staged` has the latest one of each
+  /// key. Returns false if no fact is left.
   package func step(from staged: StagedFacts) throws -> Bool {
     let after = try Self.cursor.map { DatabaseValue.integer(try database.meta($0)) }
     // SQLite would scan all equal positions to compare three columns at once.
@@ -82,9 +91,12 @@ package struct StateBuilder: StateTable {
     ) { ([$0.integer(0), $0.integer(1), $0.integer(2)], $0.integer(3), $0.blob(4)) }
   }
 
-  /// Begins the new generation with a manifest.
+  /// Completes the masters' state after a restore has inserted all facts of the journal. Begins the
+  /// journal's next generation (each restore starts one) with a manifest, the list of all blocks in
+  /// use. Does nothing if the state is complete already.
   ///
-  /// - Parameter later: rows from after the restored time, which the state must keep.
+  /// - Parameter later: Rows from after the restored time that the state must keep: those in which
+  ///   patients withhold their consent.
   package func finish(
     _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], keys: KeyRing
   ) throws {
@@ -120,7 +132,8 @@ package struct StateBuilder: StateTable {
     try machine.checkpoint()
   }
 
-  /// The machine's own connection would sort in memory.
+  /// Builds the index of files through a second connection, which sorts in a temporary file. The
+  /// state machine's own connection would sort in memory.
   private func indexFiles() throws {
     let sorter = try Database(path: path)
     defer { sorter.close() }
@@ -128,7 +141,8 @@ package struct StateBuilder: StateTable {
     try FileIndex(database: sorter).rebuild()
   }
 
-  /// The last block that has removed a slave or declared one lost; 0 if there is none.
+  /// Returns the sequence number of the last journal block that removed a slave or declared one
+  /// lost, or 0 if there is none.
   package func lastRetirement() throws -> UInt64 {
     let roster = try slaveTable.roster()
     let lost = roster.decisions.filter { $0.value.condition == .lost }.keys

@@ -3,14 +3,16 @@ import Messages
 import RPC
 import SQLite
 
-/// What each caller of a site has changed. The sums start again 24 hours after their first change.
+/// The table that sums up how many series and files each caller of a site has changed or removed.
+/// The sums start again 24 hours after their first change.
 struct BudgetTable: StateTable {
   let database: Database
   let site: String
 
   private static let periodMilliseconds: Int64 = 86_400_000
 
-  /// The caller's sums with this commit. Throws `TooManyRemovals`.
+  /// Returns the caller's sums including this commit. Throws `TooManyRemovals` if they exceed the
+  /// commit's budget of removals.
   func sums(with commit: RowCommit, at time: UInt64) throws -> CommitReply {
     guard let effects = commit.effects, effects != ChangeEffects() else { return CommitReply() }
     let earlier: CommitReply? = try database.message(
@@ -41,7 +43,8 @@ struct BudgetTable: StateTable {
       [.text(site), .blob(caller), .number(reply.sumsSinceMilliseconds), .blob(reply.encoded())])
   }
 
-  /// Later sums come from a wrong date, and must not block their caller until then.
+  /// Returns the time 24 hours later. Sums that begin after it come from a wrong date, and must not
+  /// block their caller until then.
   private static func periodAfter(_ time: UInt64) -> DatabaseValue {
     .number(time.addingClamped(UInt64(periodMilliseconds)))
   }

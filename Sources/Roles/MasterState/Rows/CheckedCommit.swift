@@ -26,6 +26,8 @@ struct CheckedCommit: StateTable, CheckedUpload {
   /// The series of the new object.
   var series: [UInt8] { written[RowName(.object, record?.objectID ?? [])]?.stated.parent ?? [] }
 
+  /// Checks a commit against the state, and throws the refusal if it does not apply.
+  ///
   /// - Parameter commit: has passed ``RowRules``.
   init(
     _ commit: RowCommit, of site: String, storing record: ObjectRecord? = nil,
@@ -71,7 +73,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
 
   // MARK: Rows
 
-  /// A row as it will be after the commit.
+  /// Returns a row as it will be after the commit.
   private func future(_ kind: RowKind, _ id: [UInt8]) throws -> SealedRow? {
     try written[RowName(kind, id)] ?? rows.present(RowName(kind, id))
   }
@@ -135,7 +137,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     {
       throw RPCError(.invalidArgument, "\(row.name) has no file \(last)")
     }
-    // An old share may stay in the row. It has no effect unless the rules below hold.
+    // The row may keep its old collection. That has no effect unless the rules below hold.
     guard !facts.collection.isEmpty, try rows.facts(.object, row.id).collection != facts.collection
     else { return }
     let series = try future(.series, facts.parent)?.facts ?? RowFacts()
@@ -187,7 +189,8 @@ struct CheckedCommit: StateTable, CheckedUpload {
     }
   }
 
-  /// A record must fit one message together with the labels of all its files.
+  /// Throws unless the record of each affected object fits one message together with the labels of
+  /// all its files.
   private func checkFileLabels() throws {
     func check(_ files: [ObjectFile]) throws {
       let bytes = try files.filter(\.isKept).reduce(0) {

@@ -3,11 +3,13 @@ import Keys
 import Messages
 import SQLite
 
-/// Finds versions of rows by time and command, and deletes the former ones.
+/// Finds the versions of rows by their time or by the command that wrote them, and deletes versions
+/// that newer ones have replaced.
 package struct RowHistory: StateTable {
   package let database: Database
 
-  /// The writing of a version. Writes are ordered by time, then by number.
+  /// The writing of one version of a row. Writes are ordered by their time, and then by a serial
+  /// number of the database.
   package struct Write: Sendable {
     package let name: RowName
     let time: UInt64
@@ -16,7 +18,8 @@ package struct RowHistory: StateTable {
 
   private static let versionsAtOnce = 1000
 
-  /// The site's commands whose ids begin with the digits. Honest daemons choose random ids.
+  /// Returns up to 100 ids of the site's commands that begin with the prefix. Honest daemons choose
+  /// random ids, so they stay below that limit.
   package func commands(startingWith prefix: IDPrefix, at site: String) throws -> [[UInt8]] {
     try database.all(
       "SELECT DISTINCT command FROM rows WHERE site = ? AND command BETWEEN ? AND ? LIMIT 100",
@@ -24,8 +27,11 @@ package struct RowHistory: StateTable {
     ) { $0.blob(0) }
   }
 
-  /// The dates of the changes that can be undone: the last days, and all that have replaced a kept
-  /// version. Such a change is outside these days after a downtime, a hold or a wrong date.
+  /// Returns the range of dates, in milliseconds since 1970, in which changes of rows can be
+  /// undone. The range covers the last `undoDays` days and the next day. Unless `undoDays` is 0, it
+  /// also covers every change that replaced a version which is still kept. Such a change can lie
+  /// outside these days after a downtime, after a wrong date, or while an alarm stops the deletion
+  /// of old versions.
   package func dates(undoDays: Int, at now: UInt64) throws -> ClosedRange<UInt64> {
     var dates = [now - min(now, UInt64(undoDays) * 86_400_000), now + 86_400_000]
     for order in ["ASC", "DESC"] where undoDays > 0 {
@@ -37,7 +43,8 @@ package struct RowHistory: StateTable {
     return (dates.min() ?? now)...(dates.max() ?? now)
   }
 
-  /// The next writes of one command, or of all.
+  /// Returns up to 1,000 writes of the site's rows between two dates (in milliseconds since 1970),
+  /// oldest first, continuing after `last`. If `command` is not nil, only its writes count.
   package func writes(
     by command: [UInt8]?, at site: String, since: UInt64, until: UInt64, after last: Write?
   )
@@ -62,11 +69,14 @@ package struct RowHistory: StateTable {
     let number: Int64
   }
 
+  /// Returns whether applying `forget` would delete any replaced version of a row. That log entry
+  /// deletes versions that have expired or that a retired key has sealed.
   package func hasVersions(for forget: ForgetHistory) throws -> Bool {
     try !versions(for: forget, limit: 1).isEmpty
   }
 
-  /// The order is total, so that all masters delete the same versions.
+  /// Returns the former versions that the command deletes. The order is total, so that all masters
+  /// delete the same versions.
   private func versions(for forget: ForgetHistory, limit: Int) throws -> [Former] {
     func select(_ condition: String, _ values: [DatabaseValue]) throws -> [Former] {
       try database.all(

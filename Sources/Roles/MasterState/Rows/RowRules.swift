@@ -3,12 +3,17 @@ import Keys
 import Messages
 import RPC
 
-/// The rules for a commit that do not depend on the state.
+/// Checks the form, the limits and the keys of a `RowCommit`, a set of new versions of rows that
+/// are written together. These checks do not depend on the masters' state.
 package enum RowRules {
-  /// The sealed part of a consent, study, series or object. A record has up to 19 of them.
+  /// The largest size of the sealed part of a consent, study, series or object. A record has up to
+  /// 19 such rows.
   private static let linkBytes = 4 << 10
 
-  /// - Parameter record: the object that is stored together with the commit.
+  /// Checks the form and the limits of a `RowCommit`, a set of new versions of rows that are
+  /// written together. Throws INVALID_ARGUMENT if the commit or one of its rows breaks a rule.
+  ///
+  /// - Parameter record: The object that is stored together with the commit.
   package static func check(_ commit: RowCommit, with record: ObjectRecord? = nil) throws(RPCError)
   {
     func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(RPCError) {
@@ -81,7 +86,8 @@ package enum RowRules {
     return row.shared.isEmpty || [.study, .series, .labels].contains(row.kind)
   }
 
-  /// Refuses rows that were sealed with other keys than the cluster has. They would not open.
+  /// Throws if a row of the commit was sealed with a key that the cluster does not have, because
+  /// nobody could decrypt that row later.
   package static func checkKeys(of commit: RowCommit, at site: String, against keys: KeySource)
     async throws(RPCError)
   {
@@ -98,7 +104,7 @@ package enum RowRules {
 }
 
 extension SealedRow {
-  /// An answer has only one of the two sealed parts.
+  /// The bytes that the row adds to a reply, which has only one of the two sealed parts.
   var answerBytes: Int { max(sealed.count, shared.count) }
 }
 

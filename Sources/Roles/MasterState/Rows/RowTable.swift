@@ -17,18 +17,19 @@ package struct RowTable: StateTable {
 
   // MARK: Reads
 
+  /// Returns the present version of a row, or nil if the row does not exist.
   package func present(_ name: RowName) throws -> SealedRow? {
     try database.message(Self.latest, key(name))
   }
 
-  /// Returns 0 if the row does not exist.
+  /// Returns the number of the row's present version, or 0 if the row does not exist.
   func version(of name: RowName) throws -> UInt32 {
     try database.first("SELECT max(version) FROM \(Self.named)", key(name)) {
       UInt32($0.integer(0))
     } ?? 0
   }
 
-  /// Empty facts if the row does not exist.
+  /// Returns the part of a row that masters can read. It is empty if the row does not exist.
   func facts(_ kind: RowKind, _ id: [UInt8]) throws -> RowFacts {
     try present(RowName(kind, id))?.facts ?? RowFacts()
   }
@@ -40,21 +41,24 @@ package struct RowTable: StateTable {
     )
   }
 
-  /// All kept versions, the oldest first.
+  /// Returns all versions of a row that are still kept, the oldest first.
   package func versions(of name: RowName) throws -> [RowVersion] {
     try database.all("SELECT version FROM \(Self.named) ORDER BY version", key(name)) {
       RowVersion(kind: name.kind, id: name.id, version: UInt32($0.integer(0)))
     }
   }
 
-  /// The next names in the order of kinds and ids.
+  /// Returns the names of up to `limit` rows that follow `name`, in the order of kinds and ids.
   package func names(after name: RowName, limit: Int) throws -> [RowName] {
     try database.all(
       "SELECT DISTINCT kind, id FROM rows WHERE site = ? AND (kind, id) > (?, ?)"
         + " ORDER BY kind, id LIMIT ?", key(name) + [.number(limit)], RowName.init)
   }
 
-  /// The rows that apply to an object or to one of its files. Some may not exist.
+  /// Returns the names of the rows that describe the matched object or file: the rows of the
+  /// object, its series, its study and the study's consents, and the rows with the labels of its
+  /// patient, study and series. If files of the series have labels, the rows with the labels of the
+  /// matched files follow. Rows of consents and labels need not exist.
   package func names(applyingTo match: NameTable.Match) throws -> [RowName] {
     guard let entry = try objectTable.entry(match.objectID) else { return [] }
     guard try hasChild(.labels, of: entry.series) else { return entry.rowNames }
@@ -71,12 +75,13 @@ package struct RowTable: StateTable {
 
   // MARK: Changes
 
-  /// Makes this the present version.
+  /// Stores a row as its present version, and keeps the replaced version as history. `time` is in
+  /// milliseconds since 1970.
   package func write(_ row: SealedRow, at time: UInt64) throws {
     let old = try present(row.name)
     if var old {
       try keyTable.count(Set(old.keys(at: site)), of: site, by: -1)
-      // Only the own site reads former versions. So they need no key of a collection.
+      // Only the row's own site reads former versions. So they need no key of a collection.
       old.shared = []
       try database.query(
         """
@@ -129,10 +134,11 @@ extension RowName {
 }
 
 extension RowKind {
-  /// The kind of the parent's row. A patient has none.
+  /// The kind of the parent's row, or nil if the parent has no row, as for the patient of a study.
   var parentKind: RowKind? { self == .object ? .series : self == .series ? .study : nil }
 
-  /// Users' daemons read and write only these kinds.
+  /// Whether this kind is a list or a setting. Users' daemons read and write only rows of these two
+  /// kinds.
   package var isForUsers: Bool { self == .list || self == .setting }
 }
 

@@ -3,23 +3,27 @@ import Keys
 import Messages
 import SQLite
 
-/// A position in the history of changes.
+/// A position in the history of changed objects.
 package struct ChangeMark: Equatable, Sendable {
-  /// The log index of a change; 0 before the first one.
+  /// The index of the log entry that made the change, or 0 before the first change.
   package var index: UInt64 = 0
   /// The first 8 bytes of the hash of all entries up to this index. Another cluster has a different
   /// hash, and so has a restored master.
   var history: [UInt8] = []
 }
 
-/// What a reader of changes receives next.
+/// The position of a client in the stream of changed objects, with which it keeps its copy of the
+/// records up to date. The position says whether the client next receives a part of the initial
+/// list of all objects, or the changes after that list.
 package enum ChangeCursor: Equatable, Sendable {
-  /// All objects with a larger id, in the order of ids, then the changes since the mark.
+  /// The reader receives all objects with an id above `after`, in the order of ids, and then the
+  /// changes since the mark.
   case objects(after: [UInt8], since: ChangeMark)
-  /// The changes after the mark, up to this log index.
+  /// The reader receives the changes after the mark, up to the log index `through`.
   case changes(since: ChangeMark, through: UInt64)
 
-  /// The cursor in the form that its reader stores.
+  /// This position in the stream of changed objects as a protobuf message, which a client stores
+  /// and sends back to continue.
   package var position: ChangePosition {
     switch self {
     case .objects(let id, let mark):
@@ -29,24 +33,28 @@ package enum ChangeCursor: Equatable, Sendable {
   }
 }
 
+/// One page of the stream of changed objects, with the cursor for the next page.
 package struct ChangePage: Sendable {
-  /// The reader gets the present state of these objects.
+  /// The ids of the objects whose present state a client gets with this page of the stream of
+  /// changed objects.
   package var objectIDs: [[UInt8]] = []
   package var next: ChangeCursor
-  /// Whether the reader now has everything that was committed when it began.
+  /// Whether this is the last page of the stream of changed objects: with it the client has all
+  /// changes that were committed when it began to read.
   package var isLast = false
-  /// Whether the page is part of a list of all objects.
+  /// Whether the page belongs to the initial list of all objects, and not to the changes after it.
   package var isListing = false
-  /// How many files each collection has now.
+  /// The number of files in each collection now, without removed files.
   package var files: [CollectionName: UInt64] = [:]
 }
 
-/// The history of changed objects, for readers that keep a copy.
+/// The table of recently changed objects, from which clients update their copies of the records.
 package struct ChangeLog: StateTable {
   package let database: Database
   package let keptChanges: Int
 
-  /// Bounds how long a page blocks the state. A page exceeds it by the rest of its last entry.
+  /// The number of changes in a page. It bounds how long a page blocks the state. A page may exceed
+  /// it by the remaining changes of its last log entry.
   private static let pageRows = 500
 
   /// Adds a change and deletes the oldest one beyond ``keptChanges``. All masters do so at the same
@@ -82,7 +90,8 @@ package struct ChangeLog: StateTable {
     return mark
   }
 
-  /// Whether the mark belongs to this history and all changes after it are still stored.
+  /// Returns whether a client can continue the stream of changed objects from this position: the
+  /// position comes from this state's log entries, and all changes after it are still stored.
   package func continues(_ mark: ChangeMark) throws(DatabaseError) -> Bool {
     if mark == ChangeMark() { return try database.meta("changes") < keptChanges }
     guard let index = Int64(exactly: mark.index) else { return false }
@@ -94,8 +103,9 @@ package struct ChangeLog: StateTable {
     return isKnown
   }
 
-  /// The present position, and the objects that have changed since another one. The ids are nil if
-  /// they are unknown or more than a page.
+  /// Returns the ids of the objects that have changed since `position`, and the present position in
+  /// the history of changes. The ids are nil if `position` is nil, if the changes since then are no
+  /// longer stored, or if they exceed one page of about 500 changes.
   package func changedObjects(after position: ChangePosition?) throws(DatabaseError) -> (
     ids: [[UInt8]]?, position: ChangePosition
   ) {

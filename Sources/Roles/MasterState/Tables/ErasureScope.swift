@@ -1,18 +1,21 @@
 import Messages
 import SQLite
 
-/// What an order covers in the present state (docs/design/archive.md, section 7).
+/// Finds the files and rows that an erasure order covers in the present state
+/// (docs/design/archive.md, section 7).
 struct ErasureScope: StateTable {
   let database: Database
   let order: ErasureOrder
 
-  /// Bounds the work of one log entry. It may exceed this by one object, and by replaced copies.
+  /// The number of files that one log entry erases, which bounds its work. An entry may exceed it
+  /// by one object, and by replaced copies.
   private static let filesAtOnce = 1000
 
   private var rows: RowTable { rowTable(of: order.site) }
   private var names: NameTable { nameTable(of: order.site) }
 
-  /// The next copies to erase, also expired ones, whose bytes remain. A copy may come twice.
+  /// Returns the next copies of files to erase. Expired copies are included, because their bytes
+  /// are still in the shadows. A copy may be listed twice.
   func nextCopies() throws -> [FileTable.Copy] {
     var found: [FileTable.Copy] = []
     func add(_ objects: [[UInt8]], removedAndStoredUntil time: UInt64? = nil) throws {
@@ -60,7 +63,8 @@ struct ErasureScope: StateTable {
     try names.objects(below: id).map(\.objectID).inOrder
   }
 
-  /// The studies that a patient has had, and that another one has now.
+  /// Returns the studies that belonged to this patient and now belong to another one, with the time
+  /// of the move.
   func movedStudies(of patient: [UInt8]) throws -> [(id: [UInt8], leftAt: UInt64)] {
     try database.all(
       "SELECT id, max(replaced_at) \(Self.children) GROUP BY id"

@@ -3,7 +3,8 @@ import Messages
 import RPC
 import SQLite
 
-/// Erasures of records, and the officers' orders that permitted them.
+/// Erases files from the masters' state, either because officers have ordered that or because their
+/// removal can no longer be undone. It also records the officers' orders.
 ///
 /// Applying must be deterministic, so the signature of an order and the age of a removal are
 /// checked before a command enters a master's log.
@@ -65,8 +66,9 @@ package struct ErasureTable: StateTable {
     return Applied(outcome: LogOutcome(), changed: changed, erased: event)
   }
 
-  /// Whether the orders since the last such answer have erased a tenth of all files, but at least
-  /// 20 and at most 10,000. So many small orders are noticed too.
+  /// Counts erased files, and returns whether orders have erased a large part of the archive since
+  /// this last returned true: a tenth of all files, but at least 20 and at most 10,000. So many
+  /// small orders are noticed too.
   private func isLargePart(adding count: Int) throws -> Bool {
     let total = try siteTable.sites().reduce(0) { $0 + $1.files }
     let sum = try database.meta("erased_files") + Int64(count)
@@ -75,7 +77,7 @@ package struct ErasureTable: StateTable {
     return isLarge
   }
 
-  /// Returns the ids of their objects.
+  /// Deletes the salts and pictures of these copies for good, and returns the ids of their objects.
   private func forget(_ copies: [FileTable.Copy], isOrdered: Bool) throws -> Set<[UInt8]> {
     let byObject = Dictionary(grouping: copies, by: \.objectID)
     for entry in try byObject.keys.inOrder.compactMap(objectTable.entry) {
@@ -91,18 +93,20 @@ package struct ErasureTable: StateTable {
       [Self.value(order), .blob(parent), .blob(id)])
   }
 
+  /// Returns whether all files that the order covers are erased from the masters' state.
   package func isComplete(_ order: ErasureOrder) throws(DatabaseError) -> Bool {
     try database.hasRow("orders WHERE number = ?", [Self.value(order)])
   }
 
-  /// The numbers of the complete orders, the newest first.
+  /// Returns the numbers of the erasure orders that the state has completed, the newest first.
   package func numbers(limit: Int = .max) throws(DatabaseError) -> [UInt64] {
     try database.all(
       "SELECT number FROM orders ORDER BY number DESC LIMIT ?", [.integer(Int64(limit))]
     ) { UInt64(bitPattern: $0.integer(0)) }
   }
 
-  /// Some objects that still have bytes of the files that an order has erased.
+  /// Returns the ids of up to ten objects that still contain bytes of files that the erasure order
+  /// has erased. An owner's daemon must replace each with a new object without these files.
   package func objects(awaitedBy order: ErasureOrder) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
       """
@@ -112,7 +116,9 @@ package struct ErasureTable: StateTable {
     ) { $0.blob(0) }
   }
 
-  /// What an order has erased.
+  /// Returns the result of an erasure order: the number of erased files, the ids in the order that
+  /// matched nothing, and up to 100 studies that were not erased because a correction has moved
+  /// them from a named patient to another one.
   package func outcome(of order: ErasureOrder) throws -> ErasureOutcome {
     var outcome = ErasureOutcome(number: order.number)
     for id in order.subjectIDs {

@@ -2,7 +2,8 @@ import Base
 import Messages
 import SQLite
 
-/// The instances that must not be stored again, and the files that must not be used for training.
+/// The table of the DICOM instances that must not be stored again, and of the files that must not
+/// be used for training.
 package struct ExclusionTable: StateTable {
   package let database: Database
 
@@ -14,7 +15,8 @@ package struct ExclusionTable: StateTable {
     }
   }
 
-  /// Whether a rejection note of the study names the instance, and is not removed.
+  /// Returns whether a DICOM rejection note in the study names the instance with this token, the
+  /// keyed hash of its SOP Instance UID. Removed notes do not count.
   package func isRejected(_ token: [UInt8], in study: [UInt8], at site: String) throws -> Bool {
     try database.hasRow(
       """
@@ -32,14 +34,18 @@ package struct ExclusionTable: StateTable {
     try noteChange(of: file.fileID, at: site)
   }
 
-  /// Whether officers have erased the instance, and no person has stored it again.
+  /// Returns whether officers have erased the DICOM instance with this token (the keyed hash of its
+  /// SOP Instance UID), and no person has stored it again.
   package func isErased(_ token: [UInt8], at site: String) throws -> Bool {
     try database.hasRow(
       "tombstones WHERE site = ? AND name = ? AND is_instance", [.text(site), .blob(token)])
       && !fileTable.has(token, at: site)
   }
 
-  /// - Parameter name: a consent token, an instance token or a file id.
+  /// Returns whether a file or a patient's data must not be used for training, because officers
+  /// have erased the file or the patient's consent is withheld.
+  ///
+  /// - Parameter name: A file id, or a token (keyed hash) of a SOP Instance UID or of a Patient ID.
   package func isExcluded(_ name: [UInt8], at site: String) throws -> Bool {
     try database.hasRow("tombstones WHERE site = ? AND name = ?", [.text(site), .blob(name)])
       || rowTable(of: site).facts(.consent, name).withheld
@@ -48,12 +54,14 @@ package struct ExclusionTable: StateTable {
       }
   }
 
-  /// Changes whenever an answer of ``isExcluded(_:at:)`` may change.
+  /// Returns a hash that changes whenever the site's set of files that are excluded from training
+  /// may have changed (see ``isExcluded(_:at:)``).
   package func version(at site: String) throws -> [UInt8] {
     sha256(try database.consensus("exclusions of \(site)"))
   }
 
-  /// A counter would repeat its values after masters are restored.
+  /// Gives the site's exclusions a new version. The version is a hash, because a counter would
+  /// repeat its values after masters are restored.
   func noteChange(of id: [UInt8], at site: String) throws {
     try database.setConsensus("exclusions of \(site)", sha256(version(at: site) + id))
   }

@@ -5,7 +5,8 @@ import SQLite
 ///
 /// The row begins with two bytes whose bits say which files have a token, and which a salt.
 struct FileGroup {
-  /// The number of the object, and then six bits for the number of the group.
+  /// The key of the row: the number of the object, followed by six bits for the number of the
+  /// group.
   let place: Int64
   var files: [ObjectFile] = []
 

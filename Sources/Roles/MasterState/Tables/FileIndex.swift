@@ -1,17 +1,21 @@
 import Base
 import SQLite
 
-/// Finds the groups of files that may have an id or an instance token.
+/// An index that finds stored files by their id or by their instance token, the keyed hash of the
+/// SOP Instance UID. It returns the groups that may contain a match; a group is one row of the SQL
+/// table `files`, with up to eight consecutive files of an object.
 ///
-/// A key has 32 bits of the name and the lower 32 bits of the group's place. An SQL index would
-/// double that size, so each row has a run of keys: those from `least` up to the next row.
+/// A key has 32 bits of the id or token and the lower 32 bits of the group's primary key. An SQL
+/// index would double that size, so each SQL row of this index has a run of keys: those from its
+/// column `least` up to the next row.
 package struct FileIndex: StateTable {
   package let database: Database
 
   private static let maximumKeys = 48
   private static let lowerHalf = Int64(UInt32.max)
 
-  /// The digits 2 to 9 of a name. The first one is the same in all ids.
+  /// Returns the hexadecimal digits 2 to 9 of an id or token as the upper half of a key. The first
+  /// digit is the same in all file ids.
   static func prefix(of name: [UInt8]) -> Int64 {
     (Int64(bigEndian: name, at: 0) ?? 0) << 4 & ~lowerHalf
   }
@@ -21,7 +25,7 @@ package struct FileIndex: StateTable {
     return Set(names.filter { !$0.isEmpty }.map { prefix(of: $0) | group.place & lowerHalf })
   }
 
-  /// In the order of their places.
+  /// Returns the groups that may have a file with this id or token, in the order of their places.
   func groups(like name: [UInt8]) throws -> [FileGroup] {
     let range = Self.prefix(of: name)...Self.prefix(of: name) | Self.lowerHalf
     var groups: [FileGroup] = []
@@ -71,7 +75,8 @@ package struct FileIndex: StateTable {
       [.integer(least), .blob(keys.map(\.bigEndian).withUnsafeBytes(Array.init))])
   }
 
-  /// Follows the change of a group. Groups with the same lower half of their place can share a key.
+  /// Updates the index after a group has changed. Groups with the same lower half of their place
+  /// can share a key.
   func replace(_ old: FileGroup, by new: FileGroup) throws {
     guard try !isSuspended else { return }
     var changed = Self.keys(of: old).symmetricDifference(Self.keys(of: new))
@@ -92,10 +97,13 @@ package struct FileIndex: StateTable {
 
   private var isSuspended: Bool { get throws { try database.meta("files_unindexed") != 0 } }
 
-  /// Ignores changes until ``rebuild()``. Inserting at random places writes two pages a file.
+  /// Stops updating the index of file ids until ``rebuild()``. That speeds up the insertion of many
+  /// files, because the index's keys are random, and so each file would make SQLite write two
+  /// pages.
   package func suspend() throws { try database.setMeta("files_unindexed", 1) }
 
-  /// Sorts the keys of all files, if the index is suspended.
+  /// Builds the index from all files in one sorted pass, and resumes its updates. Does nothing
+  /// unless the index is suspended.
   package func rebuild() throws {
     guard try isSuspended else { return }
     try database.begin()

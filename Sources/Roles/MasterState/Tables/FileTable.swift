@@ -1,17 +1,21 @@
 import Messages
 import SQLite
 
-/// The files of objects.
+/// The table of the files in each object, and of their removals.
+///
+/// A file is *visible* until it is removed. It is *kept* while the removal can be undone, and
+/// *gone* once its salt is deleted, without which it cannot be decrypted.
 ///
 /// Invariant: of a site's files with one id or one instance token, at most one is visible.
 package struct FileTable: StateTable {
   package let database: Database
 
-  /// A file in one object.
+  /// One stored copy of a file, with the object and the site that have it.
   package struct Copy: Sendable {
     package let objectID: [UInt8]
     package let site: String
-    /// Has its id even if it is gone, because an order can still erase its bytes.
+    /// The file of this copy. It keeps its id even after its removal has become final, because an
+    /// erasure order can still name it to erase its bytes.
     package let file: ObjectFile
   }
 
@@ -22,7 +26,8 @@ package struct FileTable: StateTable {
     func value(of file: ObjectFile) -> [UInt8] { self == .id ? file.fileID : file.instanceToken }
   }
 
-  /// For each site. Bounds a lookup, because an owner could choose ids that begin alike.
+  /// The largest number of a site's files whose ids or tokens have the same indexed digits. It
+  /// bounds a lookup, because an owner could choose ids that begin alike.
   static let maximumAlike = 64
   // MARK: Reads
 
@@ -38,6 +43,8 @@ package struct FileTable: StateTable {
       ?? FileGroup(place: place)
   }
 
+  /// Returns the files with their times of removal and their erasures filled in.
+  ///
   /// - Parameter files: in the order of their numbers.
   func withRemovals(_ files: [ObjectFile], of object: Int64) throws -> [ObjectFile] {
     guard let first = files.first, let last = files.last else { return [] }
@@ -56,7 +63,8 @@ package struct FileTable: StateTable {
     return files
   }
 
-  /// All files in the order of their numbers, also those that are gone.
+  /// Returns all files of an object in the order of their numbers, including removed and erased
+  /// ones.
   package func files(of entry: ObjectEntry) throws -> [ObjectFile] {
     try withRemovals(groups(of: entry).flatMap(\.files), of: entry.number)
   }
@@ -96,12 +104,14 @@ package struct FileTable: StateTable {
     }
   }
 
-  /// The files of all sites with this id, also those that are gone.
+  /// Returns the copies of the file with this id at all sites, including removed and erased ones.
   package func copies(of id: [UInt8]) throws -> [Copy] {
     try copies(.id, startingLike: id).filter { $0.file.fileID == id }
   }
 
-  /// The site's files with this id or instance token that are not gone, the oldest first.
+  /// Returns the site's copies of the file with this id or instance token (the keyed hash of its
+  /// SOP Instance UID), the oldest first. Removed copies are included while their removal can be
+  /// undone.
   package func copies(named name: [UInt8], at site: String) throws -> [Copy] {
     for key in Key.allCases where key != .id || Subject(name)?.level == .file {
       let found = try copies(key, startingLike: name).filter {
@@ -112,7 +122,8 @@ package struct FileTable: StateTable {
     return []
   }
 
-  /// Whether the site has a file with this id or instance token that is not removed.
+  /// Whether the site has a file that is not removed, and that has this id or this instance token
+  /// (the keyed hash of its SOP Instance UID).
   package func has(_ name: [UInt8], at site: String) throws -> Bool {
     try copies(named: name, at: site).contains(where: \.file.isVisible)
   }
@@ -126,7 +137,8 @@ package struct FileTable: StateTable {
       """, [.blob(copy.objectID), .number(copy.file.number), .number(time)])
   }
 
-  /// The kept files that were removed before this running time.
+  /// Returns the ids of up to `limit` files that were removed before `time` and can still be
+  /// restored. `time` is the cluster's ``RunningTime`` in milliseconds.
   package func removedFiles(until time: UInt64, limit: Int) throws -> [[UInt8]] {
     try database.all(
       "SELECT object, number FROM removals WHERE NOT gone AND removed_after < ? LIMIT ?",
@@ -135,7 +147,8 @@ package struct FileTable: StateTable {
     .flatMap { try names(of: [$0.number], in: $0.object).map(\.fileID) }
   }
 
-  /// The files that a new version of an object's row removes or restores, as they are now.
+  /// Returns the files that a new version of an object's row would remove or restore, in their
+  /// state before that change.
   package func files(changedBy row: SealedRow, at site: String) throws -> [Copy] {
     guard row.kind == .object, let entry = try objectTable.entry(row.id), entry.site == site else {
       return []
@@ -157,7 +170,10 @@ package struct FileTable: StateTable {
       "INSERT OR REPLACE INTO files VALUES (?, ?)", [.integer(new.place), .blob(new.bytes)])
   }
 
-  /// - Parameter files: all files of the object. Only restored ones can be removed or gone.
+  /// Stores the files of a new object.
+  ///
+  /// - Parameter files: All files of the object. They can be removed or gone only if they come from
+  ///   a restore.
   func insert(_ files: [ObjectFile], of entry: ObjectEntry) throws {
     for first in stride(from: 0, to: files.count, by: FileGroup.size) {
       let place = FileGroup.place(ofFile: UInt32(first), in: entry.number)
@@ -192,10 +208,11 @@ package struct FileTable: StateTable {
       key + [.number(max(1, time))])
   }
 
-  /// Deletes the salts, without which files cannot be decrypted, and their pictures. Labels go with
-  /// the last copy of their file.
+  /// Deletes the salts and the pictures of these files. Without its salt a file cannot be
+  /// decrypted. A file's labels are deleted with its last copy.
   ///
-  /// - Parameter isOrdered: an owner must write the object anew at once.
+  /// - Parameter isOrdered: Whether officers have ordered the erasure. An owner must then write the
+  ///   object anew at once.
   func forget(_ files: [ObjectFile], of entry: ObjectEntry, isOrdered: Bool) throws {
     for file in files {
       let old = try group(at: FileGroup.place(ofFile: file.number, in: entry.number))
@@ -219,8 +236,10 @@ package struct FileTable: StateTable {
 }
 
 extension ObjectFile {
-  /// Neither removed nor gone.
+  /// Whether the file is in normal use: it is neither removed nor erased.
   package var isVisible: Bool { removedAtMilliseconds == 0 }
-  /// For a file of the state: not gone.
+  /// Whether the file can still be decrypted, also if it is removed: the masters still have its
+  /// salt, which is an input to its keys. This is meaningful only for a file that was read from the
+  /// masters' state.
   package var isKept: Bool { !salt.isEmpty }
 }

@@ -5,14 +5,15 @@ import RPC
 import SQLite
 
 extension KeyID {
-  /// Kind, scope and version, as in the tables.
+  /// The key's kind, scope and version as SQL values, in the order of the columns of the tables
+  /// `key_usage` and `closed_keys`.
   package var values: [DatabaseValue] {
     [.integer(Int64(name.kind.rawValue)), .text(name.scope), .integer(Int64(version))]
   }
 }
 
-/// Which keys the records need. A version is closed before it is destroyed, and from then on the
-/// number of its records only falls.
+/// The table that counts how many records need each version of a key. A version is closed before it
+/// is destroyed: from then on no new record may use it, so its count only falls.
 package struct KeyTable: StateTable {
   package let database: Database
 
@@ -28,11 +29,13 @@ package struct KeyTable: StateTable {
     }
   }
 
+  /// Returns whether this version of a key is closed: the masters refuse new data that is sealed
+  /// under it, so that it can be destroyed later.
   package func isClosed(_ key: KeyID) throws(DatabaseError) -> Bool {
     try database.hasRow("closed_keys WHERE kind = ? AND scope = ? AND version = ?", key.values)
   }
 
-  /// Throws `KeyClosed`.
+  /// Throws `KeyClosed` if one of the keys is closed.
   func requireOpen(_ keys: Set<KeyID>) throws {
     guard try keys.contains(where: isClosed) else { return }
     throw RPCError(.keyClosed, "the change is sealed under a key that has a successor")
@@ -48,7 +51,8 @@ package struct KeyTable: StateTable {
     }
   }
 
-  /// Counts the records under those of the keys that are closed here.
+  /// Returns how many records and rows still need each of these key versions. The result has only
+  /// the closed versions, under which the masters accept no new data.
   package func usage(of keys: [KnownKey]) throws(DatabaseError) -> [KeyUsage] {
     var usage: [KeyUsage] = []
     for key in keys where try isClosed(key.id) {
@@ -65,7 +69,8 @@ package struct KeyTable: StateTable {
     return usage
   }
 
-  /// The keys that the records of each site need.
+  /// Returns each version of a key that records need, with the number of these records at each
+  /// site.
   package func needed() throws(DatabaseError) -> [KeyUsage] {
     try database.all(
       "SELECT kind, scope, version, records, site FROM key_usage WHERE records > 0", []
@@ -77,12 +82,14 @@ package struct KeyTable: StateTable {
     }
   }
 
-  /// Those of them that the cluster has lost or destroyed.
+  /// Returns the versions of keys that records need, but that the cluster has lost or destroyed
+  /// according to `ring`.
   package func missing(in ring: KeyRing) throws(DatabaseError) -> [KeyUsage] {
     try needed().filter { $0.key.map { ring.lacks($0.id) } ?? false }
   }
 
-  /// The closed keys that records of this site, or of any site, still need.
+  /// Returns the key versions that the site's records and rows still need although they are closed,
+  /// which means that the masters accept no new data under them. If `site` is nil, all sites count.
   package func outdatedKeys(of site: String?) throws(DatabaseError) -> Set<KeyID> {
     var keys: Set<KeyID> = []
     for usage in try needed() where site ?? usage.site == usage.site {
@@ -91,7 +98,8 @@ package struct KeyTable: StateTable {
     return keys
   }
 
-  /// The cluster's keys as the key control entity signed them last; nil if they are unknown.
+  /// Returns the list of the cluster's keys as the key control entity last signed it, or nil if
+  /// none is stored.
   package func inventory() throws(DatabaseError) -> SignedInventory? {
     let bytes = try database.consensus("key_inventory")
     return bytes.isEmpty ? nil : try? SignedInventory(decoding: bytes)

@@ -98,7 +98,7 @@ struct MoveTable: StateTable {
     return LogOutcome()
   }
 
-  /// The shadow at the old place becomes garbage.
+  /// Gives a shadow a new slave and name. The shadow at the old place becomes garbage.
   private func replacePlace(
     _ key: [DatabaseValue], by slave: String, _ name: [UInt8]
   ) throws(DatabaseError) {

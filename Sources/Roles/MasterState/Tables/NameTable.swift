@@ -2,21 +2,29 @@ import Base
 import Messages
 import SQLite
 
-/// Finds the objects of one site by ids and tokens.
+/// Finds the objects of one site by ids and by tokens. A token is a keyed hash of a Patient ID, an
+/// accession number, or the UID of a series or an instance.
 ///
-/// The table has one row for each name and series, so that a series of many objects stays cheap.
+/// The SQL table has one row for each pair of an id or token and a series, so that a series of many
+/// objects stays cheap.
 package struct NameTable: StateTable {
   package let database: Database
   let site: String
 
-  /// What a name covers of one object.
+  /// An object, or one file in it, that a lookup has found by an id or by a token (the keyed hash
+  /// of a DICOM identifier).
   package struct Match: Sendable {
     package let objectID: [UInt8]
-    /// The number of the named file; nil if the name covers all files.
+    /// The number of the matched file in its object, or nil if all files of the object match.
     package var file: UInt32?
   }
 
-  /// - Parameter samples: as in `LookupRequest`.
+  /// Returns the site's objects and files that belong to `name`. The name is the id of a patient,
+  /// study, series, file or object, or a token: the keyed hash of a Patient ID, an accession
+  /// number, or the UID of a series or an instance.
+  ///
+  /// - Parameter samples: If true, returns only one copy of a file, or one object of each study, as
+  ///   in `LookupRequest`.
   package func matches(of name: [UInt8], samples: Bool = false) throws -> [Match] {
     let copies = try fileTable.copies(named: name, at: site)
     if let best = copies.first(where: \.file.isVisible) ?? copies.last {
@@ -49,7 +57,9 @@ package struct NameTable: StateTable {
     }
   }
 
-  /// All that a name covers, without removed files.
+  /// Returns how many of the site's patients, studies, series and files belong to an id, or to a
+  /// token (the keyed hash of a DICOM identifier, such as an accession number). Removed files do
+  /// not count.
   package func counts(of name: [UInt8]) throws -> SubjectCounts {
     var files = try fileTable.has(name, at: site) ? 1 : 0
     if let entry = try objectTable.entry(name), entry.site == site { files = entry.visibleFiles }
@@ -66,7 +76,9 @@ package struct NameTable: StateTable {
     } ?? SubjectCounts()
   }
 
-  /// The next patient in the order of ids. Objects whose study is lost have the empty id.
+  /// Returns the id of the site's next patient in the order of ids, or nil after the last one. Pass
+  /// nil to get the first. Objects that lack the row of their study count as a patient with the
+  /// empty id.
   package func patient(after id: [UInt8]?) throws -> [UInt8]? {
     try database.first(
       "SELECT name FROM names WHERE site = ? AND name >= ? AND name = patient ORDER BY 1 LIMIT 1",
@@ -74,8 +86,8 @@ package struct NameTable: StateTable {
     ) { $0.blob(0) }
   }
 
-  /// Ids of patients, studies and series. They are keyed hashes, so honest owners never reach the
-  /// limit.
+  /// Returns up to 100 ids of patients, studies and series with this prefix. Ids are keyed hashes,
+  /// so honest owners never reach that limit.
   func subjects(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
     try database.all(
       """

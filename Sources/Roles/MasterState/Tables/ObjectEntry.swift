@@ -2,29 +2,31 @@ import Keys
 import Messages
 import SQLite
 
-/// What the state knows about an object without decoding its record.
+/// The summary of an object that masters can read without decoding its record: its site, series,
+/// study and patient, its consents and collection, and its numbers of files.
 ///
-/// Invariant: the variable fields follow from its files and rows. `ObjectTable.refresh` sets them.
+/// Invariant: the variable fields follow from the object's files and rows. `ObjectTable.refresh`
+/// sets them.
 package struct ObjectEntry: Sendable, Equatable {
-  /// Later objects have higher numbers.
+  /// The object's key in the tables. Later objects have higher numbers.
   let number: Int64
   package let id: [UInt8]
   package let site: String
   let storedAtMilliseconds: UInt64
   package let series: [UInt8]
-  /// The tokens of its record.
+  /// The tokens in the object's record, by which an owner can look it up.
   let tokens: [[UInt8]]
   var study: [UInt8]
   var patient: [UInt8]
   var consents: [[UInt8]]
   var isWithheld: Bool
-  /// The collection through which other sites may open it now, or empty.
+  /// The collection through which other sites may open the object now, or empty if there is none.
   var share: String
-  /// The files that are not gone.
+  /// The number of the object's files that can still be decrypted, including removed ones.
   package var keptFiles: Int
-  /// The files that are neither removed nor gone.
+  /// The number of the object's files that are neither removed nor erased.
   package var visibleFiles: Int
-  /// An encoded `Coding`; empty without codes.
+  /// The encoded `Coding` of the object's pictures, or empty if they have no hash codes.
   var coding: [UInt8]
 
   static let columns = """
@@ -51,7 +53,8 @@ package struct ObjectEntry: Sendable, Equatable {
 
   var collection: CollectionName { CollectionName(site: site, stated: share) }
 
-  /// The rows that apply to all its files. Consents and labels need not exist.
+  /// The names of the rows that apply to all files of the object. The rows of consents and labels
+  /// need not exist.
   var rowNames: [RowName] {
     [RowName(.object, id), RowName(.series, series), RowName(.study, study)]
       + consents.map { RowName(.consent, $0) }

@@ -3,12 +3,15 @@ import Keys
 import Messages
 import SQLite
 
-/// The stored objects, and the counts that follow from them.
+/// The table of stored objects. It also updates the counts of files, bytes and keys that follow
+/// from them.
 package struct ObjectTable: StateTable {
   package let database: Database
 
   // MARK: Reads
 
+  /// Returns the entries that an SQL query selects.
+  ///
   /// - Parameter source: tables and a condition. The table `objects` is named `o`.
   func entries(from source: String, _ values: [DatabaseValue]) throws -> [ObjectEntry] {
     try database.all("SELECT \(ObjectEntry.columns) FROM \(source)", values, ObjectEntry.init)
@@ -23,7 +26,8 @@ package struct ObjectTable: StateTable {
       from: "objects o WHERE object_id > ? ORDER BY object_id LIMIT ?", [.blob(id), .number(limit)])
   }
 
-  /// The site's next object with a visible file in the order of ids, or else its first one.
+  /// Returns the id of the site's next object after `id` that has a file which is not removed. The
+  /// search wraps around to the first id, and returns nil if the site has no such object.
   package func visibleObject(of site: String, near id: [UInt8]) throws -> [UInt8]? {
     // Without objects of the site, the queries below would read those of all others.
     guard try fileCounts().contains(where: { $0.key.site == site && $0.value > 0 }) else {
@@ -36,7 +40,7 @@ package struct ObjectTable: StateTable {
       ?? entries(from: source, [.blob([0]), .text(site)]).first?.id
   }
 
-  /// Reads only the index.
+  /// Returns up to `limit` object ids after `id`, in order. It reads only the SQL index.
   func ids(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
       "SELECT object_id FROM objects WHERE object_id > ? ORDER BY object_id LIMIT ?",
@@ -44,7 +48,8 @@ package struct ObjectTable: StateTable {
     ) { $0.blob(0) }
   }
 
-  /// The site's next objects with this coding and a file that is not removed.
+  /// Returns up to `limit` of the site's objects after `id` whose hash codes were computed with
+  /// this coding (code space, model and encoder). Objects whose files are all removed are left out.
   package func entries(with coding: Coding, at site: String, after id: [UInt8], limit: Int) throws
     -> [ObjectEntry]
   {
@@ -90,7 +95,8 @@ package struct ObjectTable: StateTable {
     return record
   }
 
-  /// What is needed to read the shadows of an object.
+  /// Returns the record, threshold and placements that are needed to read an object's shadows, or
+  /// nil if the object is not stored.
   package func object(_ id: [UInt8]) throws -> StoredObject? {
     try entry(id).flatMap(object(of:))
   }
@@ -105,7 +111,8 @@ package struct ObjectTable: StateTable {
       })
   }
 
-  /// The files that are not removed, by the collection through which they are shared.
+  /// Returns the number of files that are not removed, by the collection through which they are
+  /// shared.
   func fileCounts() throws(DatabaseError) -> [CollectionName: UInt64] {
     let counts = try database.all("SELECT site, share, files FROM collections", []) {
       (CollectionName(site: $0.text(0), stated: $0.text(1)), UInt64($0.integer(2)))
@@ -113,6 +120,8 @@ package struct ObjectTable: StateTable {
     return Dictionary(counts, uniquingKeysWith: +)
   }
 
+  /// Returns how many of the site's files have hash codes of each coding (code space, model and
+  /// encoder). Removed files do not count.
   package func codings(of site: String) throws -> [CodingCount] {
     try database.all("SELECT coding, files FROM codings WHERE site = ? LIMIT 1000", [.text(site)]) {
       CodingCount(coding: try? Coding(decoding: $0.blob(0)), files: UInt64($0.integer(1)))
@@ -121,9 +130,11 @@ package struct ObjectTable: StateTable {
 
   // MARK: Changes
 
-  /// Adds an object. It counts after its rows are written and ``refresh(_:)`` is called.
+  /// Adds an object with its files and pictures to the masters' state. Its files are counted only
+  /// after its rows are written and ``refresh(_:)`` is called.
   ///
-  /// - Parameter number: the least number of its entry.
+  /// - Parameter number: The lowest primary key that the object may get in the SQL table. A restore
+  ///   passes it to keep the order of the objects.
   package func insert(
     _ record: ObjectRecord, in series: [UInt8], epoch: UInt32, threshold: [UInt8], number: Int64 = 0
   )
@@ -163,8 +174,9 @@ package struct ObjectTable: StateTable {
     try siteTable.count(files: 0, bytes: Int64(record.sealedBytes), of: entry.site)
   }
 
-  /// Makes entries and counts agree with the files, pictures and rows of these objects. Deletes an
-  /// object whose files are all gone.
+  /// Recomputes the ``ObjectEntry`` of each of these objects from its files, pictures and rows, and
+  /// updates the totals that depend on it. Deletes an object if all its files are erased, or their
+  /// removal can no longer be undone.
   package func refresh(_ ids: Set<[UInt8]>) throws {
     for id in ids.inOrder {
       guard let old = try entry(id), case let new = try derived(from: old), new != old else {
@@ -210,7 +222,8 @@ package struct ObjectTable: StateTable {
       ])
   }
 
-  /// The shadows become garbage. The pictures have gone with their files.
+  /// Deletes an object, and marks its shadows as garbage. Its pictures were deleted with their
+  /// files.
   private func delete(_ entry: ObjectEntry) throws {
     guard let sharing = try placementTable.sharing(of: entry.id) else { return }
     try placementTable.discardPlacements(of: entry.id, epoch: sharing.epoch)

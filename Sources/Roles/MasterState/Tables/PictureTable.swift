@@ -4,11 +4,13 @@ import Messages
 import RPC
 import SQLite
 
-/// The searchable pictures of objects. They can be computed again, so they have no history.
+/// The table of the pictures by which objects are found. They can be computed again, so the table
+/// keeps no history.
 package struct PictureTable: StateTable {
   package let database: Database
 
-  /// The pictures without what the ``FeatureTable`` has detached.
+  /// Returns the pictures of an object, without the features that only the journal has (see
+  /// ``FeatureTable``).
   package func pictures(of entry: ObjectEntry) throws -> [SearchablePicture] {
     let stored: PicturesFact? = try database.message(
       "SELECT record FROM pictures WHERE object = ?", [.integer(entry.number)])
@@ -22,7 +24,8 @@ package struct PictureTable: StateTable {
     return pictures
   }
 
-  /// Omits the models that pictures share with the first one.
+  /// Returns the pictures in their stored form, which omits the encoder and the code's parameters
+  /// that they share with the first picture.
   private static func shortened(_ pictures: [SearchablePicture]) -> PicturesFact {
     var pictures = pictures
     var like = pictures[0].code ?? MaskedCode()
@@ -43,7 +46,8 @@ package struct PictureTable: StateTable {
     return all.filter { files[Int($0.file)].isVisible }
   }
 
-  /// An object whose features are lost has no model, so its owner codes it again.
+  /// Returns the encoded `Coding` of an object. If its features are lost, the coding names no
+  /// model, so that its owner computes them again.
   func coding(of entry: ObjectEntry) throws -> [UInt8] {
     var coding: Coding =
       try database.message("SELECT coding FROM pictures WHERE object = ?", [.integer(entry.number)])
@@ -52,7 +56,7 @@ package struct PictureTable: StateTable {
     return coding.encoded()
   }
 
-  /// Takes pictures as ``pictures(of:)`` returns them.
+  /// Replaces the pictures of an object. Both lists have the form that ``pictures(of:)`` returns.
   func replace(_ old: [SearchablePicture], by new: [SearchablePicture], of entry: ObjectEntry)
     throws
   {
@@ -100,7 +104,7 @@ package struct PictureTable: StateTable {
     return Applied(outcome: outcome, changed: changed)
   }
 
-  /// Returns nil if the change does not suit the object.
+  /// Returns the object's pictures after the change, or nil if the change does not fit the object.
   private func result(of change: RecodedObject, on old: [SearchablePicture], _ entry: ObjectEntry)
     throws -> [SearchablePicture]?
   {
@@ -119,7 +123,7 @@ package struct PictureTable: StateTable {
 }
 
 extension [SearchablePicture] {
-  /// The keys that have masked their codes.
+  /// The versions of the index key with which the hash codes of these pictures are masked.
   package var indexKeys: Set<KeyID> {
     Set(compactMap(\.code).map { KeyID(.index, $0.indexKeyVersion) })
   }

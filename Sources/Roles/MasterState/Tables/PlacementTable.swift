@@ -1,7 +1,8 @@
 import Messages
 import SQLite
 
-/// The places of shadows, and those that slaves must delete.
+/// The tables that say where shadows are stored, and which unused ones ("garbage") slaves must
+/// delete.
 struct PlacementTable: StateTable {
   let database: Database
 

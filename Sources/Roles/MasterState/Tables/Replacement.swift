@@ -11,10 +11,10 @@ import SQLite
 struct Replacement: StateTable, CheckedUpload {
   let database: Database
   private let record: ObjectRecord
-  /// The versions of its row. Invariant: not empty, the oldest first.
+  /// The versions of the new object's row. Invariant: not empty, the oldest first.
   private let versions: [SealedRow]
   private var old: [ObjectEntry] = []
-  /// One for each file of the record.
+  /// The former place of each file of the new object, in the order of its record.
   private var origins: [Origin] = []
 
   private struct Origin {
@@ -30,6 +30,8 @@ struct Replacement: StateTable, CheckedUpload {
   private var present: SealedRow { versions[versions.count - 1] }
   private var storedAt: UInt64 { origins.map(\.storedAt).min() ?? 0 }
 
+  /// Checks an upload that replaces objects, and throws the refusal if it does not apply.
+  ///
   /// - Parameter upload: has passed ``RecordRules``.
   init(_ upload: CommitUpload, at time: UInt64, in database: Database) throws {
     self.database = database
@@ -127,7 +129,8 @@ struct Replacement: StateTable, CheckedUpload {
       outcome: LogOutcome(commit: CommitReply()), changed: Set(old.map(\.id) + [record.objectID]))
   }
 
-  /// Lets each version be found and expire like the one that it copies.
+  /// Copies the times of the old row's versions to the new row, so that each version is found and
+  /// expires like the one that it copies.
   private func copyTimesOfVersions() throws {
     try database.query(
       """

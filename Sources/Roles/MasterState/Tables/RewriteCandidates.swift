@@ -1,15 +1,20 @@
 import Messages
 import SQLite
 
-/// Finds the objects that an owner should write anew (docs/design/archive.md, section 8).
+/// Finds the objects that an owner's daemon should replace with new ones, to drop the bytes of
+/// erased files or to merge small objects of a series (docs/design/archive.md, section 8).
 package struct RewriteCandidates: StateTable {
   package let database: Database
 
-  /// Older objects are not merged, so a stolen owner cannot replace the whole archive.
+  /// The age up to which objects may be merged. With this limit a stolen owner cannot replace the
+  /// whole archive.
   private static let mergeMilliseconds: UInt64 = 3 * 86_400_000
 
   static func oldestMerged(at now: UInt64) -> UInt64 { now - min(now, mergeMilliseconds) }
 
+  /// Returns the site's objects that still contain files that are erased or whose removal can no
+  /// longer be undone, and its series whose small objects can be merged. `now` is in milliseconds
+  /// since 1970.
   package func list(_ request: ListRewritesRequest, of site: String, at now: UInt64) throws
     -> ListRewritesReply
   {
@@ -26,7 +31,8 @@ package struct RewriteCandidates: StateTable {
       "SELECT stored_at \(period) ORDER BY stored_at LIMIT 1 OFFSET 500",
       [.text(site), .number(start), .number(quiet)]
     ) { UInt64($0.integer(0)) }
-    // A series that is not quiet yet comes again with its last object.
+    // A series that has got an object too recently is found again when the scan reaches that
+    // object.
     let series = try database.all(
       """
       SELECT series FROM objects INDEXED BY objects_by_series
@@ -43,7 +49,8 @@ package struct RewriteCandidates: StateTable {
       scannedUntilMilliseconds: end ?? quiet, oldestMilliseconds: oldest, more: end != nil)
   }
 
-  /// An expired file waits for the other removed files of its object, which saves rewrites.
+  /// Returns the objects to rewrite because files in them are gone. An expired file waits for the
+  /// other removed files of its object, which saves rewrites.
   private func withGoneFiles(at site: String, after id: [UInt8]) throws -> [[UInt8]] {
     try database.all(
       """

@@ -1,18 +1,20 @@
 import Messages
 import SQLite
 
-/// The time for which the cluster has had a leader. Removed files and former versions expire by it,
-/// so neither a wrong date nor a downtime shortens `undo_days`. It is 0 in a restored state.
+/// The total time for which the cluster has had a leader. Removed files and former versions of rows
+/// expire by this time, so neither a wrong date nor a downtime shortens `undo_days`. It is 0 in a
+/// restored state.
 package struct RunningTime: Sendable, Equatable {
-  /// The leader advances the time by this much, after it has waited for as long.
+  /// The step by which the leader advances the cluster's running time (the total time with a
+  /// leader), after it has waited that long.
   package static let tickMilliseconds: UInt64 = 600_000
-  /// The present time in SQL.
+  /// An SQL expression for the present running time in milliseconds.
   static let now = "coalesce((SELECT value FROM meta WHERE key = 'running_time'), 0)"
 
   package let milliseconds: UInt64
-  /// The date of the last command, in milliseconds since 1970; 0 before the first one.
+  /// The date of the last applied log command, in milliseconds since 1970; 0 before the first one.
   package let dateMilliseconds: UInt64
-  /// The last entry of the log that the state has applied.
+  /// The index of the last log entry that the state has applied.
   package let index: UInt64
 
   package init(milliseconds: UInt64, dateMilliseconds: UInt64, index: UInt64 = 0) {
@@ -21,7 +23,8 @@ package struct RunningTime: Sendable, Equatable {
     self.dateMilliseconds = dateMilliseconds
   }
 
-  /// Changes before the returned running time can no longer be undone.
+  /// Returns the cluster's running time (its total time with a leader, in milliseconds) up to which
+  /// changes are final. A change that was made before that time can no longer be undone.
   package func expiry(undoDays: Int) -> UInt64 {
     undoDays == 0
       ? milliseconds + 1 : milliseconds - min(milliseconds, UInt64(undoDays) * 86_400_000)

@@ -1,7 +1,7 @@
 import Messages
 import SQLite
 
-/// Usage and quotas of sites.
+/// The table of the files and bytes that each site stores, and of its quotas.
 package struct SiteTable: StateTable {
   package let database: Database
 
@@ -36,7 +36,7 @@ package struct SiteTable: StateTable {
         + " bytes, \(begin.sealedBytes) more exceed the quota")
   }
 
-  /// Adds to the site's usage.
+  /// Adds files and bytes to the site's usage. Negative values subtract.
   package func count(files: Int64, bytes: Int64, of site: String) throws(DatabaseError) {
     try database.query(
       """

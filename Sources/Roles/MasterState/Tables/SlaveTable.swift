@@ -2,7 +2,8 @@ import Messages
 import RPC
 import SQLite
 
-/// The slaves, and operators' decisions about them.
+/// The tables of the cluster's slaves, and of the operators' decisions to drain them or declare
+/// them lost.
 package struct SlaveTable: StateTable {
   package let database: Database
 
@@ -84,7 +85,7 @@ package struct SlaveTable: StateTable {
     try decisions()[slave] ?? SlaveDecision()
   }
 
-  /// The decisions about slaves that are not active.
+  /// Returns the operators' decisions about draining and lost slaves, by the name of the slave.
   package func decisions() throws(DatabaseError) -> [String: SlaveDecision] {
     var decisions: [String: SlaveDecision] = [:]
     try database.query("SELECT slave, condition, replacement FROM slaves") {

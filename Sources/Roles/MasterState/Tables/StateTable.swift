@@ -2,8 +2,8 @@ import Messages
 import RPC
 import SQLite
 
-/// A part of the replicated state, with the rules for changing it. Each part reaches the others
-/// through these properties.
+/// A part of the masters' replicated state, with the rules for changing it. Each part reaches the
+/// others through the properties in this protocol's extension.
 package protocol StateTable {
   var database: Database { get }
 }
@@ -39,19 +39,20 @@ extension StateTable {
   }
 }
 
-/// The result of an entry.
+/// The result of applying one log entry.
 struct Applied {
-  /// Nil for entries of the consensus itself.
+  /// The answer to the entry's command, or nil for entries of the consensus itself.
   var outcome: LogOutcome?
   /// The objects whose files, pictures or rows have changed.
   var changed: Set<[UInt8]> = []
-  /// An object with another threshold or shadow. Its site must open it again.
+  /// The id of an object whose encrypted threshold or placement has changed. Its site must check
+  /// again that it can read the object.
   var reshared: [UInt8]?
-  /// What the entry has deleted for good.
+  /// The audit event for the files that the entry has deleted for good.
   var erased: AuditEvent?
 }
 
 extension Sequence<[UInt8]> {
-  /// Ids in the order of their bytes, which is the same on all masters.
+  /// The ids sorted by their bytes. This order is the same on all masters.
   package var inOrder: [[UInt8]] { sorted { $0.lexicographicallyPrecedes($1) } }
 }

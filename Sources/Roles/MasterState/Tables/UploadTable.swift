@@ -4,7 +4,8 @@ import Messages
 import RPC
 import SQLite
 
-/// Uploads in progress, and the epochs that they have used.
+/// The table of uploads in progress, and of the last epoch of each object. The epoch numbers the
+/// attempts to upload an object, and is never used twice.
 package struct UploadTable: StateTable {
   package let database: Database
 
@@ -20,8 +21,9 @@ package struct UploadTable: StateTable {
     }
   }
 
-  /// Returns the first reply if this commit has stored the object already. Otherwise throws the
-  /// refusal that the upload would get now, if any.
+  /// Checks the log command that completes an upload against the masters' state, without changing
+  /// anything. Returns the original reply if the same request has stored the object already, and
+  /// nil if the upload would be accepted now. Otherwise throws the reason for the refusal.
   package func check(_ upload: CommitUpload, at time: UInt64) throws -> CommitReply? {
     if let reply = try firstReply(to: upload) { return reply }
     _ = try checked(upload, at: time)
@@ -96,7 +98,7 @@ package struct UploadTable: StateTable {
     commit.date(&record)
     try objectTable.insert(
       record, in: commit.series, epoch: upload.epoch, threshold: upload.encryptedThreshold)
-    // The commit has the last word about the places.
+    // The placements in the commit replace those from the start of the upload.
     try placementTable.removePlacements(of: id, epoch: upload.epoch)
     for placement in upload.placements {
       try placementTable.insert(placement, of: id, epoch: upload.epoch)
@@ -120,17 +122,18 @@ package struct UploadTable: StateTable {
   }
 }
 
-/// What takes effect together with a new object.
+/// The checked changes that take effect together with a new object.
 protocol CheckedUpload {
   var series: [UInt8] { get }
-  /// Sets the times of storing.
+  /// Sets the times at which the record's files count as stored.
   func date(_ record: inout ObjectRecord)
-  /// Runs after the object is inserted.
+  /// Applies the changes. Call it after the object is inserted.
   func apply() throws -> Applied
 }
 
 extension RowCommit {
-  /// Identifies the commit among those of all sites.
+  /// Returns 16 bytes that identify this commit among those of all sites, so that a repeated commit
+  /// takes effect only once.
   package func requestID(at site: String) -> [UInt8] {
     Array(sha256(commitID + site.utf8).prefix(16))
   }

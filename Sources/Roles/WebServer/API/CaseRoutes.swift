@@ -6,7 +6,8 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// The catalogue. A case is a series. The id of any level leads to one.
+/// The routes that list and describe cases. A case is a series, and an id of any level leads to
+/// one.
 struct CaseRoutes {
   let context: RequestContext
 
@@ -102,7 +103,8 @@ extension SliceFeatures {
 }
 
 extension CaseSummary {
-  /// A record that does not open names no series, so its file stands for it.
+  /// The id of the series. A record that does not open names no series, so the id of its file is
+  /// used.
   var id: [UInt8] { file.seriesID.isEmpty ? file.fileID : file.seriesID }
 
   func json(at web: WebContext, withReport: Bool = true) -> JSONObject {

@@ -4,11 +4,12 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Removal, history and undo. The owner has the rules, and the budget for removals.
+/// The routes for removal, history and undo. The owner applies the rules and the budget for
+/// removals.
 struct ChangeRoutes {
   let context: RequestContext
 
-  /// An answer lists only so many changes, and counts all.
+  /// The most changes that an answer lists. It still counts all.
   private static let maximumEntries = 1000
 
   func remove() async throws -> HTTPResponse {
@@ -26,7 +27,8 @@ struct ChangeRoutes {
   func history() async throws -> HTTPResponse {
     _ = try context.parameters([])
     let id = try context.id()
-    // The owner also answers for withheld patients.
+    // Check first that the person may see the case, because the owner also answers for withheld
+    // patients.
     _ = try await context.site.mainSeries(of: id)
     let found = try await context.site.stream(
       ImageOwnerMethods.history, ChangeSelection(target: SubjectTarget(name: .id(id))), Self.collect
@@ -58,7 +60,7 @@ struct ChangeRoutes {
   }
 
   private struct Changes {
-    /// With the latest entries.
+    /// The last reply, with the latest entries of all replies.
     var reply = HistoryReply()
     var count = 0
     var staying = 0

@@ -12,7 +12,7 @@ struct Route: Sendable {
     case loggedIn(@Sendable (RequestContext) async throws -> HTTPResponse)
   }
 
-  /// For example "GET /api/cases/{id}".
+  /// The method and the path, for example "GET /api/cases/{id}".
   let name: String
   let handler: Handler
   /// The parts of the path; nil for a name in braces.
@@ -38,7 +38,7 @@ struct Route: Sendable {
 
   var method: String { String(name.prefix { $0 != " " }) }
 
-  /// The parts of the path that stand for names in braces; nil if it is another path.
+  /// Returns the parts of a path that stand for names in braces, or nil if the path does not match.
   func names(in path: [Substring]) -> [String]? {
     guard pattern.count == path.count,
       zip(pattern, path).allSatisfy({ $0?.utf8.elementsEqual($1.utf8) ?? true })
@@ -97,12 +97,12 @@ struct Route: Sendable {
   ]
 }
 
-/// Finds the route of a request, checks who asks, and sets the fields of every answer.
+/// Finds the route of a request, checks the login, and sets the header fields of every answer.
 struct Dispatcher {
   let web: WebContext
 
   static let maximumOfPerson = 32
-  /// The origins of the stand-ins follow.
+  /// The Content-Security-Policy. The origins of the site's other web servers are appended to it.
   private static let contentPolicy =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; "
     + "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
@@ -198,7 +198,8 @@ struct Dispatcher {
     }
   }
 
-  /// Waits for one of the person's places, and keeps it until the answer has been produced.
+  /// Runs a handler within the limit on one person's concurrent requests. The request counts until
+  /// its answer has been produced.
   static func run(
     _ context: RequestContext, _ handler: (RequestContext) async throws -> HTTPResponse
   ) async throws

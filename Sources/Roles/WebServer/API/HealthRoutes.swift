@@ -4,7 +4,8 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// The answers of `sfmedir status`, as far as the site's daemons know them. Changes nothing.
+/// The route with the answers of `sfmedir status`, as far as the site's daemons know them. It
+/// changes nothing.
 struct HealthRoutes {
   let context: RequestContext
 

@@ -19,7 +19,7 @@ struct JSONFields {
 
   func has(_ key: String) -> Bool { object[key] != nil }
 
-  /// The one of these keys that the object has.
+  /// Returns the one of these keys that the object has. Throws unless there is exactly one.
   func choice(among keys: [String]) throws(Problem) -> String {
     let given = keys.filter(has)
     guard given.count == 1 else {
@@ -28,7 +28,7 @@ struct JSONFields {
     return given[0]
   }
 
-  /// A missing text is empty.
+  /// Returns a text with this many bytes. A missing text is empty.
   func text(_ key: String, bytes: ClosedRange<Int>) throws(Problem) -> String {
     try Self.text(object[key] ?? "", key, bytes)
   }
@@ -47,7 +47,7 @@ struct JSONFields {
     try texts(key, count: count).map { text throws(Problem) in try Self.id(text, key, bytes) }
   }
 
-  /// A missing number is 0.
+  /// Returns a number in the range. A missing number is 0.
   func number(_ key: String, in range: ClosedRange<UInt64>) throws(Problem) -> UInt64 {
     guard case .integer(let given) = object[key] ?? 0, let number = UInt64(exactly: given),
       range.contains(number)
@@ -61,7 +61,7 @@ struct JSONFields {
     try values(key, count).map { value throws(Problem) in try JSONFields(value, keys: keys) }
   }
 
-  /// A missing flag is false.
+  /// Returns a Boolean field. A missing one is false.
   func flag(_ key: String) throws(Problem) -> Bool {
     guard case .bool(let flag) = object[key] ?? .bool(false) else {
       throw Problem(400, "'\(key)' must be true or false.")
@@ -69,8 +69,8 @@ struct JSONFields {
     return flag
   }
 
-  /// The field `labels`: an object with a text or a list of texts for each key, or a list of labels
-  /// with their places. An empty value removes its key.
+  /// Parses the field `labels`: an object with a text or a list of texts for each key, or a list of
+  /// labels with their places. An empty value removes its key.
   func labels() throws -> [Label] {
     let labels: [Label]
     if case .object(let pairs) = object["labels"] {
@@ -110,7 +110,7 @@ struct JSONFields {
     return values
   }
 
-  /// Messages cannot carry a zero byte.
+  /// Checks the length of a text, and that it has no zero byte, which RPC messages cannot carry.
   private static func text(_ value: JSONValue, _ key: String, _ bytes: ClosedRange<Int>)
     throws(Problem) -> String
   {

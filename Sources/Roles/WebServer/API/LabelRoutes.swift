@@ -4,16 +4,17 @@ import HTTP
 import ImagePipeline
 import Messages
 
-/// Changes labels.
+/// The route that changes labels.
 struct LabelRoutes {
   let context: RequestContext
 
   private static let targets = ["id", "case", "digest", "uid", "accession", "patient"]
   private static let maximumChanges = 10_000
-  /// Half of what a message may have.
+  /// The size of the changes in one call, which is half of what a message may have.
   private static let callBytes = 512 << 10
 
-  /// All changes are checked before the first one is made. Each has its own result.
+  /// Changes labels, with a result for each change. All changes are checked before the first one is
+  /// made.
   func change() async throws -> HTTPResponse {
     let parameters = try context.parameters(["command", "verbatim"])
     let command = try parameters.command()

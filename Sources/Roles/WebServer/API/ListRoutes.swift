@@ -4,7 +4,7 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Lists of cases. The user's daemon keeps them.
+/// The routes for lists of cases, which the user's daemon keeps.
 struct ListRoutes {
   let context: RequestContext
 

@@ -51,7 +51,7 @@ struct Parameters: Sendable {
     return flag
   }
 
-  /// Each is "key" or "key=value".
+  /// The labels of the parameter `label`, each given as "key" or "key=value".
   var labels: [Label] {
     all("label").map { text in
       let key = text.prefix { $0 != "=" }
@@ -65,7 +65,7 @@ struct Parameters: Sendable {
     }
   }
 
-  /// The command that the request continues, or else a new one.
+  /// Returns the command that the request continues, or else a new one.
   func command() throws(Problem) -> CommandID {
     guard let text = try text("command") else {
       return CommandID(marking: Runtime.entropy.bytes(CommandID.byteCount))
@@ -76,7 +76,7 @@ struct Parameters: Sendable {
     return command
   }
 
-  /// Without withheld patients.
+  /// Returns the filter that the parameters describe. It always leaves out withheld patients.
   func filter() throws(Problem) -> SeriesFilter {
     SeriesFilter(
       modalities: all("modality"), planes: all("plane"), bodyParts: all("body_part"),
@@ -140,7 +140,7 @@ enum SearchParameters {
     return header
   }
 
-  /// The parameters with which the page shows this search.
+  /// Returns the parameters with which the page shows this search.
   static func pairs(of header: QueryImagesHeader) -> [(String, String)] {
     let filter = header.filter ?? SeriesFilter()
     let source =
@@ -176,7 +176,7 @@ enum SearchParameters {
   }
 }
 
-/// The pairs as the query of a URL.
+/// Returns the pairs as the query of a URL.
 func formText(_ pairs: [(String, String)]) -> String {
   pairs.map { "\($0)=\($1.percentEncoded)" }.joined(separator: "&")
 }

@@ -5,13 +5,15 @@ import Messages
 import RPC
 import SiteLibrary
 
-/// Previews, values and originals. Their bytes pass through in pieces.
+/// The routes for previews, pixel values and original files. Their bytes pass through in pieces.
 struct PictureRoutes {
   let context: RequestContext
 
+  /// Answers with one frame of a picture.
+  ///
   /// - Parameters:
-  ///   - kept: the id is that of a query.
-  ///   - values: samples instead of a JPEG file.
+  ///   - kept: the id is that of a kept query.
+  ///   - values: sends samples instead of a JPEG file.
   func frame(kept: Bool, values: Bool) async throws -> HTTPResponse {
     let parameters = try context.parameters(["frame", "size", "window"])
     var request = GetFrameRequest(
@@ -79,7 +81,8 @@ struct PictureRoutes {
 }
 
 extension SiteClient {
-  /// The file follows on the call.
+  /// Starts to fetch a file, and returns the call and the header. The file's bytes follow on the
+  /// call.
   func original(_ id: [UInt8], uncompressed: Bool = false, pseudonymised: Bool = false) async throws
     -> (
       ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader

@@ -9,9 +9,9 @@ import SiteLibrary
 /// An error of the API (RFC 9457).
 struct Problem: Error, Equatable {
   let status: Int
-  /// What has happened, as a sentence.
+  /// A sentence about what has happened.
   let detail: String
-  /// What to do.
+  /// A sentence about what to do, or empty.
   let advice: String
   /// The daemon's reason (Protos/reasons.md).
   var reason: Reason?

@@ -4,7 +4,7 @@ import HTTP
 import ImagePipeline
 import Messages
 
-/// Reads a client's files by the rules of the command line. These routes store nothing.
+/// The routes that read a client's files by the rules of the command line. They store nothing.
 struct ReadingRoutes {
   let context: RequestContext
 

@@ -25,7 +25,8 @@ final class RequestContext: Sendable {
     self.site = site ?? web.site.client(for: person, purpose: login.purpose)
   }
 
-  /// The query of the URL. An unknown name is an error, because a mistyped filter would select all.
+  /// Returns the query of the URL. An unknown name is an error, because a mistyped filter would
+  /// select everything.
   func parameters(_ known: [String]) throws(Problem) -> Parameters {
     try Parameters(request.query, known: known)
   }
@@ -35,7 +36,7 @@ final class RequestContext: Sendable {
     guard web.logins.lasts(login) else { throw Problem(401, "The login has ended.") }
   }
 
-  /// The id in the path.
+  /// Returns the id in the path.
   func id(bytes count: Int = FileID.byteCount) throws(Problem) -> [UInt8] {
     guard let id = [UInt8](hex: names[0]), id.count == count else {
       throw Problem(404, "An id has \(2 * count) hexadecimal digits.")
@@ -43,7 +44,7 @@ final class RequestContext: Sendable {
     return id
   }
 
-  /// The whole body. Its memory stays reserved until the request ends.
+  /// Reads the whole body. Its memory stays reserved until the request ends.
   ///
   /// - Parameter growth: how many times larger the body is when it has been parsed.
   func bodyBytes(maximum: Int, growth: Int) async throws -> [UInt8] {
@@ -54,7 +55,7 @@ final class RequestContext: Sendable {
     return try await request.body.collect(maximumBytes: maximum)
   }
 
-  /// The body as a JSON object with no other keys than these.
+  /// Reads the body as a JSON object with no other keys than these.
   func body(keys: [String], maximumBytes: Int = 1 << 20) async throws -> JSONFields {
     let bytes = try await bodyBytes(maximum: maximumBytes, growth: 4)
     // Each parsed value takes far more memory than its text.
@@ -77,12 +78,12 @@ final class RequestContext: Sendable {
 
   func releaseBody() { memory.withLock { $0.take() }?.leave() }
 
-  /// The size of a body that is a file.
+  /// Returns the size of a body that is a file. Throws if the size is missing or too large.
   func fileBytes(isQuery: Bool = true) throws(Problem) -> UInt64 {
     guard let sizeBytes = request.body.sizeBytes else {
       throw Problem(411, "A file needs the field Content-Length.")
     }
-    // A daemon's refusal reaches the client only after the whole body.
+    // Check here, because a daemon's refusal reaches the client only after the whole body.
     guard sizeBytes <= Self.largestFileBytes else {
       throw Problem(413, "A file has at most 1 TiB.")
     }

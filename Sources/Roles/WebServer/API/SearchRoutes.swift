@@ -63,7 +63,8 @@ struct SearchRoutes: Sendable {
     return (header, [])
   }
 
-  /// In the order of the queries. One that fails alone has a problem instead of results.
+  /// Runs the queries, and returns the answers in their order. A query that fails alone gets a
+  /// problem instead of results.
   private func answers(to queries: [(header: QueryImagesHeader, file: [UInt8])]) async throws
     -> [JSONObject]
   {

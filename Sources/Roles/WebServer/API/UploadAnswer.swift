@@ -7,7 +7,7 @@ import Messages
 /// Collects the outcomes of the files of one upload.
 struct UploadAnswer {
   struct File {
-    /// The place in the request, from 0.
+    /// The position of the file in the request, from 0.
     let index: Int
     let name: String
   }
@@ -34,7 +34,7 @@ struct UploadAnswer {
 
   static let maximumBytes = 48 << 20
 
-  /// As text, which takes far less memory than values.
+  /// The outcome of each file as JSON text, which takes far less memory than JSON values.
   private var rows: [(index: Int, json: String)] = []
   private var sizeBytes = 0
   private var outcomes: Set<Outcome> = []
@@ -67,7 +67,8 @@ struct UploadAnswer {
     }
   }
 
-  /// The status is 422 if a picture is damaged or missing, or if there was no picture at all.
+  /// Returns the answer to the upload. Its status is 422 if a picture is damaged or missing, or if
+  /// there was no picture at all.
   func response(command: CommandID) throws(Problem) -> HTTPResponse {
     if let refusal { throw refusal }
     let hasSucceeded =

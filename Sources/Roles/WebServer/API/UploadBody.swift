@@ -12,7 +12,7 @@ struct UploadBody {
 
   init(_ body: HTTPBody) { self.body = body }
 
-  /// The JSON of the next line; nil at the end of the body.
+  /// Reads the next line as JSON, or returns nil at the end of the body.
   mutating func line() async throws -> JSONValue? {
     if buffered.isEmpty, try await !fill() { return nil }
     var line: [UInt8] = []
@@ -28,7 +28,7 @@ struct UploadBody {
     return value
   }
 
-  /// The next `count` bytes, which stay unread.
+  /// Returns the next `count` bytes, which stay unread.
   mutating func peek(count: Int) async throws -> [UInt8] {
     while buffered.count < count {
       guard try await fill() else { throw Self.cutOff }
@@ -48,7 +48,7 @@ struct UploadBody {
     while left > 0 { left -= UInt64(try await read(limit: Int(clamping: left)).count) }
   }
 
-  /// Returns false at the end of the body.
+  /// Adds the next piece to the buffer. Returns false at the end of the body.
   private mutating func fill() async throws -> Bool {
     guard let piece = try await body.next() else { return false }
     buffered = (buffered.isEmpty ? piece : Array(buffered) + piece)[...]

@@ -9,8 +9,8 @@ import RPC
 struct UploadRoutes {
   let context: RequestContext
 
-  /// With the parameter `name` the body is one file. Otherwise it has any number of files, each
-  /// after a line of JSON. Answers when the masters have committed them.
+  /// Stores files, and answers when the masters have committed them. With the parameter `name` the
+  /// body is one file. Otherwise it has any number of files, each after a line of JSON.
   func store() async throws -> HTTPResponse {
     let parameters = try context.parameters(["name", "label", "collection", "command"])
     let command = try parameters.command()

@@ -10,11 +10,11 @@ import SiteLibrary
 struct BulkRetrieval: Sendable {
   private let context: RequestContext
   private let instance: Instance
-  /// Otherwise the client wants the value alone.
+  /// Whether the client wants a multipart body instead of the value alone.
   let isMultipart: Bool
 
   private static let octets = PixelRetrieval.octets
-  /// Of a file that must be parsed as a whole.
+  /// The size limit for a file that must be parsed as a whole.
   private static let largestFileBytes = 128 << 20
 
   private var path: String { context.names[3] }
@@ -87,7 +87,8 @@ struct BulkRetrieval: Sendable {
     }
   }
 
-  /// PS3.18, table 8.7.3-5.
+  /// Returns the media type of encapsulated pixel data that the client accepts (PS3.18, table
+  /// 8.7.3-5).
   private func typeOfFragments() throws(Problem) -> String {
     // The fragmentable forms of the video syntaxes end in ".1".
     let names =

@@ -8,7 +8,8 @@ import SiteLibrary
 enum DicomWebRoutes {
   static let root = "/dicomweb"
 
-  /// Every request needs a token, and a browser adds none by itself. So any origin may ask.
+  /// The CORS header fields of all answers. Any origin may ask, because every request needs a
+  /// token, and a browser adds none by itself.
   static let fields = [
     "Access-Control-Allow-Origin": "*",
     "Access-Control-Expose-Headers": "Warning, Retry-After, Command-Id",
@@ -57,7 +58,7 @@ enum DicomWebRoutes {
 extension RequestContext {
   var library: Library { Library(site: site, memory: web.files) }
 
-  /// The ranges of the parameter `accept`, or else of the field.
+  /// The accepted media ranges, from the parameter `accept` or else from the header field.
   var accepted: [MediaType] {
     MediaType.accepted(
       by: request.query.first { $0.name == "accept" }?.value ?? request.fields["accept"])
@@ -71,7 +72,7 @@ extension RequestContext {
 
   static let json = "application/dicom+json"
 
-  /// The URL of a study, a series or an instance.
+  /// Returns the URL of a study, a series or an instance.
   func url(of uids: [String]) -> String {
     zip(["studies", "series", "instances"], uids).reduce(web.settings.url + DicomWebRoutes.root) {
       "\($0)/\($1.0)/\($1.1.percentEncoded)"

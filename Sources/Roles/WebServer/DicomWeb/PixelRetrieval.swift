@@ -15,7 +15,8 @@ struct PixelRetrieval {
   private static let largestCollectedBytes = 1 << 20
   private static let maximumStoredFrames: UInt32 = 1 << 20
 
-  /// Throws 400 if the list is malformed, and 404 if the instance lacks one of its frames.
+  /// Parses a list of frame numbers. Throws 400 if it is malformed, and 404 if the instance lacks
+  /// one of the frames.
   static func numbers(_ list: String, of instance: Instance) throws(Problem) -> [UInt32] {
     let numbers = list.split(separator: ",", omittingEmptySubsequences: false).map {
       UInt32($0) ?? 0
@@ -37,14 +38,15 @@ struct PixelRetrieval {
   func frames() async throws -> HTTPResponse {
     _ = try context.parameters(["accept"])
     let uids = Array(context.names.prefix(3))
-    // A viewer asks for one frame after the other, and each takes one call.
+    // Use the remembered id: a viewer asks for one frame after the other, and each then takes only
+    // one call.
     if let hint = context.web.instances.withLock({ $0.hint(for: uids) }),
       let number = UInt32(context.names[3]), number > 0
     {
       do { return try await frames([number], of: hint, uids) } catch
         where [404, 406].contains(Problem(error).status)
       {
-        // The catalogue has the present copy, or a better message.
+        // Ask the catalogue below, which has the present copy or gives a better message.
       }
     }
     let instance = try await Resource(context: context).instance()
@@ -69,7 +71,7 @@ struct PixelRetrieval {
         type: "\(type); transfer-syntax=\(header.transferSyntax)",
         location: "\(url)/frames/\(number)", sizeBytes: header.sizeBytes)
     }
-    // Each piece of a stream costs two changes of threads.
+    // Send a small frame at once, because each piece of a stream costs two changes of threads.
     if numbers.count == 1, first.sizeBytes <= Self.largestCollectedBytes {
       var bytes = start(first, numbers[0])
       bytes.reserveCapacity(2 * bytes.count + Int(first.sizeBytes))
@@ -89,7 +91,8 @@ struct PixelRetrieval {
       })
   }
 
-  /// The media type of the parts, and whether they must be decompressed (PS3.18, table 8.7.3-5).
+  /// Returns the media type of the parts, and whether they must be decompressed (PS3.18, table
+  /// 8.7.3-5).
   private func choice(for stored: String) throws(Problem) -> (type: String, uncompressed: Bool) {
     let names =
       switch FrameCodec(stored) {
@@ -102,7 +105,7 @@ struct PixelRetrieval {
     for range in context.accepted.compactMap(\.part) where TransferSyntax.isReadable(stored) {
       let syntax = range.parameters["transfer-syntax"]
       let takesStored = syntax == "*" || syntax == stored
-      // Without a wish, frames come uncompressed.
+      // If the client names no type and no syntax, frames come uncompressed.
       if let name = names.first(where: range.includes),
         takesStored || syntax == nil && range.name != "*/*"
       {
@@ -119,7 +122,8 @@ struct PixelRetrieval {
       advice: "Accept multipart/related; type=\"\(Self.octets)\", or fetch the whole instance.")
   }
 
-  /// The compressed pixel data of an instance: a part for each frame, or all samples as one value.
+  /// Answers with the compressed pixel data of an instance: a part for each frame, or all samples
+  /// as one value.
   func all(of instance: Instance, as bulk: BulkRetrieval) async throws -> HTTPResponse {
     let numbers = Array(1...min(instance.metadata.frames, Self.maximumStoredFrames))
     guard numbers.count == instance.metadata.frames else {

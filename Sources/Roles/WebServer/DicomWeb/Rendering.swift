@@ -9,9 +9,10 @@ import SiteLibrary
 struct Rendering {
   let context: RequestContext
 
-  /// A study or a series is shown by the central slice of its largest series.
+  /// Answers with a JPEG or PNG picture. A study or a series is shown by the central slice of its
+  /// largest series.
   ///
-  /// - Parameter side: the largest one, unless the request has a viewport.
+  /// - Parameter side: the longest side in pixels, unless the request has a viewport.
   func picture(side: UInt32) async throws -> HTTPResponse {
     let parameters = try context.parameters([
       "accept", "charset", "viewport", "window", "quality", "annotation", "iccprofile",
@@ -71,7 +72,7 @@ struct Rendering {
     return found
   }
 
-  /// The longer side of the picture in the viewport.
+  /// Returns the longer side of the picture in the viewport, or nil without a viewport.
   private func side(_ parameters: Parameters, _ metadata: FileMetadata) throws(Problem) -> UInt32? {
     guard let parts = try parameters.text("viewport")?.split(separator: ",") else { return nil }
     guard case let box = parts.compactMap({ UInt16($0).map(Double.init) }), parts.count == 2,

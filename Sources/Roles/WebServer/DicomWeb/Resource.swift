@@ -13,7 +13,7 @@ struct Resource: Sendable {
     404, "There is no such study, series or instance.",
     advice: "It was removed, or you may not open it.")
 
-  /// The series that the path names. Throws 404 if there is none.
+  /// Returns the series that the path names. Throws 404 if there is none.
   func series() async throws -> [SeriesEntry] {
     let study = context.names[0]
     let series = context.names.dropFirst().first
@@ -34,7 +34,7 @@ struct Resource: Sendable {
     return instances
   }
 
-  /// The instances that the path names. Throws 404 if there is none.
+  /// Returns the instances that the path names. Throws 404 if there is none.
   func instances() async throws -> [Instance] {
     if context.names.count >= 3 { return [try await instance()] }
     var all: [Instance] = []
@@ -48,7 +48,7 @@ struct Resource: Sendable {
     return all
   }
 
-  /// The instance that the path names. Throws 404 unless the person may open it now.
+  /// Returns the instance that the path names. Throws 404 unless the person may open it now.
   func instance() async throws -> Instance {
     let uids = Array(context.names.prefix(3))
     if let id = context.web.instances.withLock({ $0.hint(for: uids)?.id }),

@@ -25,7 +25,7 @@ struct Retrieval {
     let files = try await Resource(context: context).instances().map {
       (instance: $0, converts: try Self.converts($0, for: wanted))
     }
-    // An error of the first file still gets its status.
+    // Open the first file before the answer begins, so that its error can still set the status.
     let reader = FileStream(files.map { ($0.instance.id, $0.converts) }, from: context.site)
     try await reader.next()
     guard !ranges.isEmpty else {
@@ -57,6 +57,8 @@ struct Retrieval {
 
   private typealias File = (instance: Instance, converts: Bool)
 
+  /// Returns whether the instance must be converted. Throws 406 if no wanted syntax is possible.
+  ///
   /// - Parameter wanted: transfer syntaxes, the best first. Nil stands for the default.
   private static func converts(_ instance: Instance, for wanted: [String?]) throws(Problem) -> Bool
   {
@@ -91,7 +93,7 @@ struct Retrieval {
       isWhole
       ? try await resource.series().compactMap(\.central?.fileID)
       : [try await resource.instance().id]
-    // An error of the first file still gets its status.
+    // Open the first file before the answer begins, so that its error can still set the status.
     let headers = try await HeaderReader(of: ids, wholeSeries: isWhole, context.library)
     guard !headers.isEmpty else { throw Resource.absent }
     return HTTPResponse(

@@ -4,7 +4,7 @@ import DicomWeb
 import HTTP
 import SiteLibrary
 
-/// QIDO-RS (PS3.18, sections 8.3.4 and 10.6).
+/// A search by QIDO-RS (PS3.18, sections 8.3.4 and 10.6).
 struct SearchRequest {
   private let context: RequestContext
   private var query: SearchQuery
@@ -16,7 +16,7 @@ struct SearchRequest {
   ]
   private static let maximumLimit: UInt64 = 1000
   private static let maximumOpened = 5000
-  /// Table 10.6.3-5.
+  /// The attributes that each instance in a result has (PS3.18, table 10.6.3-5).
   private static let ofInstances: [DicomTag] = [
     .instanceNumber, .rows, .columns, .bitsAllocated, .numberOfFrames,
   ]

@@ -7,11 +7,11 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// STOW-RS (PS3.18, section 10.5). Each object is stored when it has arrived whole.
+/// An upload by STOW-RS (PS3.18, section 10.5). Each object is stored when it has arrived whole.
 struct Storage {
   private let context: RequestContext
   private let owner: StoreClient<PartName>
-  /// Has collection and command of all parts.
+  /// The header with the collection and the command of all parts.
   private let common: StoreHeader
   private let results = Locked(StorageResults())
 
@@ -117,14 +117,14 @@ struct Storage {
   }
 }
 
-/// What has become of the parts of a request.
+/// The outcomes of the parts of a request.
 private struct StorageResults {
   private(set) var stored: [PartName] = []
   private var failed: [(part: PartName, failure: Failure, reason: String)] = []
   /// The last problem that more attempts may overcome, or that the person has with all objects.
   private var refusal: Problem?
 
-  /// PS3.18, table I.2-2.
+  /// The failure reasons of PS3.18, table I.2-2.
   enum Failure: Int {
     case processing = 0x0110
     case duplicate = 0x0111
@@ -186,15 +186,15 @@ private struct StorageResults {
 /// without a name.
 private struct Part {
   var isDicom = true
-  /// Of a spooled object only the first ones.
+  /// The bytes of the object or, if it is spooled, only its first bytes.
   private(set) var bytes: [UInt8] = []
   private(set) var spool: (any DiskFile)?
   private(set) var sizeBytes: UInt64 = 0
 
-  /// A larger part waits in a file.
+  /// The size of the largest part in memory. A larger part waits in a file.
   static let memoryBytes = 4 << 20
 
-  /// Space that stays for the audit journal and the logins.
+  /// The disk space that stays free for the audit journal and the logins.
   private static let reserveBytes: UInt64 = 512 << 20
 
   init(isDicom: Bool = true) { self.isDicom = isDicom }
@@ -221,7 +221,8 @@ private struct Part {
     }
   }
 
-  /// Has no UIDs unless the owner will read the part as DICOM, and not as an archive.
+  /// Returns the name of the part. It has no UIDs unless the owner will read the part as DICOM, and
+  /// not as an archive.
   func name(number: Int) -> PartName {
     let start = Array(bytes.prefix(FolderRule.startBytes))
     guard FolderRule.verdict(name: "", start: start, isOnMedium: true) == .store,
@@ -241,9 +242,9 @@ private struct Part {
 
 /// Names a part in the answer.
 private struct PartName {
-  /// The place in the request.
+  /// The position of the part in the request.
   let number: Int
-  /// Of study, series and instance.
+  /// The UIDs of study, series and instance.
   var uids = ["", "", ""]
   var classUID = ""
 

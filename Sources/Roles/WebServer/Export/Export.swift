@@ -59,7 +59,7 @@ struct Export: Sendable {
     return try await context.site.list(ListSeriesRequest(withFiles: true, ids: [row.id])).files
   }
 
-  /// Returns why the file is missing, or an empty text.
+  /// Copies one file into the ZIP file. Returns why the file is missing, or an empty text.
   private func copy(
     _ file: FileEntry, as path: String, _ zip: ZipWriter, _ write: HTTPResponse.Write
   )

@@ -4,7 +4,7 @@ import Messages
 import RPC
 import SiteLibrary
 
-/// The ids of what an ``Export`` will have. It grants nothing: each read is checked.
+/// The ids of the series and files of an ``Export``. The plan grants nothing: each read is checked.
 struct ExportPlan: Sendable {
   /// One id for each series: its own, or that of the file which a list has.
   private var cases: [[UInt8]] = []
@@ -17,10 +17,11 @@ struct ExportPlan: Sendable {
   private(set) var entries: [CaseListEntry] = []
   private(set) var name = "cases"
   let isPseudonymised: Bool
-  /// The files that have no pseudonymised form.
+  /// The number of files that have no pseudonymised form.
   private(set) var leftOut = 0
 
-  /// Manifest and directory stay in memory until the end.
+  /// The most files of an export, because the manifest and the ZIP directory stay in memory until
+  /// the end.
   static let maximumFiles: UInt64 = 100_000
   private static let pageRows = 200
   private static let pageFiles: UInt64 = 2000
@@ -55,7 +56,8 @@ struct ExportPlan: Sendable {
     return pages
   }
 
-  /// Keeps only ids. The order of the cases would reveal that of their true dates.
+  /// Reduces the plan to ids, and sorts them. The order of the cases would reveal that of their
+  /// true dates.
   private mutating func dropNames(_ site: SiteClient) async throws {
     name = "pseudonymised"
     entries = []
@@ -71,7 +73,7 @@ struct ExportPlan: Sendable {
     }
   }
 
-  /// The ids of the chosen files that have a pseudonymised form, by their series.
+  /// Returns the ids of the chosen files that have a pseudonymised form, by their series.
   private func pseudonymisedFiles(_ site: SiteClient) async throws -> [[UInt8]: [[UInt8]]] {
     let found = Locked<[[UInt8]: [[UInt8]]]>([:])
     try await withThrowingTaskGroup(of: Void.self) { group in
@@ -121,7 +123,7 @@ struct ExportPlan: Sendable {
     } while request.after != 0
   }
 
-  /// Throws unless each id names something that the person may open.
+  /// Returns the series of the ids. Throws unless each id names something that the person may open.
   private func rows(of ids: [[UInt8]], _ site: SiteClient) async throws -> [CaseSummary] {
     let rows = try await site.series(of: ids).map(CaseSummary.init)
     guard Set(ids).isSubset(of: rows.flatMap(\.ids)) else { throw RPCError(.notStored, "") }
@@ -135,7 +137,7 @@ struct ExportPlan: Sendable {
     try count(files: row.series.files)
   }
 
-  /// Call it after all whole series have been added.
+  /// Adds one file of a series. Call this after all whole series have been added.
   private mutating func add(onlyFileOf row: CaseSummary) throws {
     let series = row.id
     if wholeSeries.contains(series) { return }

@@ -2,6 +2,7 @@ import Base
 import HTTP
 import Messages
 
+/// The routes that export cases as a ZIP file, directly or by a link that works once.
 struct ExportRoutes {
   let context: RequestContext
 
@@ -9,14 +10,15 @@ struct ExportRoutes {
     Export(context: context, plan: try await ExportPlan(context, named: named())).response
   }
 
-  /// The ids in the body, if there is one.
+  /// Returns the ids in the body, or nil if there is no body.
   private func named() async throws -> [[UInt8]]? {
     guard context.request.body.sizeBytes != 0 else { return nil }
     return try await context.body(keys: ["cases"], maximumBytes: 4 << 20).ids(
       "cases", count: 1...Int(ExportPlan.maximumFiles))
   }
 
-  /// A browser can save a stream only from a link, and a link has no field Authorization.
+  /// Answers with a link to the export that works once. A browser can save a stream only from a
+  /// link, and a link cannot send the header field Authorization.
   func makeTicket() async throws -> HTTPResponse {
     // The page can show a problem now, but not during the download.
     let plan = try await ExportPlan(context, named: named())
@@ -49,16 +51,17 @@ struct ExportRoutes {
 struct DownloadTickets {
   struct Ticket {
     let login: WebLogin
-    /// Nil for the page of a stand-in, whose links carry no cookie of this server.
+    /// The session cookie that the download must have. It is nil for the page of another web server
+    /// of the site, whose links carry no cookie of this server.
     let cookie: String?
     let plan: ExportPlan
     fileprivate let expiry = Instant.now + .seconds(60)
   }
 
-  /// By the digests of their secrets.
+  /// The tickets, by the digests of their secrets.
   private var tickets: [[UInt8]: Ticket] = [:]
 
-  /// Replaces the earlier ticket of the person.
+  /// Adds a ticket in place of the person's earlier one, and returns its secret.
   mutating func add(_ ticket: Ticket) -> String {
     tickets = tickets.filter { .now < $1.expiry && $1.login.holder != ticket.login.holder }
     let secret = Runtime.entropy.bytes(32).hex

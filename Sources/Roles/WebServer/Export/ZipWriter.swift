@@ -3,7 +3,8 @@ import CArchive
 import Glibc
 import RPC
 
-/// Writes a ZIP file as a stream, with libarchive. Most files are compressed, so it only stores.
+/// Writes a ZIP file as a stream, with libarchive. It does not compress, because most files are
+/// compressed already.
 final class ZipWriter {
   private let archive = archive_write_new()
   /// The bytes that no call has returned yet.
@@ -24,13 +25,14 @@ final class ZipWriter {
   }
 
   deinit {
-    // Otherwise it would write the end of the file.
+    // Mark the archive as failed. Otherwise freeing it would write the end of the file.
     archive_write_fail(archive)
     archive_write_free(archive)
   }
 
-  /// Each of these methods returns the next bytes of the ZIP file.
-  /// - Parameter path: ASCII.
+  /// Begins a file. This method and the next two return the next bytes of the ZIP file.
+  ///
+  /// - Parameter path: must be ASCII.
   func begin(_ path: String, sizeBytes: UInt64) throws -> [UInt8] {
     let entry = archive_entry_new()
     defer { archive_entry_free(entry) }

@@ -13,6 +13,9 @@ struct IDToken {
   private static let algorithms = ["RS256", "RS384", "RS512", "PS256", "ES256", "ES384"]
   private static let clockSkewSeconds = 60.0
 
+  /// Verifies the signature and the claims of a token. Throws UNAUTHENTICATED if they are not
+  /// valid.
+  ///
   /// - Parameters:
   ///   - keys: the provider's JWKs.
   ///   - now: milliseconds since 1970.
@@ -52,7 +55,7 @@ struct IDToken {
 
   /// Throws if the provider has used a login from before this time, such as the former person's.
   func requireLogin(since milliseconds: UInt64) throws(RPCError) {
-    // Glewlwyd states the time 0, which says as little as none.
+    // The provider Glewlwyd states the time 0, which counts as no time.
     guard let time = claims["auth_time"], Self.number(time) > 0,
       Self.number(time) + Self.clockSkewSeconds < Double(milliseconds) / 1000
     else { return }
@@ -74,7 +77,7 @@ struct IDToken {
     }
   }
 
-  /// The person's name for people.
+  /// The person's name for display.
   var title: String {
     (["name", "preferred_username", "email"].compactMap(claims.string).first ?? subject)
       .shortened(toBytes: 100)

@@ -116,7 +116,7 @@ struct LoginCalls {
         person: own[0].identity?.name ?? "", title: own[0].title, sessions: UInt32(sessions),
         tokens: UInt32(tokens), usedAtMilliseconds: own.map(\.usedAt).max() ?? 0)
     }
-    // As many as fit into a message.
+    // List only as many people as fit into a message.
     let latest = people.sorted { $0.usedAtMilliseconds > $1.usedAtMilliseconds }.prefix(4000)
     return WebStatusReply(url: web.settings.url, provider: provider, people: Array(latest))
   }

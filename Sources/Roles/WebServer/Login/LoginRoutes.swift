@@ -14,7 +14,7 @@ struct LoginRoutes {
 
   private static let halfLength = 32
 
-  /// The login of a request to the API.
+  /// Returns the login of a request to the API. Throws 401 if it has no valid one.
   func login(of request: HTTPRequest, prolongs: Bool) async throws(Problem) -> WebLogin {
     let bearer = Self.bearer(of: request)
     var login: WebLogin?
@@ -46,7 +46,8 @@ struct LoginRoutes {
     request.cookie(cookieName(web.standIn(asking: request) == nil ? "session" : "stand-in")) ?? ""
   }
 
-  /// Stores the link. Only a script sees the fragment, so a preview of the URL does not use it up.
+  /// Stores a login link, and returns its URL. The secret is in the fragment, which only a script
+  /// sees, so a preview of the URL does not use the link up.
   func url(of link: WebLogin) async throws -> String {
     let secret = try await web.logins.change { try $0.add(link, at: $1) }
     await web.siteLogins.share()
@@ -67,7 +68,7 @@ struct LoginRoutes {
   ) {
     let given = Self.bearer(of: request)
     await web.siteLogins.lookUp()
-    // In one step, so that a revocation finds either the link or the session.
+    // Exchange in one step, so that a revocation finds either the link or the session.
     let (link, secret) = try await web.logins.change { logins, now in
       guard let link = logins.find(.link, secret: given, at: now, prolongs: false),
         link.parent.isEmpty != isViewer
@@ -197,14 +198,16 @@ struct LoginRoutes {
     }
   }
 
-  /// The audit reports its own failures. It throws only if it is required.
+  /// Writes an entry to the audit journal. The audit reports its own failures, and throws only if
+  /// it is configured as required.
   func record(_ action: String, _ login: WebLogin, detail: String = "") async throws {
     try await web.audit.record(AuditEvent(action: action, person: login.person, detail: detail))
   }
 
   // MARK: Helpers
 
-  /// The page has the words for each cause, so that no link can put a text on it.
+  /// Redirects to the page with the cause of a failed login. The page has the text for each cause,
+  /// so that no link can put a text on it.
   private func failure(_ cause: String, _ error: (any Error)? = nil) -> HTTPResponse {
     if let error, web.provider.mayWarn() {
       web.logger.warning("a login at the provider has failed", metadata: ["reason": "\(error)"])
@@ -229,7 +232,8 @@ struct LoginRoutes {
     return String(decoding: pair.drop { $0 != UInt8(ascii: ":") }.dropFirst(), as: UTF8.self)
   }
 
-  /// With the port, so that two servers on one machine keep their sessions.
+  /// Returns the name of a cookie. It has the port, so that two servers on one machine keep their
+  /// sessions apart.
   private func cookieName(_ use: String) -> String {
     "\(web.settings.isSecure ? "__Host-" : "")sfmedir-\(use)-\(web.settings.listen.port)"
   }

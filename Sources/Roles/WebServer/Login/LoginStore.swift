@@ -4,7 +4,7 @@ import RPC
 
 /// Keeps links, sessions and revocations over restarts. Caches the site's tokens and provider.
 final class LoginStore: Sendable {
-  /// Signalled after a change that has not waited for the disk.
+  /// Wakes the worker that saves the logins, after a change that has not waited for the disk.
   let changes = Wakeup()
   private let path: String
   private let clock: any Clock
@@ -13,7 +13,7 @@ final class LoginStore: Sendable {
   private let written: Locked<WebState>
   private let revokedKeys = Locked<Set<[UInt8]>>([])
 
-  /// Blocks on the disk.
+  /// Reads the saved logins, if there are any. Blocks on the disk.
   init(path: String, idleMilliseconds: UInt64, clock: any Clock) throws {
     (self.path, self.clock) = (path, clock)
     let bytes =
@@ -50,7 +50,7 @@ final class LoginStore: Sendable {
     }
   }
 
-  /// Returns when the change is on stable storage.
+  /// Changes the logins, and returns when the change is on stable storage.
   func change<Value>(_ body: (inout Logins, _ now: UInt64) throws -> Value) async throws -> Value {
     let value = try logins.withLock { try body(&$0, now) }
     try await save()
@@ -64,7 +64,7 @@ final class LoginStore: Sendable {
     if logins.withLock({ $0.remove { keys.contains($0.keyDigest) } }) > 0 { changes.signal() }
   }
 
-  /// Returns the changes that the settings need.
+  /// Takes over the site's settings, and returns the changes that they need.
   func adopt(_ settings: [SiteSetting]) -> [SiteSetting] {
     logins.withLock { logins in
       logins.adopt(settings, revokedKeys: revokedKeys.withLock { $0 }, at: now)

@@ -8,14 +8,15 @@ import RPC
 /// lookup reveals one.
 struct Logins {
   static let linkMilliseconds: UInt64 = 5 * 60_000
-  /// A long working day.
+  /// The longest life of a session, which covers a long working day.
   static let sessionMilliseconds: UInt64 = 12 * 3_600_000
   static let maximumTokenDays: UInt64 = 90
-  /// A person's token ends this long after that person's last login.
+  /// The time after a person's last login at which that person's tokens end.
   static let absenceMilliseconds: UInt64 = 7 * 86_400_000
   static let maximumOfPerson = 32
   private static let maximumLogins = 20_000
-  /// Sessions leave room for tokens among the 4,096 settings of a site.
+  /// The number of settings up to which sessions are shared. It leaves room for tokens among the
+  /// 4,096 settings of a site.
   private static let settingsForSessions = 3000
 
   private(set) var provider: IdentityProvider?
@@ -148,8 +149,8 @@ struct Logins {
     remove { ended[$0.digest] != nil }
   }
 
-  /// The login with the roles that its person still has. Nil if there are none, or if the person
-  /// has been away for too long.
+  /// Returns the login with the roles that its person still has, or nil if there are none or the
+  /// person has not logged in for too long.
   func limited(_ login: WebLogin, at now: UInt64) -> WebLogin? {
     if login.isService || login.kind == .link { return login }
     guard let own = login.identity else { return nil }
@@ -169,13 +170,13 @@ struct Logins {
 
   func lastLogin(of holder: String) -> WebLogin? { lastLogins[holder] }
 
-  /// The URI of the person whose secret this is or was, or an empty text.
+  /// Returns the URI of the person whose secret this is or was, or an empty text.
   func formerPerson(secret: String) -> String {
     let digest = sha256(Array(secret.utf8))
     return (entries[digest] ?? revocations[digest])?.person ?? ""
   }
 
-  /// Adds a login with a new secret, and returns that. If the person has too many links or
+  /// Adds a login with a new secret, and returns the secret. If the person has too many links or
   /// sessions, the one that was unused for the longest time ends.
   mutating func add(_ login: WebLogin, at now: UInt64) throws(Problem) -> String {
     removeEnded(at: now)
@@ -202,10 +203,11 @@ struct Logins {
     return secret
   }
 
-  /// Lets secret scanners find a token.
+  /// The start of each token, by which secret scanners can find it.
   static let tokenPrefix = "sfmedir_"
 
-  /// Returns nil unless the secret is that of a valid login of this kind.
+  /// Returns the valid login of this kind that has the secret, or nil. A link is used up by this.
+  ///
   /// - Parameter prolongs: whether this counts as a use.
   mutating func find(_ kind: LoginKind, secret: String, at now: UInt64, prolongs: Bool) -> WebLogin?
   {
@@ -225,7 +227,7 @@ struct Logins {
     entries.values.filter { isValid($0, at: now) }.compactMap { limited($0, at: now) }
   }
 
-  /// Returns the number of logins that have ended.
+  /// Ends the matching logins, and returns their number.
   @discardableResult mutating func remove(where ends: (WebLogin) -> Bool) -> Int {
     let ended = entries.values.filter(ends)
     for login in ended {
@@ -264,7 +266,8 @@ struct Logins {
 }
 
 extension IdentityProvider {
-  /// If only the client secret changes, the provider's logins stay valid.
+  /// The provider without its client secret, for comparisons. If only the secret changes, the
+  /// provider's logins stay valid.
   var withoutSecret: IdentityProvider {
     var provider = self
     provider.clientSecret = []
@@ -276,7 +279,7 @@ extension Identity {
   /// The roles that this person's tokens may have. A researcher sees less than a reader.
   var tokenRoles: Set<Role> { Set(roles).union(opensFiles ? [.researcher] : []) }
 
-  /// The full name of a person at this daemon's site.
+  /// Returns the full name of a person at this daemon's site.
   func node(ofPerson name: String) -> String {
     site == Identity.mainSite ? name : "\(site)/\(name)"
   }
@@ -284,16 +287,18 @@ extension Identity {
 
 extension WebLogin {
   var identity: Identity? { Identity(uri: person) }
-  /// The person, whatever the roles and the user name.
+  /// The name that identifies the person, whatever the roles and the user name are.
   var holder: String { Identity.person(named: identity?.node ?? "") }
 
   var isInSettings: Bool { kind == .token || isShared }
   var isOfProvider: Bool { keyDigest.isEmpty && !isService }
 
+  /// Whether the login belongs to the person with this name.
+  ///
   /// - Parameter name: a present or former name, without the site.
   func isOf(name: String) -> Bool {
     Identity.person(named: identity?.name ?? "") == Identity.person(named: name)
   }
-  /// Names a token in the API. It is no secret.
+  /// The id of a token in the API. It is no secret.
   var id: String { Array(digest.prefix(8)).hex }
 }

@@ -6,10 +6,10 @@ import RPC
 
 /// The client's side of OpenID Connect: the code flow with PKCE (RFC 7636).
 ///
-/// An attempt is a cookie with a time and a random text. State, nonce and verifier follow, so
-/// strangers who start logins take no memory.
+/// An attempt is a cookie with a time and a random text. State, nonce and verifier are derived from
+/// it, so strangers who start logins take no memory.
 final class ProviderClient: Sendable {
-  /// Returns the status and the body. It may block.
+  /// Makes an HTTP request, and returns the status and the body. It may block.
   typealias Fetch =
     @Sendable (_ url: String, _ form: String?, _ authorization: String?) throws -> (
       status: Int, body: [UInt8]
@@ -22,7 +22,7 @@ final class ProviderClient: Sendable {
     let keys: String
     let userInfo: String?
     let endSession: String?
-    /// The provider wants the client's secret in the form, and not in a field.
+    /// Whether the provider wants the client's secret in the form, and not in a header field.
     let wantsSecretInForm: Bool
     var expiry = Instant.now + .seconds(600)
   }
@@ -33,7 +33,7 @@ final class ProviderClient: Sendable {
   private let secret = SecretBytes(randomCount: 32, entropy: Runtime.entropy)
   private let known = Locked<Endpoints?>(nil)
   private let warnings = Locked(TokenBucket(capacity: 10, perSecond: 0.1, at: 0))
-  /// Anyone can make this server call the provider.
+  /// Limits the calls to the provider, because anyone can make this server call it.
   private let gate = AdmissionGate(
     name: "calls to the provider", places: 16, bytes: 1, queueLimit: 512)
   private let lines = WaitingLines(name: "logins of one address", places: 2, queueLimit: 128)
@@ -53,7 +53,7 @@ final class ProviderClient: Sendable {
     _ = try await endpoints(of: provider)
   }
 
-  /// The address to which a browser goes to log in.
+  /// Returns the address to which a browser goes to log in.
   func loginURL(at provider: IdentityProvider, attempt: String) async throws -> String {
     let challenge = Data(sha256(Array(derived("verifier", attempt).utf8))).base64EncodedString()
       .replacing("+", with: "-").replacing("/", with: "_").replacing("=", with: "")
@@ -70,7 +70,8 @@ final class ProviderClient: Sendable {
       ])
   }
 
-  /// The address that ends the session at the provider (RP-Initiated Logout 1.0), if it is known.
+  /// Returns the address that ends the session at the provider (RP-Initiated Logout 1.0), if it is
+  /// known.
   func logoutURL(at provider: IdentityProvider) -> String? {
     guard let url = known.withLock({ $0?.issuer == provider.issuer ? $0?.endSession : nil }) else {
       return nil
@@ -99,7 +100,7 @@ final class ProviderClient: Sendable {
       && clock.wallMilliseconds() < start(of: attempt) + 1000 * Self.attemptSeconds
   }
 
-  /// Exchanges the code that the browser has brought back.
+  /// Exchanges the code that the browser has brought back for a verified ID token.
   func token(for code: String, at provider: IdentityProvider, attempt: String) async throws
     -> IDToken
   {
@@ -109,7 +110,7 @@ final class ProviderClient: Sendable {
       ("redirect_uri", callbackURL), ("code_verifier", derived("verifier", attempt)),
     ]
     var authorization: String?
-    // RFC 6749, 2.3.1.
+    // The client authenticates as in RFC 6749, 2.3.1.
     let secret = String(decoding: provider.clientSecret, as: UTF8.self)
     if !secret.isEmpty, endpoints.wantsSecretInForm {
       form.append(("client_secret", secret))
@@ -131,7 +132,7 @@ final class ProviderClient: Sendable {
       try token.add(
         userInfo: await object(at: url, authorization: "Authorization: Bearer \(access)"))
     } catch  where token.rolesClaim(of: provider) != nil {
-      // Only the name is missing.
+      // The token has the roles, so the login can go on without the name.
     }
     return token
   }

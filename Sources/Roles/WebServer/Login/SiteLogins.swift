@@ -8,15 +8,15 @@ import SiteLibrary
 /// servers have them. The ``LoginStore`` is their cache (docs/design/web.md#logins).
 final class SiteLogins: Sendable {
   static let refreshInterval = Duration.seconds(5)
-  /// An older cache admits no token, because another server may have revoked it.
+  /// The greatest age of a cache that admits tokens. Another server may have revoked a token since.
   static let maximumAgeSeconds: UInt64 = 15
 
   private let cache: LoginStore
   private let site: SiteChannels
   private let clock: any Clock
-  /// One call at a time, so that an old answer never replaces a newer one.
+  /// Allows one call at a time, so that an old answer never replaces a newer one.
   private let gate = AdmissionGate(name: "settings", places: 1, bytes: 1, queueLimit: 256)
-  /// A time of the monotonic clock, in nanoseconds.
+  /// The time until which the cache admits tokens, in nanoseconds of the monotonic clock.
   private let freshUntil = Locked<UInt64>(0)
   private let lastsThroughOutageUntil = Locked<UInt64>(0)
   /// Limits the calls that requests with unknown tokens cause.
@@ -33,7 +33,8 @@ final class SiteLogins: Sendable {
 
   private var isFresh: Bool { clock.monotonicNanoseconds() < freshUntil.withLock { $0 } }
 
-  /// Returns nil unless the secret is that of a valid token. Throws 503 if that is not known.
+  /// Returns the valid token with this secret, or nil. Throws 503 if the cache is too old and
+  /// cannot be refreshed.
   func token(secret: String) async throws(Problem) -> WebLogin? {
     if isFresh, let token = cache.find(.token, secret: secret) { return token }
     if lookups.withLock({ $0.take(at: clock.monotonicNanoseconds()) }) { try? await sync() }
@@ -45,7 +46,7 @@ final class SiteLogins: Sendable {
     return cache.find(.token, secret: secret)
   }
 
-  /// Returns nil unless the secret is that of a valid session, which another server may have begun.
+  /// Returns the valid session with this secret, or nil. Another server may have begun the session.
   func session(secret: String, prolongs: Bool) async -> WebLogin? {
     if let known = cache.find(.session, secret: secret, prolongs: prolongs) { return known }
     await lookUp()
@@ -55,7 +56,7 @@ final class SiteLogins: Sendable {
   /// Fetches the links and sessions of the other servers for a visitor who is not known yet.
   func lookUp() async {
     let before = freshUntil.withLock { $0 }
-    // If strangers use up the lookups, each of theirs serves this visitor too.
+    // If strangers use up the lookups, wait for one of theirs, which serves this visitor too.
     for _ in 0..<15 where cache.sharesSessions && freshUntil.withLock({ $0 }) == before {
       if lookups.withLock({ $0.take(at: clock.monotonicNanoseconds()) }) {
         try? await sync()
@@ -97,7 +98,7 @@ final class SiteLogins: Sendable {
     return known + further
   }
 
-  /// Returns the token with its secret when all servers can find it.
+  /// Creates a token, and returns it with its secret when all servers can find it.
   ///
   /// - Parameter confirm: runs last. If it throws, the token ends.
   func issue(_ wanted: WebLogin, confirm: () throws -> Void = {}) async throws -> (
@@ -122,7 +123,7 @@ final class SiteLogins: Sendable {
     return (token, secret)
   }
 
-  /// Also tells the other servers to end the sessions of the person.
+  /// Ends the logins of a person, and tells the other servers to end that person's sessions.
   func end(person name: String) async throws -> Int {
     let revocation = WebLogin(
       kind: .revocation, digest: Runtime.entropy.bytes(32), name: name.shortened(toBytes: 200),
@@ -130,7 +131,8 @@ final class SiteLogins: Sendable {
     return try await end(committing: [SiteSetting(login: revocation)]) { $0.isOf(name: name) }
   }
 
-  /// Returns the further changes that the settings need.
+  /// Commits the changes, and refreshes the cache. Returns the further changes that the settings
+  /// need.
   private func exchange(_ changes: [SiteSetting]) async throws -> [SiteSetting] {
     let start = clock.monotonicNanoseconds()
     let end = start + Self.maximumAgeSeconds * 1_000_000_000
@@ -156,6 +158,8 @@ extension SiteSetting {
     self.init(id: Array(login.digest.prefix(16)), value: WebState(logins: [login]).encoded())
   }
 
+  /// Creates the setting for the login provider.
+  ///
   /// - Parameter provider: nil deletes the setting.
   init(provider: IdentityProvider?) {
     self.init(id: Self.providerID, value: WebState(provider: provider).encoded())

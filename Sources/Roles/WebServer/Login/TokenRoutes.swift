@@ -3,7 +3,7 @@ import HTTP
 import Messages
 import RPC
 
-/// The tokens that a person makes for scripts.
+/// The routes for the tokens that a person makes for scripts.
 struct TokenRoutes {
   let context: RequestContext
 

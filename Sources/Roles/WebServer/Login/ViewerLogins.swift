@@ -10,7 +10,8 @@ import RPC
 struct ViewerLogins {
   let web: WebContext
 
-  /// The link works once, because a browser's history keeps it.
+  /// Answers with a link that opens a study in the viewer. The link works once, because a browser's
+  /// history keeps it.
   func makeLink(_ context: RequestContext) async throws -> HTTPResponse {
     guard let viewer = web.settings.viewerURL else {
       throw Problem(404, "This site has no viewer.")

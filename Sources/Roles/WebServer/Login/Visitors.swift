@@ -10,9 +10,10 @@ import RPC
 final class Visitors: Sendable {
   private let audit: any AuditTrail
   private let clock: any Clock
-  /// By the person's URI, which is empty for strangers, and then by cause and address.
+  /// The counts of refusals, by the person's URI (empty for strangers), and then by cause and
+  /// address.
   private let refusals = Locked<[String: [String: Int]]>([:])
-  /// The logins with their addresses that the audit has for this hour.
+  /// The logins and addresses whose use the audit has recorded in this hour.
   private let recorded = Locked((hour: UInt64(0), visits: Set<[UInt8]>()))
 
   private static let maximumCauses = 10

@@ -23,7 +23,8 @@ struct BucketClaim {
     (self.options, self.files) = (options, files)
   }
 
-  /// Nil if the bucket has no owner. Throws if it has another one.
+  /// Reads the bucket's claim and note. Returns nil if the bucket has no owner, and throws if it
+  /// has another one.
   func readOwner() throws(SegmentStoreError) -> (claim: Claim, note: [UInt8])? {
     let limit = 2 * SegmentFiles.maximumNoteBytes + 1024
     guard let bytes = try failing({ try bucket.contents(of: Self.key, maximumBytes: limit) }) else {
@@ -62,7 +63,7 @@ struct BucketClaim {
     return found
   }
 
-  /// Throws unless the bucket can return a range. It needs an owner.
+  /// Throws unless the bucket can return a range of an object. The object `owner` must exist.
   func checkRanges() throws(SegmentStoreError) {
     var byte: UInt8 = 0
     _ = try failing {
@@ -79,7 +80,7 @@ struct BucketClaim {
     return claim.revision
   }
 
-  /// Fences all other disks.
+  /// Draws a new lineage, so that no other disk may change the bucket.
   func takeOver(after revision: UInt64, note: [UInt8]) throws(SegmentStoreError) {
     // The old machine may still finish an upload. Ours must count as the later ones.
     try write(Self.new(after: revision + 1000), note: note)

@@ -1,16 +1,20 @@
 import Base
 
-/// The bucket to which a store moves its rolled segments (docs/formats/segment.md, "Buckets").
+/// The settings of the bucket to which a segment store moves its full (rolled) segments
+/// (docs/formats/segment.md, "Buckets").
 public struct BucketOptions: Sendable {
   public let bucket: any Bucket
-  /// The cluster and the slave. A store does not touch the objects of another owner.
+  /// The name of the cluster and the slave that own the bucket's objects. A store does not touch
+  /// the objects of another owner.
   public let owner: String
-  /// A segment is rolled and uploaded when its first record has this age.
+  /// The age of the oldest write in a segment file at which the store closes (rolls) that file and
+  /// uploads it.
   public var uploadAfter = Duration.seconds(600)
-  /// The local file stays for so long after its upload, unless the disk has less free space.
+  /// How long a segment's local file is kept after its upload, unless the disk has less free space
+  /// than `leastFreeBytes`.
   public var keepLocal = Duration.seconds(3600)
   public var leastFreeBytes: UInt64 = 0
-  /// Why an empty folder must not take the bucket over; nil lets it.
+  /// The reason why a store with an empty folder must not take over the bucket, or nil if it may.
   public var objectionToRebuild: String?
   public var clock: any Clock = Runtime.clock
 
@@ -26,19 +30,21 @@ public struct BucketOptions: Sendable {
   }
 }
 
-/// How much of a store is in its bucket.
+/// The progress and the problems of a segment store's uploads to its bucket.
 public struct BucketStatus: Sendable, Equatable {
   public var name = ""
   public var uploadedBytes: UInt64 = 0
-  /// The bytes that only the local disk has, and how long a rolled segment has waited.
+  /// The size of the segments that only the local disk has. `backlogSeconds` says how long a full
+  /// segment has waited for its upload.
   public var backlogBytes: UInt64 = 0
   public var backlogSeconds: UInt64 = 0
-  /// The bucket has all that was stored so long ago.
+  /// How far the bucket lags behind: it has all that was stored at least so long ago. The value is
+  /// `UInt64.max` if that is unknown.
   public var lagMilliseconds = UInt64.max
   public var requests: UInt64 = 0
-  /// Why the last step failed; empty if it succeeded.
+  /// Why the last synchronization with the bucket failed; empty if it succeeded.
   public var problem = ""
-  /// Whether the bucket is not this store's, so that nothing will be uploaded.
+  /// Whether the bucket belongs to another store or disk, so that nothing will be uploaded.
   public var isFenced = false
 }
 

@@ -8,8 +8,8 @@ final class BucketReader: Sendable {
     var failure: (error: BucketError, untilNanoseconds: UInt64)?
   }
 
-  /// After a failure, reads fail at once for so long. Otherwise a silent bucket would hold all
-  /// threads, and calls would pile up.
+  /// How long reads fail at once after a failure. Otherwise a silent bucket would hold all threads,
+  /// and calls would pile up.
   private static let pauseNanoseconds: UInt64 = 2_000_000_000
 
   let options: BucketOptions
@@ -23,7 +23,7 @@ final class BucketReader: Sendable {
     state.withLock { $0 = State(isVerified: isVerified, failure: isVerified ? nil : $0.failure) }
   }
 
-  /// Returns nil if the object is lost.
+  /// Reads a range of an object, and returns the number of bytes, or nil if the object is lost.
   func read(_ key: String, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64)
     throws(DiskError) -> Int?
   {

@@ -7,7 +7,8 @@ struct BucketRebuild {
 
   private static let parallelRequests = 16
 
-  /// A crash before the end leaves no segment and no manifest, so the next start repeats it.
+  /// Rebuilds the folder. A crash before the end leaves no segment and no manifest, so the next
+  /// start repeats it.
   ///
   /// - Returns: the number of segments in the bucket.
   func run() throws -> Int {
@@ -50,7 +51,8 @@ struct BucketRebuild {
     return taken.count
   }
 
-  /// A bucket with segments is rebuilt even if somebody has deleted its owner.
+  /// Returns a claim for a bucket that has segments but no object `owner`, so that it is rebuilt
+  /// even if somebody has deleted that object.
   private func claimOfLostOwner() throws -> (claim: BucketClaim.Claim, note: [UInt8])? {
     try marks().first.map { (BucketClaim.Claim(lineage: 0, revision: $0.revision), []) }
   }

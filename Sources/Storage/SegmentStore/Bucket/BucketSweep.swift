@@ -4,9 +4,9 @@ import Base
 /// replaced.
 struct BucketSweep {
   struct Outcome: Sendable {
-    /// Segments whose objects are missing or have another size.
+    /// The number of segments whose objects are missing or have another size.
     var lostSegments = 0
-    /// Sentences about objects that may have deleted bytes and stay.
+    /// Sentences about objects that stay in the bucket although they may contain deleted bytes.
     var remarks: [String] = []
   }
 
@@ -22,12 +22,15 @@ struct BucketSweep {
     (claim, bucket, self.files) = (BucketClaim(options, files), options.bucket, files)
   }
 
+  /// Lists the bucket, marks lost segments, and deletes replaced objects.
+  ///
   /// - Parameter retriesLocked: false skips the versions that were locked at the last time.
   mutating func run(_ segments: [Segment], retriesLocked: Bool, isStopped: () -> Bool) throws
     -> Outcome
   {
     let listing = try bucket.versions()
-    // It follows the listing, so the listing has no object of a disk that has taken over.
+    // The claim is verified after the listing, so the listing has no object of a disk that has
+    // taken over.
     try claim.verify()
     var outcome = Outcome(lostSegments: try markLost(segments, listing))
     let (garbage, foreign) = classify(listing, segments)
@@ -60,7 +63,8 @@ struct BucketSweep {
     version.sizeBytes > 0 && ObjectName(key: version.key)?.segmentKey == version.key
   }
 
-  /// Also stores lost marks again.
+  /// Marks the segments whose objects are lost, and returns their number. Also stores lost commit
+  /// marks again.
   private func markLost(_ segments: [Segment], _ listing: [ObjectVersion]) throws -> Int {
     let sizes = Dictionary(listing.filter(\.isCurrent).map { ($0.key, $0.sizeBytes) }) { $1 }
     return try segments.count { segment in
@@ -75,7 +79,8 @@ struct BucketSweep {
     }
   }
 
-  /// A committed object is garbage only if the bucket has the segment that replaces it. So a disk
+  /// Finds the versions to delete, and the segment objects that this store cannot explain. A
+  /// committed object is garbage only if the bucket has the segment that replaces it. So a disk
   /// that has lost files deletes nothing.
   private func classify(_ listing: [ObjectVersion], _ segments: [Segment]) -> (
     garbage: Set<ObjectVersion>, foreign: [String]

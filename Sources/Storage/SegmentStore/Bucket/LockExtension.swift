@@ -6,7 +6,8 @@ struct LockExtension {
   let files: SegmentFiles
   let shared: Monitor<StoreState>
 
-  /// A wrong date cannot lock an object for longer, because S3 refuses a request with such a date.
+  /// Extends the locks to `days` from now. A wrong date cannot lock an object for longer, because
+  /// S3 refuses a request with such a date.
   func run(days: Int, isStopped: () -> Bool) throws {
     let until = options.clock.wallMilliseconds() + UInt64(days) * 86_400_000
     let listing = try options.bucket.versions()
@@ -27,8 +28,8 @@ struct LockExtension {
 }
 
 extension SegmentStore {
-  /// Lets Object Lock keep all objects in use for so many days from now. Call it once a day. Does
-  /// nothing without a bucket, or if the bucket locks nothing.
+  /// Extends the Object Lock retention of all bucket objects that the store uses to `days` from
+  /// now. Call it once a day. Does nothing without a bucket, or if the bucket locks nothing.
   public func extendLocks(days: Int) async throws {
     guard let options = files.bucket?.options, days > 0 else { return }
     let job = LockExtension(options: options, files: files, shared: shared)

@@ -9,7 +9,7 @@ final class SegmentUploader: @unchecked Sendable {
     var isInterrupted = false
     var isFenced = false
     var holds = 0
-    /// The bucket has all that was stored before this monotonic time.
+    /// The monotonic time before which all stored records are in the bucket.
     var completeAt: UInt64?
   }
 
@@ -22,7 +22,7 @@ final class SegmentUploader: @unchecked Sendable {
   private let reader: BucketReader
   private let progress = Locked(Progress())
   private var sweep: BucketSweep
-  /// Monotonic times. Nil makes the work due.
+  /// The monotonic times of the last check and the last sweep. Nil makes that work due.
   private var lastCheck: UInt64?
   private var lastSweep: UInt64?
   /// When the active segment was last seen empty.
@@ -67,7 +67,7 @@ final class SegmentUploader: @unchecked Sendable {
     !waiting().contains { $0.identifier < identifier }
   }
 
-  /// No further upload begins while the body runs.
+  /// Runs `body`, and begins no further upload meanwhile.
   func holdingUploads(_ body: () async throws -> Void) async rethrows {
     progress.withLock { $0.holds += 1 }
     defer { progress.withLock { $0.holds -= 1 } }
@@ -116,7 +116,7 @@ final class SegmentUploader: @unchecked Sendable {
     if !all.isEmpty { progress.withLock { $0.backlogSince = $0.backlogSince ?? began } }
     if reader.needsCheck || isDue(lastCheck, Self.checkInterval) { try check() }
     for segment in due {
-      // The others may rely on one that was compacted meanwhile.
+      // Stop at a segment that was compacted meanwhile, because the following ones may rely on it.
       if progress.withLock({ $0.holds > 0 }) || segment.file.state.isRetired { break }
       try upload(segment)
       try evict()
@@ -153,7 +153,8 @@ final class SegmentUploader: @unchecked Sendable {
     last.map { now - $0 >= interval.wholeNanoseconds } ?? true
   }
 
-  /// A segment with a damaged header stays on the disk.
+  /// Returns the rolled segments that wait for an upload. A segment with a damaged header stays on
+  /// the disk.
   private func waiting() -> [Segment] {
     segments.dropLast().filter { segment in
       let state = segment.file.state
@@ -199,7 +200,7 @@ final class SegmentUploader: @unchecked Sendable {
       guard state.isLocal, !state.isSuspect, let upload = state.upload,
         try isDue(state.uploadedAtNanoseconds ?? start, options.keepLocal)
           || files.disk.freeSpaceBytes(files.directory) < options.leastFreeBytes,
-        // Each start reads a segment without hints.
+        // A segment without hints stays local, because each start would read it.
         files.hint(of: segment) != nil
       else { continue }
       if isStopped { throw SegmentStoreError.closed }
@@ -210,11 +211,12 @@ final class SegmentUploader: @unchecked Sendable {
 }
 
 extension SegmentStore {
-  /// Nil if the store has no bucket.
+  /// The progress of the uploads to the store's bucket, or nil if the store has no bucket.
   public var bucketStatus: BucketStatus? { uploader?.status }
 
-  /// Uploads the segments that are due, removes their local files, and deletes replaced objects.
-  /// Call it every few seconds. Does nothing without a bucket.
+  /// Uploads the closed segment files to the bucket, removes local files of uploaded segments (see
+  /// ``BucketOptions/keepLocal``), and deletes bucket objects that newer ones have replaced. Call
+  /// it every few seconds. Does nothing without a bucket.
   ///
   /// - Returns: whether the bucket has lost a segment. A scrub then finds the lost keys.
   @discardableResult

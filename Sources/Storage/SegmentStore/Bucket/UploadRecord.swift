@@ -3,7 +3,7 @@ import Base
 /// Names one upload of a segment. No name is used twice, so no object is ever overwritten.
 struct ObjectName: Hashable {
   let segment: UInt64
-  /// A later upload has a higher one.
+  /// The revision of the claim. A later upload has a higher one.
   let revision: UInt64
   let nonce: UInt64
 
@@ -47,7 +47,7 @@ struct UploadRecord: Equatable {
       + header.encoded()
   }
 
-  /// Reads the first bytes. Nil if they are damaged.
+  /// Decodes the record at the start of the bytes. Returns nil if it is damaged.
   static func decode(_ bytes: [UInt8]) -> UploadRecord? {
     guard bytes.count >= sizeBytes,
       case .valid(let header) = SegmentHeader.decode(Array(bytes[FileBlock.sizeBytes..<sizeBytes]))
@@ -73,12 +73,12 @@ extension SegmentFiles {
     try bucket.putVerified(upload.name.markKey, from: BytesFile(mark), 0..<UInt64(mark.count))
   }
 
-  /// A crash may lose it until the directory is synchronized.
+  /// Writes the file of an upload record. A crash may lose it until the directory is synchronized.
   func write(_ upload: UploadRecord) throws(DiskError) {
     try replace(FileName.upload(upload.name.segment), upload.encoded())
   }
 
-  /// Nil if the file is missing or damaged.
+  /// Reads the upload record of a segment. Returns nil if the file is missing or damaged.
   func readUpload(_ identifier: UInt64) -> UploadRecord? {
     let file = try? disk.open(path(FileName.upload(identifier)), mode: .readOnly)
     let record = (try? file?.read(at: 0, count: UploadRecord.sizeBytes)).flatMap(

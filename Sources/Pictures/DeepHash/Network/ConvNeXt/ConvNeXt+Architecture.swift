@@ -1,5 +1,5 @@
 extension ConvNeXt: NetworkArchitecture {
-  /// The names are those of timm's ConvNeXt.
+  /// Returns the names and shapes of the parameters. The names are those of timm's ConvNeXt.
   static func parameters(
     of configuration: NetworkConfiguration
   ) -> [(name: String, shape: [Int])] {

@@ -111,8 +111,9 @@ final class ConvNeXt: @unchecked Sendable {
     }
   }
 
-  /// - Parameter taps: size of the layer's kernel. Inlined, so that linear layers have no loop over
-  ///   taps.
+  /// Folds a normalisation into the layer after it. Inlined, so that linear layers have no loop
+  /// over taps.
+  /// - Parameter taps: the size of the layer's kernel.
   @inline(__always)
   private func foldNormalization(
     _ normalization: ConvNeXtMap.Layer, into layer: ConvNeXtMap.Linear, taps: Int = 1

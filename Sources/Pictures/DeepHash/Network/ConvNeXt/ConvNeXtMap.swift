@@ -9,7 +9,7 @@ struct ConvNeXtMap: Sendable {
 
   /// A layer that is computed as a matrix product: linear, or a convolution without overlap.
   struct Linear: Sendable {
-    /// [outputs][inputs]
+    /// The offset of the weights, which have the shape [outputs][inputs].
     let weight: Int
     let bias: Int
     let inputs: Int
@@ -24,9 +24,9 @@ struct ConvNeXtMap: Sendable {
     let width: Int
     let depthwise: Layer
     let normalization: Layer
-    /// From d to 4 d channels.
+    /// The pointwise layer from d to 4 d channels.
     let expansion: Linear
-    /// From 4 d to d channels.
+    /// The pointwise layer from 4 d to d channels.
     let projection: Linear
     /// Layer scale, one factor per channel.
     let scale: Int
@@ -40,7 +40,7 @@ struct ConvNeXtMap: Sendable {
   }
 
   struct Stage: Sendable {
-    /// Nil in the first stage, whose input is the stem.
+    /// The layers before the blocks, or nil in the first stage, whose input is the stem.
     let downsampling: Downsampling?
     let blocks: [Block]
   }

@@ -6,7 +6,8 @@ final class ConvNeXtMemory {
   /// The values of one layer.
   struct Values {
     let pointer: UnsafeMutablePointer<Float>
-    /// If false, each tile overwrites the values of the tile before.
+    /// Whether the values of all images are kept. If not, each tile overwrites those of the tile
+    /// before.
     let isKept: Bool
 
     /// The values from an offset on, counted from the first image.
@@ -36,7 +37,7 @@ final class ConvNeXtMemory {
   }
 
   let configuration: NetworkConfiguration
-  /// Its `count` is the largest number of images that fit.
+  /// The extent of the input. Its `count` is the largest number of images that fit.
   let capacity: ImageExtent
   /// Extents after the stem and after each downsampling, for `capacity.count` images.
   let extents: [ImageExtent]
@@ -95,7 +96,7 @@ final class ConvNeXtMemory {
     func values(_ isKept: Bool, _ count: Int, else scratch: UnsafeMutablePointer<Float>) -> Values {
       Values(pointer: isKept ? reserve(count) : scratch, isKept: isKept)
     }
-    /// Works in place if nothing is kept.
+    /// Reserves the memory of a normalisation, which works in place if nothing is kept.
     func normalization(_ extent: ImageExtent) -> Normalization {
       Normalization(
         standardized: values(isKept, extent.elements, else: state).pointer,

@@ -1,7 +1,7 @@
 internal import CKernels
 
 extension ConvNeXtPass {
-  /// For the parameters see ``NetworkArchitecture``.
+  /// Computes the outputs. ``NetworkArchitecture`` describes the arguments.
   func forward(
     _ images: UnsafePointer<Float>, outputs: UnsafeMutablePointer<Float>,
     branchFactors: UnsafePointer<Float>? = nil, observer: HashNetwork.Observer? = nil
@@ -92,6 +92,8 @@ extension ConvNeXtPass {
     }
   }
 
+  /// Applies GELU, and writes the result to `hidden`.
+  ///
   /// - Parameter derivative: on entry the input of the activation function. On return its
   ///   derivative, if that is kept.
   private func activate(
