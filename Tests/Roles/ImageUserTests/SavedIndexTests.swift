@@ -75,10 +75,12 @@ import Testing
     #expect(try await daemon.series(SeriesFilter(text: "wombat")).count == 1)
   }
 
+  private var schema: String {
+    IndexSchema.name(Coding(model: first.user.models.model.id, encoder: encoder.id), .builtIn)
+  }
+
   /// Opens the checkpoint as a thief of the site's key would.
   private func opened() throws -> (catalogue: [UInt8], objects: [ObjectID]) {
-    let schema = IndexSchema.name(
-      Coding(model: first.user.models.model.id, encoder: encoder.id), .builtIn)
     let (manifest, files) = try #require(
       try IndexFolder(path: folder.path("index"), site: "main").read(
         schema: schema, keys: TestImages.keys()))
@@ -150,6 +152,17 @@ import Testing
     var bytes = try folder.read(name)
     bytes.spoil()
     try folder.write(name, bytes)
+    try await expectSecondPicture(at: restarted())
+    #expect(listings == 2)
+  }
+
+  /// The index needs no migration (docs/reference/compatibility.md).
+  @Test func aCheckpointOfAnotherVersionIsFetchedAgain() async throws {
+    _ = try await first.user.purge(through: 0)
+    let saved = IndexFolder(path: folder.path("index"), site: "main")
+    let (manifest, files) = try #require(try saved.read(schema: schema, keys: TestImages.keys()))
+    // The name of a schema begins with its version.
+    try saved.write(manifest, with: files, schema: "1" + schema, keys: TestImages.keys())
     try await expectSecondPicture(at: restarted())
     #expect(listings == 2)
   }

@@ -41,7 +41,7 @@ private let records: [JournalRecord] = [
   },
 ]
 
-/// The examples in docs/formats/raft-log.md.
+/// The bytes of the journal of a voter (docs/formats/raft-log.md).
 private let goldenFirst = """
   0000003c 01 07
   0163 0161

@@ -1,0 +1,124 @@
+import Base
+import Foundation
+import SQLite
+import TestScheduling
+import TestSupport
+import Testing
+
+/// Every version must read archive format 1 (docs/reference/compatibility.md).
+@Suite(.calls) struct GoldenArchiveTests {
+  private static let golden =
+    URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+    .deletingLastPathComponent().path + "/Golden/format-1"
+  private static let slaves = ["scs-1", "scs-2", "scs-3", "scs-4"]
+  private static let fileCount = 18.0
+
+  private let folder: TemporaryDirectory
+
+  init() throws { folder = try TemporaryDirectory("golden") }
+
+  /// If this test fails, restore the archive from git. Never change the digest.
+  @Test func noByteOfTheGoldenArchiveHasChanged() throws {
+    let lines = try digests(below: Self.golden).map { "\($0.digest)  \($0.path)\n" }
+    #expect(
+      sha256(Array(lines.joined().utf8)).hex
+        == "1278ba1c16658774e1863eef0faf84bec5b6683382af97a4561f8091cd9abea4")
+  }
+
+  @Test(arguments: ["no slave"] + slaves)
+  func aRestoreWritesTheOriginalsAndTheTables(without lost: String) async throws {
+    let outcome = try await run("restore", ["--files", folder.path("out")], without: lost)
+    #expect(outcome.status == 0, outcome.comment)
+    let written = try digests(below: folder.path("out")).filter { !$0.path.hasSuffix(".csv") }
+    let originals = try String(
+      contentsOfFile: Self.golden + "/expected/SHA256SUMS", encoding: .utf8)
+    #expect(
+      written.map { "\($0.digest)  \($0.path)" }.sorted()
+        == originals.split(separator: "\n").map(String.init))
+
+    for site in ["main", "north"] {
+      for table in ["manifest.csv", "labels.csv", "objections.csv", "lists.csv"] {
+        let expected = try rows(of: "\(Self.golden)/expected/\(site)/\(table)")
+        // A later version may append columns.
+        let found = try rows(of: folder.path("out/\(site)/\(table)"))
+          .map { Array($0.prefix(expected[0].count)) }
+        #expect(found.first == expected.first, "the columns of \(table)")
+        #expect(found.count == expected.count && Set(found) == Set(expected), "\(site)/\(table)")
+        if table == "lists.csv" { #expect(found == expected, "the order of a list counts") }
+      }
+    }
+  }
+
+  @Test(arguments: ["no slave", "scs-2"])
+  func aCheckOpensAllFilesAndFindsNoDamage(without lost: String) async throws {
+    let outcome = try await run("check", [], without: lost)
+    #expect(outcome.status == 0 && outcome.problems.isEmpty, outcome.comment)
+    #expect(outcome.summary["files"]?.number == Self.fileCount)
+  }
+
+  @Test func aRestoreWritesAKeyStoreAndTheStateOfAMaster() async throws {
+    let keyControl = try configuration(of: "kce-1", "seal_key_file = \"\(folder.path("seal"))\"")
+    let master = try configuration(of: "mcs-1", "key_control = \"127.0.0.1:1\"")
+    let outcome = try await run("restore", ["--kce", keyControl, "--master", master])
+    #expect(outcome.status == 0 && outcome.problems.isEmpty, outcome.comment)
+    #expect(outcome.summary["files"]?.number == Self.fileCount)
+    #expect(Runtime.disk.exists(folder.path("mcs-1/state.sqlite")))
+    let checked = try await runProgram(
+      TestCluster.program("sfmedir-kce"), ["--config", keyControl, "--check"])
+    #expect(checked.status == 0, "\(String(decoding: checked.errors, as: UTF8.self))")
+  }
+
+  /// The masters' state is an index of the archive, so it needs no migration.
+  @Test func aMasterRefusesAStateOfAnotherVersionAndARestoreRebuildsIt() async throws {
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
+      let ids = try await cluster.uploadSeries(1)
+      try await cluster.require(["sfmedir label 1 diagnosis=benign", "sfmedir export before --all"])
+      try await cluster.kill("mcs-1")
+      let state = try Database(path: cluster.state("mcs-1") + "/state.sqlite")
+      try state.execute("UPDATE meta SET value = value - 1 WHERE key = 'format_version'")
+      state.close()
+      let options = ["--config", cluster.directory.path("dev/config/mcs-1.toml")]
+      #expect(try await cluster.run(program: "sfmedir-mcs", options) == 74)
+
+      try await cluster.restore(keyStore: false, masters: true)
+      try await cluster.require(["sfmedir export after --all"])
+      let after = try cluster.digests(ofExport: "after")
+      #expect(try after == cluster.digests(ofExport: "before") && after.count == ids.count + 4)
+    }
+  }
+
+  private func run(_ command: String, _ options: [String], without lost: String = "") async throws
+    -> TestCluster.Outcome
+  {
+    let sources = Self.slaves.filter { $0 != lost }.map { "\(Self.golden)/slaves/\($0)" }
+    let arguments = [command] + sources + ["--key", Self.golden + "/sheet.txt", "--json"]
+    return TestCluster.Outcome(
+      try await runProgram(
+        TestCluster.program("sfmedir"), arguments + options,
+        environment: ["XDG_CACHE_HOME": folder.path("cache")]))
+  }
+
+  /// Writes the configuration of a daemon with one further setting, and returns its path.
+  private func configuration(of node: String, _ setting: String) throws -> String {
+    try folder.write(
+      "\(node).toml",
+      text: """
+        cluster = "dev"
+        node = "\(node)"
+        listen = "127.0.0.1:1"
+        state_directory = "\(folder.path(node))"
+        \(setting)
+        """)
+  }
+
+  /// The SHA-256 of each file below a folder, in the order of the paths.
+  private func digests(below root: String) throws -> [(path: String, digest: String)] {
+    try FileManager.default.subpathsOfDirectory(atPath: root).sorted()
+      .filter { !Runtime.disk.isDirectory("\(root)/\($0)") }
+      .map { (path: $0, digest: try Runtime.disk.digest(of: "\(root)/\($0)").digest.hex) }
+  }
+
+  private func rows(of path: String) throws -> [[String]] {
+    try CSVReader(contents(of: path)).map(\.fields)
+  }
+}
