@@ -1,7 +1,7 @@
 # Every target works from a fresh clone. 'make help' lists them.
 include cluster/lab/common.mk
 .DEFAULT_GOAL := help
-.PHONY: help demo test build deb lint protos chaos paper bench check clean
+.PHONY: help demo test docs build deb release lint protos chaos paper bench check clean
 
 help: ## list the targets
 	@$(call list,Makefile,make ,15)
@@ -17,6 +17,13 @@ test: ## run all tests; FILTER=RaftTests runs some
 	  .build/debug/sfmedir admin model fetch || echo "WARNING: the test of the real encoder is skipped"
 	swift test --skip-build $(if $(FILTER),--filter '$(FILTER)')
 
+SITE_PYTHON = .build-lab/site
+docs: ## build the documentation site, in .build-site; SFMEDIR_BIN=folder with built programs
+	@cluster/python-environment.sh $(SITE_PYTHON) cluster/site/requirements.txt
+	@[ -n "$$SFMEDIR_BIN" ] || swift build $(BUILD_OPTIONS)
+	$(SITE_PYTHON)/bin/python -m mkdocs build --config-file cluster/site/mkdocs.yml
+	@echo 'Open file://$(CURDIR)/.build-site/index.html in a browser. The site needs no server.'
+
 build: ## build all programs, optimised; FAULTS=1 lets them inject faults
 	@cluster/install-dependencies.sh
 	$(if $(FAULTS),SFMEDIR_FAULTS=1 )swift build -c release
@@ -24,6 +31,9 @@ build: ## build all programs, optimised; FAULTS=1 lets them inject faults
 deb: build ## make Debian packages and their repository, in .build-deb; SIGNING_KEY=fingerprint
 	@cluster/install-dependencies.sh $(DEB_PACKAGES) lintian
 	@cluster/packaging/build.sh
+
+release: ## make packages for Debian 12 and 13, image, chart and wheel, in .build-release; needs root
+	@cluster/packaging/release.sh
 
 lint: ## check the format of Swift files, and shell scripts
 	swift format lint --strict --parallel -r Package.swift Sources Tests \
@@ -66,5 +76,6 @@ check: ## run a check that 'make test' leaves out; WHAT=name, or nothing for the
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
 	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs .build-lab \
-	  .build-deb-key .build-servers cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* cluster/lab/.build-cache \
+	  .build-deb-key .build-release .build-servers .build-site \
+	  cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* cluster/lab/.build-cache \
 	  cluster/lab/bench/rpc/.build-grpc-cpp cluster/lab/bench/rpc/grpc-swift/.build

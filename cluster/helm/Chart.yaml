@@ -1,6 +1,7 @@
 apiVersion: v2
 name: sfmedir
 description: Medical images on untrusted clouds, and a search for similar cases
-version: 0.1.0
-appVersion: "0.1.0"
+# cluster/packaging/version.sh checks that both equal the version of the programs.
+version: 1.0.0-rc.1
+appVersion: "1.0.0-rc.1"
 kubeVersion: ">=1.31.0-0"

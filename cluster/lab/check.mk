@@ -78,7 +78,7 @@ viewing: python ## test the cache and a lost link, and measure beside Orthanc; S
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/viewing
 
-archive: python ## test undo, alarms, leaving and all doors; ARGUMENTS=--vendors=DIR STEPS=short
+archive: python ## test undo, alarms, leaving, guides and all doors; ARGUMENTS=--vendors=DIR STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) $(if $(filter short,$(STEPS)),,nftables)
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/archive
@@ -182,6 +182,13 @@ alerts: python ## fire each alert by a real fault; needs root; SCENARIO=name
 	@cluster/install-dependencies.sh prometheus iproute2 nftables
 	@$(FAULTY_PROGRAMS)
 	@$(ALONE) $(PYTEST) cluster/lab/alerts
+
+workflows: ## check the workflows for GitHub Actions, and that all copies of the version agree
+	@cluster/install-dependencies.sh shellcheck
+	@cluster/lab/conda-environment.sh .build-servers/actionlint actionlint
+	.build-servers/actionlint/bin/actionlint
+	shellcheck .github/actions/*/*.sh cluster/packaging/*.sh
+	cluster/packaging/version.sh
 
 ec2 machines-ec2: ENVIRONMENT = .build-lab/ec2
 ec2: ## check the templates for EC2 in a simulated account

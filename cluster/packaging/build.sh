@@ -2,14 +2,16 @@
 # Makes the Debian packages from a release build: `make deb` calls it. They lie in .build-deb,
 # which is also a signed apt repository.
 #
-#   build.sh [--debug BUILD_FOLDER]
+#   build.sh [--for-release | --debug BUILD_FOLDER]
 #
+# With --for-release a missing encoder is an error, and release.sh makes the repository.
 # With --debug it packs the debug build of that folder into .build-deb-debug. These packages are
 # for tests: they are not compressed, and lintian does not check them.
 set -euo pipefail
 repository=$(cd "$(dirname "$0")/../.." && pwd)
 packaging=$repository/cluster/packaging
-if [ $# -eq 0 ]; then
+option=${1:-}
+if [ $# -eq 0 ] || [ "$*" = --for-release ]; then
   kind=release build=$repository/.build out=$repository/.build-deb
   # Higher levels of xz take minutes and save little.
   compression=(-Zxz -z1)
@@ -17,12 +19,17 @@ elif [ $# -eq 2 ] && [ "$1" = --debug ]; then
   kind=debug build=$(realpath "$2") out=$repository/.build-deb-debug
   compression=(-Znone)
 else
-  echo "usage: build.sh [--debug BUILD_FOLDER]" >&2
+  echo "usage: build.sh [--for-release | --debug BUILD_FOLDER]" >&2
   exit 64
 fi
 cd "$repository"
 commit=$(git rev-parse --short=7 HEAD 2>/dev/null || true)
 daemons=(kce mcs scs mo mu pacs web)
+# Debian 12's debhelper finds units only in /lib. Debian 13 allows them only in /usr/lib.
+units=usr/lib/systemd/system
+if dpkg --compare-versions "$(dpkg-query -W -f '${Version}' debhelper)" lt 13.11.6; then
+  units=lib/systemd/system
+fi
 
 # The last commit's time makes all builds of a commit equal.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)
@@ -46,9 +53,11 @@ write_changelog() {
   version=$("$programs/sfmedir" --version | grep -o '[0-9][^ ]*' | head -n 1)
   version=${version%+*}
   # Builds of one version are ordered by time. A tag marks the release.
-  if ! git -C "$repository" describe --exact-match --match "v$version" HEAD >/dev/null 2>&1; then
+  if [ -z "$(git -C "$repository" tag --points-at HEAD --list "v$version" 2>/dev/null)" ]; then
     version+="+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)"
   fi
+  # Debian sorts 1.0.0~rc.1 before 1.0.0.
+  version=${version/-/\~}
   cat >debian/changelog <<END
 sfmedir ($version) unstable; urgency=medium
 
@@ -84,9 +93,9 @@ install_program() {
 # install_unit PACKAGE ROLE: the unit, its user and folders, and an example of the configuration.
 install_unit() {
   local root=debian/$1 role=$2
-  install -d "$root/lib/systemd/system" "$root/etc/sfmedir"
+  install -d "$root/$units" "$root/etc/sfmedir"
   cat "$packaging/units/sfmedir-$role.service" "$packaging/units/common.conf" \
-    >"$root/lib/systemd/system/sfmedir-$role.service"
+    >"$root/$units/sfmedir-$role.service"
   install -D -m 644 "$repository/cluster/config/$role.toml" \
     "$root/usr/share/doc/$1/examples/$role.toml"
   echo "u sfmedir-$role - \"SFMedIR $role\" /var/lib/sfmedir/$role" >>"debian/$1.sysusers"
@@ -102,10 +111,7 @@ install_files() {
   install -D -m 644 "$repository/cluster/config/cli.toml" "$documents/examples/cli.toml"
   install -D -m 644 "$repository/cluster/config/rsyslog.conf" "$documents/examples/rsyslog.conf"
   install -m 644 "$repository/cluster/config/nginx.conf" "$documents/examples/nginx.conf"
-  install -D -m 644 "$repository/docs/reference/command-line.md" "$documents/command-line.md"
-  install -m 644 "$repository"/docs/{install,operations,officers}.md "$documents"
-  cp -r "$repository/docs/runbooks" "$documents/runbooks"
-  install -D -m 644 "$repository/docs/operate/monitoring.md" "$documents/monitoring/README.md"
+  "$packaging/documents.py" "$documents"
   for file in dashboard.json prometheus.yml sfmedir.rules.yml; do
     install -D -m 644 "$repository/cluster/monitoring/$file" \
       "debian/sfmedir/usr/share/sfmedir/monitoring/$file"
@@ -117,11 +123,7 @@ install_files() {
   install_program sfmedir-reader 8
   install_unit sfmedir-mcs witness
   cat "$packaging"/units/{sfmedir-scs@.service,common.conf} \
-    >debian/sfmedir-scs/lib/systemd/system/sfmedir-scs@.service
-  install -m 644 "$repository"/docs/{pacs,intended-use}.md \
-    debian/sfmedir-pacs/usr/share/doc/sfmedir-pacs
-  install -m 644 "$repository"/docs/{page,web-server}.md \
-    debian/sfmedir-web/usr/share/doc/sfmedir-web
+    >"debian/sfmedir-scs/$units/sfmedir-scs@.service"
   install -D -m 644 "$repository/Models/default.safetensors" \
     debian/sfmedir-model/usr/share/sfmedir/models/default.safetensors
   install_encoder debian/sfmedir-model/usr/share/sfmedir/models/encoder.safetensors
@@ -135,7 +137,6 @@ install_learning() {
     install_program "sfmedir-$role" 8 sfmedir-learn
     install_unit sfmedir-learn "$role"
   done
-  install -m 644 "$repository/docs/operate/federation.md" "$documents"
   install -m 644 "$repository"/cluster/lab/train/{,head-}terms.json "$documents/examples"
 }
 
@@ -143,6 +144,9 @@ install_encoder() {
   local file=${XDG_CACHE_HOME:-$HOME/.cache}/sfmedir/encoder.safetensors
   if [ -e "$file" ] || "$programs/sfmedir" admin model fetch; then
     install -m 644 "$file" "$1"
+  elif [ "$option" = --for-release ]; then
+    echo "build.sh: a release needs the encoder; see 'sfmedir admin model fetch --help'" >&2
+    exit 1
   else
     echo "WARNING: sfmedir-model has no encoder; see 'sfmedir admin model fetch --help'" >&2
   fi
@@ -162,7 +166,10 @@ dh_installtmpfiles
 # would stop. The administrator restarts one after the other.
 dh_installsystemd --package=sfmedir-mcs --no-stop-on-upgrade --no-restart-after-upgrade
 dh_installsystemd --no-package=sfmedir-mcs
-dh_compress --exclude=.toml --exclude=.md
+# Compression would rename the targets of the documents' links.
+dh_compress --package=sfmedir --exclude=usr/share/doc/sfmedir/
+gzip -9n debian/sfmedir/usr/share/doc/sfmedir/changelog
+dh_compress --no-package=sfmedir --exclude=.toml
 dh_fixperms
 dh_strip --no-automatic-dbgsym
 dh_shlibdeps
@@ -174,6 +181,8 @@ dh_builddeb --destdir="$out" -- "${compression[@]}"
 cd "$out"
 rm -rf work
 [ "$kind" = debug ] || lintian --fail-on error,warning ./*.deb
-"$packaging/repository.sh" .
-"$packaging/check-repository.sh" .
+if [ "$option" != --for-release ]; then
+  "$packaging/repository.sh" .
+  "$packaging/check-repository.sh" .
+fi
 stat --format='%s %n' ./*.deb | numfmt --to=iec

@@ -44,5 +44,6 @@ download Packages '' || fail "apt refuses the repository"
 cmp "$package" "$folder/$package"
 refuses "$package" '2s/debian/Debian/' 'Hash Sum mismatch'
 refuses Packages 's/^Package: sfmedir-scs/Package: sfmedir-SCS/' 'Hash Sum mismatch'
-refuses InRelease 's/^Origin: S/Origin: s/' BADSIG
+# The apt of Debian 13 has the second message.
+refuses InRelease 's/^Origin: S/Origin: s/' 'BADSIG\|signature verification failed'
 echo "apt accepts the repository, and refuses a changed package, index or release file"

@@ -11,6 +11,11 @@ import pathlib
 import subprocess
 import sys
 
+DOCUMENTS = (
+    "The package sfmedir installs all documents. Paths in messages that begin with docs/ are"
+    " relative to /usr/share/doc/sfmedir, and the runbooks are in docs/runbooks."
+)
+
 
 def escape(text):
     """Escapes roff's special characters. Commands in examples must keep ASCII hyphens."""
@@ -119,6 +124,7 @@ def page(program, section, date):
             lines += [escape(command.get("abstract", "")), ".PP"]
             lines += prose(command.get("discussion", "")) + options(own)
     lines += [".SH OPTIONS" if len(commands) == 1 else ".SH COMMON OPTIONS", *options(common)]
+    lines += [".SH DOCUMENTS", escape(DOCUMENTS)]
     if name in ("sfmedir-trainer", "sfmedir-reader"):
         # It has no configuration and no state of its own.
         parent = "participant" if name == "sfmedir-trainer" else "mo"

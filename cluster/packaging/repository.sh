@@ -19,7 +19,7 @@ if [ -z "$key" ]; then
   gpg --list-secret-keys "$key" >/dev/null 2>&1 ||
     gpg --quiet --batch --passphrase '' --quick-generate-key "$key" ed25519 sign never
   echo "WARNING: the repository is signed with a test key, which lies unprotected in" \
-    ".build-deb-key; for a release run: make deb SIGNING_KEY=FINGERPRINT" >&2
+    ".build-deb-key; for a release give make SIGNING_KEY=FINGERPRINT" >&2
 fi
 
 rm -f InRelease

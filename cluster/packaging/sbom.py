@@ -112,15 +112,18 @@ def owner(file):
     return owners().get(file.removeprefix("/usr")) or sys.exit(f"sbom.py: no package has {file}")
 
 
+def debian_package(name, version, architecture, source, **properties):
+    purl = f"pkg:deb/debian/{name}@{urllib.parse.quote(version)}?arch={architecture}"
+    return library(name, version, f"{purl}&upstream={source}", **properties)
+
+
 def debian_libraries(programs):
     """Yields the packages of all libraries that the programs load, also indirectly."""
     files = {os.path.realpath(path) for path in re.findall(r"=> (/\S+)", run("ldd", *programs))}
     names = sorted(set(map(owner, files)))
     fields = "${Package} ${Version} ${Architecture} ${source:Package}\n"
     for line in run("dpkg-query", "--show", "--showformat", fields, *names).splitlines():
-        name, version, architecture, source = line.split()
-        purl = f"pkg:deb/debian/{name}@{urllib.parse.quote(version)}?arch={architecture}"
-        yield library(name, version, f"{purl}&upstream={source}", linkage="dynamic")
+        yield debian_package(*line.split(), linkage="dynamic")
 
 
 def models(root):
@@ -144,15 +147,20 @@ def document(build, kind, version, root):
         components += [
             *swift_packages(build, modules), *runtime(programs), *debian_libraries(programs)
         ]
+    package = {"type": "application", "bom-ref": root.name, "name": root.name, "version": version}
+    return bill(package, components, {root.name: [part["bom-ref"] for part in components]})
+
+
+def bill(subject, components, dependencies):
+    """Returns a document. `dependencies` has the references of the parts of each component."""
     time = datetime.datetime.fromtimestamp(int(os.environ["SOURCE_DATE_EPOCH"]), datetime.UTC)
     # Equal builds have equal documents.
-    serial = uuid.uuid5(uuid.NAMESPACE_URL, json.dumps([root.name, version, components]))
-    package = {"type": "application", "bom-ref": root.name, "name": root.name, "version": version}
+    serial = uuid.uuid5(uuid.NAMESPACE_URL, json.dumps([subject, components]))
     return {
         "bomFormat": "CycloneDX", "specVersion": "1.6", "serialNumber": serial.urn, "version": 1,
-        "metadata": {"timestamp": time.isoformat(), "component": package},
+        "metadata": {"timestamp": time.isoformat(), "component": subject},
         "components": components,
-        "dependencies": [{"ref": root.name, "dependsOn": [part["bom-ref"] for part in components]}],
+        "dependencies": [{"ref": ref, "dependsOn": parts} for ref, parts in dependencies.items()],
     }
 
 
@@ -160,8 +168,8 @@ def main(build, kind, version, *roots):
     for root in map(pathlib.Path, roots):
         file = root / "usr/share/sfmedir/sbom" / f"{root.name}.cdx.json"
         file.parent.mkdir(parents=True, exist_ok=True)
-        bill = document(pathlib.Path(build), kind, version, root)
-        file.write_text(json.dumps(bill, indent=2) + "\n")
+        content = document(pathlib.Path(build), kind, version, root)
+        file.write_text(json.dumps(content, indent=2) + "\n")
 
 
 if __name__ == "__main__":

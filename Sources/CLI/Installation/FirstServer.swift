@@ -14,7 +14,7 @@ package struct FirstServer {
   private let machine: Machine
   private let stores: [Store]
   private let labels: [StoreLabel?]
-  /// What the person has asked for. Another request must not continue this one.
+  /// The command line that the person has given. An installation continues only with the same one.
   private let request: String
   private let id: String
   private var stage: Stage?
@@ -22,21 +22,20 @@ package struct FirstServer {
   private var planner: Planner
 
   private static let progressPath = "/var/lib/sfmedir/installation.json"
-  /// The first person, who has all roles.
+  /// The name of the first person, who has all roles but researcher.
   private static let person = "admin"
   package static let master = (node: "mcs-1", stateDirectory: "/var/lib/sfmedir/mcs")
 
   package var isRestored: Bool { stage == .restored }
-  /// The stores that an earlier installation has filled.
+  /// The stores that hold an archive from an earlier installation.
   package var archive: [Store] { zip(stores, labels).filter { isOfArchive($1) }.map(\.0) }
   package var slaves: [String] { services.filter { $0.node.role == .slave }.map(\.node.name) }
   private var clientPath: String { ClientConfiguration.ownPath(option: nil).absolutePath }
 
-  /// Checks the machine and tests the stores. Changes nothing.
+  /// Prepares an installation: checks the machine and tests the stores, and changes nothing.
   ///
-  /// - Parameters:
-  ///   - stores: without any, the machine gets only the key control entity.
-  ///   - cluster: the name of a new cluster; nil for a restore.
+  /// Without `stores`, the machine gets only the key control entity. `cluster` is the name of a new
+  /// cluster, or nil for a restore.
   package init(on machine: Machine, stores: [Store], cluster: String?) throws {
     self.machine = machine
     self.stores = stores
@@ -81,7 +80,7 @@ package struct FirstServer {
       throw CommandFailure(
         .usage, "another installation was interrupted; nothing was changed",
         advice: "finish '\(begun)' with its options for buckets, or follow \"Start over\" in"
-          + " /usr/share/doc/sfmedir/operations.md")
+          + " /usr/share/doc/sfmedir/docs/operate/operations.md")
     }
     return (id, stage)
   }
@@ -135,9 +134,11 @@ package struct FirstServer {
     stage = new
   }
 
-  /// Labels the new stores, and returns the settings of the key control entity.
+  /// Begins the installation: marks each new store with a ``StoreLabel`` that names its cluster and
+  /// slave, and writes and returns the configuration of the key control entity.
   ///
-  /// - Parameter restored: gives its settings, and the names that no new slave may get.
+  /// - Parameter restored: the KCE's recovered state, if this is a restore. It gives the KCE's
+  ///   settings, and the names that no new slave may get.
   package mutating func begin(from restored: RestoredKeyStore? = nil) async throws
     -> KeyControlConfiguration
   {
@@ -153,9 +154,12 @@ package struct FirstServer {
     return try KeyControlConfiguration(path: services[0].configurationPath)
   }
 
+  /// Records that the archive is restored, so that a repeated command does not restore it again.
   package mutating func noteRestored() throws { try advance(to: .restored) }
 
-  /// Admits and starts all daemons, and returns the configuration of the first person.
+  /// Enrols and starts the daemons of this machine, and enrols the cluster's first person, who gets
+  /// all roles of people except `researcher`. Writes and returns that person's command-line
+  /// configuration.
   package func start() async throws -> ClientConfiguration {
     try await machine.start(services[0])
     for service in services.dropFirst() {
@@ -194,6 +198,7 @@ package struct FirstServer {
     return try JoinFile.load(path)
   }
 
+  /// Flushes the systemd settings to disk, and records that the installation is complete.
   package mutating func finish() async throws {
     // systemctl does not flush the links that start the units.
     try await SystemTool.run("sync", "--file-system", "/etc/systemd", timeout: .seconds(600))
@@ -202,7 +207,8 @@ package struct FirstServer {
 }
 
 extension KeyControlConfiguration {
-  /// Writes a join file that replaces an earlier file, and an earlier key of the name.
+  /// Writes a join file at `path` that admits a member with these roles for 24 hours. It replaces
+  /// an earlier file, and an earlier key of that name.
   package func admit(_ name: String, as roles: Set<Role>, by path: String) throws {
     try Runtime.disk.removeTree(path)
     let request = CreateTokenRequest(

@@ -2,11 +2,13 @@ import CSystem
 
 /// Version and kind of this build.
 public enum Build {
-  /// The version number, and in packages also the commit: "0.1.0+1a2b3c4".
-  public static let version = ["0.1.0", String(cString: sfm_build_commit())]
+  /// The version number. A packaged build appends its commit: "1.0.0-rc.1+1a2b3c4".
+  /// cluster/packaging/version.sh reads the literal, and checks its copies.
+  public static let version = ["1.0.0-rc.1", String(cString: sfm_build_commit())]
     .filter { !$0.isEmpty }.joined(separator: "+")
 
-  /// "debug" or "release". Measurements are meaningless without it.
+  /// The build configuration, "debug" or "release". Results of benchmarks should state it, because
+  /// it changes their speed.
   public static var kind: String {
     #if DEBUG
       "debug"

@@ -2,7 +2,7 @@
 # Builds the image from the packages in .build-deb (or SFMEDIR_PACKAGES), with a Podman whose images
 # stay in .build-containers. Needs root.
 #   podman.sh run COMMAND...      runs a command in the repository, in a network of its own
-#   podman.sh save FILE TAG...    writes the image into a file
+#   podman.sh save FILE NAME...   writes the image into a file
 set -euo pipefail
 SFMEDIR_PACKAGES=$(realpath "${SFMEDIR_PACKAGES:-$(dirname "$0")/../../../.build-deb}")
 export SFMEDIR_PACKAGES
@@ -79,7 +79,6 @@ case $1 in
     [ "$1" = save ] ||
       exec unshare --net --pid --fork --kill-child --mount-proc "$self" inside "${@:2}"
     names=("${@:3}")
-    names=("${names[@]/#/$SFMEDIR_IMAGE:}")
     podman tag "$SFMEDIR_IMAGE" "${names[@]}"
     podman save --quiet --output "$2" "${names[@]}"
     podman untag "$SFMEDIR_IMAGE" "${names[@]}"

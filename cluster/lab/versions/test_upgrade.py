@@ -23,7 +23,7 @@ LEVEL = 1000
 STATE = "Sources/Roles/MasterState"
 # File, pattern and replacement of each edit that makes the next version.
 EDITS = [
-    ("Sources/Core/Base/Build.swift", r'"\d+\.\d+\.\d+"', '"99.0.0"'),
+    ("Sources/Core/Base/Build.swift", r'(let version = \[)"[^"]+"', r'\1"99.0.0"'),
     ("Protos/raft.proto", r"oneof command \{", r"\g<0>\n    SetQuota next_quota = 1000;"),
     (f"{STATE}/ClusterLevel.swift", r"(highest: UInt32 =) \d+", rf"\1 {LEVEL}"),
     (f"{STATE}/ClusterLevel.swift", r"switch command \{", rf"\g<0> case .nextQuota: {LEVEL}"),
@@ -88,7 +88,7 @@ def state(cluster, master):
 
 
 def row(step, *cells):
-    print(f"{step:26}" + "".join(f"{cell:>10}" for cell in cells), flush=True)
+    print(f"{step:26}" + "".join(f" {cell:>11}" for cell in cells), flush=True)
 
 
 @pytest.mark.timeout(2 * 3600)
