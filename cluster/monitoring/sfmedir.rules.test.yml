@@ -15,7 +15,7 @@ tests:
       - eval_time: 3m
         alertname: SfmedirMasterCutOff
         exp_alerts:
-          - exp_labels: { cluster: h, node: mcs-2, severity: warning, runbook: masters-cut }
+          - exp_labels: { cluster: h, node: mcs-2, severity: warning, runbook: master-away }
             exp_annotations: { summary: "mcs-2 runs, but cannot reach the leader." }
       # Without any leader the other alert is right.
       - { eval_time: 10m, alertname: SfmedirMasterCutOff }
@@ -23,7 +23,7 @@ tests:
       - eval_time: 8m
         alertname: SfmedirNoLeader
         exp_alerts:
-          - exp_labels: { cluster: h, severity: critical, runbook: two-of-three-lost }
+          - exp_labels: { cluster: h, severity: critical, runbook: link-down }
             exp_annotations: { summary: "No master leads: nothing can be stored or found." }
 
   - name: no master can be asked
@@ -33,14 +33,14 @@ tests:
       - eval_time: 2m
         alertname: SfmedirNoLeader
         exp_alerts:
-          - exp_labels: { severity: critical, runbook: two-of-three-lost }
+          - exp_labels: { severity: critical, runbook: link-down }
             exp_annotations: { summary: "No master leads: nothing can be stored or found." }
       - { eval_time: 14m, alertname: SfmedirVoterStopped }
       - eval_time: 16m
         alertname: SfmedirVoterStopped
         exp_alerts:
           - exp_labels:
-              { job: sfmedir, role: mcs, node: mcs-1, cluster: h, severity: warning, runbook: journal-damaged }
+              { job: sfmedir, role: mcs, node: mcs-1, cluster: h, severity: warning, runbook: master-away }
             exp_annotations:
               summary: "mcs-1 does not run. Read its log: exit code 74 means a damaged journal or disk."
 
@@ -105,7 +105,7 @@ tests:
       - eval_time: 6m
         alertname: SfmedirStatesDiffer
         exp_alerts:
-          - exp_labels: { cluster: h, severity: critical, runbook: states-differ }
+          - exp_labels: { cluster: h, severity: critical, runbook: voter-restored }
             exp_annotations: { summary: "The masters' states differ: delete nothing." }
       - eval_time: 6m
         alertname: SfmedirKeyStoreOutdated
@@ -116,7 +116,7 @@ tests:
       - eval_time: 12m
         alertname: SfmedirTermTooHigh
         exp_alerts:
-          - exp_labels: { cluster: h, node: mcs-2, severity: warning, runbook: term-too-high }
+          - exp_labels: { cluster: h, node: mcs-2, severity: warning, runbook: voter-restored }
             exp_annotations:
               summary: "The term of mcs-2 is 5000 ahead of the leader's: the others ignore it."
 
@@ -132,7 +132,7 @@ tests:
       - eval_time: 8m
         alertname: SfmedirWitnessLogFills
         exp_alerts:
-          - exp_labels: { cluster: h, node: witness-1, severity: critical, runbook: witness-log-full }
+          - exp_labels: { cluster: h, node: witness-1, severity: critical, runbook: master-away }
             exp_annotations:
               summary: "The witness's log has 152.6MiB. At its limit nothing can be stored."
 
@@ -215,7 +215,7 @@ tests:
       - eval_time: 60m
         alertname: SfmedirCertificateExpires
         exp_alerts:
-          - exp_labels: { cluster: h, node: scs-1, severity: critical, runbook: certificate-expires }
+          - exp_labels: { cluster: h, node: scs-1, severity: critical, runbook: daemon-down }
             exp_annotations:
               summary: "The certificate of scs-1 expires in 1d 0h 0m 0s and was not renewed."
 
@@ -308,9 +308,9 @@ tests:
       - eval_time: 6m
         alertname: SfmedirAuditFails
         exp_alerts:
-          - exp_labels: { node: mo-1, severity: critical, runbook: audit-fails }
+          - exp_labels: { node: mo-1, severity: critical, runbook: daemon-down }
             exp_annotations: { summary: "mo-1 cannot write or export its audit journal." }
-          - exp_labels: { node: mu-1, severity: critical, runbook: audit-fails }
+          - exp_labels: { node: mu-1, severity: critical, runbook: daemon-down }
             exp_annotations: { summary: "mu-1 cannot write or export its audit journal." }
 
   - name: one bucket is away, and uploads to another one end
@@ -323,7 +323,7 @@ tests:
       - eval_time: 31m
         alertname: SfmedirBucketBacklog
         exp_alerts:
-          - exp_labels: { node: scs-1, severity: warning, runbook: bucket-backlog }
+          - exp_labels: { node: scs-1, severity: warning, runbook: images-endangered }
             exp_annotations: { summary: "scs-1 does not keep up with the uploads to its bucket." }
 
   - name: objects wait at one gateway, a commitment at another, and a third is only busy
@@ -337,9 +337,9 @@ tests:
       - eval_time: 16m
         alertname: SfmedirGatewayBacklog
         exp_alerts:
-          - exp_labels: { node: gateway-1, severity: warning, runbook: gateway-backlog }
+          - exp_labels: { node: gateway-1, severity: warning, runbook: daemon-down }
             exp_annotations: { summary: "Objects or requests for commitment wait at gateway-1." }
-          - exp_labels: { node: gateway-2, severity: warning, runbook: gateway-backlog }
+          - exp_labels: { node: gateway-2, severity: warning, runbook: daemon-down }
             exp_annotations: { summary: "Objects or requests for commitment wait at gateway-2." }
 
   - name: a job keeps failing, and another one recovers
@@ -352,5 +352,5 @@ tests:
       - eval_time: 16m
         alertname: SfmedirJobFails
         exp_alerts:
-          - exp_labels: { node: mo-1, severity: warning, runbook: job-fails }
+          - exp_labels: { node: mo-1, severity: warning, runbook: daemon-down }
             exp_annotations: { summary: "A background job of mo-1 keeps failing." }

@@ -6,7 +6,7 @@ groups:
       - alert: SfmedirNoLeader
         expr: max by (cluster) (sfmedir_consensus_leads) == 0 or absent(sfmedir_consensus_leads)
         for: 1m
-        labels: { severity: critical, runbook: two-of-three-lost }
+        labels: { severity: critical, runbook: link-down }
         annotations:
           summary: "No master leads: nothing can be stored or found."
       - alert: SfmedirMasterCutOff
@@ -14,7 +14,7 @@ groups:
           sfmedir_consensus_has_leader == 0
             and on (cluster) max by (cluster) (sfmedir_consensus_leads) == 1
         for: 2m
-        labels: { severity: warning, runbook: masters-cut }
+        labels: { severity: warning, runbook: master-away }
         annotations:
           summary: "{{ $labels.node }} runs, but cannot reach the leader."
       - alert: SfmedirMasterAway
@@ -47,7 +47,7 @@ groups:
         # A voter with a damaged journal exits at each start with 74.
         expr: up{job="sfmedir", role=~"mcs|witness"} == 0 or sfmedir_consensus_halted == 1
         for: 15m
-        labels: { severity: warning, runbook: journal-damaged }
+        labels: { severity: warning, runbook: master-away }
         annotations:
           summary: "{{ $labels.node }} does not run. Read its log: exit code 74 means a damaged journal or disk."
       - alert: SfmedirVoterRestored
@@ -62,7 +62,7 @@ groups:
           summary: "The masters were restored from an older copy: newer files are missing."
       - alert: SfmedirStatesDiffer
         expr: max by (cluster) (sfmedir_states_differ) == 1
-        labels: { severity: critical, runbook: states-differ }
+        labels: { severity: critical, runbook: voter-restored }
         annotations:
           summary: "The masters' states differ: delete nothing."
       - alert: SfmedirTermTooHigh
@@ -70,13 +70,13 @@ groups:
           sfmedir_consensus_term - on (cluster) group_left
             max by (cluster) (sfmedir_consensus_term and sfmedir_consensus_leads == 1) > 1000
         for: 5m
-        labels: { severity: warning, runbook: term-too-high }
+        labels: { severity: warning, runbook: voter-restored }
         annotations:
           summary: "The term of {{ $labels.node }} is {{ $value }} ahead of the leader's: the others ignore it."
       - alert: SfmedirWitnessLogFills
         expr: sfmedir_consensus_log_bytes > 0.5 * sfmedir_consensus_log_limit_bytes
         for: 1m
-        labels: { severity: critical, runbook: witness-log-full }
+        labels: { severity: critical, runbook: master-away }
         annotations:
           summary: "The witness's log has {{ $value | humanize1024 }}B. At its limit nothing can be stored."
 
@@ -165,26 +165,26 @@ groups:
       - alert: SfmedirJobFails
         expr: max by (cluster, node) (sfmedir_worker_failing_seconds) > 0
         for: 15m
-        labels: { severity: warning, runbook: job-fails }
+        labels: { severity: warning, runbook: daemon-down }
         annotations:
           summary: "A background job of {{ $labels.node }} keeps failing."
       - alert: SfmedirBucketBacklog
         expr: sfmedir_bucket_backlog_seconds > 0
         for: 30m
-        labels: { severity: warning, runbook: bucket-backlog }
+        labels: { severity: warning, runbook: images-endangered }
         annotations:
           summary: "{{ $labels.node }} does not keep up with the uploads to its bucket."
       - alert: SfmedirGatewayBacklog
         expr: sfmedir_gateway_backlog_seconds > 600 or sfmedir_gateway_commitment_seconds > 600
         for: 5m
-        labels: { severity: warning, runbook: gateway-backlog }
+        labels: { severity: warning, runbook: daemon-down }
         annotations:
           summary: "Objects or requests for commitment wait at {{ $labels.node }}."
       - alert: SfmedirCertificateExpires
         # Nodes renew a certificate of 7 days when 2.3 to 2.1 days are left.
         expr: sfmedir_certificate_expires_timestamp_seconds - time() < 2 * 86400
         for: 1h
-        labels: { severity: critical, runbook: certificate-expires }
+        labels: { severity: critical, runbook: daemon-down }
         annotations:
           summary: "The certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }} and was not renewed."
 
@@ -201,6 +201,6 @@ groups:
       - alert: SfmedirAuditFails
         expr: sfmedir_audit_failing == 1 or sfmedir_audit_export_failing == 1
         for: 5m
-        labels: { severity: critical, runbook: audit-fails }
+        labels: { severity: critical, runbook: daemon-down }
         annotations:
           summary: "{{ $labels.node }} cannot write or export its audit journal."

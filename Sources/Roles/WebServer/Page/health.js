@@ -14,15 +14,15 @@ const BACKLOGS = {
 const ADVICE = [
   [/^(unreachable|given up|silent)$/, "Check its machine and network, and start it.", "daemon-down"],
   [/^(full|read-only)$/, "Check its disk, make room, or add a slave.", "slow-or-full-disk"],
-  [/^bucket/, "Check the bucket and its credentials.", "bucket-backlog"],
+  [/^bucket/, "Check the bucket and its credentials.", "images-endangered"],
   [/^(lost|distrusted|bad shadows)$/, "Check its disk, and watch the repair.", "images-endangered"],
   [/^mass change|removal/, "Ask who has changed so much. A mistake can be undone.", "wrong-change"],
   [/unreadable|missing/, "Run 'sfmedir check' to learn which files are affected.", "audit-alarm"],
   [/^(forbidden|emergency|officer|root)/, "Ask an officer whether this was meant.", "key-stolen"],
   [/^(forged|false|rows)/, "A master may be in wrong hands. Call an operator now.", "voter-stolen"],
   [/^wrong date/, "Check the clocks of the masters.", "audit-alarm"],
-  [/^(entries|audit)/, "The audit is incomplete. Check the daemon's disk.", "audit-fails"],
-  [/^fault$/, "Tell an operator; 'sfmedir status' has the details.", "failures"],
+  [/^(entries|audit)/, "The audit is incomplete. Check the daemon's disk.", "daemon-down"],
+  [/^fault$/, "Tell an operator; 'sfmedir status' has the details.", "daemon-down"],
   [/^/, "Tell an operator; 'sfmedir status' has the details.", "audit-alarm"],
 ];
 
