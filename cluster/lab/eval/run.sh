@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Evaluates the models in cluster/lab/models on the pictures in DATA, for docs/results.md:
-# run.sh DATA [OUT].
+# Evaluates the models in cluster/lab/models on the pictures in DATA: run.sh DATA [OUT].
+# models.py then records the figures for docs/evaluation/models.md and for 'make paper'.
 # DATA has folders tmri, amri and kct with manifest.csv, or tmri.tar, amri.tar and kct.tar. A
 # missing set is skipped with a message. Tables, curves and figures replace those in OUT (default:
 # eval). Takes about 70 minutes on two cores, because every test picture is attacked twice for each

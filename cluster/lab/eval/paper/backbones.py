@@ -3,13 +3,13 @@
 import concurrent.futures
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
 
 import torch
 
+from cluster.lab.eval import models
 from cluster.lab.eval.paper import backbone_row, running
 from cluster.lab.eval.paper.backbone_sections import SETS, TOLERANCE, largest_difference, sections
 from cluster.lab.eval.peers import manifest, networks, pictures, scoring
@@ -34,7 +34,7 @@ def measure(run):
     retrained = _train_rows(run, [name for name in run.train if name != "models"], work)
     for name, row in retrained.items():
         running.save(row, run.out / "results" / f"{name}.json")
-    released = read_models(run.root / "docs/evaluation")
+    released = models.committed()
     result = {
         "rows": committed | retrained,
         "replaced": {name: row for name, row in committed.items() if name in retrained},
@@ -52,33 +52,6 @@ def committed_rows():
     paths = sorted(running.ROOT.glob("cluster/lab/eval/results/*.json"))
     rows = {path.stem: json.loads(path.read_text()) for path in paths}
     return {name: row for name, row in rows.items() if row == row | backbone_row.plan(name)}
-
-
-def read_models(folder):
-    """Reads the tables that `sfmedir-lab model eval --markdown` wrote for each set."""
-    figures = {}
-    for name in SETS:
-        figures |= parse_evaluation((folder / f"{name}.md").read_text())
-    return {"figures": figures, "source": json.loads((folder / "source.json").read_text())}
-
-
-def parse_evaluation(text):
-    """Returns mAP by keys such as "tmri group clean normal 100 16", which end with k and bits."""
-    stages = {"before": "clean", "no": "clean", "after": "adversarial", "yes": "adversarial"}
-    stages |= {"(pixels)": "pixels", "(by chance)": "chance"}
-    figures = {}
-    for name, split, table in re.findall(r"\*\*(\w+), (\w+) split: .*\n\n((?:\|.*\n)+)", text):
-        header, _, *rows = (line.strip("| ").split(" | ") for line in table.splitlines())
-        for first, second, *values in rows:
-            if first == "adversary":
-                key = f"{stages[second]} attacked 100"
-            elif second.isdigit():
-                key = f"{stages[first]} normal {second}"
-            else:
-                continue
-            for bits, value in zip(header[2:], values, strict=True):
-                figures[f"{name} {split} {key} {bits.split()[0]}"] = float(value)
-    return figures
 
 
 def _remarks(result, digest):
@@ -127,17 +100,17 @@ def _train_rows(run, names, work):
 
 
 def _train_models(run, work):
-    sets, models = run.data.parent, run.out / "Models"
+    sets = run.data.parent
+    folder = run.out / "Models"
     _call("the training of the models", [run.root / "cluster/lab/train/models.sh", sets, work])
-    shutil.copytree(work / "Models", models, dirs_exist_ok=True)
+    shutil.copytree(work / "Models", folder, dirs_exist_ok=True)
     for name in SETS:
         command = [run.bin / "sfmedir-lab", "model", "eval"]
-        command += [*models.glob(f"{name}-*.safetensors")]
-        command += ["--data", sets / name, "--markdown", models / f"{name}.md"]
+        command += [*folder.glob(f"{name}-*.safetensors")]
+        command += ["--data", sets / name, "--figures", folder / f"{name}.json"]
         _call(f"the evaluation of {name}", command)
     source = running.source("make paper DATA=DIR ONLY=backbones TRAIN=models")
-    running.save(source, models / "source.json")
-    return read_models(models)
+    return {"figures": models.figures_of(models.read_evaluations(folder)), "source": source}
 
 
 def _call(what, command):

@@ -117,12 +117,10 @@ def test_convnext_is_best_only_with_a_lead_beyond_queries_and_seeds():
 
 
 def test_each_split_is_compared_with_the_paper():
-    table = (
-        "**tmri, {} split: mAP@100\n\n| queries | adversarial training | 8 bits | 16 bits |\n"
-        "|---|\n| normal | yes | 1 | 1 |\n| adversary | yes | 0.1 | {} |\n\n"
-    )
-    text = table.format("random", 0.899) + table.format("group", 0.89)
-    figures = backbones.parse_evaluation(text)
+    figures = {
+        "tmri random adversarial attacked 100 16": 0.899,
+        "tmri group adversarial attacked 100 16": 0.89,
+    }
     checks, _ = backbone_sections.level_verdict(figures, "tmri", 9, ["adversarial"], "attacked")
     assert checks == [True, False]
 
