@@ -35,10 +35,19 @@ struct DocumentRules {
   func documentProblems(in file: SourceFile) -> [Problem] {
     file.lines.enumerated().flatMap { index, line -> [Problem] in
       guard line.utf8.count > 8, line.contains("docs/") else { return [] }
-      return line.split { !($0.isLetter || $0.isNumber || "/-_.".contains($0)) }
-        .filter { $0.hasPrefix("docs/") && $0.hasSuffix(".md") && !paths.contains(String($0)) }
-        .map { file.problem(index + 1, "there is no \($0): name an existing document") }
+      return line.split { !($0.isLetter || $0.isNumber || "/-_.#".contains($0)) }
+        .map { $0.hasSuffix(".") ? $0.dropLast() : $0 }
+        .filter { $0.hasPrefix("docs/") && !exists($0) }
+        .map { file.problem(index + 1, "there is no \($0): name an existing document or heading") }
     }
+  }
+
+  /// False only for a missing document or heading. A reference is "PATH" or "PATH#ANCHOR".
+  private func exists(_ reference: Substring) -> Bool {
+    let parts = reference.split(separator: "#").map(String.init)
+    guard parts[0].hasSuffix(".md") else { return true }
+    guard let known = anchors[parts[0]] else { return false }
+    return parts.dropFirst().allSatisfy(known.contains)
   }
 
   private func linkProblem(_ link: Substring, _ line: Int, _ document: SourceFile) -> Problem? {

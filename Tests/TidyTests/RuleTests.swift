@@ -137,6 +137,8 @@ import Testing
     let rules = DocumentRules(paths: [document.path, source.path], documents: [document])
     #expect(rules.problems(in: document).map(\.line) == [4, 4, 5, 5])
     #expect(rules.documentProblems(in: source).count == 1)
+    let ending = try file("Sources/A/b.swift", "// See \(docs)/a.md#gone.\n// See \(docs)/a.md.")
+    #expect(rules.documentProblems(in: ending).map(\.line) == [1])
   }
 
   @Test func eachMethodOfASchemaHasALineInTheTable() throws {
