@@ -12,8 +12,8 @@ struct Trainer: ParsableCommand {
     commandName: "sfmedir-trainer",
     abstract: "Train on a site's pictures for sfmedir-participant.",
     discussion: """
-      sfmedir-mo starts this program if its configuration has a section [training], and sends it \
-      jobs through the standard input. Do not start it by hand.
+      sfmedir-participant starts this program, and sends it jobs through the standard input. Do \
+      not start it by hand.
       """,
     version: Build.version)
 

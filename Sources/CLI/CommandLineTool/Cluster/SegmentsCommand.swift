@@ -8,7 +8,7 @@ struct SegmentsCommand: AsyncParsableCommand {
     commandName: "segments",
     abstract: "Check the segment files of a stopped slave or master.",
     discussion: """
-      DIR is a slave's data_directory (or STATE/segments), or a master's STATE/log. A running \
+      DIR is a slave's data_directory (or STATE/segments), or a master's STATE/raft. A running \
       daemon locks its folder: stop it first.
 
       EXAMPLE
