@@ -1,4 +1,11 @@
-"""Whole exports of scanners are the same through every door, and at both sites."""
+"""Whole exports of scanners are the same through every door, and at both sites.
+
+--vendors names a folder with exports of MR or CT scanners, for example the folders `In` of the
+public repositories dcm_qa_decubitus, dcm_qa_fmap, dcm_qa_nih and dcm_qa_philips_dwi of neurolabusc.
+The last one has two versions of a presentation state. The later arrival replaces the other, and
+the tests accept either. A DICOM association carries no file header, so the tests of the gateway
+compare data sets.
+"""
 
 import hashlib
 

@@ -1,8 +1,19 @@
 """Measures the time without writes after the leader is killed, for SFMedIR's masters and for etcd.
 
-etcd runs with its default timers and with short ones. The last line of standard output is a JSON
-object; README.md describes its keys. Exits with 1 if a system could not be
-measured. Its figures are null then."""
+The time runs from SIGKILL to the first acknowledged write that began after it. etcd runs with its
+default timers (heartbeat 100 ms, election 1,000 ms) and with short ones (20 and 200 ms). Its four
+writers retry after 100 to 250 ms, which adds about 40 ms to its times. A killed process closes its
+connections at once, but etcd waits for its timer. `make chaos` tests networks that are cut.
+
+The last line of standard output is a JSON object:
+  first_write_ms_p50, first_write_ms_p99   SFMedIR's times over all kills
+  transfer_ms_p50                          transfers of the leadership without a kill
+  lost                                     acknowledged writes that are gone
+  elections_under_load                     elections without a kill
+  etcd_default_ms_p50, etcd_fast_ms_p50    etcd's times; also with _max. etcd_ms has each kill
+
+Exits with 1 if a system could not be measured. Its figures are null then.
+"""
 
 import argparse
 import base64

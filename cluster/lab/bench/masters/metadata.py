@@ -1,7 +1,20 @@
 """Compares writes and linearizable reads of SFMedIR's masters with etcd, in alternating rounds.
 
-The last line of standard output is a JSON object; cluster/lab/bench/masters/README.md describes its
-keys. Exits with 1 if a system could not be measured. Its figures are null then."""
+Both sides have three voters on loopback, and flush each write. Clients share the cores with the
+servers. etcd runs without TLS, which favours etcd. The witness keeps no state, so SFMedIR applies a
+write twice and etcd three times, which favours SFMedIR. etcd also keeps old revisions of each key.
+etcd is measured in two ways: with all calls at the leader, and with calls at all voters in turn.
+Ratios use the better way of the same round.
+
+The last line of standard output is a JSON object. N is the number of callers:
+  vs_etcd_puts_N, vs_etcd_reads_N   our calls per second divided by etcd's; median of the rounds
+  our_puts_per_s_N, our_puts_p50_us_N, our_puts_p99_us_N   medians; also for reads, and for etcd
+  ratios, cells                     each round, and both ways for etcd
+  goals, machine, failures          the goals that are met, the machine, and what went wrong
+  others_cpu_percent                the processor time of other work
+
+Exits with 1 if a system could not be measured. Its figures are null then.
+"""
 
 import argparse
 import itertools

@@ -1,7 +1,18 @@
 """Compares the hash network with PyTorch and ONNX Runtime, in alternating rounds on the same cores.
 
-The last line of standard output is a JSON object; README.md describes its keys.
-Exits with 1 if a program could not be measured."""
+All three use the same architecture, single precision and the same number of threads. The losses
+differ slightly: ours uses the codes of 64 training pictures, and PyTorch's uses 32 codes. The first
+run installs about 6 GB of Python packages.
+
+The last line of standard output is a JSON object. Ratios above 1 mean that SFMedIR is faster:
+  vs_torch_latency_1, vs_ort_latency_1   one picture
+  vs_torch_infer_32, vs_ort_infer_32     batches of 32 pictures
+  vs_torch_train_32                      training steps
+  gflops_fraction                        the speed of training divided by that of matrix products
+  others_cpu_percent                     the processor time of other work
+
+Exits with 1 if a program could not be measured.
+"""
 
 import argparse
 import datetime

@@ -2,7 +2,16 @@
 
 All servers run at the same time. Each round runs the load generator of each program once, in a
 rotating order. Ratios are computed for each round, because the load of the machine may change.
-Prints a table and, as the last line, a JSON object. `make bench WHAT=rpc` builds all programs.
+`make bench WHAT=rpc` builds all programs.
+
+A call echoes raw bytes, so the gRPC peers use no protobuf. Client and server share the cores. Each
+caller sends its next call when the last one has returned, and all callers share one connection.
+MB/s counts the payload in both directions. The memory of an idle connection is the growth of the
+server's resident memory over 1,000 connections, without the kernel's buffers.
+
+Prints a table and, as the last line, a JSON object. Its keys vs_PEER_* are medians of our value
+divided by the peer's, and `ratios` has the lowest and highest of them. `peers` has the medians of
+each peer, and `goals` says which goals are met.
 
 Exit status: 0, or 1 if a selected program failed or is not built.
 """

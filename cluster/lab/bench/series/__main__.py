@@ -1,4 +1,28 @@
-"""Measures what a series costs. README.md describes the steps."""
+"""Measures what a series costs. STEPS='minio sizes' chooses steps:
+
+  minio      storing and first fetching 300 slices, beside MinIO
+  queries    a search by code with 5 originals, beside ONNX Runtime and FAISS on one server
+  sizes      the bytes at 20 slaves and at a master
+  master     the bytes at a master, with the encoder
+  singly     the objects of a series that was sent file by file; waits ten minutes for the merge
+  rebuild    the bytes that `sfmedir restore --master` reads
+  repair     rebuilding the shadows of one of five slaves
+  large      the memory of each daemon for a file of 4 GiB, and the reads for one of its frames
+  precision  P@10 with key slices, and with all slices
+  hospital   a master and a user's daemon with 400,000 synthetic series of 250 slices;
+             the slices of SERIES must be below 250 KB
+  journal    the journal of one day with these series, and a restore of the master;
+             needs disk for four times the master's state
+  library    the first page and searches by name, with 400,000 synthetic series of three slices
+  kills      kills owner, leader or slave before each fsync, and fails if a file is harmed
+  earlier    storing and fetching a series, beside the commit of --before
+  idle       an idle cluster, beside the commit of --before
+
+The steps repeat the slices of SERIES under new UIDs. Costs are the processor time of all servers
+and their children, without clients and without the idle load. Both sides take turns. A ratio is
+the median of the rounds, followed by the lowest and the highest. The last line of standard output
+is a JSON object with all figures. The benchmark needs root.
+"""
 
 import argparse
 import dataclasses
@@ -44,7 +68,9 @@ class Run:
 
 
 def arguments():
-    parser = argparse.ArgumentParser(prog="make bench WHAT=series", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="make bench WHAT=series", description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("steps", nargs="*", metavar="STEP", help=", ".join(STEPS))
     parser.add_argument("--series", required=True, help="a folder with uncompressed slices")
     parser.add_argument("--data", help="the folder with tmri and flair")

@@ -1,7 +1,16 @@
 """Compares our shadows with zfec, ISA-L and the paper's algorithms in numpy, on one core.
 
-The last line of standard output is a JSON object; cluster/lab/bench/shadows/README.md describes its
-keys. Exits with 1 if a program could not be measured. Its figures are null then."""
+The cases are (r, s) = (3, 5) and (6, 10), with secrets of 512 KiB and 64 MiB; numpy uses the first
+8 MiB of the larger one. Our times include the MACs of all shadows. The peers have no MACs, and zfec
+and ISA-L hide nothing.
+
+The last line of standard output is a JSON object:
+  bai_split_mbps, bai_join_mbps, bai_repair_mbps   MB/s of secret in the slowest case
+  vs_zfec_split, vs_numpy_split                    our speed divided by the peer's, at worst
+  cells, goals                                     all medians, and the project's goals
+
+Exits with 1 if a program could not be measured. Its figures are null then.
+"""
 
 import argparse
 import datetime

@@ -1,4 +1,13 @@
-"""Five sites train together, and are broken and attacked. ../README.md describes the steps."""
+"""Five sites train together, and are broken and attacked.
+
+DATA is the folder tmri, or a folder with tmri or tmri.tar. Most tests take a minute or two. The
+tests in test_load.py need an idle machine. The test of accuracy takes 35 minutes on two cores plus
+a pooled training, and continues after an interruption. Its terms are accuracy.json, unless
+SFMEDIR_TERMS names another file.
+
+The daemons have no test hooks. A preloaded library stops a daemon at a line of its log, and lets
+the test read its memory. To copy or change updates, a script stands between daemon and trainer.
+"""
 
 import fcntl
 
