@@ -141,7 +141,12 @@ struct Administrator {
     let new = cluster.add(.slave)
     await cluster.install(new)
     await start([new])
-    await sfmedir.insist("admin node \(isLost ? "replace" : "drain") \(old.name) --wait")
+    if isLost {
+      // A slave that was lost just after its first start is unknown to the masters.
+      await sfmedir.insist("admin node replace \(old.name) --wait", until: \.isGone)
+    } else {
+      await sfmedir.insist("admin node drain \(old.name) --wait")
+    }
     await sfmedir.insist("admin node remove \(old.name)", until: \.isGone)
     cluster.scrap(old)
     await sfmedir.insist("admin member revoke \(old.name)")
