@@ -34,7 +34,7 @@ public final class ReaderPool: Sendable {
   }
 
   /// The work of a reader. Readers for the encoder are large, so they are few and decode no files.
-  /// Those in the background do both.
+  /// Background readers decode files and run the encoder.
   enum Duty {
     case files, encoder, background
   }

@@ -5,7 +5,7 @@ import Messages
 import RPC
 
 /// The rules for collections and grants. Only the officers of a collection's site decide about it.
-/// Those of the receiving site must accept a grant, because shared files become its input.
+/// The officers of the receiving site must accept a grant, because shared files become its input.
 extension KeyStoreContents {
   private static let maximumCollectionsOfSite = 64
   private static let maximumGrantsOfSite = 512
