@@ -102,7 +102,7 @@ mkdir -p "$work"
 exec 9>"$work/lock"
 flock --nonblock 9 || fail "another release is being made in $work"
 out=$work/sfmedir-$version
-# After a failure, nobody must take the files of an earlier commit for the result.
+# Remove an earlier commit's files, because after a failure they would look like the result.
 rm -rf "$out" "$unfinished"
 mkdir "$unfinished"
 trap 'rm -rf "$unfinished"; say "stopped while $current_step; the next run reuses the builds"' EXIT
