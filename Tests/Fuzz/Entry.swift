@@ -34,7 +34,8 @@ private func select(_ name: String) throws -> [[UInt8]] {
   case "pictures": (target, seeds) = (PictureFuzz.accepts, PictureFuzz.seeds)
   case "formats":
     let formats = try FormatFuzz()
-    (target, seeds) = (formats.accepts, formats.seeds)
+    target = formats.accepts
+    seeds = formats.seeds
   case "rpc":
     let program = FuzzProgram()
     target = { program.run($0).map { fatalError($0) } ?? true }

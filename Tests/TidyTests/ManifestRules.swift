@@ -65,7 +65,8 @@ struct Manifest {
   /// - Parameter resolved: the names of all packages of the build, also the indirect ones.
   func unpinnedPackages(resolved: [String]) -> [Problem] {
     let tokens = file.tokens
-    var (problems, unlisted) = ([Problem](), Set(resolved))
+    var problems = [Problem]()
+    var unlisted = Set(resolved)
     for index in tokens.indices.dropLast(6)
     where tokens[index...].prefix(3).map(\.text) == ["package", "(", "url"] {
       let name = tokens[index + 4].text.split(separator: "/").last?.lowercased() ?? ""

@@ -40,7 +40,8 @@ package struct CommandWords {
     var (command, path): (any ParsableCommand.Type, String) = (root, root._commandName)
     for word in arguments.prefix(while: { !$0.hasPrefix("-") && $0 != "help" }) {
       if let child = command.children[word] {
-        (command, path) = (child, "\(path) \(word)")
+        command = child
+        path = "\(path) \(word)"
         continue
       }
       // The word may also name a command one level further down.
@@ -56,7 +57,8 @@ package struct CommandWords {
 
   /// The number of letters that must be added, removed, replaced or swapped with a neighbour.
   private static func distance(_ first: String, _ second: String) -> Int {
-    let (a, b) = (Array(first.utf8.prefix(40)), Array(second.utf8))
+    let a = Array(first.utf8.prefix(40))
+    let b = Array(second.utf8)
     var table = (0...a.count).map { row in (0...b.count).map { max(row, $0) } }
     for i in a.indices {
       for j in b.indices {

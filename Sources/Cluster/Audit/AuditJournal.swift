@@ -120,7 +120,8 @@ final class AuditJournal: Sendable {
       alarms.raise(entry.action, detail: entry.detail)
     }
     var entry = entry
-    (entry.node, entry.timeMilliseconds) = (node, clock.wallMilliseconds())
+    entry.node = node
+    entry.timeMilliseconds = clock.wallMilliseconds()
     return entry
   }
 

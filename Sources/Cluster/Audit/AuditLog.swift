@@ -24,8 +24,12 @@ public final class AuditLog: AuditTrail {
   /// - Parameter workers: the group for the log's own background jobs. Only ``stop()`` may stop it,
   ///   because the daemon's other workers record events until they end.
   public init(_ folder: AuditFolder, node: Identity, settings: AuditSettings, workers: Workers) {
-    let (clock, logger) = (workers.clock, workers.logger)
-    (self.node, self.settings, self.workers, self.clock) = (node, settings, workers, clock)
+    let clock = workers.clock
+    let logger = workers.logger
+    self.node = node
+    self.settings = settings
+    self.workers = workers
+    self.clock = clock
     exporting = workers.group()
     let journal = AuditJournal(folder, node: node.uri, clock: clock)
     self.journal = journal
@@ -156,7 +160,8 @@ public final class AuditLog: AuditTrail {
     _ entry: AuditEntry, files: [[UInt8]], _ durability: AuditJournal.Durability
   ) async -> Bool {
     var rest = files.filter { $0.count == FileID.byteCount }[...]
-    var (entry, isRecorded) = (entry, true)
+    var entry = entry
+    var isRecorded = true
     repeat {
       entry.files = Array(rest.prefix(AuditEntry.maximumFiles))
       rest = rest.dropFirst(AuditEntry.maximumFiles)

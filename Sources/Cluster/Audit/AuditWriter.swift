@@ -72,7 +72,8 @@ final class AuditWriter: @unchecked Sendable {
   private func beginSegment() throws(DiskError) {
     try file?.synchronizeData()
     let new = try folder.disk.open(folder.path(of: end.segment + 1), mode: .createNew)
-    (file, end) = (nil, JournalPosition(segment: end.segment + 1))
+    file = nil
+    end = JournalPosition(segment: end.segment + 1)
     try folder.disk.synchronizeDirectory(folder.path)
     file = new
   }

@@ -10,7 +10,8 @@ public final class LossAlarm: Sendable {
   private let reported = Locked<UInt64>(0)
 
   public init(_ action: String, audit: (any AuditTrail)?) {
-    (self.action, self.audit) = (action, audit)
+    self.action = action
+    self.audit = audit
   }
 
   /// Raises the alarm if `count`, the number of items that are due for deletion, has grown by a

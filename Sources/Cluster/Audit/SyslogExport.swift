@@ -65,7 +65,8 @@ final class SyslogExport: Sendable {
     if window.records().isEmpty {
       window = try journal.folder.read(from: next, before: end, maximumBytes: Self.windowBytes)
     }
-    var (batch, used) = ([UInt8](), 0)
+    var batch = [UInt8]()
+    var used = 0
     for record in window.records() where batch.count < Self.batchBytes {
       if let entry = record.entry { batch += DicomMessage(entry, hash: record.tip.hash).frames }
       used = record.range.upperBound

@@ -195,7 +195,8 @@ extension ConfigurationSection {
   public func sealKey(defaultIn stateDirectory: String? = nil) throws(ConfigurationError)
     -> SealKeySource
   {
-    let (file, command) = ("seal_key_file", "seal_key_command")
+    let file = "seal_key_file"
+    let command = "seal_key_command"
     guard has(command) else {
       let fallback = stateDirectory.map { "\($0)/seal.key" }
       return .file(try required(file, optionalAbsolutePath(file) ?? fallback))

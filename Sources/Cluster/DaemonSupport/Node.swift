@@ -137,7 +137,8 @@ public final class Node: Sendable {
     var limits = ConnectionLimits()
     // A revocation must arrive soon after the key control entity is back.
     limits.maximumReconnectMilliseconds = 2000
-    (limits.keepaliveMilliseconds, limits.keepaliveTimeoutMilliseconds) = (10_000, 10_000)
+    limits.keepaliveMilliseconds = 10_000
+    limits.keepaliveTimeoutMilliseconds = 10_000
     return dialer(limits: limits)
   }
 

@@ -45,7 +45,8 @@ actor PurgeSchedule {
   func request(_ round: PurgeRound) { requested = round }
 
   func purgeIfDue() async throws {
-    let (round, now) = (requested, clock.wallMilliseconds())
+    let round = requested
+    let now = clock.wallMilliseconds()
     let isRequested = round.number > result.round
     // A time in the future comes from a wrong clock, and must not delay the purge.
     let age = max(now, result.atMilliseconds) - min(now, result.atMilliseconds)
@@ -55,7 +56,8 @@ actor PurgeSchedule {
       let done = PurgeResult(
         round: max(round.number, result.round), atMilliseconds: now, remarks: remarks)
       try await blocking { [path] in try Runtime.disk.write(done.encoded(), to: path) }
-      (result, problem) = (done, "")
+      result = done
+      problem = ""
       logger.notice("deleted bytes purged", metadata: ["left": "\(remarks)"])
     } catch {
       problem = "\(error)"

@@ -127,7 +127,8 @@ public final class Certificate: Sendable {
 
   /// The URI in the certificate's subject alternative name, or nil unless it is the only such name.
   public var uri: String? {
-    var (text, others) = ([CChar](repeating: 0, count: Self.uriCapacity), Int32(0))
+    var text = [CChar](repeating: 0, count: Self.uriCapacity)
+    var others = Int32(0)
     let length = sfm_certificate_uri(pointer, &text, text.count, &others)
     return length > 0 && others == 0 ? String(openSSLText: text) : nil
   }

@@ -108,7 +108,8 @@ public final class CertificateKeeper: Sendable {
       let previous = state.identity.credentials
       let credentials = identity.credentials.following(state.bulletin)
       try Self.use(credentials, in: state.contexts)
-      (state.identity, state.plan) = (identity, plan)
+      state.identity = identity
+      state.plan = plan
       return previous
     }
     func change(_ part: KeyPath<Credentials, String>) -> Logger.MetadataValue {

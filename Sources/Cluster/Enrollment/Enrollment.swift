@@ -137,7 +137,8 @@ public struct Enrollment: CertificateSource {
   private func renew(_ stored: StoredIdentity, timeout: Duration) async throws(EnrollmentError)
     -> NodeIdentity
   {
-    let (identity, credentials) = (stored.nodeIdentity.identity, stored.nodeIdentity.credentials)
+    let identity = stored.nodeIdentity.identity
+    let credentials = stored.nodeIdentity.credentials
     let request = RenewRequest(
       certificateRequest: CertificateRequest.der(for: identity, key: stored.key))
     let reply: JoinReply

@@ -52,7 +52,8 @@ struct IdentityStore: Sendable {
     do {
       guard try Runtime.disk.contains(certificatePath) else { return nil }
     } catch { throw .file(error) }
-    let (unlocked, text) = (try session?.key(), try read(keyPath))
+    let unlocked = try session?.key()
+    let text = try read(keyPath)
     guard let key = unlocked ?? SigningKey(pem: text) else {
       throw .unreadableIdentity(path: keyPath, reason: "not a P-256 private key in PEM")
     }

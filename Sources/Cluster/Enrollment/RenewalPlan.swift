@@ -21,7 +21,8 @@ struct RenewalPlan: Sendable {
   ///   - random: a number from 0 to 1, to spread the renewals of nodes that joined together.
   ///   - earliest: the earliest renewal, for a pause between those of a short-lived certificate.
   init(of identity: NodeIdentity, random: Double, earliest: UInt64 = 0) {
-    (start, expires) = (identity.startsAtMilliseconds, identity.expiresAtMilliseconds)
+    start = identity.startsAtMilliseconds
+    expires = identity.expiresAtMilliseconds
     let lifetime = expires - min(expires, identity.startsAtMilliseconds)
     let jitter = Double(lifetime) / 30 * random
     next = max(earliest, expires - lifetime / 3 + UInt64(jitter))

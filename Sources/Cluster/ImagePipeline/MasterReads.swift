@@ -60,7 +60,8 @@ public struct MasterReads: Sendable {
     within context: @escaping @Sendable () -> CallContext
   ) -> SealedSource {
     { range in
-      let (rest, context) = (Locked(range), context())
+      let rest = Locked(range)
+      let context = context()
       let running = Locked<ClientCall<FetchFilesRequest, FetchFilesHeader>?>(nil)
       @Sendable func open(_ master: ServiceClient) async throws
         -> ClientCall<FetchFilesRequest, FetchFilesHeader>

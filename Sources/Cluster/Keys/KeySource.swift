@@ -129,7 +129,8 @@ public final class KeySource: Sendable {
       if [.keyStoreBehind, .otherKey].contains(refusal.reason) {
         state.withLock { state in
           guard number > max(state.applied, state.refused) else { return }
-          (state.refused, state.storeProblem) = (number, refusal.message)
+          state.refused = number
+          state.storeProblem = refusal.message
         }
       }
       throw error

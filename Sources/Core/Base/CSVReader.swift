@@ -39,8 +39,11 @@ public struct CSVReader: Sequence, IteratorProtocol {
   public mutating func next() -> Row? {
     while rest.first == 10 || rest.first == 13 { _ = take() }
     guard !rest.isEmpty else { return nil }
-    let (first, quote) = (line, UInt8(ascii: "\""))
-    var (fields, field, isQuoted) = ([String](), [UInt8](), false)
+    let first = line
+    let quote = UInt8(ascii: "\"")
+    var fields = [String]()
+    var field = [UInt8]()
+    var isQuoted = false
     while let byte = take(), isQuoted || byte != 10 {
       if byte == quote, isQuoted, rest.first == quote {
         field.append(rest.removeFirst())

@@ -72,7 +72,8 @@ package final class Connection: @unchecked Sendable {
   ///   - setUp: statements for each new session.
   ///   - timeout: the limit for each statement.
   package init(url: String, setUp: String = "", timeout: Duration = .seconds(30)) {
-    (self.url, self.timeout) = (url, timeout)
+    self.url = url
+    self.timeout = timeout
     self.setUp = """
       SET statement_timeout = \(timeout.components.seconds * 1000);
       SET idle_in_transaction_session_timeout = '60s'; SET client_connection_check_interval = '5s';
@@ -122,7 +123,8 @@ package final class Connection: @unchecked Sendable {
     }
     // A null pointer would mean NULL.
     bytes.append(0)
-    let (count, binary) = (Int32(values.count), values.map { _ in Int32(1) })
+    let count = Int32(values.count)
+    let binary = values.map { _ in Int32(1) }
     try connected { handle throws(PostgreSQLError) in
       if isReused, prepared[sql] == nil {
         let name = "s\(prepared.count)"
@@ -197,7 +199,8 @@ package final class Connection: @unchecked Sendable {
       ("sslmode", "verify-full"), ("dbname", url),
       ("client_encoding", "UTF8"),
     ]
-    let (keys, values) = (settings.map { strdup($0.0) }, settings.map { strdup($0.1) })
+    let keys = settings.map { strdup($0.0) }
+    let values = settings.map { strdup($0.1) }
     defer { for text in keys + values { free(text) } }
     handle = PQconnectdbParams(
       keys.map { UnsafePointer($0) } + [nil], values.map { UnsafePointer($0) } + [nil], 1)

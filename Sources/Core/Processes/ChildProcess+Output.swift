@@ -40,7 +40,8 @@ extension ChildProcess {
         posix_spawn_file_actions_addopen(&$0, 2, "/dev/null", O_WRONLY, 0)
       }
     } catch { throw .notStarted(error) }
-    var (bytes, count) = ([UInt8](repeating: 0, count: maximumBytes + 1), 0)
+    var bytes = [UInt8](repeating: 0, count: maximumBytes + 1)
+    var count = 0
     defer { zero(&bytes) }
     let deadline = ContinuousClock.now + timeout
     var hasEnded = false

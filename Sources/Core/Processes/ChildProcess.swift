@@ -85,7 +85,8 @@ package struct ChildProcess: Sendable {
     _ environment: UnsafePointer<UnsafeMutablePointer<CChar>?>, ownSession: Bool,
     streams: (inout posix_spawn_file_actions_t) -> Void
   ) throws(Failure) {
-    var (actions, attributes) = (posix_spawn_file_actions_t(), posix_spawnattr_t())
+    var actions = posix_spawn_file_actions_t()
+    var attributes = posix_spawnattr_t()
     posix_spawn_file_actions_init(&actions)
     posix_spawnattr_init(&attributes)
     let words = ([program] + arguments).map { strdup($0) } + [nil]

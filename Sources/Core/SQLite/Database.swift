@@ -7,7 +7,8 @@ public struct DatabaseError: Error, Equatable, CustomStringConvertible {
   public let description: String
 
   package init(code: Int32, description: String) {
-    (self.code, self.description) = (code, description)
+    self.code = code
+    self.description = description
   }
 }
 

@@ -42,7 +42,8 @@ struct BenchAuditCommand: ToolCommand {
     if let failure = collector.failures.first { throw CommandFailure(failure) }
     // The same sharing for all images, so that both clusters do the same work.
     var sharing = DevSharing()
-    (sharing.threshold, sharing.shadows) = (3, 5)
+    sharing.threshold = 3
+    sharing.shadows = 5
     let settings = DevSettings(sharing: sharing)
     let rates = try await cluster.run(settings, output) { audited in
       try await cluster.run(settings, output) { plain in

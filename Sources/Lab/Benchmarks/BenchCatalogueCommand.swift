@@ -92,7 +92,8 @@ struct BenchCatalogueCommand: ToolCommand {
       .init("filter"), .init("rows", .right), .init("page, ms", .right),
       .init("selection, ms", .right),
     ])
-    var (lines, slowest) = ([JSONValue](), [Bool: Double]())
+    var lines = [JSONValue]()
+    var slowest = [Bool: Double]()
     for (name, filter) in Self.filters {
       let condition = try Condition(filter)
       let rows = try await index.series(meeting: condition, limit: 100).count

@@ -57,7 +57,8 @@ struct BenchFillCommand: ToolCommand {
 
   /// Fetches the keys of the owner `mo-1` from the KCE, with that owner's certificate.
   private func ownersKeys(in cluster: DevCluster) async throws -> KeyRing {
-    let (address, group) = (try cluster.node("kce-1").address, EventLoopGroup(count: 1))
+    let address = try cluster.node("kce-1").address
+    let group = EventLoopGroup(count: 1)
     guard let owner = Identity(cluster: "dev", role: .imageOwner, node: "mo-1")
     else { preconditionFailure("the names are valid") }
     let enrollment = Enrollment(

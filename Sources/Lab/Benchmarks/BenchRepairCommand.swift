@@ -54,7 +54,8 @@ struct BenchRepairCommand: ToolCommand {
     var repair = DevRepair()
     // Two slaves are lost and one is damaged at the same time. None of the four affected slaves
     // accepts new shadows: the damaged one is distrusted.
-    (repair.tolerance, repair.spareSlaves) = (3, 4)
+    repair.tolerance = 3
+    repair.spareSlaves = 4
     repair.repairAfterSeconds = RepairBench.repairAfterSeconds
     let figures = try await cluster.run(
       // Use only one master: three voters on two cores would dominate the figures.

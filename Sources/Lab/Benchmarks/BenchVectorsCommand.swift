@@ -109,7 +109,8 @@ struct BenchVectorsCommand: ToolCommand {
     var times: [Duration] = []
     for _ in 0..<queries {
       cloud.nextPatient()
-      let (picture, start) = (cloud.nextPicture(), ContinuousClock.now)
+      let picture = cloud.nextPicture()
+      let start = ContinuousClock.now
       guard let descriptor = Descriptor(bytes: picture.descriptor),
         let embedding = Embedding(bytes: picture.embedding)
       else { preconditionFailure("the values are within their limits") }

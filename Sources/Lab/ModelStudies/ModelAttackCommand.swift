@@ -105,7 +105,8 @@ struct ModelAttackCommand: ToolCommand {
     let before = try found(network.outputs(of: pixels), stored, folder)
     let (goal, direction) = try goal(before.code, folder, stored)
     var attack = HashAttack()
-    (attack.steps, attack.radius) = (steps, Float(radius / 255))
+    attack.steps = steps
+    attack.radius = Float(radius / 255)
     let moved = attack.run(
       against: network, on: single, images: [0], codes: [goal], direction: direction, seed: seed,
       isCancelled: { Interruption.happened })

@@ -81,7 +81,8 @@ struct LinearizabilityChecker<Model: SequentialModel> {
           callEvent[event.operation] = position + 1
         }
       }
-      (self.callEvent, self.answerEvent) = (callEvent, answerEvent)
+      self.callEvent = callEvent
+      self.answerEvent = answerEvent
       next = Array(1...events.count) + [-1]
       previous = Array(-1..<events.count)
     }

@@ -125,7 +125,8 @@ public struct PresenceHistory: Sendable {
         calls += calls.compactMap { call in
           guard call.output != nil, call.input != .read else { return nil }
           var attempt = call
-          (attempt.output, attempt.isOptional) = (nil, true)
+          attempt.output = nil
+          attempt.isOptional = true
           return attempt
         }
       }

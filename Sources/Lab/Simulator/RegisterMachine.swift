@@ -60,7 +60,9 @@ extension RegisterCommand {
   init?(decoding bytes: [UInt8]) {
     let numbers = stride(from: 0, to: 48, by: 8).compactMap { UInt64(bigEndian: bytes, at: $0) }
     guard numbers.count == 6, bytes.count == 48 else { return nil }
-    (client, sequence, register) = (numbers[0], numbers[1], numbers[2])
+    client = numbers[0]
+    sequence = numbers[1]
+    register = numbers[2]
     switch numbers[3] {
     case 1: input = .write(numbers[4])
     case 2: input = .exchange(expected: numbers[4], new: numbers[5])

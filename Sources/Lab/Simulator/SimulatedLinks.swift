@@ -41,9 +41,11 @@ struct SimulatedLinks {
   /// Sets the loss, duplication and delays of all links from a profile. Nil selects a fast network
   /// without losses.
   mutating func setQuality(_ profile: SimulationProfile?) {
-    (loss, duplication) = (profile?.loss ?? 0, profile?.duplication ?? 0)
+    loss = profile?.loss ?? 0
+    duplication = profile?.duplication ?? 0
     longestDelay = profile?.longestDelay ?? 2
-    (late, latest) = (profile?.late ?? 0, profile?.latest ?? 0)
+    late = profile?.late ?? 0
+    latest = profile?.latest ?? 0
   }
 }
 

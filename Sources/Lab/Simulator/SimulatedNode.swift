@@ -118,7 +118,8 @@ final class SimulatedNode {
     replica = nil
     journal = nil
     proposed = []
-    (outgoingSnapshot, arrivedSnapshot) = (nil, nil)
+    outgoingSnapshot = nil
+    arrivedSnapshot = nil
     incarnation += 1
     pausedUntil = 0
   }

@@ -14,7 +14,8 @@ struct Ledger {
   var lastCommitted: Index { UInt64(committed.count) }
 
   mutating func check(_ node: SimulatedNode, _ simulation: Simulation) throws {
-    let (term, commit) = (node.replica!.raft.hardState.term, node.replica!.raft.commit)
+    let term = node.replica!.raft.hardState.term
+    let commit = node.replica!.raft.commit
     let before = node.checked
     if let before, before == (term, commit), node.replica!.raft.role != .leader { return }
     node.checked = (term, commit)

@@ -80,16 +80,25 @@ struct SimulationProfile {
     switch kind {
     case .mixed: break
     case .fragileLeaders:
-      (longestFaultInterval, longestOutage, longestCut) = (1500, 600, 1200)
-      (leaderCut, leaderCrash, faultsAtLeader) = (80, 20, 60)
+      longestFaultInterval = 1500
+      longestOutage = 600
+      longestCut = 1200
+      leaderCut = 80
+      leaderCrash = 20
+      faultsAtLeader = 60
       longestFaultDelay = one(of: [40, 150, 400])
       longestDelay = one(of: [20, 60])
       backgroundWriteInterval = one(of: [10, 40])
       configuration.maximumAppendBytes = 1
       configuration.maximumInFlight = 1
     case .rivals:
-      (longestFaultInterval, longestOutage, quickRestart) = (400, 300, 95)
-      (leaderCut, leaderCrash, voterCrash, faultsAtLeader) = (20, 60, 60, 80)
+      longestFaultInterval = 400
+      longestOutage = 300
+      quickRestart = 95
+      leaderCut = 20
+      leaderCrash = 60
+      voterCrash = 60
+      faultsAtLeader = 80
       (longestCut, longestFaultDelay, longestDelay) = (400, one(of: [10, 40]), one(of: [60, 100]))
       faults = [.crash, .crash, .isolate, .cutBothWays, .transfer, .clockJump]
       configuration.electionSpreadTicks = 5

@@ -69,10 +69,8 @@ func servicesText(file: String, in schemas: Schemas) throws -> String {
       })
     else { continue }
     let types = descriptor.methods[found]
-    let (input, output) = (
-      String(cString: types.input.pointee.short_name),
-      String(cString: types.output.pointee.short_name)
-    )
+    let input = String(cString: types.input.pointee.short_name)
+    let output = String(cString: types.output.pointee.short_name)
     let field = rpc.prefix(1).lowercased() + rpc.dropFirst()
     text += "  public static let \(field) = Method<\(input), \(output)>(\n"
     text += "    \"\(String(cString: descriptor.name))/\(rpc)\","

@@ -174,14 +174,21 @@ public struct Terms: Sendable, Equatable {
       normBound = Float(try keys.optional("norm_bound")?.number(0.001...1_000_000) ?? 16)
       vetoLoss = try keys.optional("veto_loss")?.number(0...1) ?? 0.05
     } else {
-      (codeSpace, inputSide, bits, depths, dims, beginsWith) = (nil, 0, 0, [], [], .seed(0))
+      codeSpace = nil
+      inputSide = 0
+      bits = 0
+      depths = []
+      dims = []
+      beginsWith = .seed(0)
       stages = [
         Stage(
           name: "sums", rounds: 1, work: .steps(1), isAdversarial: false, serverMomentum: 0,
           averageDecay: 0, recipe: [:])
       ]
       // Honest sums are never clipped: their norm is at most the square root of 3.
-      (aggregation, normBound, vetoLoss) = (.secure, 2, 0)
+      aggregation = .secure
+      normBound = 2
+      vetoLoss = 0
     }
     let fewest = aggregation.fewestParticipants
     minimumParticipants = try keys.optional("minimum_participants")?.integer(
@@ -268,7 +275,8 @@ extension Terms {
         try size.integer(1...maximum)
       }
     }
-    let (depths, dims) = (try sizes("depths", maximum: 64), try sizes("dims", maximum: 4096))
+    let depths = try sizes("depths", maximum: 64)
+    let dims = try sizes("dims", maximum: 4096)
     // The metadata of a model have these keys, and an officer may copy them.
     _ = try keys.optional("architecture")?.word(of: ["convnext"])
     _ = try keys.optional("chans")?.integer(1...1)

@@ -137,7 +137,9 @@ struct TermsField {
     let numbers = parts.compactMap { Int32($0) }
     guard parts.map(\.count) == [4, 2, 2], numbers.count == 3 else { throw invalid }
     var time = tm()
-    (time.tm_year, time.tm_mon, time.tm_mday) = (numbers[0] - 1900, numbers[1] - 1, numbers[2])
+    time.tm_year = numbers[0] - 1900
+    time.tm_mon = numbers[1] - 1
+    time.tm_mday = numbers[2]
     let seconds = timegm(&time)
     // `timegm` moves a day that does not exist into another month.
     guard seconds >= 0, time.tm_mon == numbers[1] - 1 else { throw invalid }

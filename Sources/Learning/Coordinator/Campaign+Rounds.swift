@@ -120,7 +120,8 @@ extension Campaign {
 
   private mutating func end(as state: CampaignState, because reason: String = "") {
     change(to: state, because: reason)
-    (model.values, previous) = (CommonModel(parameters: []), nil)
+    model.values = CommonModel(parameters: [])
+    previous = nil
   }
 
   private mutating func complete(with aggregate: Aggregate, at now: UInt64) -> [Action] {
@@ -188,7 +189,8 @@ extension Campaign {
       history[place].objectors = Set(history[place].objectors + objectors).sorted()
     }
     let began = attendance.trainedAtMilliseconds
-    (round, attendance) = (nil, StoredOrder())
+    round = nil
+    attendance = StoredOrder()
     return RoundRecord(
       round: summary.round, stage: summary.stage, position: model.facts.position, result: result,
       reason: reason, endedAtMilliseconds: now,
@@ -216,7 +218,8 @@ extension RoundRecord {
       }
     }
     let statistics = aggregate.statistics
-    (counted, clipped) = (aggregate.counted, UInt32(aggregate.clipped))
+    counted = aggregate.counted
+    clipped = UInt32(aggregate.clipped)
     weight = UInt64(statistics.weight)
     steps = UInt64(statistics.steps)
     norm = aggregate.meanNorm.bitPattern

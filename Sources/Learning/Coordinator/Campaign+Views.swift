@@ -47,7 +47,8 @@ extension Campaign {
           declined: declines.first { $0.name == name }?.reason ?? ""))
     }
     if maySeeRounds(caller) {
-      (reply.rounds, reply.pictures) = (history, model.facts.pictures)
+      reply.rounds = history
+      reply.pictures = model.facts.pictures
     }
     return reply
   }

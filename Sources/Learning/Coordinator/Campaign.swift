@@ -176,7 +176,8 @@ extension Campaign {
   }
 
   mutating func change(to state: CampaignState, because reason: String = "") {
-    (summary.state, summary.reason) = (state, reason)
+    summary.state = state
+    summary.reason = reason
   }
 
   private func checkIsOpen() throws(RPCError) {

@@ -93,7 +93,8 @@ final class CampaignFolder {
     }
     var kept = parts.filter { !$0.key.hasPrefix("model-") }
     for case let model? in [campaign.model, campaign.previous] where !campaign.hasEnded {
-      let (name, values) = ("model-\(model.facts.round)", model.values)
+      let name = "model-\(model.facts.round)"
+      let values = model.values
       kept[name] = parts[name]
       if kept[name] == nil {
         new[name] = ParameterBytes.encode(values.parameters + values.velocity + values.average)
@@ -118,7 +119,8 @@ final class CampaignFolder {
   ) throws {
     lastNumber += 1
     let next = kept.merging(new.mapValues { _ in lastNumber }) { $1 }
-    var (state, files) = (state, new)
+    var state = state
+    var files = new
     state.number = lastNumber
     state.parts = next.sorted { $0.key < $1.key }.map { StoredPart(name: $0.key, commit: $0.value) }
     files[Self.stateFile] = state.encoded()

@@ -33,7 +33,8 @@ actor Coordinator {
     var isWritable = true
 
     init(_ campaign: Campaign, _ folder: CampaignFolder) {
-      (self.campaign, self.folder) = (campaign, folder)
+      self.campaign = campaign
+      self.folder = folder
     }
   }
 
@@ -322,7 +323,8 @@ actor Coordinator {
     let folder = CampaignFolder("\(path)/\(name)", disk: disk)
     do {
       guard let campaign = try folder.load() else { return }
-      let (entry, summary) = (Entry(campaign, folder), campaign.summary)
+      let entry = Entry(campaign, folder)
+      let summary = campaign.summary
       entries[name] = entry
       // Participants could not answer during the restart, so the step gets its whole time again.
       startTimer(entry)

@@ -12,7 +12,8 @@ extension NodeDaemon {
     let settings = try CommonConfiguration.learning(file)
     try file.finish()
     return NodeDaemon(.coordinator, settings) { node, router in
-      let (enrolled, clock) = (Locked<NodeKeys?>(nil), node.workers.clock)
+      let enrolled = Locked<NodeKeys?>(nil)
+      let clock = node.workers.clock
       let coordinator = Coordinator(
         path: "\(node.settings.stateDirectory)/campaigns", disk: Runtime.disk, clock: clock,
         logger: node.logger, register: { enrolled.withLock { $0 } })

@@ -80,7 +80,8 @@ final class FederationService: Sendable {
       return Empty()
     }
     transfer(&router, FederationMethods.upload) { [self] call in
-      let (header, name) = (try await call.receiveMessage(), call.context.identity.node)
+      let header = try await call.receiveMessage()
+      let name = call.context.identity.node
       let count = try await coordinator.admit(header, from: name)
       var upload = try await call.receiveBulk(
         count: header.sizeBytes, maximum: count, entering: uploads, workBytes: count)
@@ -132,7 +133,8 @@ final class FederationService: Sendable {
   private func changeConsent(
     _ event: Campaign.Event, in id: [UInt8], _ context: CallContext
   ) async throws -> Empty {
-    let (name, now) = (context.identity.node, clock.monotonicNanoseconds())
+    let name = context.identity.node
+    let now = clock.monotonicNanoseconds()
     let full = TokenBucket(capacity: Self.consentBurst, perSecond: 1, at: now)
     guard consents.withLock({ $0[name, default: full].take(at: now) }) else {
       throw RPCError(.resourceExhausted, "\(name) changes its consent too often; try again later")

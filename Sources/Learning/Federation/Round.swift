@@ -277,7 +277,9 @@ public struct Round: Sendable {
       case .fault(let fault): faults.append(fault)
       case .restart(let names):
         try order.checkSum(of: names.count)
-        (participants, session, state) = (names, session + 1, .joining([:]))
+        participants = names
+        session = session + 1
+        state = .joining([:])
       case .end(let outcome): state = .ended(outcome)
       }
     }

@@ -36,7 +36,8 @@ public struct SavedRound: Equatable, Sendable {
     case .summing(let sum): sum.save(to: &self, mutant: round.mutant)
     case .collecting, .ended(.rolledBack): break
     case .ended(.failed(let error)):
-      (state.failureReason, state.failureText) = (error.reason.rawValue, error.text)
+      state.failureReason = error.reason.rawValue
+      state.failureText = error.text
     case .ended(.done(let aggregate)):
       state.counted = aggregate.counted
       aggregate.mean.withUnsafeBytes { vector += $0 }

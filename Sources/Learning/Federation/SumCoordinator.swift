@@ -238,10 +238,10 @@ extension SumCoordinator {
     saved.vector = mutant == .savesWithoutSum ? sum.map { _ in 0 } : sum
     for (index, var turn) in saved.state.turns.enumerated() {
       guard let participant = try? roster.number(of: turn.name) else { continue }
-      (turn.dealing, turn.uploadDigest) = (
-        dealings[participant]?.bytes ?? [], uploads[participant] ?? []
-      )
-      (turn.signature, turn.opening) = (signatures[participant] ?? [], openings[participant] ?? [])
+      turn.dealing = dealings[participant]?.bytes ?? []
+      turn.uploadDigest = uploads[participant] ?? []
+      turn.signature = signatures[participant] ?? []
+      turn.opening = openings[participant] ?? []
       turn.dismissed = dismissed.contains(participant)
       saved.state.turns[index] = turn
     }
@@ -249,7 +249,8 @@ extension SumCoordinator {
 
   init(_ saved: SavedRound, order: Order, phase: Round.Phase) throws(FederationError) {
     self.init(order: order, roster: try Roster(bytes: saved.state.roster, order: order))
-    (self.phase, sum) = (phase, saved.vector)
+    self.phase = phase
+    sum = saved.vector
     for turn in saved.state.turns {
       guard let participant = try? roster.number(of: turn.name) else { continue }
       var reader = Reader(turn.dealing)
@@ -261,7 +262,8 @@ extension SumCoordinator {
       if !turn.opening.isEmpty { openings[participant] = turn.opening }
       if turn.dismissed { dismissed.insert(participant) }
     }
-    let (isEarly, opened) = (phase == .sharing || phase == .uploading, neededPairs.count)
+    let isEarly = phase == .sharing || phase == .uploading
+    let opened = neededPairs.count
     try require(
       sum.count == (isEarly && uploads.isEmpty ? 0 : order.vectorBytes)
         && signatures.values.allSatisfy { $0.count == SumLength.signature }

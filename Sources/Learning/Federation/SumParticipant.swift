@@ -136,7 +136,8 @@ public struct SumParticipant: Sendable {
       if new == order { return [] }
       let last = lastOrder?.round ?? 0
       try require(new.round > last, .otherOrder, "round \(new.round) is not after round \(last)")
-      (lastOrder, state) = (new, .ordered)
+      lastOrder = new
+      state = .ordered
     case .trained(let update, let statistics):
       guard let order else { throw FederationError(.wrongStage, "there is no order") }
       guard stage == .ordered else { return [] }
@@ -197,7 +198,8 @@ extension SumParticipant {
     let orderBytes = try reader.sized()
     if stage != .idle || !orderBytes.isEmpty {
       let order = try Order(bytes: orderBytes)
-      (lastOrder, state) = (order, try Self.read(stage, of: order, &reader))
+      lastOrder = order
+      state = try Self.read(stage, of: order, &reader)
     }
     try reader.finish(leaving: 4)
   }

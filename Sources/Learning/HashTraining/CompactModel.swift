@@ -32,7 +32,8 @@ public struct CompactModel: Sendable {
         width: set.side, lanes: lanes
       ).checkedOutputs(of: set, images: images, isCancelled: isCancelled)
     }
-    let (before, after) = (try outputs(model), try outputs(ModelFile(safetensors: bytes)))
+    let before = try outputs(model)
+    let after = try outputs(ModelFile(safetensors: bytes))
     let bits = model.configuration.bits
     pictures = set.count
     changed = images.filter { image in

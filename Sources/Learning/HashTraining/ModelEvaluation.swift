@@ -98,9 +98,12 @@ public struct ModelEvaluation: Sendable {
     progress("codes")
     let retrieval = try Retrieval(model, set: set, database: stored, options)
     let codes = try retrieval.codes(of: tests)
-    (queries, database) = (tests.count, stored.count)
-    (attack, seed) = (options.attack, options.seed)
-    (queryCodes, storedCodes) = (codes, retrieval.stored)
+    queries = tests.count
+    database = stored.count
+    attack = options.attack
+    seed = options.seed
+    queryCodes = codes
+    storedCodes = retrieval.stored
     clean = retrieval.scores(of: codes)
     var random = SplitMix64(seed: options.seed)
     shuffled = retrieval.scores(

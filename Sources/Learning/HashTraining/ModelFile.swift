@@ -291,7 +291,8 @@ public struct ModelFile: Sendable {
     guard fits else { throw ModelFileError.otherTrunk(theirs: configuration, ours: wanted) }
     var parameters = HashNetwork.initialParameters(wanted, layerScale: layerScale, seed: seed)
     let source = withOwnNormalization
-    let (old, new) = (ParameterLayout(configuration), ParameterLayout(wanted))
+    let old = ParameterLayout(configuration)
+    let new = ParameterLayout(wanted)
     for entry in new.entries {
       guard let from = old.entry(named: entry.name) else { continue }
       if Self.isOfHead(entry.name) {

@@ -20,7 +20,8 @@ public struct RecipeSettings: Sendable {
   public var recipe = TrainingRecipe()
   public var layerScale = 0.5
   private var attackSteps = 3
-  private var (attackStepSize, attackRadius) = (4.0, 8.0)
+  private var attackStepSize = 4.0
+  private var attackRadius = 8.0
   private var ownAdversarialRate: Double?
   private var ownAdversarialCodes: TrainingRecipe.ClassCodeRule?
 
@@ -48,10 +49,13 @@ public struct RecipeSettings: Sendable {
   /// on each batch, and with this stage's own learning rate and its own rule for the classes'
   /// target codes.
   public var adversarialRecipe: TrainingRecipe {
-    var (recipe, attack) = (recipe, HashAttack())
+    var recipe = recipe
+    var attack = HashAttack()
     attack.steps = attackSteps
-    (attack.stepSize, attack.radius) = (Float(attackStepSize / 255), Float(attackRadius / 255))
-    (recipe.attack, recipe.schedule.rate) = (attack, adversarialRate)
+    attack.stepSize = Float(attackStepSize / 255)
+    attack.radius = Float(attackRadius / 255)
+    recipe.attack = attack
+    recipe.schedule.rate = adversarialRate
     recipe.classCodes = adversarialClassCodes
     return recipe
   }
@@ -96,7 +100,9 @@ extension RecipeSettings.Setting {
     _ key: String, _ path: Path<Value>, _ help: String, _ allowed: String,
     parse: @escaping @Sendable (String) -> Value?
   ) {
-    (self.key, self.help, self.allowed) = (key, help, allowed)
+    self.key = key
+    self.help = help
+    self.allowed = allowed
     read = { "\($0[keyPath: path])".lowercased() }
     write = { settings, text in parse(text).map { settings[keyPath: path] = $0 } != nil }
   }

@@ -7,8 +7,12 @@ extension ThumbnailMap {
   /// The changes of a picture that its descriptor should ignore.
   private static var changes: Augmentation {
     var changes = Augmentation()
-    (changes.rotationDegrees, changes.shift, changes.scale) = (5, 0.04, 0.1)
-    (changes.contrast, changes.brightness, changes.flips) = (0.2, 0.06, false)
+    changes.rotationDegrees = 5
+    changes.shift = 0.04
+    changes.scale = 0.1
+    changes.contrast = 0.2
+    changes.brightness = 0.06
+    changes.flips = false
     return changes
   }
 

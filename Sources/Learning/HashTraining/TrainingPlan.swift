@@ -99,7 +99,8 @@ public struct TrainingPlan: Sendable {
       let largest = logarithms.max() ?? 0
       let shares = logarithms.map { exp($0 - largest) }
       let whole = shares.reduce(0, +)
-      var (end, sum) = (0, 0.0)
+      var end = 0
+      var sum = 0.0
       for client in 0..<clients {
         sum += shares[client]
         let next =

@@ -249,7 +249,8 @@ public final class TrainingRun {
   ) throws -> Bool {
     let epoch = position.round * plan.localEpochs + position.epoch
     let began = clock.monotonicNanoseconds()
-    let (partialBefore, secondsBefore) = (partial.seconds, seconds)
+    let partialBefore = partial.seconds
+    let secondsBefore = seconds
     var goesOn = true
     position.batch = try trainer.run(
       epoch: epoch, of: Double(stage.epochs), from: position.batch, agreesOnCodes: plan.clients > 1
@@ -277,7 +278,8 @@ public final class TrainingRun {
     let epochs =
       position.round * plan.localEpochs * clientsOfRound[position.stage] + position.turn * local
       + position.epoch
-    var (before, whole) = (0.0, 0.0)
+    var before = 0.0
+    var whole = 0.0
     for (index, stage) in plan.stages.enumerated() {
       let cost = Double(stage.epochs * clientsOfRound[index]) * plan.cost(stage)
       if index < position.stage { before += cost }

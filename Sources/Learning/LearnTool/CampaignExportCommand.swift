@@ -85,7 +85,8 @@ struct CampaignExportCommand: ClusterCommand {
   }
 
   private func write(head file: [UInt8], _ output: Output) throws -> ExitStatus {
-    let (path, version) = ("\(out)/head.safetensors", sha256(file).hex)
+    let path = "\(out)/head.safetensors"
+    let version = sha256(file).hex
     let head = try PooledHead(file: file).head
     try Runtime.disk.createDirectories(out, mode: 0o700)
     try write(file, to: path)

@@ -14,7 +14,8 @@ struct HeadCampaign {
     guard terms.classes.count <= Head.maximumClasses else {
       throw CommandFailure(.badInput, "a head has at most \(Head.maximumClasses) classes")
     }
-    (self.terms, self.head) = (terms, head)
+    self.terms = terms
+    self.head = head
   }
 
   var parameterCount: Int { HeadSums.momentCount(classes: terms.classes.count) }

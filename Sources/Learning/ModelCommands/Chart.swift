@@ -35,7 +35,9 @@ package struct Chart: Sendable {
   private static let legendLine = 18.0
 
   package init(title: String, horizontal: String, vertical: String) {
-    (self.title, self.horizontal, self.vertical) = (title, horizontal, vertical)
+    self.title = title
+    self.horizontal = horizontal
+    self.vertical = vertical
   }
 
   /// Adds a named line to the chart. Leaves out points that are not finite.
@@ -123,7 +125,8 @@ package struct Chart: Sendable {
         + "\(Self.escaped(content))</text>\n"
     }
     var out = text(Self.left, 22, "start", title, " font-size=\"15\" font-weight=\"bold\"")
-    let (columns, rows) = (Self.ticks(x, about: 8), Self.ticks(y, about: 6))
+    let columns = Self.ticks(x, about: 8)
+    let rows = Self.ticks(y, about: 6)
     func step(_ ticks: [Double]) -> Double { ticks.count > 1 ? ticks[1] - ticks[0] : 1 }
     for tick in rows {
       let at = place((x.lowerBound, tick)).1

@@ -149,7 +149,8 @@ struct ModelTrainCommand: ToolCommand {
   func settings() throws -> RecipeSettings {
     var settings = try RecipeSettings(options: recipe)
     if classes != nil {
-      (settings.recipe.classCodes, settings.adversarialClassCodes) = (.codewords, .codewords)
+      settings.recipe.classCodes = .codewords
+      settings.adversarialClassCodes = .codewords
     }
     return settings
   }
@@ -161,7 +162,8 @@ struct ModelTrainCommand: ToolCommand {
     let configuration = try NetworkConfiguration(
       channels: 1, depths: depths, dims: dims, bits: lengths.reduce(0, +))
     var settings = try settings()
-    (settings.recipe.heads, settings.recipe.seed) = (lengths, seed)
+    settings.recipe.heads = lengths
+    settings.recipe.seed = seed
     settings.recipe.codewords = folder.codewords
     var attacked = settings.adversarialRecipe
     attacked.stage = 1
@@ -331,7 +333,9 @@ struct ModelTrainCommand: ToolCommand {
       let model = try whole.head(index)
       let name = fileName(stage, bits)
       var options = ModelEvaluation.Options()
-      (options.attack, options.measuresPixels, options.lanes) = (nil, pixels == nil, plan.lanes)
+      options.attack = nil
+      options.measuresPixels = pixels == nil
+      options.lanes = plan.lanes
       let evaluation = try ModelEvaluation(model, set: set, folder: folder, options: options)
       pixels = evaluation.pixels ?? pixels
       try runFolder.write(try model.encoded(precision: .single), to: name)
@@ -343,7 +347,8 @@ struct ModelTrainCommand: ToolCommand {
     _ evaluation: ModelEvaluation, of path: String, _ stage: TrainingPlan.Stage, _ bits: Int,
     _ pixels: NearestPixels?, _ output: Output
   ) {
-    let (clean, chance) = (evaluation.clean, evaluation.shuffled)
+    let clean = evaluation.clean
+    let chance = evaluation.shuffled
     func text(_ value: Double?) -> String { Units.fixed(value ?? 0, digits: 3) }
     output.print(
       "\(path)  mAP@100 \(text(clean.cut(100)?.hashing)) "

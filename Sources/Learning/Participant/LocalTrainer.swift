@@ -32,7 +32,8 @@ actor LocalTrainer {
       guard case .scanned(let pictures) = try await call(.scan, [], supervisor).reply else {
         throw TrainingError.unexpectedReply
       }
-      (scan, exclusions.version) = ((pictures, site.seconds), nil)
+      scan = (pictures, site.seconds)
+      exclusions.version = nil
     }
     _ = try await excludesMore()
     return try await call(request, bulk, supervisor)
@@ -49,7 +50,9 @@ actor LocalTrainer {
 
   func stop() async {
     let stopped = process
-    (process, scan, exclusions) = (nil, nil, Exclusions())
+    process = nil
+    scan = nil
+    exclusions = Exclusions()
     await stopped?.stop()
   }
 

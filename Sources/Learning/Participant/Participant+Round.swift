@@ -42,7 +42,8 @@ struct RoundWork {
       mark = nil
       return 0
     }
-    let (step, total) = (Double(progress.done), Double(progress.total))
+    let step = Double(progress.done)
+    let total = Double(progress.total)
     let start = mark ?? (now, step)
     mark = start
     guard now - start.seconds >= 60, step > start.step else { return 0 }
@@ -82,7 +83,8 @@ extension Participant {
   private func decline(_ error: any Error, saying reason: String) throws {
     log(.warning, "round declined", ["reason": "\(error)", "round": "\(work.round)"])
     site.counters.withLock { $0.declined += 1 }
-    (work.refusal, work.model) = (reason, nil)
+    work.refusal = reason
+    work.model = nil
     try step(.wipe)
     update(round: work.round) { $0.declined = "\(error)".shortened(toBytes: 500) }
     try save()
@@ -126,14 +128,17 @@ extension Participant {
 
   /// Follows the campaign during the training, which continues while the coordinator is away.
   private func waitForEnd(of offered: CampaignOrder, after first: UInt64) async {
-    var (sequence, failures) = (first, 0)
+    var sequence = first
+    var failures = 0
     while !hasExpired {
       if let view = try? await follow(after: sequence) {
         guard view.order?.order == offered.order, !view.isOver else { return }
         setDeadline(view)
-        (sequence, failures) = (view.sequence, 0)
+        sequence = view.sequence
+        failures = 0
       } else {
-        (sequence, failures) = (0, failures + 1)
+        sequence = 0
+        failures = failures + 1
       }
       let pause = failures == 0 ? Self.shortestPause : Self.backoff.delay(afterFailures: failures)
       do { try await site.workers.clock.sleep(for: pause) } catch { return }
@@ -146,11 +151,13 @@ extension Participant {
   }
 
   private func supervise(_ progress: TrainerProgress?) async throws -> Pace {
-    let (now, hours) = (site.seconds, site.settings.hours)
+    let now = site.seconds
+    let hours = site.settings.hours
     let time = TrainingHours.localTime(site.clock.wallMilliseconds())
     var pace = Pace.outsideHours
     if hours.contains(time) { pace = await site.isUploading() ? .yieldingToUploads : .working }
-    (work.pace, work.progress) = (pace, progress)
+    work.pace = pace
+    work.progress = progress
     let available = hours.seconds(
       within: Int(max(0, work.deadline - now).rounded(.up)), after: time)
     // The factor allows for a machine that is busy now and idle later.
@@ -241,7 +248,8 @@ extension Participant {
       guard case .trained(let trained) = answer.reply, answer.bulk.count == model.count else {
         throw TrainingError.unexpectedReply
       }
-      (result, delta) = (trained, ParameterBytes.decode(answer.bulk) ?? [])
+      result = trained
+      delta = ParameterBytes.decode(answer.bulk) ?? []
     }
     if try await trainer.excludesMore() { throw TrainingError.picturesWithdrawn }
     try step(.trained(update: delta, statistics: statistics(result, verdict)))

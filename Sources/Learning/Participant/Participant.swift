@@ -66,7 +66,8 @@ actor Participant {
 
   var status: MembershipStatus {
     var status = record
-    (status.step, status.activity) = (sum.stage.rawValue, work.activity)
+    status.step = sum.stage.rawValue
+    status.activity = work.activity
     // A pass may last for hours. If the trainer makes progress, the retry has succeeded.
     if work.progress == nil { status.problem = problem }
     return status
@@ -189,7 +190,8 @@ actor Participant {
 
   private func wipe() async throws {
     chargeTraffic()
-    (work, seed) = (RoundWork(), 0)
+    work = RoundWork()
+    seed = 0
     try await trainer.wipe()
     try step(.wipe)
   }
@@ -214,7 +216,8 @@ actor Participant {
 
   /// Adds the bytes since the last call to the present round.
   func chargeTraffic() {
-    let (before, now) = (charged, link.traffic)
+    let before = charged
+    let now = link.traffic
     charged = now
     guard work.round > 0 else { return }
     update(round: work.round) {

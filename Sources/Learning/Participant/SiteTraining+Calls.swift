@@ -61,7 +61,8 @@ extension SiteTraining {
   {
     let offer = try await offer(named: request.name)
     let consent = try offer.consent(to: request, site)
-    let (terms, names) = (offer.terms, consent.participants.map(\.name))
+    let terms = offer.terms
+    let names = consent.participants.map(\.name)
     context.audit(
       detail: "\(terms.name), terms \(terms.digest.hex), code \(offer.code),"
         + " with \(names.joined(separator: ", "))")
@@ -103,9 +104,8 @@ extension SiteTraining {
     let earlier = try records()
     var status = new
     let former = earlier.last { $0.consent?.campaign == consent.campaign }
-    (status.rounds, status.spentRound) = (
-      former?.status?.rounds ?? [], former?.status?.spentRound ?? 0
-    )
+    status.rounds = former?.status?.rounds ?? []
+    status.spentRound = former?.status?.spentRound ?? 0
     // The newest record is the current one, even if the clock was set back.
     status.acceptedAtMilliseconds = max(
       site.clock.wallMilliseconds(), (earlier.last?.acceptedAt ?? 0) + 1)

@@ -105,7 +105,8 @@ actor SiteTraining {
 
   nonisolated func collect(into page: inout MetricsPage) async {
     let participant = await current
-    let (status, pace) = (await participant?.status, await participant?.work.pace)
+    let status = await participant?.status
+    let pace = await participant?.work.pace
     page.flag(
       "sfmedir_training_active", "Whether the site takes part in a campaign.",
       status?.participation == .active)

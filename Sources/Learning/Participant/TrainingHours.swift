@@ -14,7 +14,8 @@ struct TrainingHours: Sendable, Equatable {
       .split(separator: "-", omittingEmptySubsequences: false).map(Self.seconds)
     guard times.count == 2, let from = times[0], let to = times[1], from != to, from < Self.day
     else { return nil }
-    (start, length) = (from, to > from ? to - from : to + Self.day - from)
+    start = from
+    length = to > from ? to - from : to + Self.day - from
   }
 
   private static func seconds(_ time: Substring) -> Int? {
@@ -28,7 +29,8 @@ struct TrainingHours: Sendable, Equatable {
 
   /// The seconds after local midnight at a time in milliseconds since 1970.
   static func localTime(_ milliseconds: UInt64) -> Int {
-    var (seconds, parts) = (time_t(milliseconds / 1000), tm())
+    var seconds = time_t(milliseconds / 1000)
+    var parts = tm()
     localtime_r(&seconds, &parts)
     return Int(parts.tm_hour * 3600 + parts.tm_min * 60 + parts.tm_sec)
   }

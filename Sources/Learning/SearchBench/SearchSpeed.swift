@@ -13,12 +13,14 @@ enum SearchSpeed {
   private static let sealed = 20_000
 
   static func report(_ encoder: EncoderModel?) -> BenchReport {
-    var (report, random) = (BenchReport(), SplitMix64(seed: 1))
+    var report = BenchReport()
+    var random = SplitMix64(seed: 1)
     func bytes(_ count: Int) -> [UInt8] {
       (0..<count).map { _ in UInt8(bitPattern: Int8(truncatingIfNeeded: random.next() % 81) - 40) }
     }
     if let encoder {
-      let (network, input) = (VisionTransformer(encoder), bytes(EncoderConfiguration.inputBytes))
+      let network = VisionTransformer(encoder)
+      let input = bytes(EncoderConfiguration.inputBytes)
       report.add(
         "encode_ms", milliseconds { _ = network.tokens(of: input) }, "embed a picture", "ms")
     }
@@ -37,7 +39,8 @@ enum SearchSpeed {
       return (object: ObjectID(marking: bytes(ObjectID.byteCount)), parts: parts)
     }
     var table = DescriptorTable()
-    let (begin, memory) = (processorSeconds(), residentMebibytes())
+    let begin = processorSeconds()
+    let memory = residentMebibytes()
     for number in 0..<pictures {
       let text = texts[number % sealed]
       // The worst case: each picture is an object, and so has its own key.

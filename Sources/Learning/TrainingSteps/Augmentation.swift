@@ -23,9 +23,12 @@ public struct Augmentation: Sendable, Equatable {
   /// The augmentation that leaves every picture as it is.
   public static var none: Augmentation {
     var none = Augmentation()
-    (none.rotationDegrees, none.shift, none.scale, none.contrast, none.brightness, none.flips) = (
-      0, 0, 0, 0, 0, false
-    )
+    none.rotationDegrees = 0
+    none.shift = 0
+    none.scale = 0
+    none.contrast = 0
+    none.brightness = 0
+    none.flips = false
     return none
   }
 
@@ -47,7 +50,8 @@ public struct Augmentation: Sendable, Equatable {
     }
     let angle = draw(rotationDegrees) * .pi / 180
     let size = 1 + draw(scale)
-    let (across, down) = (draw(shift) * Double(extent.width), draw(shift) * Double(extent.height))
+    let across = draw(shift) * Double(extent.width)
+    let down = draw(shift) * Double(extent.height)
     let mirror = flips && Bool.random(using: &random) ? -1.0 : 1.0
     let map: InlineArray<6, Float> = [
       Float(size * cos(angle) * mirror), Float(-size * sin(angle)), Float(across),

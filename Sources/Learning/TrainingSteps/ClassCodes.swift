@@ -29,8 +29,10 @@ extension ClassCodes {
     for bit in 0..<(sums.first?.count ?? 0) {
       let total = sums.reduce(0) { $0 + $1[bit] }
       for index in sums.indices {
-        let (inside, outside) = (counts[index], all - counts[index])
-        let (sum, rest) = (sums[index][bit], total - sums[index][bit])
+        let inside = counts[index]
+        let outside = all - counts[index]
+        let sum = sums[index][bit]
+        let rest = total - sums[index][bit]
         let difference =
           inside == 0 ? -total : outside == 0 ? sum : sum * outside - rest * inside
         codes[index][bit] = difference >= 0 ? 1 : -1

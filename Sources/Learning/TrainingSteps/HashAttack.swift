@@ -49,7 +49,8 @@ public struct HashAttack: Sendable, Equatable {
   ) -> [Float] {
     network.checkFits(set)
     precondition(images.count == codes.count, "\(images.count) images, \(codes.count) codes")
-    let (elements, bits) = (network.imageElements, network.configuration.bits)
+    let elements = network.imageElements
+    let bits = network.configuration.bits
     let sign: Float = direction == .towards ? 1 : -1
     return [Float](unsafeUninitializedCapacity: images.count * elements) { out, written in
       written = images.count * elements

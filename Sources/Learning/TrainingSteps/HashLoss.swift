@@ -102,7 +102,8 @@ public struct HashLoss: Sendable {
     outputs: Rows, adversarialOutputs: Rows?, labels: [Int], codes: [[Float]], buffer: CodeBuffer,
     weight: Double = 1, gradient: Rows, adversarialGradient: Rows?, memory: Memory
   ) -> Terms {
-    let (count, bits) = (labels.count, buffer.bits)
+    let count = labels.count
+    let bits = buffer.bits
     let values = memory.reserve(
       Batch.values(count: count, bits: bits) + Self.pairwiseValues(bits: bits))
     let rest = values + Batch.values(count: count, bits: bits)
@@ -148,12 +149,15 @@ public struct HashLoss: Sendable {
       self.count = count
       self.bits = bits
       let elements = count * bits
-      (outputs, codes) = (memory, memory + elements)
-      (slopes, direct) = (memory + 2 * elements, memory + 3 * elements)
+      outputs = memory
+      codes = memory + elements
+      slopes = memory + 2 * elements
+      direct = memory + 3 * elements
       for at in 0..<elements {
         outputs[at] = Double(rows.pointer[at / bits * rows.stride + at % bits])
         codes[at] = tanh(outputs[at])
-        (slopes[at], direct[at]) = (0, 0)
+        slopes[at] = 0
+        direct[at] = 0
       }
     }
 
@@ -172,7 +176,8 @@ public struct HashLoss: Sendable {
   /// Adds the gradient of L_bit and returns that loss: (1/l) sum over bits of (mean of h over the
   /// batch)^2.
   private func addBalance(_ batch: Batch) -> Double {
-    let (count, bits) = (batch.count, batch.bits)
+    let count = batch.count
+    let bits = batch.bits
     var loss = 0.0
     for bit in 0..<bits {
       let sum = stride(from: bit, to: count * bits, by: bits).reduce(0) { $0 + batch.codes[$1] }
@@ -220,7 +225,8 @@ public struct HashLoss: Sendable {
     let bits = buffer.bits
     let length = Double(bits)
     let share = 1 / (Double(labels.count) * Double(buffer.labels.count))
-    let (moments, totals) = (memory, memory + bits * bits)
+    let moments = memory
+    let totals = memory + bits * bits
     for bit in 0..<bits {
       totals[bit] = buffer.counts.indices.reduce(0) { $0 + buffer.sum(of: $1, bit) }
       for other in 0..<bits { moments[bit * bits + other] = buffer.moment(bit, other) }

@@ -14,7 +14,8 @@ extension HashTrainer {
   }
 
   func loss(_ labels: [Int], _ memory: HashLoss.Memory) -> HashLoss.Terms {
-    let (count, width) = (labels.count, recipe.outputCount)
+    let count = labels.count
+    let width = recipe.outputCount
     var sum = HashLoss.Terms()
     for (head, own) in headOutputs.enumerated() {
       func clean(_ buffer: FloatBuffer) -> HashLoss.Rows {
@@ -34,7 +35,8 @@ extension HashTrainer {
   }
 
   func backward(_ count: Int) {
-    let (network, recipe) = (network, recipe)
+    let network = network
+    let recipe = recipe
     let width = recipe.outputCount
     let clean = SharedMemory(gradients.pointer)
     network.clearGradients()
@@ -81,7 +83,8 @@ private struct ForwardPass: @unchecked Sendable {
     let lane = network.lanes[laneNumber]
     let share = Lanes.share(of: batch.images.count, lane: laneNumber, lanes: network.laneCount)
     guard !share.isEmpty else { return }
-    let (elements, width) = (network.imageElements, recipe.outputCount)
+    let elements = network.imageElements
+    let width = recipe.outputCount
     let count = recipe.copies * share.count
     let clean = lane.scratch(TrainableNetwork.Scratch.images, count: count * elements)
     let extent = network.extent(1)
@@ -109,7 +112,8 @@ private struct ForwardPass: @unchecked Sendable {
     _ clean: UnsafeMutablePointer<Float>, into moved: UnsafeMutablePointer<Float>,
     _ share: Range<Int>, _ attack: HashAttack, lane: Lane
   ) {
-    let (elements, width) = (network.imageElements, recipe.outputCount)
+    let elements = network.imageElements
+    let width = recipe.outputCount
     for (at, sample) in share.enumerated() {
       var random = TrainingRandom.numbers(recipe.seed, .start, [recipe.stage, number, sample])
       HashAttack.start(
@@ -137,7 +141,8 @@ private struct ForwardPass: @unchecked Sendable {
   /// nil if no block is dropped.
   private func branchFactors(_ share: Range<Int>, lane: Lane) -> UnsafePointer<Float>? {
     guard recipe.dropPath > 0 else { return nil }
-    let (blocks, count) = (network.blockCount, recipe.copies * share.count)
+    let blocks = network.blockCount
+    let count = recipe.copies * share.count
     let factors = lane.scratch(TrainableNetwork.Scratch.factors, count: blocks * count)
     for copy in 0..<recipe.copies {
       for (at, sample) in share.enumerated() {

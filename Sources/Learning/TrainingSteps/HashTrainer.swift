@@ -47,7 +47,8 @@ public final class HashTrainer {
 
     init(size: Int) {
       positions = [Int](repeating: 0, count: size)
-      (images, labels) = (positions, positions)
+      images = positions
+      labels = positions
     }
   }
 
@@ -82,7 +83,8 @@ public final class HashTrainer {
       recipe.optimizer, layout: network.layout, weightDecay: Float(recipe.weightDecay))
     average = recipe.averageDecay > 0 ? network.parameters : []
     let count = 2 * recipe.batchSize * recipe.outputCount
-    (outputs, gradients) = (FloatBuffer(count: count), FloatBuffer(count: count))
+    outputs = FloatBuffer(count: count)
+    gradients = FloatBuffer(count: count)
     batch = Batch(size: recipe.batchSize)
     headOutputs = recipe.headOutputs
     let labels = set.labels(of: images)
@@ -205,7 +207,8 @@ public final class HashTrainer {
     (optimizer.first, optimizer.second, average) = (
       vector("first"), vector("second"), vector("average")
     )
-    let (labels, classes) = (set.labels(of: images), set.classes.count)
+    let labels = set.labels(of: images)
+    let classes = set.classes.count
     for (head, bits) in recipe.heads.enumerated() {
       buffers[head] = CodeBuffer(
         values: vector("buffer.\(head)"), bits: bits, labels: labels, classes: classes)
@@ -264,7 +267,8 @@ public final class HashTrainer {
     }
     backward(recipe.batchSize)
     let gradient = network.collectGradient()
-    let (values, mu) = (network.network.values.pointer, Float(recipe.proximity))
+    let values = network.network.values.pointer
+    let mu = Float(recipe.proximity)
     for at in origin.indices { gradient[at] += mu * (values[at] - origin[at]) }
     let norm = sfmedir_sum_of_squares(gradient, network.parameterCount).squareRoot()
     guard norm.isFinite else {

@@ -43,7 +43,9 @@ public struct Optimizer: Sendable {
     lanes: Int
   ) {
     steps += 1
-    let (kind, decay, ranges) = (kind, weightDecay, ranges)
+    let kind = kind
+    let decay = weightDecay
+    let ranges = ranges
     let stepSize = rate / Float(1 - pow(Double(Self.beta1), Double(steps)))
     let root = Float((1 - pow(Double(Self.beta2), Double(steps))).squareRoot())
     first.withUnsafeMutableBufferPointer { first in
@@ -55,7 +57,8 @@ public struct Optimizer: Sendable {
           // Each lane takes a part of each range, because the sizes of the ranges differ too much.
           for (range, decays) in ranges {
             let share = Lanes.share(of: range.count, lane: lane, lanes: lanes)
-            let (begin, count) = (range.lowerBound + share.lowerBound, share.count)
+            let begin = range.lowerBound + share.lowerBound
+            let count = share.count
             let decay = decays ? decay : 0
             switch kind {
             case .adamW:

@@ -21,7 +21,8 @@ final class HTTPEngine: @unchecked Sendable {
     tls: HTTPServer.TLS?, _ connections: HTTPConnections, limit: Int,
     _ handler: @escaping HTTPServer.Handler
   ) throws(HTTPError) {
-    (self.connections, self.handler) = (connections, handler)
+    self.connections = connections
+    self.handler = handler
     let context = Unmanaged.passRetained(self)
     if let tls {
       var key = [UInt8](repeating: 0, count: tls.key.count + 1)
@@ -54,9 +55,8 @@ final class HTTPEngine: @unchecked Sendable {
     sfm_httpd_start(
       certificate, key, UInt32(limit), idleSeconds, context,
       { context, connection, _, event in
-        let (table, socket) = (
-          (object(at: context) as HTTPEngine).connections, sfm_httpd_socket(connection)
-        )
+        let table = (object(at: context) as HTTPEngine).connections
+        let socket = sfm_httpd_socket(connection)
         if event == .CONNECTION_NOTIFY_STARTED {
           table.opened(socket)
         } else {

@@ -73,7 +73,8 @@ final class HTTPExchange: Sendable {
       state.withLockSignalling { state in
         if state.isBroken { return continuation.resume(throwing: HTTPError.brokenOff) }
         precondition(state.writer == nil, "two tasks write one body")
-        (state.unsent, state.writer) = (bytes[...], continuation)
+        state.unsent = bytes[...]
+        state.writer = continuation
       }
     }
   }
@@ -81,7 +82,8 @@ final class HTTPExchange: Sendable {
   /// Wakes both sides, and cancels the handler. Any thread may call it.
   func end() {
     let task = state.withLockSignalling { state in
-      (state.isBroken, state.unsent) = (true, [])
+      state.isBroken = true
+      state.unsent = []
       if exchange(&state.resetsIfBroken, with: false) {
         // Connecting to an empty address resets the connection at once. libmicrohttpd would close
         // it in an orderly way.

@@ -19,8 +19,11 @@ package struct HTTPRequest: Sendable {
     method: String, path: String, query: [(name: String, value: String)] = [],
     fields: [String: String] = [:], body: HTTPBody = HTTPBody([])
   ) {
-    (self.method, self.path, self.query) = (method, path, query)
-    (self.fields, self.body) = (fields, body)
+    self.method = method
+    self.path = path
+    self.query = query
+    self.fields = fields
+    self.body = body
   }
 
   package func cookie(_ name: String) -> String? {

@@ -19,7 +19,8 @@ package struct HTTPResponse: Sendable {
   package var body: Body
 
   package init(status: Int = 200, type: String? = nil, _ body: Body = .bytes([])) {
-    (self.status, self.body) = (status, body)
+    self.status = status
+    self.body = body
     fields["Content-Type"] = type
   }
 

@@ -13,7 +13,8 @@ package final class HTTPServer: ListenerOwner, Sendable {
     let key: SecretBytes
 
     package init(certificate: [UInt8], key: SecretBytes) {
-      (self.certificate, self.key) = (certificate, key)
+      self.certificate = certificate
+      self.key = key
     }
   }
 
@@ -48,7 +49,9 @@ package final class HTTPServer: ListenerOwner, Sendable {
       engine.stop()
       throw error
     }
-    (self.loop, self.connections, port) = (loop, connections, listener.port)
+    self.loop = loop
+    self.connections = connections
+    port = listener.port
     state = Locked(State(engines: [engine], tls: tls))
   }
 

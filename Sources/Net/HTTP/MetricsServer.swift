@@ -47,7 +47,8 @@ private actor MetricsCache {
     get async {
       if let latest, expiry.map({ .now < $0 }) ?? true { return await latest.value }
       let task = Task { [collect] in await collect().text }
-      (latest, expiry) = (task, nil)
+      latest = task
+      expiry = nil
       defer { expiry = .now + .seconds(1) }
       return await task.value
     }

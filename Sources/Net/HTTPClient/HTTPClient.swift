@@ -196,7 +196,9 @@ private final class Transfer {
     body: (file: any ReadableFile, range: Range<UInt64>)?,
     receive: @escaping (UnsafeRawBufferPointer) -> Bool, isInterrupted: @escaping () -> Bool
   ) {
-    (self.body, self.receive, self.isInterrupted) = (body, receive, isInterrupted)
+    self.body = body
+    self.receive = receive
+    self.isInterrupted = isInterrupted
   }
 
   func perform(on curl: UnsafeMutableRawPointer) -> (CURLcode, DiskError?) {

@@ -33,13 +33,16 @@ struct OutputQueue {
   mutating func removeAll() {
     giveBack()
     slices = []
-    (firstSlice, sliceBytes) = (0, 0)
+    firstSlice = 0
+    sliceBytes = 0
   }
 
   private mutating func giveBack() {
     if let gathered { buffers.giveBack(gathered, capacity) }
     gathered = nil
-    (capacity, start, end) = (0, 0, 0)
+    capacity = 0
+    start = 0
+    end = 0
   }
 
   /// Returns room for `count` bytes. The caller must fill all of it at once.
@@ -74,7 +77,8 @@ struct OutputQueue {
     }
     dropSentSlices()
     for index in slices.indices { slices[index].position -= start }
-    (start, end) = (0, live)
+    start = 0
+    end = live
   }
 
   private mutating func dropSentSlices() {

@@ -52,7 +52,8 @@ import Glibc
     private func look(_ state: inout State) {
       var found = stat()
       guard stat(path, &found) == 0 else {
-        (state.delays, state.identity) = ([:], [])
+        state.delays = [:]
+        state.identity = []
         return
       }
       let identity = [

@@ -32,7 +32,9 @@ struct AllowList {
   private let nameWords: Set<String>
 
   init(for original: DicomSummary, _ values: PatientValues, _ keys: Pseudonymiser) {
-    (self.original, self.values, self.keys) = (original, values, keys)
+    self.original = original
+    self.values = values
+    self.keys = keys
     nameWords = Set(
       Vocabulary.words(in: "\(original.patientName) \(Patient.id(from: original.patientID))"))
   }

@@ -28,8 +28,10 @@ extension DataSet {
     let samples = pixels.count == width * height ? 1 : 3
     precondition(
       pixels.count == width * height * samples, "\(pixels.count) bytes for \(width) x \(height)")
-    let (seriesDate, conversion) = (DicomTag(0x0008, 0x0021, .da), DicomTag(0x0008, 0x0064, .cs))
-    let (orientation, laterality) = (DicomTag(0x0020, 0x0020, .cs), DicomTag(0x0020, 0x0060, .cs))
+    let seriesDate = DicomTag(0x0008, 0x0021, .da)
+    let conversion = DicomTag(0x0008, 0x0064, .cs)
+    let orientation = DicomTag(0x0020, 0x0020, .cs)
+    let laterality = DicomTag(0x0020, 0x0060, .cs)
     var answer = DataSet([
       .imageType: "DERIVED\\SECONDARY", .creatorUID: DicomUID.implementation,
       .classUID: DicomUID.secondaryCapture, .instanceUID: instanceUID, .seriesUID: seriesUID,

@@ -27,7 +27,8 @@ package struct CalendarDay {
   func years(since earlier: CalendarDay) -> Int { (decimal - earlier.decimal) / 10000 }
 
   private var decimal: Int {
-    var (seconds, parts) = (number * 86400, tm())
+    var seconds = number * 86400
+    var parts = tm()
     gmtime_r(&seconds, &parts)
     let year = Int(parts.tm_year) + 1900
     return year * 10000 + Int(parts.tm_mon + 1) * 100 + Int(parts.tm_mday)

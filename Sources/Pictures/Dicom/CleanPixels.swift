@@ -29,7 +29,8 @@ struct CleanPixels {
       var scanner = CommentScanner(fragments)
       try scanner.scan(transferSyntax: object.transferSyntax)
       var clean = [Self.isOffsetTable(all[0], of: fragments) ? all[0] : []]
-      var (comments, start) = (scanner.comments[...], fragments[0].startIndex)
+      var comments = scanner.comments[...]
+      var start = fragments[0].startIndex
       for fragment in fragments {
         var copy = fragment
         while let comment = comments.first, comment.lowerBound < fragment.endIndex {

@@ -95,7 +95,8 @@ package struct CommentScanner {
   private mutating func scanBoxes() throws(StaysAtSite) {
     while true {
       let length = try number(4)
-      let (isStream, isHeader) = (startsWith("jp2c"), startsWith("jp2h"))
+      let isStream = startsWith("jp2c")
+      let isHeader = startsWith("jp2h")
       let isNeeded = ["jP  ", "ftyp", "ihdr", "bpcc", "pclr", "cmap", "cdef"]
         .contains(where: startsWith)
       // A longer colour box holds a profile with text.

@@ -32,7 +32,8 @@ extension DicomObject {
   private var hasNoUIDs: Bool { dataSet[.classUID] == nil && dataSet[.instanceUID] == nil }
 
   private var hasWholeDocument: Bool {
-    let (bytes, stated) = (dataSet.bytes(.document) ?? [], DicomTag(0x0042, 0x0015, .ul))
+    let bytes = dataSet.bytes(.document) ?? []
+    let stated = DicomTag(0x0042, 0x0015, .ul)
     return bytes.count >= max(1, dataSet.integer(stated) ?? 0)
       && (pdf == nil || bytes.firstOffset(of: Array("%%EOF".utf8)) != nil)
   }
@@ -59,8 +60,11 @@ extension DicomObject {
     else { return "the object cannot be checked" }
     var described = header.dataSet
     described.set(.pixelData, bytes: [])
-    let (encoding, stored) = (Encoding(header.transferSyntax), StoredPixels(described))
-    var (offset, depth, hasPixels) = (header.dataSetOffset, 0, false)
+    let encoding = Encoding(header.transferSyntax)
+    let stored = StoredPixels(described)
+    var offset = header.dataSetOffset
+    var depth = 0
+    var hasPixels = false
     var fragments = 0
     for _ in 0..<1 << 22 {
       guard offset + 8 <= fileBytes, !hasPixels || depth != 0 else { break }

@@ -81,7 +81,8 @@ public struct DataSet: Sendable, Equatable {
     result.isBigEndian = false
     // The lengths of groups would be wrong.
     result.elements = elements.filter { $0.tag.number & 0xFFFF != 0 }.map { element in
-      var (tag, value) = (element.tag, element.value)
+      var tag = element.tag
+      var value = element.value
       if tag.vr == .un { tag = DicomTag(number: tag.number, type(tag, self)) }
       switch value {
       case .bytes: value = .bytes(littleEndianBytes(tag) ?? [])
@@ -172,7 +173,8 @@ public struct DataSet: Sendable, Equatable {
   }
 
   private func position(of tag: DicomTag) -> Int {
-    var (low, high) = (0, elements.count)
+    var low = 0
+    var high = elements.count
     while low < high {
       let middle = (low + high) / 2
       if elements[middle].tag < tag { low = middle + 1 } else { high = middle }

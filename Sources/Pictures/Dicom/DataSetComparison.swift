@@ -42,7 +42,8 @@ extension DataSet {
   }
 
   private func hasSameValue(_ tag: DicomTag, as copy: DataSet) -> Bool {
-    let (own, other) = (littleEndianBytes(tag) ?? [], copy.littleEndianBytes(tag) ?? [])
+    let own = littleEndianBytes(tag) ?? []
+    let other = copy.littleEndianBytes(tag) ?? []
     if own == other || own.isPadding(other) || other.isPadding(own) { return true }
     let vr = [tag.vr, copy.type(of: tag) ?? .un].first { $0 != .un } ?? .un
     guard vr.isText || vr == .un && !tag.isPixelData else { return false }

@@ -122,7 +122,8 @@ struct DataSetReader {
   private mutating func readHeader(_ encoding: Encoding) throws(DicomError) -> Header {
     budget -= 1
     guard budget >= 0 else { throw .tooLarge }
-    let (bytes, order) = (try take(8), encoding.isBigEndian)
+    let bytes = try take(8)
+    let order = encoding.isBigEndian
     let group = UInt16(bytes.prefix(2).unsigned(bigEndian: order))
     let element = UInt16(bytes.prefix(4).suffix(2).unsigned(bigEndian: order))
     let tag = DicomTag(group, element, .un)
@@ -215,10 +216,12 @@ struct DataSetReader {
       var after: ArraySlice<UInt8>?
       if length != Encoding.undefinedLength {
         let content = try take(length)
-        (after, rest) = (rest, content)
+        after = rest
+        rest = content
       }
       var item = DataSet()
-      (item.isBigEndian, item.characterSet) = (outer.isBigEndian, text)
+      item.isBigEndian = outer.isBigEndian
+      item.characterSet = text
       while after == nil || !rest.isEmpty {
         let header = try readHeader(outer)
         if header.tag == .itemEnd { break }

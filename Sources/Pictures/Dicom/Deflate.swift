@@ -57,7 +57,8 @@ package enum Deflate {
         stream.pointee.next_out = chunk.baseAddress
         stream.pointee.avail_out = UInt32(chunk.count)
         let status = step(stream)
-        let (made, room) = (chunk.count - Int(stream.pointee.avail_out), limit - output.count)
+        let made = chunk.count - Int(stream.pointee.avail_out)
+        let room = limit - output.count
         output += UnsafeBufferPointer(rebasing: chunk[..<min(made, room)])
         if made > room { return (output, .tooLarge) }
         switch status {

@@ -39,7 +39,8 @@ public struct DicomSummary: Sendable, Equatable {
     patientID = set.string(.patientID) ?? ""
     patientName = set.string(.patientName) ?? ""
     birthDate = CalendarDay(set.string(.birthDate))?.text ?? ""
-    (studyTime, studyID) = (set.string(.studyTime) ?? "", set.string(.studyID) ?? "")
+    studyTime = set.string(.studyTime) ?? ""
+    studyID = set.string(.studyID) ?? ""
     referringPhysician = set.string(.referringPhysician) ?? ""
     seriesNumber = set.string(.seriesNumber) ?? ""
     accession = set.string(.accession) ?? ""

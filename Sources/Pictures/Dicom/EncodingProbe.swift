@@ -19,10 +19,12 @@ struct EncodingProbe {
   /// Whether the first three elements have ascending tags, known types and lengths that fit.
   func starts(in syntax: String) -> Bool {
     let encoding = Encoding(syntax)
-    var (rest, previous) = (bytes, -1)
+    var rest = bytes
+    var previous = -1
     for _ in 0..<3 where !rest.isEmpty {
       let tag = Self.tag(rest, encoding.isBigEndian)
-      var (header, lengthBytes) = (8, 4)
+      var header = 8
+      var lengthBytes = 4
       if encoding.isExplicit {
         guard let vr = ValueRepresentation(rest.dropFirst(4)) else { return false }
         if vr.hasLongLength { header = 12 } else { lengthBytes = 2 }
@@ -31,7 +33,8 @@ struct EncodingProbe {
       let length = rest.prefix(header).suffix(lengthBytes).unsigned(bigEndian: encoding.isBigEndian)
       if length == Encoding.undefinedLength { return true }
       guard length <= rest.count - header else { return false }
-      (rest, previous) = (rest.dropFirst(header + length), tag)
+      rest = rest.dropFirst(header + length)
+      previous = tag
     }
     return previous >= 0
   }

@@ -30,7 +30,8 @@ public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
   /// if there is none.
   package init?(_ object: DicomObject) {
     let summary = object.summary
-    let (modality, type) = (summary.modality, object.dataSet.string(.imageType) ?? "")
+    let modality = summary.modality
+    let type = object.dataSet.string(.imageType) ?? ""
     let family = DicomUID.storageFamily(of: summary.classUID)
     // Many scanners mark these only in the description. A "skeletal survey" or a "scout" of other
     // modalities is a real radiograph.

@@ -47,14 +47,13 @@ public struct FrameLocator: Sendable {
       prefix += try await read(prefix.count..<end)
     }
     guard let (offset, length) = found else { return nil }
-    (header, self.fileBytes, isBigEndian) = (
-      Array(prefix[..<(offset - 4)]), fileBytes, encoding.isBigEndian
-    )
+    header = Array(prefix[..<(offset - 4)])
+    self.fileBytes = fileBytes
+    isBigEndian = encoding.isBigEndian
     guard let set = try? DicomObject(header + [0, 0, 0, 0]).dataSet, let stored = StoredPixels(set)
     else { return nil }
-    (frameCount, frameBytes) = (
-      stored.frames, Int(clamping: stored.nativeBytes / Int128(stored.frames))
-    )
+    frameCount = stored.frames
+    frameBytes = Int(clamping: stored.nativeBytes / Int128(stored.frames))
     if length == Encoding.undefinedLength {
       codec = FrameCodec(start.transferSyntax)
       guard codec != nil, frameCount <= Self.maximumFragments,
@@ -109,7 +108,8 @@ public struct FrameLocator: Sendable {
   /// Takes the extended or the basic table, if it has an ascending offset for each frame.
   private mutating func readOffsets(_ basic: Range<Int>, _ set: DataSet, _ read: Read) async throws
   {
-    var (table, width) = (set.bytes(DicomTag(0x7FE0, 0x0001, .ob)) ?? [], 8)
+    var table = set.bytes(DicomTag(0x7FE0, 0x0001, .ob)) ?? []
+    var width = 8
     if basic.count == 4 * frameCount { (table, width) = (try await read(basic)[...], 4) }
     starts = [basic.upperBound]
     guard table.count == width * frameCount else { return }
@@ -117,7 +117,8 @@ public struct FrameLocator: Sendable {
       table[$0...].prefix(min(width, 6)).reversed().reduce(0) { $0 << 8 | Int($1) }
     }
     guard offsets[0] == 0, zip(offsets, offsets.dropFirst()).allSatisfy({ $0 < $1 }) else { return }
-    (starts, trustsTable) = (offsets.map { basic.upperBound + $0 }, true)
+    starts = offsets.map { basic.upperBound + $0 }
+    trustsTable = true
   }
 
   private mutating func items(ofFrame index: Int, _ read: Read) async throws -> Range<Int>? {
@@ -126,7 +127,8 @@ public struct FrameLocator: Sendable {
       if let items, index + 1 == frameCount || items.upperBound == starts[index + 1] {
         return items
       }
-      (starts, trustsTable) = ([starts[0]], false)
+      starts = [starts[0]]
+      trustsTable = false
     }
     while starts.count <= index {
       guard let items = try await frame(at: starts[starts.count - 1], read) else { return nil }

@@ -74,7 +74,8 @@ private struct HL7Reader {
   private var encoding = TextEncoding.utf8
   /// The message, as long as it has no order.
   private var emptyMessage: HL7Result?
-  private var (isResult, sentAt) = (false, "")
+  private var isResult = false
+  private var sentAt = ""
   private var patientIDs: [String] = []
   private var fields: [Bytes] = []
   private var order: Order?
@@ -82,7 +83,9 @@ private struct HL7Reader {
   private static let maximumResults = 1 << 20
 
   static func read(_ file: ArraySlice<UInt8>) throws(HL7Error) -> [HL7Result] {
-    var (reader, rest, line) = (HL7Reader(), file, 0)
+    var reader = HL7Reader()
+    var rest = file
+    var line = 0
     while !rest.isEmpty {
       let segment = rest.prefix { $0 != 10 && $0 != 13 }
       rest = rest.dropFirst(segment.count)
@@ -153,8 +156,10 @@ private struct HL7Reader {
   }
 
   private mutating func addCode(_ field: Int) {
-    let (code, system) = (value(field), value(field, component: 2))
-    let (isCode, meaning) = (code.isCode && system.isCode, value(field, component: 1))
+    let code = value(field)
+    let system = value(field, component: 2)
+    let isCode = code.isCode && system.isCode
+    let meaning = value(field, component: 1)
     if isCode, order?.result.code == "" {
       order?.result.code = code
       order?.result.meaning = meaning
@@ -181,7 +186,8 @@ private struct HL7Reader {
     if order.status == .void {
       // A cancelled order without observations may be an addition that never had a result.
       let hasContent = order.voidCode != nil || !result.code.isEmpty || !result.text.isEmpty
-      (result.withdraws, result.text) = (hasContent || !order.isCancelled, "")
+      result.withdraws = hasContent || !order.isCancelled
+      result.text = ""
     } else if result.code.isEmpty {
       result.withdraws = result.text.isEmpty ? order.voidCode != nil : corrects
     }
@@ -223,7 +229,8 @@ private struct HL7Reader {
 
   private func unescaped(_ bytes: Bytes) -> String {
     if bytes.elementsEqual("\"\"".utf8) { return "" }
-    var (rest, result) = (bytes, [UInt8]())
+    var rest = bytes
+    var result = [UInt8]()
     while let byte = rest.popFirst() {
       guard byte == delimiters[3], let end = rest.prefix(64).firstIndex(of: byte) else {
         result.append(byte == delimiters[2] ? 10 : byte)

@@ -83,7 +83,8 @@ public struct Pseudonymiser: Sendable {
     // The original may have these in its file header only.
     if DicomUID.isValid(original.classUID) { set.set(.classUID, original.classUID) }
     if !original.instanceUID.isEmpty { set.set(.instanceUID, keyed(uid: original.instanceUID)) }
-    let (identityRemoved, methods) = (DicomTag(0x0012, 0x0062, .cs), DicomTag(0x0012, 0x0064, .sq))
+    let identityRemoved = DicomTag(0x0012, 0x0062, .cs)
+    let methods = DicomTag(0x0012, 0x0064, .sq)
     let temporalInformation = DicomTag(0x0028, 0x0303, .cs)
     set.set(identityRemoved, "YES")
     set.set(methods, items: Self.methods)

@@ -18,7 +18,8 @@ public enum Remainder {
   package static func make(of original: [UInt8], shared: [Shared]) -> [UInt8]? {
     let size = shared.reduce(original.count + stepBytes) { $0 + stepBytes - $1.range.count }
     guard size <= Deflate.maximumBytes else { return nil }
-    var (steps, position) = ([UInt8](), 0)
+    var steps = [UInt8]()
+    var position = 0
     for (range, offset) in shared + [(original.count..<original.count, 0)] {
       steps.append(bigEndian: Int64(range.lowerBound - position))
       steps.append(bigEndian: Int64(range.isEmpty ? 0 : offset))
@@ -34,7 +35,9 @@ public enum Remainder {
   /// original's digest.
   public static func apply(_ remainder: [UInt8], to file: [UInt8]) -> [UInt8]? {
     guard let steps = steps(of: remainder) else { return nil }
-    var (original, position, copied) = ([UInt8](), 0, 0)
+    var original = [UInt8]()
+    var position = 0
+    var copied = 0
     original.reserveCapacity(file.count + steps.count)
     while position < steps.count {
       guard let own = Int(bigEndian: steps, at: position),

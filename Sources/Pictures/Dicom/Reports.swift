@@ -119,7 +119,8 @@ extension DataSet {
 extension String {
   /// At most `limit` bytes, without control characters, empty lines and repeated spaces.
   func printable(limit: Int) -> String {
-    var (result, gap) = ("", "")
+    var result = ""
+    var gap = ""
     for scalar in unicodeScalars {
       if scalar == "\n" || scalar == "\r" {
         gap = "\n"

@@ -98,7 +98,8 @@ public enum BurnedInRisk: String, CaseIterable, Sendable {
     let texts = descriptions.map { Vocabulary.words(in: set.string($0) ?? "") }
     let letters = ArraySlice(texts.map { $0.joined() }.joined(separator: " ").utf8)
     if phrases.contains(where: { letters.firstOffset(of: Array($0.utf8)) != nil }) { return true }
-    let (type, description) = (texts[0], texts[1])
+    let type = texts[0]
+    let description = texts[1]
     if type.contains(where: { $0.hasPrefix("SCREEN") || $0 == "DOSE" || $0 == "PROT" }) {
       return true
     }

@@ -33,9 +33,13 @@ package struct StoredPixels: Sendable {
     let samples = set.integer(.samplesPerPixel) ?? (isColor ? 3 : 1)
     guard frames >= 0, [rows, columns, bits, samples].allSatisfy((0...65_535).contains)
     else { return nil }
-    (self.element, self.rows, self.columns, bitsAllocated) = (element, rows, columns, bits)
+    self.element = element
+    self.rows = rows
+    self.columns = columns
+    bitsAllocated = bits
     // Some writers state 0 frames for a single picture.
-    (self.frames, samplesPerPixel) = (max(frames, 1), max(samples, 1))
+    self.frames = max(frames, 1)
+    samplesPerPixel = max(samples, 1)
     photometric = stated ?? (samples == 3 ? "RGB" : "MONOCHROME2")
   }
 

@@ -35,7 +35,9 @@ package struct TextEncoding: Sendable, Equatable {
   func decode(_ bytes: ArraySlice<UInt8>, as vr: ValueRepresentation = .ut) -> String {
     guard bytes.contains(Self.escape) else { return Self.text(bytes, in: upperHalf) }
     let separators = vr == .pn ? "\\^=" : [.lt, .st, .ut].contains(vr) ? "" : "\\"
-    var (result, rest, upper) = ("", bytes, upperHalf)
+    var result = ""
+    var rest = bytes
+    var upper = upperHalf
     // What makes two bytes below 0x80 a character of EUC-JP. Nil: they are ASCII.
     var kanjiPrefix: [UInt8]?
     while let byte = rest.first {
@@ -109,17 +111,18 @@ private enum Converter {
 
   /// Converts bytes from the named character set. Returns nil if they are not valid in it.
   static func text(_ bytes: ArraySlice<UInt8>, in name: String) -> String? {
-    var (input, output) = (
-      bytes.map(CChar.init(truncatingIfNeeded:)), [CChar](repeating: 0, count: 4 * bytes.count)
-    )
-    var (unread, room) = (input.count, output.count)
+    var input = bytes.map(CChar.init(truncatingIfNeeded:))
+    var output = [CChar](repeating: 0, count: 4 * bytes.count)
+    var unread = input.count
+    var room = output.count
     let status = converters.withLock { converters -> Int in
       let address = converters[name] ?? Int(bitPattern: iconv_open("UTF-8", name))
       converters[name] = address
       guard address != -1 else { return -1 }
       return input.withUnsafeMutableBufferPointer { input in
         output.withUnsafeMutableBufferPointer { output in
-          var (from, to) = (input.baseAddress, output.baseAddress)
+          var from = input.baseAddress
+          var to = output.baseAddress
           return iconv(iconv_t(bitPattern: address), &from, &unread, &to, &room)
         }
       }

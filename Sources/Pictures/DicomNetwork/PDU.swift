@@ -28,7 +28,8 @@ enum PDU: Equatable {
   static func take(from input: inout ArraySlice<UInt8>) throws(AssociationError) -> PDU? {
     guard input.count >= headerBytes else { return nil }
     var reader = FieldReader(rest: input)
-    let (type, length) = (try reader.number(2) >> 8, try reader.number(4))
+    let type = try reader.number(2) >> 8
+    let length = try reader.number(4)
     guard (1...7).contains(type) else {
       throw .violation(type == 0x16 ? "TLS to a port without TLS" : "data that are not DICOM")
     }
@@ -53,7 +54,8 @@ enum PDU: Equatable {
       guard fragments.count < maximumFragments else { throw .violation("too many fragments") }
       let length = try body.number(4)
       var value = FieldReader(rest: try body.take(length))
-      let (context, flags) = (try value.number(1), try value.number(1))
+      let context = try value.number(1)
+      let flags = try value.number(1)
       fragments.append(
         Fragment(
           context: UInt8(context), isCommand: flags & 1 != 0, isLast: flags & 2 != 0,
@@ -69,7 +71,8 @@ enum PDU: Equatable {
     case .accept(let answer): (type, body) = (2, answer.encoded(isRequest: false))
     case .reject(let rejection): (type, body) = (3, [0] + rejection.codes)
     case .data(let fragments):
-      (type, body) = (4, [])
+      type = 4
+      body = []
       for fragment in fragments {
         body.append(fragment.bytes.count + 2, width: 4, bigEndian: true)
         body += [fragment.context, (fragment.isCommand ? 1 : 0) | (fragment.isLast ? 2 : 0)]
@@ -125,7 +128,8 @@ private struct FieldReader {
   /// The next item of a known type; nil at the end.
   mutating func item() throws(AssociationError) -> (type: Item, value: FieldReader)? {
     while !rest.isEmpty {
-      let (type, length) = (try number(2) >> 8, try number(2))
+      let type = try number(2) >> 8
+      let length = try number(2)
       let value = FieldReader(rest: try take(length))
       if let known = Item(rawValue: UInt8(type)) { return (known, value) }
     }

@@ -125,7 +125,8 @@ struct UpperLayer {
   }
 
   private mutating func close(_ error: AssociationError, after last: PDU? = nil) -> [Action] {
-    (state, input) = (.closed(error), [])
+    state = .closed(error)
+    input = []
     return (last.map { [.write($0)] } ?? []) + [.close(error)]
   }
 

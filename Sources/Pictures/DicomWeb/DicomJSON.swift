@@ -19,7 +19,8 @@ public struct DicomJSON {
   /// Returns the bytes of the attribute at a path such as "00283010.0.00283006", or nil. A path
   /// alternates between hexadecimal tags and indices of sequence items.
   public static func bulk(at path: String, in set: DataSet) -> ArraySlice<UInt8>? {
-    var (steps, set) = (path.split(separator: ".")[...], set)
+    var steps = path.split(separator: ".")[...]
+    var set = set
     while let number = steps.popFirst().flatMap({ UInt32($0, radix: 16) }) {
       let tag = DicomTag(number: number, .un)
       guard let step = steps.popFirst() else {
@@ -41,7 +42,8 @@ public struct DicomJSON {
       elements.append(DataSet.Element(tag: tag, value: .fragments([])))
     }
     for element in elements {
-      let (tag, name) = (element.tag, element.tag.hex)
+      let tag = element.tag
+      let name = element.tag.hex
       var attribute = JSONObject()
       attribute.append(new: "vr", .string(tag.vr.name))
       switch element.value {

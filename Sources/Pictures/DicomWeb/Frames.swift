@@ -12,7 +12,8 @@ public struct Frames: Sendable {
     guard let stored = StoredPixels(object.dataSet), stored.isComplete,
       TransferSyntax.isReadable(object.transferSyntax)
     else { return nil }
-    (self.object, self.stored) = (object, stored)
+    self.object = object
+    self.stored = stored
   }
 
   public var count: Int { stored.frames }

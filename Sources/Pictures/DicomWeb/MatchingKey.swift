@@ -135,7 +135,8 @@ public struct MatchingKey: Sendable {
 
   /// Whether a text matches a pattern, in which * stands for any letters, and ? for one.
   private static func matches(_ text: [Character], _ pattern: [Character]) -> Bool {
-    var (at, step) = (0, 0)
+    var at = 0
+    var step = 0
     // The place after the last *, and how much of the text that has taken.
     var retry: (step: Int, at: Int)?
     while at < text.count {
@@ -143,9 +144,11 @@ public struct MatchingKey: Sendable {
         step += 1
         retry = (step, at)
       } else if step < pattern.count, pattern[step] == "?" || pattern[step] == text[at] {
-        (at, step) = (at + 1, step + 1)
+        at = at + 1
+        step = step + 1
       } else if let last = retry {
-        (step, at) = (last.step, last.at + 1)
+        step = last.step
+        at = last.at + 1
         retry = (step, at)
       } else {
         return false

@@ -41,7 +41,8 @@ public struct MediaType: Sendable, Equatable {
   }
 
   private static func split(_ text: some StringProtocol, at separator: Character) -> [String] {
-    var (parts, isQuoted) = ([""], false)
+    var parts = [""]
+    var isQuoted = false
     for letter in text {
       if letter == "\"" { isQuoted.toggle() }
       if letter == separator, !isQuoted {

@@ -90,7 +90,8 @@ public struct MultipartReader: Sendable {
         let lines = rest.prefix(length).split(separator: 10).map {
           String(decoding: $0, as: UTF8.self).lowercased()
         }
-        (rest, state) = (rest.dropFirst(length + 4), .content)
+        rest = rest.dropFirst(length + 4)
+        state = .content
         let name = "content-type:"
         return .start(
           type: lines.first { $0.hasPrefix(name) }.map { MediaType($0.dropFirst(name.count)) })

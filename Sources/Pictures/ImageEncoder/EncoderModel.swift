@@ -66,7 +66,8 @@ public struct EncoderModel: Sendable {
       if number == 0 { keys = object }
       for key in ["image_mean", "image_std"] { keys[key] = object[key] }
     }
-    (keys["name"], keys["spread"]) = (.string(name), nil)
+    keys["name"] = .string(name)
+    keys["spread"] = nil
     var configuration = try EncoderConfiguration(keys)
     if !keepsAllLayers { configuration.layers = max(1, configuration.layers * 3 / 4) }
     let hub = try Self.parse(weights)

@@ -40,17 +40,25 @@ package struct TransformerGradient: Sendable {
   }
 
   private func attentionBackward(_ gradient: [Float], _ qkv: [Float]) -> [Float] {
-    let (width, heads) = (network.configuration.width, network.configuration.heads)
-    let (count, headWidth) = (gradient.count / width, width / heads)
-    let (n, d, stride) = (blasint(count), blasint(headWidth), blasint(3 * width))
+    let width = network.configuration.width
+    let heads = network.configuration.heads
+    let count = gradient.count / width
+    let headWidth = width / heads
+    let n = blasint(count)
+    let d = blasint(headWidth)
+    let stride = blasint(3 * width)
     let scale = 1 / Float(headWidth).squareRoot()
     var weights = [Float](repeating: 0, count: count * count)
     var scores = weights
     func compute(
       _ qkv: UnsafePointer<Float>, _ given: UnsafePointer<Float>, _ out: UnsafeMutablePointer<Float>
     ) {
-      let (order, plain, turned) = (CblasRowMajor, CblasNoTrans, CblasTrans)
-      let (q, k, v) = (qkv, qkv + width, qkv + 2 * width)
+      let order = CblasRowMajor
+      let plain = CblasNoTrans
+      let turned = CblasTrans
+      let q = qkv
+      let k = qkv + width
+      let v = qkv + 2 * width
       cblas_sgemm(order, plain, turned, n, n, d, scale, q, stride, k, stride, 0, &weights, n)
       sfmedir_softmax_rows(&weights, count, count)
       cblas_sgemm(order, plain, turned, n, n, d, 1, given, blasint(width), v, stride, 0, &scores, n)
@@ -87,7 +95,8 @@ extension Linear {
 
 extension LayerNorm {
   fileprivate func backward(_ gradient: [Float], _ saved: Standardized) -> [Float] {
-    let (rows, width) = (saved.scales.count, weight.count)
+    let rows = saved.scales.count
+    let width = weight.count
     return [Float](count: gradient.count) {
       sfmedir_scale_rows(gradient, weight, $0, rows, width)
       sfmedir_standardize_rows_backward($0, saved.values, saved.scales, $0, rows, width)

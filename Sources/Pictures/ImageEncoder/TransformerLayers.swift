@@ -112,7 +112,8 @@ struct TransformerBlock: Sendable {
         scales: isScaled ? scale.map { model["\(prefix)layer_scale\($0).lambda1"] } : nil,
         hasGradient: hasGradient)
     }
-    (firstNorm, secondNorm) = (model.norm(prefix + "norm1"), model.norm(prefix + "norm2"))
+    firstNorm = model.norm(prefix + "norm1")
+    secondNorm = model.norm(prefix + "norm2")
     qkv = linear(
       "attention.attention.query", "attention.attention.key", "attention.attention.value")
     mix = linear("attention.output.dense", scale: 1)

@@ -51,7 +51,9 @@ public struct VisionTransformer: Sendable {
   /// - Parameter pixels: from 0 to 1.
   func forward(_ pixels: [Float], record: ((Activations) -> Void)?) -> [Float] {
     precondition(pixels.count == 3 * side * side, "\(pixels.count) values for a side of \(side)")
-    let (width, heads, hidden) = (configuration.width, configuration.heads, configuration.hidden)
+    let width = configuration.width
+    let heads = configuration.heads
+    let hidden = configuration.hidden
     var patches = pixels
     forEachPixel { channel, inPicture, inPatches in
       patches[inPatches] =
@@ -103,7 +105,8 @@ public struct VisionTransformer: Sendable {
 
   /// Resamples the stored positions as PyTorch does: bicubic, without antialiasing.
   private static func positions(of model: EncoderModel, grid: Int) -> [Float] {
-    let (width, storedGrid) = (model.configuration.width, model.configuration.storedGrid)
+    let width = model.configuration.width
+    let storedGrid = model.configuration.storedGrid
     let stored = model["embeddings.position_embeddings"]
     let taps = (0..<grid).map { place in
       let source = (Double(place) + 0.5) * Double(storedGrid) / Double(grid) - 0.5

@@ -72,7 +72,9 @@ struct Canvas {
     let planes = image.planes.map {
       Resampler.scaled($0, width: size.width, height: size.height).reducedTo8Bits.samples
     }
-    let (red, green, blue) = (planes[0], planes[planes.count / 2], planes[planes.count - 1])
+    let red = planes[0]
+    let green = planes[planes.count / 2]
+    let blue = planes[planes.count - 1]
     let left = rectangle.x + (rectangle.width - size.width) / 2
     let top = rectangle.y + (rectangle.height - size.height) / 2
     for y in 0..<size.height {
@@ -147,7 +149,10 @@ extension Canvas {
   ) {
     let points = strokes.joined()
     guard let first = points.first else { return }
-    var (minX, maxX, minY, maxY) = (first.x, first.x, first.y, first.y)
+    var minX = first.x
+    var maxX = first.x
+    var minY = first.y
+    var maxY = first.y
     for point in points {
       minX = min(minX, point.x)
       maxX = max(maxX, point.x)
@@ -172,11 +177,13 @@ extension Canvas {
   private static func squaredDistance(
     _ point: StrokeFont.Point, _ from: StrokeFont.Point, _ to: StrokeFont.Point
   ) -> Double {
-    let (dx, dy) = (to.x - from.x, to.y - from.y)
+    let dx = to.x - from.x
+    let dy = to.y - from.y
     let length = dx * dx + dy * dy
     let along = length == 0 ? 0 : ((point.x - from.x) * dx + (point.y - from.y) * dy) / length
     let clamped = min(max(along, 0), 1)
-    let (offX, offY) = (point.x - from.x - clamped * dx, point.y - from.y - clamped * dy)
+    let offX = point.x - from.x - clamped * dx
+    let offY = point.y - from.y - clamped * dy
     return offX * offX + offY * offY
   }
 }

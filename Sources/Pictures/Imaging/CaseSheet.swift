@@ -28,7 +28,10 @@ public struct CaseSheet: Sendable {
     ///   - detail: the text at the left of the second line. It is shortened to leave room for
     ///     `note`.
     public init(image: ShownImage?, title: String, note: String, detail: String) {
-      (self.image, self.title, self.note, self.detail) = (image, title, note, detail)
+      self.image = image
+      self.title = title
+      self.note = note
+      self.detail = detail
     }
   }
 
@@ -122,7 +125,8 @@ public struct CaseSheet: Sendable {
     canvas.fill(area, color)
     let band = card.band.map { Self.band.shortened($0, to: Double(cell.width - 24)) }
     canvas.draw(band ?? label, centredIn: area, style: Self.band)
-    (area.y, area.height) = (area.y + area.height, Self.pictureSide)
+    area.y = area.y + area.height
+    area.height = Self.pictureSide
     canvas.fill(area, Color(0x000000))
     if let image = card.image {
       let place = canvas.draw(image, in: area)
@@ -131,7 +135,9 @@ public struct CaseSheet: Sendable {
       canvas.draw(card.placeholder, centredIn: area, style: Self.detail)
     }
     canvas.stroke(cell, color, lineWidth: 1)
-    let (x, y, room) = (Double(cell.x + 12), Double(area.y + area.height), Double(cell.width - 24))
+    let x = Double(cell.x + 12)
+    let y = Double(area.y + area.height)
+    let room = Double(cell.width - 24)
     let noteX = room - Self.note.width(of: card.note)
     canvas.draw(Self.title.shortened(card.title, to: room), x: x, y: y + 12, style: Self.title)
     canvas.draw(card.note, x: x + noteX, y: y + 45, style: Self.note)

@@ -43,7 +43,9 @@ public struct CleanPicture: Sendable {
 
   private mutating func copy(png original: [UInt8]) -> Bool {
     copy(0..<8, of: original)
-    var (rest, hasPixels, orientation) = (original[8...], false, UInt8(1))
+    var rest = original[8...]
+    var hasPixels = false
+    var orientation = UInt8(1)
     while rest.count >= 12, case let length = rest.prefix(4).unsigned(bigEndian: true),
       length <= rest.count - 12
     {

@@ -23,9 +23,8 @@ struct DicomFile: FrameSource {
       throw error == .truncated ? .truncated : .corrupt(error.description)
     }
     samples = try DicomSamples(isExcerpt ? object.withOneFrame : object, limits: limits)
-    (self.isExcerpt, frameCount) = (
-      isExcerpt, (StoredPixels(object.dataSet) ?? samples.stored).frames
-    )
+    self.isExcerpt = isExcerpt
+    frameCount = (StoredPixels(object.dataSet) ?? samples.stored).frames
     exclusion = Exclusion(object)
     rendering = try DicomRendering(object, samples, exclusion: exclusion)
   }

@@ -13,7 +13,9 @@ struct DicomRendering: Sendable {
   private var modalityTable: LookupTable?
 
   init(_ object: DicomObject, _ samples: DicomSamples, exclusion: Exclusion?) throws(ImageError) {
-    (set, self.samples, self.exclusion) = (object.dataSet, samples, exclusion)
+    set = object.dataSet
+    self.samples = samples
+    self.exclusion = exclusion
     let classUID = set.string(.classUID) ?? object.meta.string(.mediaClassUID) ?? ""
     hasCTClass = DicomUID.storageFamily(of: classUID) == 2
     // Pseudonymisation drops a modality that is not in capitals.
@@ -67,7 +69,8 @@ struct DicomRendering: Sendable {
 
   /// Converts the samples of a colour picture. Such pictures have neither rescale nor window.
   private func colors(_ decoded: DicomSamples.Decoded) -> RasterPixels {
-    let (width, height) = (samples.stored.columns, samples.stored.rows)
+    let width = samples.stored.columns
+    let height = samples.stored.rows
     let values = StoredValues(decoded.bytes, samples.format)
     if !palette.isEmpty {
       // Some files store 8-bit colours in 16-bit entries.
@@ -108,7 +111,8 @@ struct DicomRendering: Sendable {
     samples.withUnsafeMutableBufferPointer { samples in
       for at in stride(from: 0, to: samples.count, by: 3) {
         let luma = Int(samples[at]) << 16 + 32_768
-        let (blue, red) = (Int(samples[at + 1]) - middle, Int(samples[at + 2]) - middle)
+        let blue = Int(samples[at + 1]) - middle
+        let red = Int(samples[at + 2]) - middle
         samples[at] = level(luma + 91_881 * red)
         samples[at + 1] = level(luma - 22_554 * blue - 46_802 * red)
         samples[at + 2] = level(luma + 116_130 * blue)
@@ -213,17 +217,19 @@ private struct FrameAttributes {
   }
 
   var notes: FrameNotes {
-    let (image, patient) = (DicomTag(0x0020, 0x0037, .ds), DicomTag(0x0020, 0x0020, .cs))
-    let (cosines, time) = (holder(of: image).numbers(image), DicomTag(0x0018, 0x1063, .ds))
+    let image = DicomTag(0x0020, 0x0037, .ds)
+    let patient = DicomTag(0x0020, 0x0020, .cs)
+    let cosines = holder(of: image).numbers(image)
+    let time = DicomTag(0x0018, 0x1063, .ds)
     let stated = (holder(of: patient).string(patient) ?? "").split { $0 == "\\" || $0 == " " }
     var notes = FrameNotes(frameMilliseconds: holder(of: time).numbers(time).first ?? 0)
     // The cosines of a radiograph may describe its detector, so its letters have priority.
     if stated.count == 2 {
-      (notes.right, notes.down) = (String(stated[0].prefix(3)), String(stated[1].prefix(3)))
+      notes.right = String(stated[0].prefix(3))
+      notes.down = String(stated[1].prefix(3))
     } else if cosines.count == 6 {
-      (notes.right, notes.down) = (
-        FrameNotes.letters(cosines[..<3]), FrameNotes.letters(cosines[3...])
-      )
+      notes.right = FrameNotes.letters(cosines[..<3])
+      notes.down = FrameNotes.letters(cosines[3...])
     }
     addPixelSize(to: &notes)
     return notes

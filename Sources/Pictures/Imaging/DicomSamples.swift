@@ -36,7 +36,8 @@ struct DicomSamples: Sendable {
   }
 
   init(_ object: DicomObject, limits: ImageLimits) throws(ImageError) {
-    let (set, codec) = (object.dataSet, FrameCodec(object.transferSyntax))
+    let set = object.dataSet
+    let codec = FrameCodec(object.transferSyntax)
     guard codec != nil || TransferSyntax.isNative(object.transferSyntax) else {
       guard DicomUID.isValid(object.transferSyntax) else {
         throw .corrupt("the transfer syntax is not a UID")
@@ -48,7 +49,8 @@ struct DicomSamples: Sendable {
       throw .corrupt("the size of the picture is missing or invalid")
     }
     let allocated = stored.bitsAllocated
-    (self.stored, isBigEndian) = (stored, set.isBigEndian)
+    self.stored = stored
+    isBigEndian = set.isBigEndian
     bitsStored = stored.isReal ? allocated : set.integer(.bitsStored) ?? allocated
     isSigned = set.integer(.pixelRepresentation) == 1
     // Other readers ignore the high bit, so impossible values occur.
@@ -62,7 +64,8 @@ struct DicomSamples: Sendable {
   private static func checkKind(_ stored: StoredPixels, bitsStored: Int, isPlain: Bool)
     throws(ImageError)
   {
-    let (photometric, allocated) = (stored.photometric, stored.bitsAllocated)
+    let photometric = stored.photometric
+    let allocated = stored.bitsAllocated
     guard StoredPixels.interpretations.contains(photometric) else {
       let name = Vocabulary.words(in: photometric).joined(separator: "_")
       throw .unsupported("photometric interpretation \"\(name)\"")
@@ -140,7 +143,8 @@ struct DicomSamples: Sendable {
 
   private func unpack(_ index: Int, of all: ArraySlice<UInt8>, flip: Int) -> [UInt8] {
     let size = stored.frameSamples * format.bytes
-    let (range, start) = (index * size..<(index + 1) * size, all.startIndex)
+    let range = index * size..<(index + 1) * size
+    let start = all.startIndex
     if stored.bitsAllocated == 1 { return range.map { all[start + ($0 / 8 ^ flip)] >> ($0 % 8) } }
     if flip == 1 { return range.map { all[start + ($0 ^ 1)] } }
     var bytes = Array(all[start + range.lowerBound..<start + range.upperBound])
@@ -150,7 +154,8 @@ struct DicomSamples: Sendable {
 
   /// Reorders three planes, or pairs of pixels with the samples Y1, Y2, Cb and Cr.
   private func interleave(_ bytes: [UInt8], isPlanar: Bool) -> [UInt8] {
-    let (pixels, size) = (stored.rows * stored.columns, format.bytes)
+    let pixels = stored.rows * stored.columns
+    let size = format.bytes
     var result = [UInt8](repeating: 0, count: 3 * pixels * size)
     for channel in 0..<3 {
       for pixel in 0..<pixels {
@@ -165,7 +170,8 @@ struct DicomSamples: Sendable {
   private func dropUnusedBits<Word: FixedWidthInteger & UnsignedInteger>(
     _ bytes: inout [UInt8], _: Word.Type
   ) {
-    let (mask, shift) = (Word.max >> (Word.bitWidth - bitsStored), Word(shift))
+    let mask = Word.max >> (Word.bitWidth - bitsStored)
+    let shift = Word(shift)
     let sign: Word = isSigned ? 1 << (bitsStored - 1) : 0
     bytes.withUnsafeMutableBytes { bytes in
       bytes.withMemoryRebound(to: Word.self) { words in
@@ -183,7 +189,8 @@ struct DicomSamples: Sendable {
       samples_per_pixel: UInt32(stored.samplesPerPixel), sample_bytes: UInt32(format.bytes),
       bits_stored: UInt32(bitsStored), high_bit: UInt32(shift + bitsStored - 1),
       is_signed: isSigned, is_ybr: frame.isYBR)
-    var (status, message) = (SFMEDIR_DICOM_OK, SfmedirDicomMessage())
+    var status = SFMEDIR_DICOM_OK
+    var message = SfmedirDicomMessage()
     let size = stored.rows * stored.columns * stored.samplesPerPixel * format.bytes
     frame.bytes = [UInt8](unsafeUninitializedCapacity: size) { out, count in
       status = stream.withUnsafeBufferPointer {

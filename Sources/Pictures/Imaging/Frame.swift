@@ -64,7 +64,8 @@ public struct Frame: Sendable {
   ) {
     let size = geometry.squaredSize(of: measured)
     (width, height) = geometry.isTurned ? (size.height, size.width) : size
-    (bitsPerSample, place) = (measured.bitsPerSample, { geometry.apply(to: measured) })
+    bitsPerSample = measured.bitsPerSample
+    place = { geometry.apply(to: measured) }
     (storedWidth, storedHeight) =
       geometry.isTurned ? (measured.height, measured.width) : (measured.width, measured.height)
     self.exclusion = exclusion ?? (measured.isBlank ? .blank : nil)
@@ -111,7 +112,8 @@ struct Geometry: Sendable {
   func upright(_ image: GrayImage) -> GrayImage {
     // The index of the new upper left corner, and the steps to the right and downwards.
     let width = image.width
-    let (right, bottom) = (width - 1, (image.height - 1) * width)
+    let right = width - 1
+    let bottom = (image.height - 1) * width
     let (start, across, down): (Int, Int, Int)
     switch orientation {
     case 2: (start, across, down) = (right, -1, width)
@@ -140,7 +142,8 @@ extension GrayImage {
   /// Whether all pixels are within 2 of 256 greys of the first. A small structure on a uniform
   /// background is not blank.
   fileprivate var isBlank: Bool {
-    let (first, tolerance) = (Int(samples[0]), 2 * maximumValue / 255)
+    let first = Int(samples[0])
+    let tolerance = 2 * maximumValue / 255
     return samples.allSatisfy { abs(Int($0) - first) <= tolerance }
   }
 }

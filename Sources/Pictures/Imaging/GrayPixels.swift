@@ -37,7 +37,8 @@ struct GrayPixels: Sendable {
 
   private func valueImage(_ geometry: Geometry) -> ValueImage {
     let extremes = values.extremes
-    let (least, span) = (extremes.lowerBound, extremes.upperBound - extremes.lowerBound)
+    let least = extremes.lowerBound
+    let span = extremes.upperBound - extremes.lowerBound
     // The stored value of one step of the samples.
     var step = 1.0
     if case .reals = values, span > 0 { step = span / 65_535 }
@@ -50,7 +51,8 @@ struct GrayPixels: Sendable {
       result.intercept = rescale(least)
       result.slope = span > 0 ? (rescale(least + span) - result.intercept) / span * step : 1
     }
-    (result.isInverted, result.isHounsfield) = (isInverted, isHounsfield)
+    result.isInverted = isInverted
+    result.isHounsfield = isHounsfield
     let range = isHounsfield ? GrayRange(black: -1000, white: 3000) : range()
     let stated = window.flatMap { $0.display.map { Self.shows(range, $0) } == true ? $0 : nil }
     let chosen = stated ?? (isHounsfield ? Hounsfield.windows[1] : nearestWindow(in: range))
@@ -65,7 +67,8 @@ struct GrayPixels: Sendable {
       let changing = values.filter { (0.02...0.98).contains(display($0)) }
       if changing.count > 1 { values = changing }
     }
-    let (first, last) = (values[0], values[values.count - 1])
+    let first = values[0]
+    let last = values[values.count - 1]
     return Window(center: (first + last) / 2, width: abs(last - first))
   }
 

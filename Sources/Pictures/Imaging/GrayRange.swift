@@ -74,7 +74,8 @@ struct GrayRange: Sendable, Equatable {
       end = at
     }
     if gap == 0 { return nil }
-    let (below, above) = (entries[..<end], entries[end...])
+    let below = entries[..<end]
+    let above = entries[end...]
     for (fill, rest) in [(below, above), (above, below)] {
       // Label maps and drawings have few values everywhere. Gaps between them mean nothing.
       if gap > rest[rest.endIndex - 1].value - rest[rest.startIndex].value,

@@ -48,7 +48,8 @@ struct LookupTable: Sendable {
   private static func expand(_ segments: ArraySlice<UInt16>, count: Int) throws(ImageError)
     -> [UInt16]
   {
-    var (rest, entries) = (segments, [UInt16]())
+    var rest = segments
+    var entries = [UInt16]()
     while entries.count < count, let kind = rest.popFirst(), let length = rest.popFirst() {
       guard kind <= 1 else { throw .unsupported("a palette with indirect segments") }
       if kind == 0 {

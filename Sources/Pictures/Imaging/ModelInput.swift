@@ -63,7 +63,8 @@ public struct FittedPicture: Sendable {
   }
 
   private static func padded(_ content: GrayImage, side: Int) -> GrayImage {
-    let (left, top) = ((side - content.width) / 2, (side - content.height) / 2)
+    let left = (side - content.width) / 2
+    let top = (side - content.height) / 2
     var samples = [UInt16](repeating: 0, count: side * side)
     for y in 0..<content.height {
       let from = y * content.width

@@ -50,13 +50,15 @@ struct NiftiFile: FrameSource {
   }
 
   init(_ file: [UInt8], limits: ImageLimits) throws(ImageError) {
-    var (header, message) = (SfmedirNiftiHeader(), SfmedirImageMessage())
+    var header = SfmedirNiftiHeader()
+    var message = SfmedirImageMessage()
     let start = Self.start(of: file)
     let status = sfmedir_nifti_header(start, start.count, &header, &message)
     try message.check(status)
     self.header = header
     (across, down, through) = Self.axes(header)
-    let (voxelBytes, isGzip) = (Int(header.channels * header.sample_bytes), Self.isGzip(file))
+    let voxelBytes = Int(header.channels * header.sample_bytes)
+    let isGzip = Self.isGzip(file)
     try limits.check(
       width: across.count, height: down.count, frames: through.count,
       pixelBytes: isGzip ? voxelBytes : 0)
@@ -143,7 +145,8 @@ struct NiftiFile: FrameSource {
   }
 
   func frame(_ index: Int) -> Frame {
-    let (width, height) = (across.count, down.count)
+    let width = across.count
+    let height = down.count
     let bytes = gather(
       rows: (0..<height).map { index * through.stride + down.offset($0) },
       columns: (0..<width).map(across.offset))
@@ -152,7 +155,8 @@ struct NiftiFile: FrameSource {
       return RasterPixels(width: width, height: height, bytes, format)
         .frame(geometry, exclusion: exclusion)
     }
-    let (slope, intercept) = (header.slope, header.intercept)
+    let slope = header.slope
+    let intercept = header.intercept
     let window = Window(
       center: (header.black + header.white) / 2, width: header.white - header.black)
     return GrayPixels(

@@ -106,7 +106,8 @@ struct PhantomAnatomy {
   }
 
   private func brightness(_ pictureX: Double, _ pictureY: Double) -> Double {
-    let (dx, dy) = (pictureX - pose.shiftX, pictureY - pose.shiftY)
+    let dx = pictureX - pose.shiftX
+    let dy = pictureY - pose.shiftY
     let x = (pose.cosine * dx + pose.sine * dy) / pose.scaleX
     let y = (pose.cosine * dy - pose.sine * dx) / pose.scaleY
     let place =
@@ -184,7 +185,8 @@ extension PhantomAnatomy {
     let square = tilt * tilt
     let cosine = (1 - square) / (1 + square)
     let sine = 2 * tilt / (1 + square)
-    let (u, v) = ((cosine * x + sine * y) / halfWidth, (cosine * y - sine * x) / halfHeight)
+    let u = (cosine * x + sine * y) / halfWidth
+    let v = (cosine * y - sine * x) / halfHeight
     let radius = (u * u + v * v).squareRoot()
     let edge = 0.012 / min(halfWidth, halfHeight)
     return smoothStep(1 + edge, 1 - edge, radius)

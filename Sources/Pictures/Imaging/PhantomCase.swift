@@ -16,9 +16,8 @@ public struct PhantomCase: Sendable {
   /// Generates the synthetic case of a seed and an index. The class of its lesion alternates with
   /// the index, as in ``Phantom``.
   public init(seed: UInt64, index: Int) {
-    (shown, self.seed) = (
-      Phantom.phantomClass(index: index), SplitMix64.mixed(seed) ^ UInt64(index)
-    )
+    shown = Phantom.phantomClass(index: index)
+    self.seed = SplitMix64.mixed(seed) ^ UInt64(index)
     var random = SplitMix64(seed: SplitMix64.mixed(self.seed))
     func number(_ range: ClosedRange<UInt64>) -> UInt64 {
       range.lowerBound + random.next() % UInt64(range.count)
@@ -34,7 +33,8 @@ public struct PhantomCase: Sendable {
     ]
     let lesion = PhantomAnatomy(shown: shown, seed: self.seed).lesion
     // The picture is 240 mm wide, and has the patient's left on its right.
-    let (size, side) = (Int(lesion.radius * 230), lesion.x > 0 ? "left" : "right")
+    let size = Int(lesion.radius * 230)
+    let side = lesion.x > 0 ? "left" : "right"
     let finding: String
     (diagnosis, finding) =
       switch shown {

@@ -16,7 +16,8 @@ extension PhantomAnatomy {
         // Its far side touches the inside of the skull.
         radius = random.uniform(0.13...0.18)
         y = random.uniform(-0.56 ... -0.36)
-        let (u, reach) = ((y + 0.25) / 0.68, PhantomAnatomy.innerTable)
+        let u = (y + 0.25) / 0.68
+        let reach = PhantomAnatomy.innerTable
         x = (0.60 * (reach * reach - u * u).squareRoot() - radius * 0.80) * side
         brightness = random.uniform(0.56...0.66)
       case .ringLesion:
@@ -30,14 +31,18 @@ extension PhantomAnatomy {
         radius = random.uniform(0.085...0.115)
         brightness = random.uniform(0.52...0.62)
       case .noLesion:
-        (x, y, radius, brightness) = (0, 0, 0, 0)
+        x = 0
+        y = 0
+        radius = 0
+        brightness = 0
       }
     }
   }
 
   func addLesion(to place: Place, _ x: Double, _ y: Double) -> Double {
     guard lesion.radius > 0 else { return place.value }
-    let (dx, dy) = (x - lesion.x, y - lesion.y)
+    let dx = x - lesion.x
+    let dy = y - lesion.y
     let distance = (dx * dx + dy * dy).squareRoot()
     guard distance < lesion.radius * 4 else { return place.value }
     return shown == .ringLesion

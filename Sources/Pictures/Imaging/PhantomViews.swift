@@ -3,7 +3,8 @@ extension PhantomAnatomy {
   // MARK: Horizontal, through the lateral ventricles
 
   func ventricleLevel(_ x: Double, _ y: Double) -> Place {
-    let (u, v) = (x / 0.735, y / 0.88)
+    let u = x / 0.735
+    let v = y / 0.88
     let radius = (u * u + v * v).squareRoot() + wobble(x, y)
     if radius > 1.03 { return Place(value: 0, insideSkull: 0) }
     let inner = Self.innerTable
@@ -47,7 +48,8 @@ extension PhantomAnatomy {
   /// the neck.
   func coronal(_ x: Double, _ y: Double) -> Place {
     let mirrored = abs(x)
-    let (u, v) = (mirrored / 0.60, (y + 0.25) / 0.68)
+    let u = mirrored / 0.60
+    let v = (y + 0.25) / 0.68
     let jaw = 0.60 - 0.20 * smoothStep(0.0, 1.15, y)
     let radius = (v < 0 ? (u * u + v * v).squareRoot() : mirrored / jaw) + wobble(x, y)
     let ear = Self.ellipse(mirrored - 0.60, y - 0.13, 0.065, 0.12, tilt: 0.08)
@@ -121,7 +123,8 @@ extension PhantomAnatomy {
 
   func orbitLevel(_ x: Double, _ y: Double) -> Place {
     let mirrored = abs(x)
-    let (u, v) = (x / 0.68, (y - 0.06) / (y < 0.06 ? 0.80 : 0.84))
+    let u = x / 0.68
+    let v = (y - 0.06) / (y < 0.06 ? 0.80 : 0.84)
     // The forehead is flatter than an ellipse.
     let flatness = y < 0.06 ? 0.28 * u * u * v * v : 0
     let head = (u * u + v * v - flatness).squareRoot() + wobble(x, y)

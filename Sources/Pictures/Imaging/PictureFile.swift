@@ -23,7 +23,8 @@ public struct PictureFile: Sendable {
   /// Reads an excerpt of a multi-frame DICOM file: its header with the pixels of one frame only.
   /// The caller must decode no other frame of the result.
   public init(excerpt bytes: [UInt8]) throws(ImageError) {
-    (format, source) = (.dicom, try DicomFile(bytes, isExcerpt: true))
+    format = .dicom
+    source = try DicomFile(bytes, isExcerpt: true)
   }
 
   /// Decodes frames of a DICOM file, and returns their samples: pixel by pixel, little endian, and

@@ -9,7 +9,8 @@ struct RasterFile: FrameSource {
   var frameCount: Int { 1 }
 
   init(_ bytes: [UInt8], _ format: ImageFormat, _ limits: ImageLimits) throws(ImageError) {
-    (self.bytes, isPng) = (bytes, format == .png)
+    self.bytes = bytes
+    isPng = format == .png
     var message = SfmedirImageMessage()
     let limits = SfmedirImageLimits(
       maximum_side: UInt32(limits.maximumSide), maximum_pixels: UInt64(limits.maximumPixels))
@@ -33,8 +34,11 @@ struct RasterFile: FrameSource {
   ) {
     var header = header
     header.channels = channels
-    var (status, message, orientation) = (SFMEDIR_IMAGE_OK, SfmedirImageMessage(), 1)
-    let (width, height) = (Int(header.width), Int(header.height))
+    var status = SFMEDIR_IMAGE_OK
+    var message = SfmedirImageMessage()
+    var orientation = 1
+    let width = Int(header.width)
+    let height = Int(header.height)
     let count = width * height * Int(header.channels)
     var alpha = [UInt16](repeating: 0, count: header.has_alpha == 0 ? 0 : width * height)
     let samples = [UInt16](unsafeUninitializedCapacity: count) { out, initialized in

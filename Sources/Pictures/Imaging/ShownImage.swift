@@ -18,8 +18,11 @@ public struct ShownImage: Sendable, Equatable {
       samples.count == width * height * channels,
       "\(samples.count) samples for \(width) x \(height) x \(channels)")
     precondition(bitsPerSample == 16 || samples.reduce(0, |) <= 255, "a sample exceeds 8 bits")
-    (self.width, self.height, self.channels) = (width, height, channels)
-    (self.bitsPerSample, self.samples) = (bitsPerSample, samples)
+    self.width = width
+    self.height = height
+    self.channels = channels
+    self.bitsPerSample = bitsPerSample
+    self.samples = samples
   }
 
   public init(_ gray: GrayImage) { self.init(planes: [gray]) }
@@ -72,7 +75,8 @@ public struct ShownImage: Sendable, Equatable {
   static func luma(of rgb: [UInt16]) -> [UInt16] {
     rgb.withUnsafeBufferPointer { rgb in
       (0..<rgb.count / 3).map { at in
-        let (red, green) = (UInt32(rgb[3 * at]), UInt32(rgb[3 * at + 1]))
+        let red = UInt32(rgb[3 * at])
+        let green = UInt32(rgb[3 * at + 1])
         let sum = 19_595 &* red &+ 38_470 &* green &+ 7_471 &* UInt32(rgb[3 * at + 2])
         return UInt16(truncatingIfNeeded: (sum &+ 32_768) >> 16)
       }

@@ -71,7 +71,8 @@ enum StoredValues: Sendable {
   var extremes: ClosedRange<Double> {
     switch self {
     case .codes(let codes, let first):
-      let (least, greatest) = (codes.reduce(.max, min), codes.reduce(0, max))
+      let least = codes.reduce(.max, min)
+      let greatest = codes.reduce(0, max)
       return Double(Int(least) + first)...Double(Int(greatest) + first)
     case .reals(let reals):
       let finite = reals.lazy.filter(\.isFinite)
@@ -84,7 +85,8 @@ enum StoredValues: Sendable {
     switch self {
     case .reals(let reals): return reals.map { level(Double($0)) }
     case .codes(let codes, let first):
-      let (least, greatest) = (Int(codes.reduce(.max, min)), Int(codes.reduce(0, max)))
+      let least = Int(codes.reduce(.max, min))
+      let greatest = Int(codes.reduce(0, max))
       if greatest - least > codes.count { return codes.map { level(Double(Int($0) + first)) } }
       let levels = (least...greatest).map { level(Double($0 + first)) }
       return [UInt16](unsafeUninitializedCapacity: codes.count) { out, count in
@@ -104,8 +106,11 @@ enum StoredValues: Sendable {
   /// - Parameter mayBePhotograph: the format also has pictures with few greys. Labels must then be
   ///   two values, or numbers up to 15, which no viewer shows.
   func areLabels(width: Int, mayBePhotograph: Bool) -> Bool {
-    var (areas, borders) = ([Double: Int](), 0)
-    var (current, run, small) = (self[0], 0, true)
+    var areas = [Double: Int]()
+    var borders = 0
+    var current = self[0]
+    var run = 0
+    var small = true
     for at in 0...count {
       let value = at < count ? self[at] : .infinity
       if value != current {
@@ -113,7 +118,8 @@ enum StoredValues: Sendable {
         areas[current, default: 0] += run
         small = small && (0...15).contains(current) && current == current.rounded()
         if areas.count > (mayBePhotograph && !small ? 2 : 100) { return false }
-        (current, run) = (value, 0)
+        current = value
+        run = 0
         borders += 1
       } else if at >= width, at < count, value != self[at - width] {
         borders += 1

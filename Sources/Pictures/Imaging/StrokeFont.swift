@@ -56,7 +56,8 @@ enum StrokeFont {
   }
 
   private static func arc(_ numbers: [Double]) -> [Point] {
-    let (from, to) = (numbers[4], numbers[5])
+    let from = numbers[4]
+    let to = numbers[5]
     let steps = max(2, Int(abs(to - from) / 8))
     return (0...steps).map { step in
       let degrees = from + (to - from) * Double(step) / Double(steps)

@@ -15,8 +15,10 @@ struct TiffFile: FrameSource {
   }
 
   init(_ bytes: [UInt8], limits: ImageLimits) throws(ImageError) {
-    (self.bytes, maximumBytes) = (bytes, limits.maximumInflatedBytes)
-    var (status, message) = (SFMEDIR_IMAGE_OK, SfmedirImageMessage())
+    self.bytes = bytes
+    maximumBytes = limits.maximumInflatedBytes
+    var status = SFMEDIR_IMAGE_OK
+    var message = SfmedirImageMessage()
     // A directory has more than 16 bytes.
     let capacity = min(bytes.count / 16 + 1, Self.maximumPages)
     pages = [SfmedirTiffPage](unsafeUninitializedCapacity: capacity) { out, count in
@@ -25,7 +27,8 @@ struct TiffFile: FrameSource {
     try message.check(status)
     var total = 0
     for page in pages {
-      let (width, height) = (Int(page.width), Int(page.height))
+      let width = Int(page.width)
+      let height = Int(page.height)
       try limits.check(
         width: width, height: height, frames: 1, pixelBytes: Int(page.channels * page.sample_bytes))
       total += width * height
@@ -37,9 +40,11 @@ struct TiffFile: FrameSource {
 
   func frame(_ index: Int) throws(ImageError) -> Frame {
     let page = pages[index]
-    let (width, height) = (Int(page.width), Int(page.height))
+    let width = Int(page.width)
+    let height = Int(page.height)
     let format = SampleFormat(kind: page.kind, bytes: Int(page.sample_bytes))
-    var (status, message) = (SFMEDIR_IMAGE_OK, SfmedirImageMessage())
+    var status = SFMEDIR_IMAGE_OK
+    var message = SfmedirImageMessage()
     let size = width * height * Int(page.channels) * format.bytes
     let samples = [UInt8](unsafeUninitializedCapacity: size) { out, count in
       status = sfmedir_tiff_decode(

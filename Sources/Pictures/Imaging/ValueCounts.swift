@@ -18,7 +18,8 @@ struct ValueCounts {
     let step = Self.step(pixels: pixels)
     var samples: [Double] = []
     samples.reserveCapacity(pixels / step + 1)
-    var (least, greatest) = (Double.infinity, -Double.infinity)
+    var least = Double.infinity
+    var greatest = -Double.infinity
     var areIntegers = true
     for at in stride(from: 0, to: pixels, by: step) {
       guard let value = value(at), value.isFinite else { continue }

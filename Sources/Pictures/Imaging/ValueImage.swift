@@ -17,7 +17,8 @@ public struct ValueImage: Sendable {
   /// A picture that is ready for a screen.
   init(_ image: ShownImage) {
     let white = Double(1 << image.bitsPerSample - 1)
-    (self.image, window) = (image, (white / 2, white))
+    self.image = image
+    window = (white / 2, white)
   }
 }
 

@@ -13,9 +13,12 @@ struct ValueNoise {
 
   /// Values in 0...1 that change over distances of about one unit.
   func value(_ x: Double, _ y: Double) -> Double {
-    let (floorX, floorY) = (x.rounded(.down), y.rounded(.down))
-    let (left, top) = (Int(floorX), Int(floorY))
-    let (u, v) = (Self.eased(x - floorX), Self.eased(y - floorY))
+    let floorX = x.rounded(.down)
+    let floorY = y.rounded(.down)
+    let left = Int(floorX)
+    let top = Int(floorY)
+    let u = Self.eased(x - floorX)
+    let v = Self.eased(y - floorY)
     let upper = lattice(left, top) * (1 - u) + lattice(left + 1, top) * u
     let lower = lattice(left, top + 1) * (1 - u) + lattice(left + 1, top + 1) * u
     return upper * (1 - v) + lower * v

@@ -119,7 +119,8 @@ private struct Answer {
       return recordFailure(error)
     }
     let count = file.frameCount
-    (reply.frameCount, reply.exclusion) = (UInt32(clamping: count), file.exclusion?.rawValue ?? "")
+    reply.frameCount = UInt32(clamping: count)
+    reply.exclusion = file.exclusion?.rawValue ?? ""
     reply.frameSpacingMicrometres =
       UInt32(exactly: (1000 * (file.frameSpacing ?? 0)).rounded()) ?? 0
     var wanted =
@@ -149,7 +150,8 @@ private struct Answer {
     default: break
     }
     guard reply.failure.isEmpty else { return }
-    (reply.failure, reply.hasNoPicture) = ("\(error)", isAbsent)
+    reply.failure = "\(error)"
+    reply.hasNoPicture = isAbsent
   }
 
   private mutating func add(_ decoded: Frame, at index: Int) {
@@ -196,9 +198,12 @@ extension FrameDisplay {
     heightMicrometres = micrometres(notes.pixelHeightMillimetres, frame.storedHeight)
     isMagnified = notes.isMagnified
     guard let values else { return }
-    (slope, intercept) = (values.slope.bitPattern, values.intercept.bitPattern)
-    (windowCenter, windowWidth) = (values.window.center.bitPattern, values.window.width.bitPattern)
-    (inverted, hounsfield) = (values.isInverted, values.isHounsfield)
+    slope = values.slope.bitPattern
+    intercept = values.intercept.bitPattern
+    windowCenter = values.window.center.bitPattern
+    windowWidth = values.window.width.bitPattern
+    inverted = values.isInverted
+    hounsfield = values.isHounsfield
   }
 }
 

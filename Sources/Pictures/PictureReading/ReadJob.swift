@@ -26,7 +26,8 @@ public struct ReadJob: Sendable {
     _ choice: FrameChoice, frames: [UInt32] = [], model: HashModel? = nil, previewSide: Int = 0,
     encoderSide: Int = 0, encodesAsShown: Bool = false, withValues: Bool = false
   ) {
-    (self.model, encoder) = (model, nil)
+    self.model = model
+    encoder = nil
     request = ReaderRequest(
       choice: choice, frames: Set(frames).sorted(), withModel: model != nil,
       previewSide: UInt32(clamping: previewSide), encoderSide: UInt32(clamping: encoderSide),
@@ -42,16 +43,17 @@ public struct ReadJob: Sendable {
   }
 
   init(_ encoder: EncoderModel) {
-    (model, self.encoder) = (nil, encoder)
+    model = nil
+    self.encoder = encoder
     request = ReaderRequest(choice: .encoderInput, encoder: encoder.version)
   }
 
   /// The same job for a file that has the pixels of this frame only.
   func excerpt(ofFrame frame: Int) -> ReadJob {
     var job = self
-    (job.request.choice, job.request.frames, job.request.isExcerpt) = (
-      .listed, [UInt32(frame)], true
-    )
+    job.request.choice = .listed
+    job.request.frames = [UInt32(frame)]
+    job.request.isExcerpt = true
     return job
   }
 

@@ -90,7 +90,9 @@ public final class ReaderPool: Sendable {
   public init(
     program: String = installedProgram, workers: Int, limits: Limits = Limits(), logger: Logger
   ) {
-    (self.program, self.limits, self.logger) = (program, limits, logger)
+    self.program = program
+    self.limits = limits
+    self.logger = logger
     // With more places than processors, a small file does not wait for the start of a few bombs.
     quickPlaces = workers + 10
     quickLane = AdmissionGate(
@@ -259,7 +261,8 @@ public final class ReaderPool: Sendable {
         reader.process = process
         return try await body(process)
       } catch {
-        let (end, hasFile) = (reader.process?.stop(), reader.process?.files ?? 0 > files)
+        let end = reader.process?.stop()
+        let hasFile = reader.process?.files ?? 0 > files
         switch error {
         case ReaderProcess.Fault.tooSlow where hasFile: throw error
         case is ReaderProcess.Fault: throw Loss(cause: "it made no progress", isCrash: false)

@@ -42,7 +42,8 @@ final class ReaderProcess: @unchecked Sendable {
     // Many busy readers must not delay the daemons on their machine.
     lowerPriority(toNice: 5)
     // The limits are checked after each timeout.
-    var (timeout, bufferBytes) = (timeval(tv_sec: 0, tv_usec: 50_000), Int32(1 << 20))
+    var timeout = timeval(tv_sec: 0, tv_usec: 50_000)
+    var bufferBytes = Int32(1 << 20)
     for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
       setsockopt(descriptor, SOL_SOCKET, option, &timeout, socklen_t(MemoryLayout<timeval>.size))
     }

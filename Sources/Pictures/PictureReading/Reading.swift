@@ -74,7 +74,8 @@ public struct Reading: Sendable {
       let earlier = (pictures: pictures, failure: failure, isDamaged: isDamaged)
       if pictures.isEmpty { self = one }
       isDamaged = earlier.isDamaged || one.isDamaged
-      (pictures, failure) = (earlier.pictures + one.pictures, earlier.failure ?? one.failure)
+      pictures = earlier.pictures + one.pictures
+      failure = earlier.failure ?? one.failure
       if isIndexed, exclusion != nil { break }
       // Each further frame could take as long.
       if case .tooSlow = one.failure { break }
@@ -105,7 +106,8 @@ public struct Reading: Sendable {
       samples = bulk
       return
     }
-    let (request, indices) = (job.request, reply.frames.map(\.index))
+    let request = job.request
+    let indices = reply.frames.map(\.index)
     try require(indices.count <= job.maximumFrames && Set(indices).sorted() == indices)
     try require(
       indices.allSatisfy {
@@ -119,13 +121,15 @@ public struct Reading: Sendable {
       pictures[at].encoderInput = Array(rest.prefix(job.encoderInputBytes))
       rest.removeFirst(job.encoderInputBytes)
     }
-    (frameCount, frameSpacingMicrometres) = (reply.frameCount, reply.frameSpacingMicrometres)
+    frameCount = reply.frameCount
+    frameSpacingMicrometres = reply.frameSpacingMicrometres
     exclusion = Exclusion(rawValue: reply.exclusion)
     pixelDigest = reply.pixelDigest.isEmpty ? nil : reply.pixelDigest
     if !reply.failure.isEmpty {
       failure = reply.hasNoPicture ? .noPicture(reply.failureText) : .damaged(reply.failureText)
     }
-    (isDamaged, documentText) = (reply.isDamaged, DicomObject.report(from: reply.documentText))
+    isDamaged = reply.isDamaged
+    documentText = DicomObject.report(from: reply.documentText)
     try require(failure != nil || !pictures.isEmpty)
     guard request.previewSide > 0, !pictures.isEmpty else { return }
     preview = try ShownImage(
@@ -144,7 +148,8 @@ extension FrameDisplay {
         slope: 1.0.bitPattern, windowCenter: 32_768.0.bitPattern, windowWidth: 65_536.0.bitPattern)
     }
     if [right, down].contains(where: { $0.utf8.count > 3 || !$0.allSatisfy("APRLHF".contains) }) {
-      (result.right, result.down) = ("", "")
+      result.right = ""
+      result.down = ""
     }
     return result
   }
@@ -187,7 +192,8 @@ extension Reading.Picture {
   fileprivate init(_ given: ReaderFrame, of job: ReadJob) throws {
     try require([given.width, given.height].allSatisfy { (1...1 << 20).contains($0) })
     try require(max(given.storedWidth, given.storedHeight) <= UInt16.max)
-    (frame, bitsPerSample) = (given.index, given.isDeep ? 16 : 8)
+    frame = given.index
+    bitsPerSample = given.isDeep ? 16 : 8
     size = (Int(given.width), Int(given.height))
     storedSize = (given.storedWidth, given.storedHeight)
     exclusion = Exclusion(rawValue: given.exclusion)
@@ -203,8 +209,10 @@ extension Reading.Picture {
 extension ShownImage {
   fileprivate init(_ preview: ReaderPreview, _ bytes: [UInt8], side: UInt32) throws {
     try require([preview.width, preview.height].allSatisfy { (1...side).contains($0) })
-    let (width, height) = (Int(preview.width), Int(preview.height))
-    let (channels, mask) = (preview.isColour ? 3 : 1, preview.isDeep ? UInt16.max : 255)
+    let width = Int(preview.width)
+    let height = Int(preview.height)
+    let channels = preview.isColour ? 3 : 1
+    let mask = preview.isDeep ? UInt16.max : 255
     try require(bytes.count == 2 * width * height * channels)
     self.init(
       width: width, height: height, channels: channels, bitsPerSample: preview.isDeep ? 16 : 8,

@@ -111,7 +111,8 @@ struct Distances {
 
   /// The next picture whose key is below the radius. Keys are in the order of the distances.
   private func next(from start: Int, below radius: UInt32, _ order: Order) -> (Int, UInt32)? {
-    let (p, e) = (descriptors.span, embeddings.span)
+    let p = descriptors.span
+    let e = embeddings.span
     @inline(__always) func first(_ key: (Int) -> UInt32) -> (Int, UInt32)? {
       for at in start..<p.count where key(at) < radius { return (at, key(at)) }
       return nil

@@ -96,9 +96,11 @@ public struct EncodedPicture: Sendable {
       let embedding = Embedding(
         values: folded.map { Int8((127 * $0 / largest).rounded(.toNearestOrEven)) })
     else { return nil }
-    (self.embedding, self.grid, self.width, self.tokens, self.mean) = (
-      embedding, grid, width, tokens, mean
-    )
+    self.embedding = embedding
+    self.grid = grid
+    self.width = width
+    self.tokens = tokens
+    self.mean = mean
   }
 
   /// How a rectangle differs from the whole picture: the mean of its patch tokens, minus that of

@@ -35,9 +35,11 @@ struct EmbeddingRows: Sendable {
 
   /// Moves the last row into the gap.
   private mutating func remove(_ entry: Int) {
-    let (row, last) = (Int(rows[entry]), count - 1)
+    let row = Int(rows[entry])
+    let last = count - 1
     values.replaceSubrange(range(row), with: Array(values[range(last)]))
-    (scales[row], entries[row]) = (scales[last], entries[last])
+    scales[row] = scales[last]
+    entries[row] = entries[last]
     rows[Int(entries[row])] = UInt16(row)
     rows[entry] = Self.none
     values.removeLast(Embedding.count)

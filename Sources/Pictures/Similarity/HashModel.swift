@@ -97,7 +97,8 @@ public struct HashModel: Sendable {
     guard let outputs = try? network.forward(batch: test, count: 1, height: side, width: side),
       outputs.allSatisfy(\.isFinite)
     else { throw unsuitable("its outputs are not finite numbers: the file is damaged") }
-    (file, passSeconds) = (bytes, Self.threadSeconds - start)
+    file = bytes
+    passSeconds = Self.threadSeconds - start
     version = sha256(bytes).hex
     codeSpace = metadata[ModelField.codeSpace] ?? "model-\(version.prefix(16))"
   }

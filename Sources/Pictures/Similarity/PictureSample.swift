@@ -14,12 +14,14 @@ struct PictureSample {
   private let rows: [Float]
 
   init(_ pictures: [(embedding: Embedding, descriptor: Descriptor, patient: UInt64)]) {
-    (patients, descriptors) = (pictures.map(\.patient), pictures.map(\.descriptor))
+    patients = pictures.map(\.patient)
+    descriptors = pictures.map(\.descriptor)
     rows = Embedding.units(of: pictures.map(\.embedding))
   }
 
   func compare(_ queries: [Int], _ visit: (_ query: Int, Distances) -> Void) {
-    let (size, count) = (Embedding.count, patients.count)
+    let size = Embedding.count
+    let count = patients.count
     let cosines = Matrix.products(
       queries.flatMap { rows[$0 * size..<($0 + 1) * size] }, rows, inner: size)
     for (number, query) in queries.enumerated() {

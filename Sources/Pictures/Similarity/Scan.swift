@@ -26,7 +26,8 @@ struct Scan {
     }
 
     let hasOthers = set.embeddedCount < set.count
-    var (series, nearest) = (SeriesSet(), Float.infinity)
+    var series = SeriesSet()
+    var nearest = Float.infinity
     let embeddings = [Float](unsafeUninitializedCapacity: encoded == nil ? 1 : max(1, set.count)) {
       all, written in
       guard let encoded else { return }

@@ -10,7 +10,9 @@ public struct SeriesPlace: Sendable, Equatable {
   public var traits: UInt8
 
   public init(series: UInt32 = 0, plane: UInt8 = 0, traits: UInt8 = 0) {
-    (self.series, self.plane, self.traits) = (series, plane, traits)
+    self.series = series
+    self.plane = plane
+    self.traits = traits
   }
 }
 

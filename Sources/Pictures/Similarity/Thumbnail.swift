@@ -102,14 +102,18 @@ package struct QueryView: Sendable {
   var isMirrored = false
 
   package init(degrees: Double = 0, scale: Double = 1, right: Double = 0, down: Double = 0) {
-    (self.degrees, self.scale, self.right, self.down) = (degrees, scale, right, down)
+    self.degrees = degrees
+    self.scale = scale
+    self.right = right
+    self.down = down
   }
 
   /// The change as the 2 x 3 affine matrix that `sfmedir_affine_view` takes, from new to old
   /// coordinates.
   package var map: [Float] {
     let angle = degrees * .pi / 180
-    let (cosine, sine) = (cos(angle) / scale, sin(angle) / scale)
+    let cosine = cos(angle) / scale
+    let sine = sin(angle) / scale
     let side = isMirrored ? -1.0 : 1
     return [
       Float(side * cosine), Float(side * sine), Float(side * (-cosine * right - sine * down)),

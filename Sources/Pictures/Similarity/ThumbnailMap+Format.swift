@@ -38,7 +38,8 @@ extension ThumbnailMap {
       Float(
         bitPattern: (0..<4).reduce(UInt32(0)) { $0 | UInt32(bytes[4 * at + $1]) << (8 * $1) })
     }
-    let (step, scales) = (values[Thumbnail.count], values[(Thumbnail.count + 1)...])
+    let step = values[Thumbnail.count]
+    let scales = values[(Thumbnail.count + 1)...]
     guard values.allSatisfy(\.isFinite), step > 0 else { return nil }
     self.init(
       mean: Array(values[..<Thumbnail.count]),

@@ -16,7 +16,10 @@ public struct ThumbnailMap: Sendable, Equatable {
     precondition(
       mean.count == Thumbnail.count && matrix.count == Thumbnail.count * dimensions && step > 0,
       "a map of \(mean.count) means, \(matrix.count) factors and step \(step)")
-    (self.mean, self.matrix, self.step, self.dimensions) = (mean, matrix, step, dimensions)
+    self.mean = mean
+    self.matrix = matrix
+    self.step = step
+    self.dimensions = dimensions
   }
 
   /// Projects a thumbnail: returns (thumbnail - mean) times the matrix, which has `dimensions`
@@ -82,7 +85,8 @@ extension ThumbnailMap {
   public static func fit(
     copies: [[[Float]]], originals: [[Float]], dimensions: Int
   ) throws(FitError) -> Fit {
-    let (count, pictures) = (Thumbnail.count, copies.first?.count ?? 0)
+    let count = Thumbnail.count
+    let pictures = copies.first?.count ?? 0
     guard pictures > count, copies.allSatisfy({ $0.count == pictures }) else {
       throw .tooFewPictures(pictures)
     }
@@ -144,7 +148,8 @@ extension ThumbnailMap {
     let count = Thumbnail.count
     // A symmetric matrix is the same in row-major and column-major order. LAPACK returns one
     // eigenvector per column.
-    var (vectors, metric) = (between, within)
+    var vectors = between
+    var metric = within
     var values = [Double](repeating: 0, count: count)
     let code = sfmedir_symmetric_eigenvectors(Int32(count), &vectors, &metric, &values)
     guard code == 0 else { throw .notSolved(code: Int(code)) }

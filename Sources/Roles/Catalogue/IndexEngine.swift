@@ -105,7 +105,8 @@ enum SeriesPosition {
   /// none.
   static func all(meeting condition: Condition, after position: Int64) -> ClosedRange<Int64>? {
     let dates = condition.dates ?? 0...Condition.lastDate
-    let (first, last) = (all(on: dates.upperBound).lowerBound, all(on: dates.lowerBound).upperBound)
+    let first = all(on: dates.upperBound).lowerBound
+    let last = all(on: dates.lowerBound).upperBound
     return position < last ? max(position + 1, first)...last : nil
   }
 

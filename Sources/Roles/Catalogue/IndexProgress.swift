@@ -109,9 +109,13 @@ package struct IndexProgress: Codable, Sendable {
   mutating func follow(_ message: ObjectChanges) -> Bool {
     let next = message.position ?? ChangePosition()
     if message.startsAgain {
-      (listing, isComplete, counts.isFull, missing) = (listing + 1, false, false, [])
+      listing = listing + 1
+      isComplete = false
+      counts.isFull = false
+      missing = []
     }
-    (encodedPosition, storedFiles) = (next.encoded(), message.files)
+    encodedPosition = next.encoded()
+    storedFiles = message.files
     let wasListing = !exchange(&isComplete, with: next.listedThrough.isEmpty)
     wasComplete = wasComplete || isComplete
     return wasListing && isComplete

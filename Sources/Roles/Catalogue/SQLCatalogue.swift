@@ -171,7 +171,8 @@ final class SQLCatalogue {
     }
     try engine.run("DELETE FROM reports WHERE files = 0")
     engine.words.forgetTexts()
-    (changed, changedStudies) = ([], [])
+    changed = []
+    changedStudies = []
     return true
   }
 

@@ -165,7 +165,8 @@ struct CatchUp {
     var result = SyncedInstances(
       studyUid: study, instances: UInt32(listed.count), missing: UInt32(wanted.count))
     guard !request.compare else {
-      (result.problem, result.isCut) = ("the PACS has cut a list of this study", true)
+      result.problem = "the PACS has cut a list of this study"
+      result.isCut = true
       return result
     }
     let moved = try await move([], study, series, peer, noting: &result)

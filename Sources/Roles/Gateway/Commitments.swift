@@ -178,7 +178,8 @@ final class Commitments: Sendable {
     let asked = Set(references.map(\.instanceUID).filter { !forwarder.isSpooled($0) })
     var states: [String: InstanceState]?
     do { states = try await context.site.states(of: Array(asked)) } catch  where end <= .now {}
-    var (committed, failed) = ([DataSet](), [DataSet]())
+    var committed = [DataSet]()
+    var failed = [DataSet]()
     for reference in references {
       let uid = reference.instanceUID
       var item = reference.item

@@ -41,7 +41,8 @@ final class Forwarder: Sendable {
 
   /// Throws if the object is likely to be refused, and would then take the room of other senders.
   func checkRoom(for sizeBytes: UInt64, from title: String) throws {
-    let (refused, quota) = (backlog.withLock { $0.refusedBytes }, context.spool.quotaBytes)
+    let refused = backlog.withLock { $0.refusedBytes }
+    let quota = context.spool.quotaBytes
     let total = refused.values.reduce(sizeBytes, +)
     let advice = "raise spool_mib, or retry or discard refused objects"
     if total > quota / 2, sizeBytes > min(Self.largeBytes, quota / 8) {
@@ -126,7 +127,8 @@ final class Forwarder: Sendable {
 
   func report(into status: inout GatewayStatusReply) {
     let (refused, pending) = backlog.withLock {
-      (status.waitingObjects, status.oldestWaitingSeconds) = (UInt64($0.count), $0.oldestSeconds)
+      status.waitingObjects = UInt64($0.count)
+      status.oldestWaitingSeconds = $0.oldestSeconds
       return (Array($0.refused.values.joined()), $0.pending(100))
     }
     func described(_ entry: SpoolEntry) -> SpooledObject {

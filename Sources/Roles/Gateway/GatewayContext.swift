@@ -47,7 +47,8 @@ final class GatewayContext: Sendable {
     self.audit = audit
     self.loop = loop
     self.logger = logger
-    (self.backoff, self.seriesPause) = (backoff, seriesPause)
+    self.backoff = backoff
+    self.seriesPause = seriesPause
     tls = try (settings.tls?.read()).map {
       try (TLSContext.foreign($0, server: true), TLSContext.foreign($0, server: false))
     }

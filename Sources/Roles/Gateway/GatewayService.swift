@@ -118,7 +118,8 @@ package final class GatewayService: NodeService {
   }
 
   package func collect(into page: inout MetricsPage) async {
-    let (status, counters) = (status, context.counters.withLock { $0 })
+    let status = status
+    let counters = context.counters.withLock { $0 }
     for (name, help, value) in [
       ("sfmedir_gateway_associations", "Open associations.", UInt64(status.associations)),
       ("sfmedir_gateway_waiting_objects", "Objects not yet stored.", status.waitingObjects),

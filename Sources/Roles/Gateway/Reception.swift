@@ -61,7 +61,8 @@ final class Reception: Sendable {
   }
 
   private func admit(_ socket: AcceptedSocket, _ tls: TLSContext?) {
-    let (host, loop) = (Address(socket.peerName)?.host ?? "", context.loop)
+    let host = Address(socket.peerName)?.host ?? ""
+    let loop = context.loop
     guard
       let transport = tls.map({ socket.transport(tls: $0, on: loop) })
         ?? socket.plainTransport(on: loop)
@@ -96,7 +97,8 @@ final class Reception: Sendable {
         "connection ended before its request", ["from": "\(host)", "reason": "\(error)"])
       return
     }
-    let (calling, called) = (request.callingTitle, request.calledTitle)
+    let calling = request.callingTitle
+    let called = request.calledTitle
     let caller = "from \(calling) at \(host) to \(called)"
     if let (rejection, advice) = await refusal(of: request, host, association) ?? takePlace() {
       context.counters.withLock { $0.rejectedAssociations += 1 }
@@ -155,7 +157,8 @@ final class Reception: Sendable {
   private func refusal(
     of request: Negotiation, _ host: String, _ association: Association
   ) async -> (Rejection, advice: String)? {
-    let (settings, title) = (context.settings, request.callingTitle)
+    let settings = context.settings
+    let title = request.callingTitle
     guard Negotiation.isTitle(title) else { return (.unknownCaller, "it needs a valid title") }
     let entries = settings.callers(titled: title)
     var advice =

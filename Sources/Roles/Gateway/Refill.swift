@@ -77,7 +77,8 @@ final class Refill: Sendable {
       return SendInstanceReply(sameBytes: true)
     }
     try await withMemory(for: [file, copy.content]) { objects in
-      let (own, returned) = (objects[0].transferSyntax, objects[1].transferSyntax)
+      let own = objects[0].transferSyntax
+      let returned = objects[1].transferSyntax
       guard let difference = objects[0].dataSet.difference(in: objects[1].dataSet) else { return }
       guard difference == .changed(.pixelData), own != returned,
         ![own, returned].allSatisfy(TransferSyntax.isNative)
@@ -129,9 +130,8 @@ extension DicomObject {
   /// The object's own syntax, and those to which the gateway can convert it. The last one of an
   /// uncompressed object is accepted by every PACS.
   var syntaxes: [Syntax] {
-    let (explicit, implicit) = (
-      TransferSyntax.explicitLittleEndian, TransferSyntax.implicitLittleEndian
-    )
+    let explicit = TransferSyntax.explicitLittleEndian
+    let implicit = TransferSyntax.implicitLittleEndian
     let converts = TransferSyntax.isNative(transferSyntax) && transferSyntax != implicit
     let others = converts ? [explicit, implicit].filter { $0 != transferSyntax } : []
     return ([transferSyntax] + others).map { Syntax(dataSet.string(.classUID) ?? "", $0) }

@@ -139,7 +139,8 @@ final class SimilarQueries: Sendable {
   }
 
   private func answer(_ candidates: [SpoolEntry]) async throws {
-    let (settings, query) = (context.settings, candidates[0])
+    let settings = context.settings
+    let query = candidates[0]
     guard let purpose = settings.purpose,
       let archive = settings.archive(titled: query.title) ?? settings.archives.first
     else { throw RPCError(.failedPrecondition, "the configuration has no purpose") }

@@ -14,7 +14,8 @@ struct FrameService {
   private static let jpegQuality = 82
 
   func serve(_ call: ServerCall<GetFrameRequest, FrameReply>) async throws {
-    let (request, context) = (try await call.receiveMessage(), call.context)
+    let request = try await call.receiveMessage()
+    let context = call.context
     guard Self.sides.contains(request.side) else {
       throw RPCError(
         .invalidArgument, "the side must be \(Self.sides.lowerBound) to \(Self.sides.upperBound)")
@@ -117,12 +118,10 @@ struct FrameService {
   ) -> [UInt8] {
     var image = picture
     if request.windowWidth != 0, image.channels == 1 {
-      let (slope, intercept) = (
-        Double(bitPattern: display.slope), Double(bitPattern: display.intercept)
-      )
-      let (center, width) = (
-        Double(bitPattern: request.windowCenter), Double(bitPattern: request.windowWidth)
-      )
+      let slope = Double(bitPattern: display.slope)
+      let intercept = Double(bitPattern: display.intercept)
+      let center = Double(bitPattern: request.windowCenter)
+      let width = Double(bitPattern: request.windowWidth)
       let samples = image.samples.map { sample in
         let share = (Double(sample) * slope + intercept - center) / width + 0.5
         let level = UInt16(share > 0 ? min(share, 1) * 255 + 0.5 : 0)

@@ -95,7 +95,8 @@ public final class ImageUser: Sendable {
     reads = MasterReads(leader: master, any: anyMaster, link: link)
     cache = ObjectCache(folder, site: identity.site, keys: keys)
     watch = ChangeWatch(forget: cache.noteChanges)
-    (self.limits, self.summaryLabels) = (limits, summaryLabels)
+    self.limits = limits
+    self.summaryLabels = summaryLabels
     self.queries = queries
     self.pageURL = pageURL
     self.logger = logger

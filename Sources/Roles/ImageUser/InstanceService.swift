@@ -140,7 +140,8 @@ struct InstanceService {
           sizeBytes: file.count, { (try? DicomObject(file)).flatMap(Frames.init) }),
         let stored = frames.stored(index)
       else { throw missing }
-      var (bytes, syntax) = (stored, frames.transferSyntax)
+      var bytes = stored
+      var syntax = frames.transferSyntax
       var memory: AdmissionPass?
       defer { memory?.leave() }
       if frames.isCompressed, request.uncompressed {

@@ -149,7 +149,8 @@ struct SeriesListing {
   private mutating func add(_ item: ListedItem.Item, naming file: FileEntry?) async throws {
     if replyBytes >= Self.maximumReplyBytes {
       try await call.send(reply)
-      (reply, replyBytes) = (ListSeriesReply(), 0)
+      reply = ListSeriesReply()
+      replyBytes = 0
     }
     let listed = ListedItem(item: item)
     reply.items.append(listed)

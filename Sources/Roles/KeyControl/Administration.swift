@@ -25,9 +25,10 @@ public struct SealSplit: Sendable {
     precondition(
       needed >= 2 && needed <= shares && shares <= Self.maximumShares,
       "\(needed) of \(shares) shares")
-    (self.shares, self.needed, self.folder, self.isUnattended) = (
-      shares, needed, folder, isUnattended
-    )
+    self.shares = shares
+    self.needed = needed
+    self.folder = folder
+    self.isUnattended = isUnattended
   }
 
   fileprivate func write(_ key: SealKey) throws {

@@ -14,7 +14,8 @@ public enum KeyControlDaemon {
   public static func start(
     _ configuration: KeyControlConfiguration, _ context: DaemonContext
   ) async throws -> RunningNode {
-    let (common, clock) = (configuration.common, context.workers.clock)
+    let common = configuration.common
+    let clock = context.workers.clock
     if common.keyControl != nil { try Runtime.disk.createDirectories(common.stateDirectory) }
     let lock = try configuration.lockState()
     if common.keyControl != nil, try !Runtime.disk.contains(configuration.storePath) {

@@ -51,7 +51,8 @@ package actor ClusterState: ReplicatedStateMachine {
     path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 64,
     highestLevel: UInt32 = ClusterLevel.highest, audit: (any AuditTrail)? = nil
   ) throws {
-    (self.path, self.audit) = (path, audit)
+    self.path = path
+    self.audit = audit
     open = { try StateMachine(path: $0, keptChanges: keptChanges, highestLevel: highestLevel) }
     self.indexedAtOnce = indexedAtOnce
     machine = try open(path)
@@ -346,7 +347,8 @@ package actor ClusterState: ReplicatedStateMachine {
   /// Writes a snapshot of the state to the file `target`, and returns its position in the log. It
   /// reads through a separate connection, which sees a consistent state while entries are applied.
   package nonisolated func writeSnapshot(to target: String) async throws -> LogBase {
-    let (path, open) = (path, open)
+    let path = path
+    let open = open
     try await commit()
     return try await blocking {
       try? Runtime.disk.remove(target)

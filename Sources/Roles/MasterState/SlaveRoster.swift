@@ -12,7 +12,8 @@ package struct SlaveRoster: Sendable, Equatable {
   package var decisions: [String: SlaveDecision] = [:]
 
   package init(index: UInt64 = 0, decisions: [String: SlaveDecision] = [:]) {
-    (self.index, self.decisions) = (index, decisions)
+    self.index = index
+    self.decisions = decisions
   }
 
   /// The sorted names of all slaves that are not declared lost.

@@ -34,7 +34,8 @@ package struct PendingUpload: Hashable, Sendable {
   package var epoch: UInt32
 
   package init(objectID: [UInt8], epoch: UInt32) {
-    (self.objectID, self.epoch) = (objectID, epoch)
+    self.objectID = objectID
+    self.epoch = epoch
   }
 }
 
@@ -63,8 +64,11 @@ package struct PendingMove: Hashable, Sendable {
   package var name: [UInt8]
 
   package init(objectID: [UInt8], epoch: UInt32, index: UInt32, slave: String, name: [UInt8]) {
-    (self.objectID, self.epoch, self.index) = (objectID, epoch, index)
-    (self.slave, self.name) = (slave, name)
+    self.objectID = objectID
+    self.epoch = epoch
+    self.index = index
+    self.slave = slave
+    self.name = name
   }
 }
 
@@ -85,7 +89,9 @@ package struct ObjectSharing: Sendable {
     package var name: [UInt8]
 
     package init(index: UInt32, slave: String, name: [UInt8]) {
-      (self.index, self.slave, self.name) = (index, slave, name)
+      self.index = index
+      self.slave = slave
+      self.name = name
     }
   }
 
@@ -107,7 +113,8 @@ package struct SlaveDecision: Hashable, Sendable {
   package var replacement = ""
 
   package init(condition: SlaveCondition = .active, replacement: String = "") {
-    (self.condition, self.replacement) = (condition, replacement)
+    self.condition = condition
+    self.replacement = replacement
   }
 }
 

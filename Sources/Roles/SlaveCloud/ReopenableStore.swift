@@ -120,14 +120,17 @@ final class ReopenableStore: Sendable {
     }
     guard let old else { return store.status == .readWrite }
     await old.close()
-    let (directory, disk, configuration) = (directory, disk, configuration)
+    let directory = directory
+    let disk = disk
+    let configuration = configuration
     do {
       let (store, report) = try await blocking {
         try SegmentStore.open(directory: directory, disk: disk, configuration: configuration)
       }
       let trash = Trash(in: store)
       let isStopped = state.withLock { state in
-        (state.store, state.trash) = (store, trash)
+        state.store = store
+        state.trash = trash
         state.report = report
         state.instance = Runtime.entropy.uniform(below: .max)
         state.isReopening = false

@@ -36,7 +36,8 @@ final class ShadowParts: Sendable {
 
   /// All records of a shadow in order, also if some are missing.
   func keys(of name: [UInt8]) -> [[UInt8]] {
-    var (keys, after) = (store.contains(key: name) ? [name] : [], Self.prefix + name)
+    var keys = store.contains(key: name) ? [name] : []
+    var after = Self.prefix + name
     while let next = store.keys(after: after, limit: 1).first, Self.name(ofKey: next) == name {
       keys.append(next)
       after = next

@@ -56,7 +56,8 @@ public final class SlaveService: Sendable {
     segments = try ReopenableStore(
       directory: directory, disk: disk, configuration: configuration, logger: logger)
     marks = MasterMarks(in: segments.store)
-    (massDeletion, clock) = (LossAlarm("mass deletion", audit: audit), workers.clock)
+    massDeletion = LossAlarm("mass deletion", audit: audit)
+    clock = workers.clock
     reserveBytes = settings.reserveBytes
     var ofJournal = configuration
     ofJournal.bucket = journalBucket
@@ -384,7 +385,8 @@ public final class SlaveService: Sendable {
       reply.names = reply.names.filter(segments.trash.contains)
       return reply
     }
-    var (names, after) = ([[UInt8]](), request.after)
+    var names = [[UInt8]]()
+    var after = request.after
     let trash = segments.trash
     while names.count <= limit, !after.starts(with: StoredKey.partPrefix),
       case let keys = store.keys(after: after.isEmpty ? nil : after, limit: limit + 1),

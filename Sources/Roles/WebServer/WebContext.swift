@@ -34,8 +34,12 @@ final class WebContext: Sendable {
     audit: any AuditTrail, logger: Logger, clock: any Clock = Runtime.clock,
     fetch: @escaping ProviderClient.Fetch = ProviderClient.curl
   ) throws {
-    (self.settings, self.identity, self.site) = (settings, identity, site)
-    (self.audit, self.logger, self.stateDirectory) = (audit, logger, stateDirectory)
+    self.settings = settings
+    self.identity = identity
+    self.site = site
+    self.audit = audit
+    self.logger = logger
+    self.stateDirectory = stateDirectory
     logins = try LoginStore(
       path: stateDirectory + "/logins", idleMilliseconds: settings.idleMilliseconds, clock: clock)
     visitors = Visitors(audit: audit, clock: clock)

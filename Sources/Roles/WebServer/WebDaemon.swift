@@ -13,7 +13,8 @@ extension NodeDaemon {
   package static func webServer(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let common = try CommonConfiguration(file)
-    let (daemons, settings) = (try SiteDaemonAddresses(file, common), try WebSettings(file))
+    let daemons = try SiteDaemonAddresses(file, common)
+    let settings = try WebSettings(file)
     try file.finish()
     @Sendable func load() throws -> (HTTPServer.TLS?, summary: String) {
       (try settings.readCertificate(), settings.url)
@@ -55,7 +56,8 @@ private struct WebService: NodeService {
     web = try WebContext(
       settings, identity: node.identity, stateDirectory: node.settings.stateDirectory, site: site,
       audit: node.audit, logger: node.logger)
-    (workers, grace) = (node.workers, .seconds(node.settings.shutdownGraceSeconds) / 2)
+    workers = node.workers
+    grace = .seconds(node.settings.shutdownGraceSeconds) / 2
     do {
       server = try HTTPServer(
         address: settings.listen, loop: node.group.nextLoop(), tls: tls,

@@ -18,7 +18,8 @@ struct Credentials: Equatable, Sendable {
     else { return nil }
     var copy = Array(secret)
     defer { zero(&copy) }
-    (self.keyID, self.secret) = (String(decoding: keyID, as: UTF8.self), SecretBytes(copy))
+    self.keyID = String(decoding: keyID, as: UTF8.self)
+    self.secret = SecretBytes(copy)
     self.token = token.map { String(decoding: $0, as: UTF8.self) }
   }
 
@@ -87,7 +88,9 @@ final class CredentialSource: Sendable {
     let client = HTTPClient()
     func fetch(_ method: String, _ path: String, _ field: String) throws -> [UInt8] {
       var request = HTTPClient.Request(method, "\(service)/latest/\(path)")
-      (request.fields, request.isDirect, request.timeoutSeconds) = ([field], true, 3)
+      request.fields = [field]
+      request.isDirect = true
+      request.timeoutSeconds = 3
       if method == "PUT" { request.body = (BytesFile([]), 0..<0) }
       guard let reply = try? client.fetch(request, maximumBytes: 16 << 10), reply.status == 200
       else { throw missing }
@@ -97,9 +100,8 @@ final class CredentialSource: Sendable {
       String(decoding: bytes.prefix(while: isVisible), as: UTF8.self)
     }
     let token = try line(fetch("PUT", "api/token", "X-aws-ec2-metadata-token-ttl-seconds: 60"))
-    let (roles, field) = (
-      "meta-data/iam/security-credentials/", "X-aws-ec2-metadata-token: \(token)"
-    )
+    let roles = "meta-data/iam/security-credentials/"
+    let field = "X-aws-ec2-metadata-token: \(token)"
     var body = try fetch("GET", roles + line(fetch("GET", roles, field)), field)
     defer { zero(&body) }
     let object = JSONObject(parsing: body)

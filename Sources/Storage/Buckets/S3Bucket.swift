@@ -39,7 +39,8 @@ public final class S3Bucket: Bucket {
     throws(BucketError)
   {
     var request = request
-    (request.body, request.silenceSeconds) = ((file, range), 60)
+    request.body = (file, range)
+    request.silenceSeconds = 60
     do { request.fields.append("Content-MD5: \(try Self.md5(file, range))") } catch {
       throw failure("\(error)")
     }
@@ -146,7 +147,8 @@ public final class S3Bucket: Bucket {
       }
       all += page.versions
       guard let next = page.next else { return all }
-      (position, listedBytes) = (next, listedBytes + body.count)
+      position = next
+      listedBytes = listedBytes + body.count
     }
     throw failure("its listing does not end")
   }

@@ -33,7 +33,8 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     marks: @escaping @Sendable () async throws -> [StateMark] = { [] },
     alarms: @escaping @Sendable () -> [String] = { [] }, screen: @escaping Screen = { _, _ in }
   ) {
-    (self.alarms, self.screen) = (alarms, screen)
+    self.alarms = alarms
+    self.screen = screen
     self.driver = driver
     self.links = links
     self.highestLevel = highestLevel

@@ -292,7 +292,8 @@ public final class Journal {
   /// - Parameter state: the last applied entry and the membership; nil for a witness.
   public func reconcile(_ stored: StoredLog, with state: LogBase?) throws -> StoredLog {
     guard let state else { return stored }
-    let (base, index) = (stored.base.position, state.position.index)
+    let base = stored.base.position
+    let index = state.position.index
     guard index >= base.index else {
       throw JournalDamage(
         "the state ends at \(index), but the log begins after \(base.index): the entries between "
@@ -306,7 +307,8 @@ public final class Journal {
       return stored
     }
     var result = stored
-    (result.base, result.entries) = (state, [])
+    result.base = state
+    result.entries = []
     result.hardState.term = max(stored.hardState.term, state.position.term)
     if result.hardState.term != stored.hardState.term { result.hardState.vote = nil }
     hardState = result.hardState
@@ -361,7 +363,8 @@ struct JournalReplay {
   private mutating func add(_ record: JournalRecord) throws(JournalDamage) {
     if let identity = record.identity {
       if acceptsAnyNode, identity.cluster == expected.cluster {
-        (expected, acceptsAnyNode) = (identity, false)
+        expected = identity
+        acceptsAnyNode = false
       }
       guard identity == expected else {
         throw JournalDamage(
@@ -402,7 +405,8 @@ struct JournalReplay {
     } else {
       // Entries before `first` were compacted. A later base confirms that; otherwise `finish` finds
       // the gap.
-      (start, entries) = (first, new)
+      start = first
+      entries = new
     }
   }
 

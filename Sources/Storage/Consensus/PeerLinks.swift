@@ -234,7 +234,8 @@ private final class PeerLink: Sendable {
         state.isRunning = false
         return nil
       }
-      var (count, bytes) = (0, 0)
+      var count = 0
+      var bytes = 0
       for message in state.waiting {
         let size = Self.sizeBytes(message)
         if count > 0 && bytes + size > Self.maximumBatchBytes { break }

@@ -66,7 +66,8 @@ struct PostingList<ID: Comparable & Hashable & Sendable>: Sendable {
   /// Returns the leaf that contains `id` or has to take it: the last one that does not begin after
   /// it.
   private func leafIndex(for id: ID) -> Int {
-    var (low, high) = (0, leaves.count)
+    var low = 0
+    var high = leaves.count
     while high - low > 1 {
       let middle = (low + high) / 2
       if id < leaves[middle][0] { high = middle } else { low = middle }
@@ -76,7 +77,8 @@ struct PostingList<ID: Comparable & Hashable & Sendable>: Sendable {
 
   /// Returns the number of identifiers in the leaf that are smaller than `id`.
   private static func position(of id: ID, in leaf: [ID]) -> Int {
-    var (low, high) = (0, leaf.count)
+    var low = 0
+    var high = leaf.count
     while low < high {
       let middle = (low + high) / 2
       if leaf[middle] < id { low = middle + 1 } else { high = middle }

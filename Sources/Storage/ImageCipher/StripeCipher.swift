@@ -24,7 +24,8 @@ public struct StripeCipher: Sendable {
   ///   - fileBytes: at most ``maximumFileBytes``.
   public init(key: SecretBytes, fileBytes: Int) {
     precondition((0...Int(Self.maximumFileBytes)).contains(fileBytes), "\(fileBytes) bytes")
-    (self.key, self.fileBytes) = (key, fileBytes)
+    self.key = key
+    self.fileBytes = fileBytes
   }
 
   /// The numbers of the file's stripes. An empty file has one stripe.
@@ -138,7 +139,8 @@ package enum Packing: UInt8 {
   /// Keeps the bytes uncompressed if that is not longer.
   package static func pack(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
     var packed = [UInt8](repeating: 0, count: headerBytes + bytes.count)
-    var (method, length) = (Packing.none, 0)
+    var method = Packing.none
+    var length = 0
     bytes.withUnsafeBufferPointer { bytes in
       guard let start = bytes.baseAddress, !bytes.isEmpty else { return }
       let planes = sfm_has_planes(start, bytes.count)
@@ -149,7 +151,8 @@ package enum Packing: UInt8 {
     }
     let end = padded(headerBytes + length)
     if length == 0 || end >= packed.count {
-      (method, length) = (.none, bytes.count)
+      method = .none
+      length = bytes.count
       packed.replaceSubrange(headerBytes..., with: bytes)
     } else {
       packed.replaceSubrange(

@@ -168,7 +168,8 @@ struct ApplyQueue: Sendable {
     guard case .none = copy, now >= lastCheckpoint + interval,
       appliedSinceCheckpoint >= (isLogLong ? 1 : checkpointEntries)
     else { return [] }
-    (appliedSinceCheckpoint, lastCheckpoint) = (0, now)
+    appliedSinceCheckpoint = 0
+    lastCheckpoint = now
     copy = .checkpoint
     return [.checkpoint]
   }

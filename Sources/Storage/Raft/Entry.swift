@@ -27,7 +27,9 @@ public struct Entry: Hashable, Sendable {
   public let mac: [UInt8]
 
   public init(term: Term, payload: Payload, mac: [UInt8] = []) {
-    (self.term, self.payload, self.mac) = (term, payload, mac)
+    self.term = term
+    self.payload = payload
+    self.mac = mac
   }
 }
 

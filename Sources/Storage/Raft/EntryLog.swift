@@ -82,7 +82,8 @@ struct EntryLog: Sendable {
     let start = offset(index)
     let limit = (start == 0 ? baseBytes : endBytes[start - 1]) + maximumBytes
     // Binary search for the first entry that ends beyond the limit.
-    var (low, high) = (start, entries.count)
+    var low = start
+    var high = entries.count
     while low < high {
       let middle = (low + high) / 2
       if endBytes[middle] <= limit { low = middle + 1 } else { high = middle }

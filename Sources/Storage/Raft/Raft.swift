@@ -226,7 +226,9 @@ public struct Raft: Sendable {
             first: first ?? 0,
             entries: first.map { log.entries(from: $0, through: log.lastIndex) } ?? [],
             acknowledged: acknowledgedToStore())))
-      (hasNewHardState, firstNewIndex, newBase) = (false, nil, nil)
+      hasNewHardState = false
+      firstNewIndex = nil
+      newBase = nil
     }
     for message in durableMessages {
       if durability.lastNumber > durability.doneNumber {

@@ -167,7 +167,8 @@ struct OrderedIndex<Value> {
 /// for all positions before.
 @inline(__always)
 func firstPosition(of count: Int, _ isBelow: (Int) -> Bool) -> Int {
-  var (low, high) = (0, count)
+  var low = 0
+  var high = count
   while low < high {
     let middle = (low + high) / 2
     if isBelow(middle) { low = middle + 1 } else { high = middle }

@@ -17,7 +17,8 @@ extension SegmentStore {
   /// ``pieceSizeBytes`` (4 MiB from a bucket). If all payloads are on the local disk, one job of a
   /// reader thread reads them. Otherwise they are read in parallel.
   public func readFirst(of wanted: some Sequence<Wanted>) async -> [[UInt8]] {
-    var (found, bytes) = ([RecordReader](), 0)
+    var found = [RecordReader]()
+    var bytes = 0
     for (key, range) in wanted {
       guard let reader = reader(for: key, range) else { break }
       bytes += RecordHeader.sizeBytes + (range?.count ?? reader.location.payloadSizeBytes)

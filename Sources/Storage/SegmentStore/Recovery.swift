@@ -48,7 +48,8 @@ struct Recovery {
   private var uploaded: Set<UInt64> = []
 
   init(files: SegmentFiles, configuration: SegmentStoreConfiguration) {
-    (self.files, self.configuration) = (files, configuration)
+    self.files = files
+    self.configuration = configuration
   }
 
   enum Explanation: Equatable {

@@ -13,7 +13,8 @@ extension Recovery {
   mutating func repairTail(
     _ candidate: Candidate, _ binding: RecordBinding, _ tail: SegmentTail
   ) -> (sizeBytes: UInt64, synchronizedSizeBytes: UInt64) {
-    let (provenEnd, goodEnd) = (tail.provenEnd, tail.goodEnd)
+    let provenEnd = tail.provenEnd
+    let goodEnd = tail.goodEnd
     let unproven = tail.suspects.filter { $0.offset >= provenEnd }
     for stretch in unproven.reversed() { restoreEntry(stretch) }
     let holes = unproven.filter { $0.offset < goodEnd && isSealable($0) }

@@ -29,7 +29,8 @@ final class SegmentFile: ReadableFile {
     _ identifier: UInt64, in files: SegmentFiles, handle: (any DiskFile)?,
     upload: UploadRecord? = nil
   ) {
-    (self.identifier, self.files) = (identifier, files)
+    self.identifier = identifier
+    self.files = files
     locked = Locked(State(handle: handle, isLocal: handle != nil, upload: upload))
   }
 

@@ -139,7 +139,8 @@ struct StoreState {
 
   /// Removes the sources after all keys were moved.
   mutating func endReplacement(by compacted: CompactedSegment) {
-    let (identifier, sources) = (compacted.header.segmentIdentifier, compacted.sources)
+    let identifier = compacted.header.segmentIdentifier
+    let sources = compacted.sources
     uncompactable.subtract(sources)
     unpurged.subtract(sources)
     // A key may have been deleted or replaced after its record was copied.

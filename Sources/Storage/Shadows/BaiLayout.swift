@@ -13,8 +13,10 @@ struct BaiLayout {
   let blockCount: Int
 
   init(order: Int, stripeByteCount: Int, threshold: Int) {
-    (self.order, self.threshold) = (order, threshold)
-    let (blockBytes, bitsPerBlock) = (2 * order * order, (order - threshold) * 16)
+    self.order = order
+    self.threshold = threshold
+    let blockBytes = 2 * order * order
+    let bitsPerBlock = (order - threshold) * 16
     filledBlockCount = (stripeByteCount + blockBytes - 1) / blockBytes
     blockCount = max(filledBlockCount, (Self.keyedEntropyBits + bitsPerBlock - 1) / bitsPerBlock)
   }

@@ -30,7 +30,8 @@ public struct BaiScheme: Sendable {
   /// Creates a scheme for test vectors. It cuts every stripe into matrices of the given order (16
   /// or 64), and takes its random bytes from `source`.
   package init(order: Int, source: some MatrixByteSource) {
-    (largestWithSmallBlocks, makeSource) = (order == 16 ? .max : -1, { _ in source })
+    largestWithSmallBlocks = order == 16 ? .max : -1
+    makeSource = { _ in source }
   }
 
   private func layout(_ stripeByteCount: Int, _ threshold: Int) -> BaiLayout {
@@ -163,7 +164,8 @@ private final class BaiWorkspace {
     self.layout = layout
     remainder = .allocate(byteCount: layout.threshold * layout.shardByteCount, alignment: 64)
     remainder[layout.remainderByteCount...].initializeMemory(as: UInt8.self, repeating: 0)
-    (block.pointee.order, block.pointee.rank) = (layout.order, layout.threshold)
+    block.pointee.order = layout.order
+    block.pointee.rank = layout.threshold
   }
 
   deinit {

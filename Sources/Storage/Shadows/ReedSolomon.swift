@@ -50,7 +50,8 @@ struct ShardTransform {
   static func gather(
     _ shards: [UnsafePointer<UInt8>], indices: [Int], into data: UnsafeMutableRawBufferPointer
   ) {
-    let (count, available) = (data.count / shards.count, indices.map { $0 - 1 })
+    let count = data.count / shards.count
+    let available = indices.map { $0 - 1 }
     let start = data.baseAddress!.assumingMemoryBound(to: UInt8.self)
     for (number, shard) in zip(available, shards) where number < shards.count {
       (start + number * count).update(from: shard, count: count)

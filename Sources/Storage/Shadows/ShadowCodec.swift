@@ -11,7 +11,9 @@ public struct Shadow: Equatable, Sendable {
   public let body: [UInt8]
 
   fileprivate init(index: Int, stripes: Range<Int>, body: [UInt8]) {
-    (self.index, self.stripes, self.body) = (index, stripes, body)
+    self.index = index
+    self.stripes = stripes
+    self.body = body
   }
 }
 
@@ -36,7 +38,9 @@ public struct ShadowCodec: Sendable {
   ///   - epoch: the number of the attempt to upload the object. The MACs cover it too.
   ///   - macKey: the key of the shadows' MACs; random, and used for this set of shadows only.
   public init(_ layout: StripeLayout, objectID: ObjectID, epoch: UInt32, macKey: SecretBytes) {
-    (self.layout, self.objectID, self.macKey) = (layout, objectID, macKey)
+    self.layout = layout
+    self.objectID = objectID
+    self.macKey = macKey
     var header = objectID.bytes
     header.append(bigEndian: epoch)
     header.append(bigEndian: UInt64(layout.secretByteCount))
@@ -147,9 +151,8 @@ public struct ShadowCodec: Sendable {
   }
 
   private func places(of stripes: Range<Int>) -> [Place] {
-    let (secretStart, bodyStart) = (
-      layout.secretRange(of: stripes).lowerBound, layout.bodyRange(of: stripes).lowerBound
-    )
+    let secretStart = layout.secretRange(of: stripes).lowerBound
+    let bodyStart = layout.bodyRange(of: stripes).lowerBound
     return stripes.map { number in
       let secret = layout.secretRange(of: number..<number + 1)
       let share = layout.bodyRange(of: number..<number + 1).dropLast(AES256GCM.macBytes)

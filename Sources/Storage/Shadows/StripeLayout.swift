@@ -106,7 +106,8 @@ public struct StripeLayout: Sendable {
   /// Returns the index of the last element of `starts` for which `isReached` is true, by binary
   /// search.
   private func lastStart(where isReached: ((stripe: Int, secret: Int, body: Int)) -> Bool) -> Int {
-    var (low, high) = (0, starts.count)
+    var low = 0
+    var high = starts.count
     while high - low > 1 {
       let middle = (low + high) / 2
       if isReached(starts[middle]) { low = middle } else { high = middle }

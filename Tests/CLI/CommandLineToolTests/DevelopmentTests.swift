@@ -122,7 +122,8 @@ import Testing
     #expect(outdated().count == plan.nodes.count)
     try folder.writeConfigurations(plan)
     #expect(outdated().isEmpty)
-    (plan.sharing.threshold, plan.sharing.shadows) = (3, 5)
+    plan.sharing.threshold = 3
+    plan.sharing.shadows = 5
     #expect(outdated() == ["mcs-1", "mcs-2"])
     try folder.writeConfigurations(plan)
     plan.modelPath = "/m/another.safetensors"
@@ -130,8 +131,10 @@ import Testing
   }
 
   @Test func repairSettingsThatAreNotGivenAreKept() {
-    var (repair, settings) = (DevRepair(), DevRepair())
-    (repair.repairAfterSeconds, repair.isOff) = (60, true)
+    var repair = DevRepair()
+    var settings = DevRepair()
+    repair.repairAfterSeconds = 60
+    repair.isOff = true
     settings.tolerance = 2
     repair.merge(settings)
     #expect(repair.repairAfterSeconds == 60 && repair.isOff == true && repair.tolerance == 2)
@@ -216,7 +219,8 @@ import Testing
 
   @Test(arguments: [(3, DevHealth.ok), (30, .problem("no master leads"))])
   func aStartReportsOnlyAProblemThatLasts(seconds: Int, expected: DevHealth) async throws {
-    let (folder, clock) = (DevFolder(scratch.path), ManualClock())
+    let folder = DevFolder(scratch.path)
+    let clock = ManualClock()
     let node = DevNode(name: "mcs-1", role: .master, port: 20_000)
     try folder.create()
     let own = try #require(ProcessTable.identity(of: getpid()))

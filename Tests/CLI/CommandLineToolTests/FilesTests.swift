@@ -188,7 +188,8 @@ import Testing
 
   /// Old shares may contain folder names in Latin-1, which are reachable through links.
   @Test func namesInOtherEncodingsAreDistinguished() throws {
-    let (share, study) = (try TemporaryDirectory(), try TemporaryDirectory())
+    let share = try TemporaryDirectory()
+    let study = try TemporaryDirectory()
     let letters: [UInt8] = [0xFC, 0xF6]
     let folders: [[CChar]] = letters.map { letter in
       Array("\(share.path)/M".utf8CString.dropLast()) + [CChar(bitPattern: letter), 0]

@@ -19,7 +19,8 @@ import Testing
   private func said(
     sleeps: Int, afterSleep: @escaping @Sendable (Int) -> Void = { _ in }
   ) async -> [String] {
-    let (lines, count) = (Locked<[String]>([]), Locked(0))
+    let lines = Locked<[String]>([])
+    let count = Locked(0)
     await remarks.run(
       sleep: { [clock] duration in
         clock.advance(seconds: UInt64(duration.components.seconds))

@@ -75,9 +75,8 @@ import Testing
     func words(_ text: Substring) -> Set<String> {
       Set(text.split { !$0.isLetter && $0 != "_" }.map(String.init))
     }
-    let (ofFiles, ofSummary) = (
-      words(help[..<summary.lowerBound]), words(help[summary.upperBound...])
-    )
+    let ofFiles = words(help[..<summary.lowerBound])
+    let ofSummary = words(help[summary.upperBound...])
     let item = UploadItem(path: "a.png", sizeBytes: 3)
     let results: [UploadOutcome.Result] = [
       .stored(StoreReply()), .duplicate(of: "b"), .notAnImage("text"),
@@ -139,7 +138,8 @@ import Testing
         "unknown_shadows", "last_full_scrub_milliseconds", "scrubbed_bytes", "deleted_shadows",
         "scrub_findings", "version", "awaits_audit",
       ])
-    (slave.freeBytes, slave.reserveBytes) = (11, 10)
+    slave.freeBytes = 11
+    slave.reserveBytes = 10
     #expect(slave.stateName == "ok")
     slave.freeBytes = 10
     #expect(slave.stateName == "full")
@@ -177,12 +177,16 @@ import Testing
         "seconds_left", "fewest_losses_survived", "lost_images", "rebuilt_shadows",
         "copied_shadows", "made_bytes", "passes", "off", "last_problem",
       ])
-    (repair.doneShadows, repair.pendingShadows) = (12, 68)
-    (repair.bytesPerSecond, repair.secondsLeft, repair.waitingShadows) = (4 << 20, 125, 3)
+    repair.doneShadows = 12
+    repair.pendingShadows = 68
+    repair.bytesPerSecond = 4 << 20
+    repair.secondsLeft = 125
+    repair.waitingShadows = 3
     #expect(
       repair.text
         == "12 of 80 shadows, 15%, 4.0 MiB/s, about 2 min 05 s left, 3 wait for a slave")
-    (repair.doneShadows, repair.pendingShadows) = (0, 0)
+    repair.doneShadows = 0
+    repair.pendingShadows = 0
     #expect(repair.text == "3 shadows wait for a slave")
   }
 

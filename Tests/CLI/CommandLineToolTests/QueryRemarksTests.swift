@@ -22,7 +22,9 @@ import Testing
   @Test func eachProblemCausesAWarning() {
     let summary = Self.summary {
       $0.remarks = [.nothingAlike, .nearlyConstant, PictureRemark(rawValue: 99)]
-      ($0.rankedFiles, $0.unreadablePictures, $0.problem) = (7, 2, "no leader\u{1b}[2J")
+      $0.rankedFiles = 7
+      $0.unreadablePictures = 2
+      $0.problem = "no leader\u{1b}[2J"
     }
     let lines = QueryRemarks.warnings(summary, of: "a.png")
     #expect(lines[0].hasPrefix("a.png: nothing like it is stored"))
@@ -57,7 +59,8 @@ import Testing
     var status = NodeStatusReply(node: "mu-1", indexedFiles: 3, storedFiles: 9)
     #expect(
       ClusterReport.indexText(status) == "index of mu-1: 3 of 9 files, initial fill in progress")
-    (status.indexedFiles, status.indexCompleteMilliseconds) = (9, 1)
+    status.indexedFiles = 9
+    status.indexCompleteMilliseconds = 1
     #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 files")
     status.indexProblem = "no leader"
     #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 files; no leader")

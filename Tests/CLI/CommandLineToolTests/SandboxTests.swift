@@ -43,7 +43,8 @@ import Testing
     let folder = try TemporaryDirectory()
     for name in ["key", "pictures/a", "work/a"] { try folder.write(name, [1]) }
     let sources = String(#filePath).parentFolder + "/../../../Sources/Core/CSandbox"
-    let (source, program) = (try folder.write("p.c", text: Self.probe), folder.path("probe"))
+    let source = try folder.write("p.c", text: Self.probe)
+    let program = folder.path("probe")
     let compiled = try await runProgram(
       "/usr/bin/cc", ["-I", sources, "-I", sources + "/include", source, "-o", program],
       environment: ["PATH": "/usr/bin:/bin"])

@@ -121,7 +121,8 @@ final class FormatFuzz {
   }
 
   private static func shared() throws -> [Format] {
-    let (digest, key) = (sha256([]), SecretBytes(Array(0..<32)))
+    let digest = sha256([])
+    let key = SecretBytes(Array(0..<32))
     let order = try Order(
       mode: .secure, minimumParticipants: 3, invited: 3, campaign: Array(0..<16), round: 1,
       parameters: 4, statistics: 64, weightCap: 9, normBound: 1, modelDigest: digest,

@@ -67,7 +67,8 @@ import Testing
     #expect(findings([all[0], all[2], all[1]]).first?.problem == .misplaced)
     #expect(findings([all[1], all[2]]).map(\.problem) == [.startMissing])
     let records = try folder.read(1).records()
-    var (changed, tip) = (all[0], records[0].tip)
+    var changed = all[0]
+    var tip = records[0].tip
     changed.removeSubrange(records[1].range)
     #expect(findings([changed]).map(\.entry) == [2])
     changed.insert(

@@ -40,7 +40,8 @@ import Testing
   }
 
   @Test func aSignatureIsValidForOneKeyAndOneText() {
-    let (key, text) = (SigningKey(), [UInt8]("text".utf8))
+    let key = SigningKey()
+    let text = [UInt8]("text".utf8)
     let signature = key.signature(for: text)
     #expect(key.publicKey.isValid(signature, for: text))
     #expect(!key.publicKey.isValid(signature, for: text + [0]))

@@ -138,7 +138,8 @@ import Testing
 
   @Test(arguments: [true, false])
   func theNewerOfTwoRefreshesDecidesTheAlarm(isNewerRefused: Bool) async throws {
-    let (asked, answer) = (Gate(), Gate())
+    let asked = Gate()
+    let answer = Gate()
     let isFirst = Locked(true)
     let source = KeySource(Self.ring(versions: 1)) { known in
       let isOlder = isFirst.withLock { exchange(&$0, with: false) }

@@ -95,7 +95,8 @@ import Testing
 
   @Test func theKeyOfAWithdrawnGrantLeavesTheFileForGood() throws {
     let directory = try TemporaryDirectory("keys")
-    let (file, rotated) = (try Self.file(directory), Self.ring(versions: 3).inventory)
+    let file = try Self.file(directory)
+    let rotated = Self.ring(versions: 3).inventory
     file.add(Self.ring())
     let withdrawn = KeyRing(keys: [:], FetchKeysReply(codeSpaces: ["a"], inventory: rotated))
     for delivery in [withdrawn, Self.ring()] {

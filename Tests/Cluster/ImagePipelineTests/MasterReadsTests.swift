@@ -25,7 +25,8 @@ import Testing
     func client() throws -> ServiceClient {
       ServiceClient(over: [try network.masterChannel(as: .imageUser, "mu-1")])
     }
-    let (leading, whichever) = (try client(), try client())
+    let leading = try client()
+    let whichever = try client()
     let asked = Locked<[String]>([])
     let reads = MasterReads(leader: leading, any: whichever)
     let outcome: String

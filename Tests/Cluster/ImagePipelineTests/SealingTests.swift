@@ -73,7 +73,8 @@ import Testing
     let picture = try ImageDecoder.decode(file).image
     let description = model.description(of: picture)
     #expect(outside.firstRange(of: description.descriptor.bytes) == nil)
-    let (plain, codes) = (description.code, sealed.record.pictures.compactMap(\.code))
+    let plain = description.code
+    let codes = sealed.record.pictures.compactMap(\.code)
     #expect(codes.count == 1)
     #expect(codes[0].code != plain.bits)
     #expect(codes[0].bits == 16)

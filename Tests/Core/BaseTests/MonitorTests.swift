@@ -12,7 +12,8 @@ import Testing
   }
 
   @Test func aWaitEndsAtItsDeadline() {
-    let (monitor, clock) = (Monitor(0), SystemClock())
+    let monitor = Monitor(0)
+    let clock = SystemClock()
     let deadline = clock.monotonicNanoseconds() + 20_000_000
     let found = monitor.wait(untilNanoseconds: deadline) { state -> Int? in
       state += 1

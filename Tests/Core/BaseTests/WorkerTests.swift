@@ -68,7 +68,8 @@ import Testing
   }
 
   @Test func stoppingAGroupWaitsForItsStepsAndLeavesOthersRunning() async {
-    let (group, hasEnded) = (workers.group(), Locked(false))
+    let group = workers.group()
+    let hasEnded = Locked(false)
     workers.start(Worker("other", every: .seconds(1))) { .idle }
     group.start(Worker("job", every: .seconds(1))) {
       step()

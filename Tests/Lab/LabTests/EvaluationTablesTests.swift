@@ -93,7 +93,9 @@ import TrainingSteps
     ]
     let tables = EvaluationTables(rows, dataset: "d")
     let clean = try Self.table(tables, "d, group split: mAP of clean")
-    let (first, second, third) = (rows[0].evaluation, rows[1].evaluation, rows[2].evaluation)
+    let first = rows[0].evaluation
+    let second = rows[1].evaluation
+    let third = rows[2].evaluation
     #expect(clean.count == 16)
     #expect(clean[0] == ["before", "100", Self.fixed(first.clean.cut(100)?.hashing), "-"])
     #expect(

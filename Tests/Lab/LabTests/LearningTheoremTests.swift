@@ -29,7 +29,8 @@ import TrainingSteps
       parameters: HashNetwork.initialParameters(network, layerScale: 0.5, seed: 1), metadata: [:])
     var experiment = LeakExperiment(
       model: model, set: set, secret: Array(0..<12), known: Array(12..<24), seed: 1)
-    (experiment.minimumVictims, experiment.steps) = (1, 60)
+    experiment.minimumVictims = 1
+    experiment.steps = 60
     let rows = try experiment.run([.bestCase, .masked]) { _ in }.rows
     #expect(rows[0].attack[0].isIdentified)
     #expect(rows[0].attack[0].correlation > 0.5)

@@ -24,7 +24,8 @@ import Testing
   @Test func aRestartAfterEveryCommitGivesTheSameBits() throws {
     let disk = SimulatedDisk()
     let (calm, restarted) = try (Consortium.running(), Consortium(aggregation: "secure"))
-    var (present, steps) = (folder(disk), Set<String>())
+    var present = folder(disk)
+    var steps = Set<String>()
     restarted.save = { campaign, actions in
       try present.save(campaign, after: actions)
       present = folder(disk)
@@ -46,7 +47,8 @@ import Testing
   }
 
   @Test func aCrashOrAnErrorAtAnyOperationLeavesAllOfACommitOrNothing() throws {
-    let (disk, sites) = (SimulatedDisk(), try Consortium())
+    let disk = SimulatedDisk()
+    let sites = try Consortium()
     let present = folder(disk)
     var before: Campaign?
     sites.save = { campaign, actions in
@@ -69,8 +71,10 @@ import Testing
   ) throws {
     var random = SplitMix64(seed: 1)
     for operation in 1... {
-      let (cut, failing) = (original.copy(), original.copy())
-      let (first, second) = (folder(cut), folder(failing))
+      let cut = original.copy()
+      let failing = original.copy()
+      let first = folder(cut)
+      let second = folder(failing)
       _ = try (first.load(), second.load())
       cut.cutPower(atOperation: cut.operations + operation)
       let isSaved = (try? first.save(campaign, after: actions)) != nil
@@ -90,7 +94,8 @@ import Testing
   }
 
   @Test func damageInAnyFileIsFoundAndTheReserveStaysFree() throws {
-    let (disk, sites) = (SimulatedDisk(), try Consortium.running())
+    let disk = SimulatedDisk()
+    let sites = try Consortium.running()
     try folder(disk).save(sites.campaign)
     #expect(disk.paths.count == 5)
     for path in disk.paths {

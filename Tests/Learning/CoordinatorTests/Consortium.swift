@@ -130,7 +130,8 @@ final class Consortium {
 
   /// Lets participants answer until the round ends or waits for others.
   func play(_ letters: String? = nil) throws {
-    let (number, letters) = (round, letters ?? invited)
+    let number = round
+    let letters = letters ?? invited
     try judge(letters)
     while round == number,
       let name = campaign.round?.awaited.first(where: { letters.contains($0) }),

@@ -79,7 +79,8 @@ import Testing
   }
 
   @Test func aFullDiskChangesNothingAndCostsTheParticipantsNoTime() async throws {
-    let (sites, disk) = (try Consortium(), SimulatedDisk())
+    let sites = try Consortium()
+    let disk = SimulatedDisk()
     let present = coordinator(sites, "/campaigns", disk)
     let id = try await begin(present, sites)
     disk.limitCapacity(0)

@@ -50,9 +50,8 @@ import Testing
 
   @Test func twoRostersInOneSessionAreRefused() throws {
     let entries = try session.entries()
-    let (first, second) = (
-      session.roster(entries[..<3]), session.roster(entries[..<2] + [entries[3]])
-    )
+    let first = session.roster(entries[..<3])
+    let second = session.roster(entries[..<2] + [entries[3]])
     try session.ask(0, .share, first.bytes)
     #expect(share(0, second.entries) == .badRoster)
     var body: [UInt8] = []

@@ -123,7 +123,8 @@ import Testing
 
   @Test(arguments: [UInt8.min, .max]) func aSignedButUnusableKEMKeyIsRefused(byte: UInt8) throws {
     let session = try Session(3, cryptography: StandardCryptography())
-    let (order, key) = (session.round.order, [UInt8](repeating: byte, count: 1216))
+    let order = session.round.order
+    let key = [UInt8](repeating: byte, count: 1216)
     let text = Roster.joinText(order: order, session: 1, name: "mo-00", kemKey: key)
     let body = try key + session.sites.contexts[0].sign(text)
     let join = SumMessage.bytes(.join, order: order, session: 1, body: body)
@@ -134,7 +135,8 @@ import Testing
     let session = try Session(3)
     for phase in [Round.Phase.ordered, .sharing, .uploading, .agreeing, .opening] {
       try session.run(until: phase)
-      let (answer, saved) = (try session.answer(0), SavedRound(session.round))
+      let answer = try session.answer(0)
+      let saved = SavedRound(session.round)
       var damaged = [[], answer.dropLast(), answer + [0]] + [0, 1, 36].map(answer.altered)
       if phase != .uploading && phase != .opening { damaged.append(answer.altered()) }
       for bytes in damaged { #expect(refusal { try session.send(0, bytes) } != nil) }
@@ -180,7 +182,8 @@ import Testing
   @Test func plainUpdatesAreCheckedAndNeverSaved() throws {
     let session = try Session(3, .median)
     try session.run(until: .uploading)
-    let (upload, saved) = (try session.answer(1), SavedRound(session.round))
+    let upload = try session.answer(1)
+    let saved = SavedRound(session.round)
     let damages: [Int: Reason] = [
       3: .sumOutOfBounds, 7: .notFinite, 15: .badStatistics,
     ]

@@ -30,7 +30,8 @@ import Testing
   }
 
   @Test func sharesAndMasksAgree() {
-    let (shamir, mask) = (vectors.at("shamir"), vectors.at("mask"))
+    let shamir = vectors.at("shamir")
+    let mask = vectors.at("mask")
     let shares = KeySharing.split(
       shamir.at("secret").raw, threshold: 3, shadowCount: 5, entropy: LabelledEntropy("shamir"))
     #expect(shares == shamir.at("shares").list.map(\.raw))
@@ -107,7 +108,8 @@ import Testing
   }
 
   private func begin(_ record: JSONValue) throws -> Session {
-    let (participants, fields) = (record.at("participants").list, record.at("order"))
+    let participants = record.at("participants").list
+    let fields = record.at("order")
     let order = try Order(
       mode: .secure, minimumParticipants: 3, invited: participants.count,
       campaign: fields.at("campaign").raw,

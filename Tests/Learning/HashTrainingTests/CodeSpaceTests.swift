@@ -102,7 +102,8 @@ import Testing
   }
 
   @Test func aCodeSpaceNamesAndNumbersTheClasses() throws {
-    let (scratch, space) = (try Self.sets(), try Self.read(Self.list))
+    let scratch = try Self.sets()
+    let space = try Self.read(Self.list)
     let folder = try Self.open(scratch, space)
     #expect(folder.classes == ["head: ill", "head: well", "belly"])
     #expect(folder.codewords == [0, 1, 2])

@@ -80,7 +80,8 @@ import Testing
     let site = try TestSite(0..<40, terms: #""input_side": 512"#)
     let refusal = #expect(throws: TestSite.Refusal.self) { try site.check() }
     #expect(refusal?.reason.contains("memory_mib") == true)
-    var (exposing, outside) = (try site.setup.resolved(), site.setup)
+    var exposing = try site.setup.resolved()
+    var outside = site.setup
     exposing.pictures = site.work.path + "/.."
     outside.labels = .csv(file: "../lock")
     for setup in [exposing, outside] { #expect(throws: SiteError.self) { try setup.resolved() } }

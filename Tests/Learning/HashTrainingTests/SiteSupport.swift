@@ -42,7 +42,9 @@ final class TestSite {
 
   /// Picture n is of class n % 3 and has a patient of its own.
   init(_ numbers: some Sequence<Int> = 0..<24, terms changes: String = "") throws {
-    (pictures, work, terms) = (try Scratch(), try Scratch(), try smallTerms(changes))
+    pictures = try Scratch()
+    work = try Scratch()
+    terms = try smallTerms(changes)
     setup = TrainerSetup(
       pictures: pictures.path + "/p", workFolder: work.path, cores: 1, memoryMiB: 64)
     var manifest = "path,class,group\n"

@@ -22,11 +22,13 @@ import TrainingSteps
     var plan = TrainingPlan(
       configuration: TestSite.configuration, side: 32,
       stages: recipes.map { .init(name: "\($0.stage)", epochs: 2, recipe: $0) })
-    (plan.clients, plan.lanes) = (2, 1)
+    plan.clients = 2
+    plan.lanes = 1
     let set = TrainingSet(labels: (0..<40).map { $0 % 3 }, classes: ["a", "b", "c"], side: 32) {
       _ = $1.initialize(from: ModelInput.pixels(TestSite.image($0), side: 32))
     }
-    let (scratch, heldOut) = (try Scratch(), (0..<40).filter(TestSite.isHeldOut))
+    let scratch = try Scratch()
+    let heldOut = (0..<40).filter(TestSite.isHeldOut)
     try #require(!heldOut.isEmpty)
     let run = try TrainingRun(
       plan: plan, description: "", set: set, images: (0..<40).filter { !heldOut.contains($0) },
@@ -65,8 +67,10 @@ import TrainingSteps
 
   @Test func aCheckpointGivesTheSameBitsAfterAKill() throws {
     let site = try TestSite(terms: Self.steps(7, rounds: 2))
-    let (work, copy) = (site.work.path, site.pictures.path + "/killed")
-    let (pauses, control) = (Locked(0), Locked<JobControl?>(nil))
+    let work = site.work.path
+    let copy = site.pictures.path + "/killed"
+    let pauses = Locked(0)
+    let control = Locked<JobControl?>(nil)
     // Halts after the first step, and copies the files as a kill would leave them.
     let halting = JobControl { reply in
       guard reply == .paused else { return }

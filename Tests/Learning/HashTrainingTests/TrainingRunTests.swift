@@ -20,7 +20,8 @@ import TrainingSteps
     recipe.dropPath = 0.1
     var attacked = recipe
     var attack = HashAttack()
-    (attack.steps, attack.stepSize) = (1, 4.0 / 255)
+    attack.steps = 1
+    attack.stepSize = 4.0 / 255
     attacked.attack = attack
     attacked.stage = 1
     attacked.classCodes = .frozen
@@ -74,7 +75,8 @@ import TrainingSteps
     stopAfter batches: Int = .max, after earlier: Trace = Trace()
   ) throws -> Trace {
     let run = try begin(plan, set, scratch.folder, resumes: resumes)
-    var (trace, count) = (earlier, 0)
+    var trace = earlier
+    var count = 0
     try run.run(
       observer: { _, _ in
         count += 1
@@ -110,7 +112,8 @@ import TrainingSteps
     let set = Pictures.synthetic(24)
     func models(rounds: Int, decay: Double) throws -> [Float] {
       var plan = Self.plan(clients: 3, cleanEpochs: rounds)
-      (plan.fraction, plan.localEpochs) = (1, 1)
+      plan.fraction = 1
+      plan.localEpochs = 1
       plan.stages[0].recipe.averageDecay = decay
       plan.stages[0].recipe.schedule.shape = .constant
       plan.stages[0].recipe.schedule.warmUpEpochs = 0
@@ -159,7 +162,10 @@ import TrainingSteps
   @Test(arguments: [true, false]) func aRoundIsTheMeanOfItsClients(weighted: Bool) throws {
     let set = Pictures.synthetic(24)
     var plan = Self.plan(clients: 2, cleanEpochs: 1)
-    (plan.fraction, plan.localEpochs, plan.labelSkew, plan.weighted) = (1, 1, 0.5, weighted)
+    plan.fraction = 1
+    plan.localEpochs = 1
+    plan.labelSkew = 0.5
+    plan.weighted = weighted
     plan.stages[0].recipe.averageDecay = 0
     plan.serverMomentum = 0
     let model = try #require(try Self.run(plan, set, in: Scratch()).models["clean"])

@@ -49,7 +49,8 @@ final class FakeTrainer: TrainerConnection {
       return (.scanned(patients.map { PictureIdentity(file: $0, patients: $1, instance: "") }), [])
     case .judge:
       var verdict = Judgement()
-      (verdict.objects, verdict.pictures) = (seen.objects, seen.pictures)
+      verdict.objects = seen.objects
+      verdict.pictures = seen.pictures
       return (.judged(verdict), [])
     case .train:
       state.withLock { $0.trainings += 1 }
@@ -144,7 +145,9 @@ final class FakeCoordinator: Sendable {
 /// participants.
 final class ParticipantFixture {
   static let campaign = [UInt8](repeating: 7, count: 16)
-  let (trainer, coordinator, clock) = (FakeTrainer(), FakeCoordinator(), ManualClock())
+  let trainer = FakeTrainer()
+  let coordinator = FakeCoordinator()
+  let clock = ManualClock()
   let secrets = ["site-1": 1, "site-2": 2, "site-3": 3, "site-4": 4].mapValues {
     TestImages.key($0)
   }

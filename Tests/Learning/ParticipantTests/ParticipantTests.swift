@@ -124,7 +124,8 @@ import Testing
 
   @Test func theConsentIsForExactlyWhatWasShown() async throws {
     try await ParticipantFixture.run(accepting: false) { site in
-      let (code, shown) = (try await site.code(), site.coordinator.seen.description)
+      let code = try await site.code()
+      let shown = site.coordinator.seen.description
       func refusal(_ change: (inout CampaignDescription) -> Void) async -> RPCError? {
         site.coordinator.change { change(&$0.description) }
         defer { site.coordinator.change { $0.description = shown } }

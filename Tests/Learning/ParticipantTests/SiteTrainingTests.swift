@@ -48,7 +48,8 @@ import Testing
   @Test func theEstimateNeedsAMinuteWithoutAPause() {
     var work = RoundWork()
     func estimate(at seconds: Double, step: Int, _ pace: Pace = .working) -> Double {
-      (work.pace, work.progress) = (pace, TrainerProgress(.training, done: step, total: 100))
+      work.pace = pace
+      work.progress = TrainerProgress(.training, done: step, total: 100)
       return work.secondsNeeded(at: seconds)
     }
     #expect(estimate(at: 0, step: 10) == 0 && estimate(at: 59, step: 19) == 0)

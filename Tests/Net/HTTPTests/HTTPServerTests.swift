@@ -78,7 +78,8 @@ import Transport
   }
 
   @Test func aStreamWaitsForItsReaderAndEndsWithTheServer() async throws {
-    let (pieces, hasEnded) = (Locked(0), Locked(false))
+    let pieces = Locked(0)
+    let hasEnded = Locked(false)
     let server = try start { _ in
       HTTPResponse(
         .stream(sizeBytes: nil) { write in
@@ -99,7 +100,8 @@ import Transport
   }
 
   @Test func silentClientsDoNotPushOutARunningRequest() async throws {
-    let (gate, hasBegun) = (Gate(), Locked(false))
+    let gate = Gate()
+    let hasBegun = Locked(false)
     let server = try start { request in
       hasBegun.withLock { $0 = true }
       if request.path == "/slow" { await gate.wait() }
@@ -121,7 +123,8 @@ import Transport
   }
 
   @Test func aHandlerIsCancelledWhenItsClientIsGone() async throws {
-    let (isCancelled, clock) = (Locked(false), ManualClock())
+    let isCancelled = Locked(false)
+    let clock = ManualClock()
     let server = try start { _ in
       try? await clock.sleep(for: .seconds(1))
       isCancelled.withLock { $0 = Task.isCancelled }

@@ -38,7 +38,9 @@ final class InteropServers: Sendable {
     var logger = Logger(label: "interop-tests")
     logger.logLevel = .critical
     let drain = Locked<Server?>(nil)
-    let (hung, shadows, group) = (self.hung, self.shadows, self.group)
+    let hung = self.hung
+    let shadows = self.shadows
+    let group = self.group
     let start = { (node: String, isDraining: Bool) throws -> Server in
       var configuration = ServerConfiguration(
         address: Address(host: "127.0.0.1", port: 0), cluster: "test")

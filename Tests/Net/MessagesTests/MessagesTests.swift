@@ -90,7 +90,8 @@ import Testing
   /// A node that forwards a message must not need more memory than its sender.
   @Test func everyDecodedMessageCanBeEncoded() throws {
     // As many empty records as the decoder has memory for.
-    var (fits, tooMany) = (0, 1 << 20)
+    var fits = 0
+    var tooMany = 1 << 20
     while tooMany - fits > 100 {
       let count = (fits + tooMany) / 2
       if (try? ListFilesReply(decoding: bomb(count))) != nil {

@@ -255,7 +255,8 @@ final class Relay: Sendable {
     let listener = listenSocket(&address)
     try #require(listener >= 0)
     port = localPort(listener)
-    let (over, mayFail) = (isOver, mayFail)
+    let over = isOver
+    let mayFail = mayFail
     let failure = startDetachedThread {
       defer { closeSocket(listener) }
       var client = acceptSocket(listener)

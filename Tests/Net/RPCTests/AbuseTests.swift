@@ -217,7 +217,8 @@ import Testing
       alarm(Self.processSeconds)
       // On a busy machine the first peer must not time out before the last one has connected.
       var limits = AttackedServer.limits
-      (limits.keepaliveMilliseconds, limits.slowSenderMilliseconds) = (600_000, 600_000)
+      limits.keepaliveMilliseconds = 600_000
+      limits.slowSenderMilliseconds = 600_000
       try await Self.announceMuch(AttackedServer(limits: limits, configure: Self.manyConnections))
       try await eventually { try loopThreads() == 0 }
     }

@@ -23,7 +23,8 @@ import Testing
     var balancer = ready(8)
     let entropy = SeededEntropy.announced()
     var random = SplitMix64(seed: entropy.next())
-    var (most, total) = (0, 0)
+    var most = 0
+    var total = 0
     // No call ends. A purely random choice would spread the calls less evenly.
     for _ in 0..<8000 {
       let assignment = balancer.begin(at: balancer.pick(avoiding: [], &random))

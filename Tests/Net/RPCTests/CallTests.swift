@@ -139,7 +139,8 @@ import Testing
   }
 
   @Test func cancellingTheTaskCancelsTheHandler() async throws {
-    let (started, ended) = (Gate(), Gate())
+    let started = Gate()
+    let ended = Gate()
     let harness = try Harness { router in
       router.streaming(SlaveCloudMethods.getShadow) { call in
         _ = try await call.receiveMessage()

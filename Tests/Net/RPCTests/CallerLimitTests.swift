@@ -10,7 +10,8 @@ import Testing
 @Suite(.calls, .stopsServers) struct CallerLimitTests {
   @Test func oneCallerCannotUseAllConnections() async throws {
     let target = try AttackedServer(configure: {
-      ($0.maximumConnections, $0.maximumConnectionsOfCaller) = (12, 4)
+      $0.maximumConnections = 12
+      $0.maximumConnectionsOfCaller = 4
     })
     let tls = try target.attacker()
     let peers = try (0..<10).map { _ in try RawPeer(target.harness, tls: tls) }
@@ -29,7 +30,8 @@ import Testing
 
   @Test func theLastConnectionsAreReservedForSomeRoles() async throws {
     let target = try AttackedServer(configure: {
-      ($0.maximumConnections, $0.rolesWithReservedConnections) = (16, [.master])
+      $0.maximumConnections = 16
+      $0.rolesWithReservedConnections = [.master]
     })
     let user = try TLSContext.client(target.harness.authority.credentials(.imageUser, "mu-1"))
     var peers: [RawPeer] = []

@@ -50,7 +50,10 @@ struct PlanScript {
     plan = CallPlan(
       method: "a/B", idempotency: idempotency,
       deadlineNanoseconds: now + timeoutMilliseconds * Self.millisecond)
-    (running, waitsUntil, endings, begun) = (nil, nil, [], [])
+    running = nil
+    waitsUntil = nil
+    endings = []
+    begun = []
     step(.begin)
   }
 

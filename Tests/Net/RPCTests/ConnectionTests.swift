@@ -126,7 +126,8 @@ import Testing
   }
 
   @Test func drainingLetsRunningCallsFinish() async throws {
-    let (started, finish) = (Gate(), Gate())
+    let started = Gate()
+    let finish = Gate()
     let harness = try Harness { router in
       router.unary(SlaveCloudMethods.slaveStatus) { _, _ in
         await started.open()

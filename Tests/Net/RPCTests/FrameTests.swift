@@ -60,10 +60,13 @@ import Testing
       var bytes = entropy.bytes(Int(entropy.uniform(below: 64)))
       // Make half of the headers valid, so that later checks are reached too.
       if bytes.count > 8, entropy.uniform(below: 2) == 0 {
-        (bytes[0], bytes[1], bytes[2]) = (0, 0, 0)
+        bytes[0] = 0
+        bytes[1] = 0
+        bytes[2] = 0
         bytes[4] %= 10
         bytes[5] &= 1
-        (bytes[6], bytes[7]) = (0, 0)
+        bytes[6] = 0
+        bytes[7] = 0
       }
       _ = try? Self.decode(bytes, cuts: [], maximum: 1000)
     }

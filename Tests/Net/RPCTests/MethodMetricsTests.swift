@@ -54,7 +54,8 @@ import Testing
 
   @Test func concurrentUpdatesAreAllCounted() async {
     let metrics = MethodMetrics(methods: ["a", "b"])
-    let (tasks, rounds) = (8, 5000)
+    let tasks = 8
+    let rounds = 5000
     await withTaskGroup(of: Void.self) { group in
       for task in 0..<tasks {
         group.addTask {

@@ -27,7 +27,8 @@ import Testing
   }
 
   @Test func aReloadAffectsNewConnectionsOnly() async throws {
-    let (gate, began) = (Gate(), Locked(0))
+    let gate = Gate()
+    let began = Locked(0)
     let harness = try Self.harness(gate, began)
     let old = try harness.channel(node: "scs-1")
     let call = Task { await ask(old) }
@@ -51,7 +52,8 @@ import Testing
   }
 
   @Test func invalidCredentialsAreNotLoaded() async throws {
-    let (gate, began) = (Gate(), Locked(0))
+    let gate = Gate()
+    let began = Locked(0)
     await gate.open()
     let harness = try Self.harness(gate, began)
     var broken = try harness.authority.credentials(.slave, "scs-9")
@@ -61,15 +63,14 @@ import Testing
   }
 
   @Test func aRevokedPeerIsDisconnectedAndRefused() async throws {
-    let (gate, began) = (Gate(), Locked(0))
+    let gate = Gate()
+    let began = Locked(0)
     let log = CapturedLog()
     let harness = try Self.harness(
       gate, began, log: log)
     let credentials = try harness.authority.credentials(.slave, "scs-1")
-    let (good, bad) = (
-      try harness.authority.credentials(.master, "good"),
-      try harness.authority.credentials(.master, "bad")
-    )
+    let good = try harness.authority.credentials(.master, "good")
+    let bad = try harness.authority.credentials(.master, "bad")
     let goodChannel = try harness.channel(credentials: good)
     let badChannel = try harness.channel(credentials: bad)
     let goodCall = Task { await ask(goodChannel) }
@@ -96,7 +97,8 @@ import Testing
   }
 
   @Test func clientsDisconnectFromARevokedServer() async throws {
-    let (gate, began) = (Gate(), Locked(0))
+    let gate = Gate()
+    let began = Locked(0)
     let harness = try Self.harness(gate, began)
     var own = try harness.authority.credentials(.master, "node-1")
     let server = try harness.authority.credentials(.slave, "scs-1")
@@ -112,7 +114,9 @@ import Testing
   }
 
   @Test func aCallMovesFromARevokedServerToAnother() async throws {
-    let (authority, gate, asked) = (try TestAuthority(), Gate(), Locked([[UInt8]]()))
+    let authority = try TestAuthority()
+    let gate = Gate()
+    let asked = Locked([[UInt8]]())
     var own = try authority.credentials(.master, "node-1")
     let tls = try TLSContext.client(own)
     let channels = try ["scs-1", "scs-2"].map { name in

@@ -146,7 +146,9 @@ import Testing
     for successRate in [0, 10, 50] {
       let entropy = SeededEntropy.announced()
       var script = PlanScript(seed: entropy.next())
-      var (successes, retries, refused) = (0, 0, 0)
+      var successes = 0
+      var retries = 0
+      var refused = 0
       for call in 0..<600 {
         if call > 0 { script.next() }
         while script.endings.isEmpty {

@@ -81,7 +81,8 @@ import Testing
   }
 
   @Test func cancellingTheTaskEndsAttemptsAndDelays() async throws {
-    let (started, ended) = (Gate(), Gate())
+    let started = Gate()
+    let ended = Gate()
     let fails = Locked(false)
     let failed = Locked(0)
     let cluster = try Cluster(1) { _, _ in

@@ -29,7 +29,8 @@ import Testing
           model[id] = stream
         }
       } else {
-        let (removed, expected) = (table.remove(id), model.removeValue(forKey: id))
+        let removed = table.remove(id)
+        let expected = model.removeValue(forKey: id)
         #expect(removed === expected)
       }
       let other = 1 + UInt32(entropy.uniform(below: 1000))
@@ -54,7 +55,8 @@ import Testing
         queue.append(Stream(id: id, connection: scripted.connection, sendCredit: 0, windowBytes: 0))
         model.append(id)
       } else {
-        let (taken, expected) = (queue.takeFirst(), model.isEmpty ? nil : model.removeFirst())
+        let taken = queue.takeFirst()
+        let expected = model.isEmpty ? nil : model.removeFirst()
         #expect(taken?.id == expected)
       }
       #expect(queue.count == model.count && queue.isEmpty == model.isEmpty)

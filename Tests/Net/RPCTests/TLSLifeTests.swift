@@ -31,7 +31,8 @@ import Testing
   }
 
   @Test func runningCallsMayFinishOnAnOldConnection() async throws {
-    let (started, finish) = (Gate(), Gate())
+    let started = Gate()
+    let finish = Gate()
     let harness = try Harness(limits: .init { $0.maximumAgeMilliseconds = 300 }) { router in
       Harness.statusRoute(&router)
       router.unary(SlaveCloudMethods.listShadows) { _, _ in

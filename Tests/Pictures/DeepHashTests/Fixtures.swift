@@ -54,7 +54,9 @@ struct Deviation {
   let rootMeanSquare: Double
 
   init(_ actual: [Float], from expected: [Float]) {
-    var (largest, difference, norm) = (0.0, 0.0, 0.0)
+    var largest = 0.0
+    var difference = 0.0
+    var norm = 0.0
     for (a, e) in zip(actual, expected) {
       let d = abs(Double(a) - Double(e))
       // A NaN must not count as a small deviation.

@@ -248,7 +248,8 @@ import TrainingSteps
         codes: (0..<count).map { _ in HashCode(bits: generator.next(), length: 64) },
         labels: (0..<count).map { _ in Int.random(in: 0..<3, using: &generator) })
     }
-    let (queries, database) = (codes(20), codes(60))
+    let queries = codes(20)
+    let database = codes(60)
     let scores = RetrievalScores(queries: queries, database: database, ks: [1, 7, 60])
     for k in [1, 7, 60] {
       var sums = (tied: 0.0, precision: 0.0, recall: 0.0)

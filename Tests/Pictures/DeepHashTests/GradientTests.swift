@@ -112,7 +112,8 @@ import TrainingSteps
 
   @Test func gradientsOfLossesMatchFiniteDifferences() {
     var generator = SplitMix64(seed: 9)
-    let (bits, count) = (6, 7)
+    let bits = 6
+    let count = 7
     let labels = (0..<count).map { $0 % 3 }
     let buffer = CodeBuffer(
       values: (0..<20 * bits).map { _ in Float.random(in: -1...1, using: &generator) },
@@ -123,8 +124,11 @@ import TrainingSteps
       for adversarial in HashLoss.Adversarial.allCases {
         for isAttacked in [false, true] {
           var loss = HashLoss()
-          (loss.original, loss.adversarial) = (original, adversarial)
-          (loss.lambda, loss.phi, loss.chi) = (0.7, 0.3, 0.2)
+          loss.original = original
+          loss.adversarial = adversarial
+          loss.lambda = 0.7
+          loss.phi = 0.3
+          loss.chi = 0.2
           func evaluate(_ outputs: [Float]) -> (terms: HashLoss.Terms, gradient: [Float]) {
             let found = loss.evaluate(
               outputs: Array(outputs[..<(count * bits)]),
@@ -152,7 +156,8 @@ import TrainingSteps
 
   @Test func sumsAreUpdatedWithEveryChange() {
     var generator = SplitMix64(seed: 4)
-    let (bits, count) = (5, 12)
+    let bits = 5
+    let count = 12
     let labels = (0..<count).map { $0 % 4 }
     func values() -> [Float] { (0..<bits).map { _ in Float.random(in: -1...1, using: &generator) } }
     var current = (0..<count).map { _ in values() }

@@ -65,7 +65,8 @@ import Testing
         sfmedir_panel_product(input, panels, &out, rows, inner, columns, adds ? 1 : 0)
         #expect(out.removeLast() == 7)
         let expected = before.indices.map { at in
-          let (row, column) = (at / columns, at % columns)
+          let row = at / columns
+          let column = at % columns
           return Float(
             (0..<inner).reduce(adds ? Double(before[at]) : 0) {
               $0 + Double(input[row * inner + $1]) * Double(matrix[$1 * columns + column])

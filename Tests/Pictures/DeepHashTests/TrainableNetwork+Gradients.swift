@@ -79,7 +79,8 @@ extension HashLoss {
     outputs: [Float], adversarialOutputs: [Float]?, labels: [Int], codes: [[Float]],
     buffer: CodeBuffer
   ) -> (terms: Terms, gradient: [Float], adversarialGradient: [Float]) {
-    let (clean, attacked) = (FloatBuffer(outputs), adversarialOutputs.map { FloatBuffer($0) })
+    let clean = FloatBuffer(outputs)
+    let attacked = adversarialOutputs.map { FloatBuffer($0) }
     let gradient = FloatBuffer(count: clean.count)
     let attackedGradient = attacked.map { FloatBuffer(count: $0.count) }
     func rows(_ values: FloatBuffer) -> Rows { Rows(pointer: values.pointer, stride: buffer.bits) }

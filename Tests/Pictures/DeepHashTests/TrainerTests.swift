@@ -37,7 +37,8 @@ import TrainingSteps
     recipe.augmentation.flips = false
     if attacked {
       var attack = HashAttack()
-      (attack.steps, attack.stepSize) = (2, 4.0 / 255)
+      attack.steps = 2
+      attack.stepSize = 4.0 / 255
       recipe.attack = attack
     }
     return recipe
@@ -99,7 +100,8 @@ import TrainingSteps
       // Interrupt after every batch, and resume with another trainer each time.
       var state: HashTrainer.State?
       var parameters: [Float]?
-      var (epoch, batch) = (0, 0)
+      var epoch = 0
+      var batch = 0
       while epoch < 3 {
         let part = try Self.trainer(recipe, set: set)
         if let state, let parameters {
@@ -107,7 +109,8 @@ import TrainingSteps
           #expect(part.restore(state))
         }
         batch = try part.run(epoch: epoch, of: 3, from: batch) { _, _ in false }
-        (state, parameters) = (part.state, part.network.parameters)
+        state = part.state
+        parameters = part.network.parameters
         if batch == part.batchesPerEpoch { (epoch, batch) = (epoch + 1, 0) }
       }
       #expect(parameters == whole.network.parameters)
@@ -185,7 +188,9 @@ import TrainingSteps
     let codes = trainer.codes[0]
     let images = Array(0..<24)
     var attack = HashAttack()
-    (attack.steps, attack.radius, attack.stepSize) = (20, 0.3, 0.05)
+    attack.steps = 20
+    attack.radius = 0.3
+    attack.stepSize = 0.05
     func agreement(_ outputs: [Float], _ goals: [[Float]]) -> Double {
       let values = zip(outputs, goals.joined()).map { Double($0 * $1 > 0 ? 1 : -1) }
       return values.reduce(0, +) / Double(values.count)
@@ -205,9 +210,8 @@ import TrainingSteps
           }
         }
       }
-      let (before, after) = (
-        agreement(clean, goals), agreement(network.outputs(of: moved), goals)
-      )
+      let before = agreement(clean, goals)
+      let after = agreement(network.outputs(of: moved), goals)
       if direction == .towards {
         #expect(after > before + 0.2, "\(before), \(after)")
       } else {
@@ -330,7 +334,8 @@ import TrainingSteps
   @Test func refusesMoreClassesThanCodes() throws {
     let trainer = try Self.trainer(Self.recipe(), set: Self.pictures(16))
     var recipe = TrainingRecipe()
-    (recipe.heads, recipe.classCodes) = ([13], .equidistant)
+    recipe.heads = [13]
+    recipe.classCodes = .equidistant
     let set = TrainingSet(
       labels: [0, 1], classes: (0..<4097).map { "\($0)" }, side: 32
     ) { _, out in out.initialize(repeating: 0) }
@@ -348,7 +353,8 @@ import TrainingSteps
 
   @Test func schedulesHaveTheirShapes() {
     var schedule = LearningRateSchedule()
-    (schedule.rate, schedule.warmUpEpochs) = (1, 2)
+    schedule.rate = 1
+    schedule.warmUpEpochs = 2
     #expect(schedule.rate(at: 0, of: 10) == 0)
     #expect(abs(schedule.rate(at: 1, of: 10) - 0.5 * 0.5 * (1 + 0.951056516)) < 1e-6)
     #expect(abs(schedule.rate(at: 5, of: 10) - 0.5) < 1e-12)

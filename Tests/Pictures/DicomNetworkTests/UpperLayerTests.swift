@@ -24,7 +24,8 @@ import Testing
 
   /// Accepts everything, and returns the actions up to the end.
   private func serve(_ input: [UInt8], pieceBytes: Int = 1 << 20) -> [UpperLayer.Action] {
-    var (machine, actions) = (UpperLayer(), [UpperLayer.Action]())
+    var machine = UpperLayer()
+    var actions = [UpperLayer.Action]()
     for start in stride(from: 0, to: input.count, by: pieceBytes) {
       machine.receive(input[start...].prefix(pieceBytes))
       while case let step = machine.step(.next), let last = step.last {
@@ -54,7 +55,8 @@ import Testing
   }
 
   @Test func hostilePDUsAbortTheAssociation() {
-    var (tiny, twice) = (Self.request, Self.request)
+    var tiny = Self.request
+    var twice = Self.request
     tiny.maximumBytes = 6
     twice.contexts += twice.contexts
     let endless = Self.fragment(.init(repeating: 0, count: 9000), command: true, last: false)
@@ -94,7 +96,8 @@ import Testing
   }
 
   @Test func sentPDUsFitThePeersMaximum() {
-    var (machine, request) = (UpperLayer(), Self.request)
+    var machine = UpperLayer()
+    var request = Self.request
     request.maximumBytes = 101
     machine.receive(PDU.request(request).encoded)
     _ = machine.step(.next)

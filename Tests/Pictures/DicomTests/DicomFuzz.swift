@@ -51,7 +51,8 @@ enum DicomFuzz {
   }
 
   private static func report(_ classEnding: String) -> [UInt8] {
-    var (measured, item) = (DataSet([.numericValue: "4"]), DataSet([.textValue: "No mass"]))
+    var measured = DataSet([.numericValue: "4"])
+    var item = DataSet([.textValue: "No mass"])
     measured.set(.units, items: [DataSet([.codeValue: "mm"])])
     item.set(.measuredValue, items: [measured])
     item.set(.referencedInstances, items: [DataSet([.referencedInstanceUID: "1.2"])])

@@ -7,7 +7,8 @@ import Testing
 
 @Suite(.computes) struct DicomWebFormatTests {
   private func parts(of body: String, pieceBytes: Int) throws -> [String] {
-    var (reader, parts) = (try #require(MultipartReader(boundary: "b")), [String]())
+    var reader = try #require(MultipartReader(boundary: "b"))
+    var parts = [String]()
     var rest = Array(body.utf8)[...]
     while !rest.isEmpty {
       reader.add(Array(rest.prefix(pieceBytes)))

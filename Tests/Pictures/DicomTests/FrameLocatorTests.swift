@@ -41,7 +41,8 @@ import Testing
 
   @Test(arguments: Table.allCases) func compressedFramesAreFound(table: Table) async throws {
     let frames: [[ArraySlice<UInt8>]] = (0..<50).map { [[0xFF, 0xD8, 0xFF, $0], [$0, $0]] }
-    var (set, offsets) = (Self.header(frames: 50), [UInt8]())
+    var set = Self.header(frames: 50)
+    var offsets = [UInt8]()
     for frame in frames.indices where table != .none {
       offsets.append(
         frame * (table == .wrong ? 12 : 22), width: table == .extended ? 8 : 4, bigEndian: false)

@@ -16,7 +16,8 @@ import Testing
 
   @Test(arguments: syntaxes) func theIdentityGoesAndThePictureStays(syntax: String) throws {
     let object = try checked(slice(syntax) + name)
-    let (set, summary) = (object.dataSet, object.summary)
+    let set = object.dataSet
+    let summary = object.summary
     #expect(set.bytes(.pixelData) == ArraySlice(1...8) && set.integer(.rows) == 2)
     #expect([summary.age, summary.sex, summary.seriesDescription] == ["063Y", "M", "AX CHEST"])
     #expect(set.items(sourceImages).first?.string(.referencedInstanceUID) == summary.instanceUID)

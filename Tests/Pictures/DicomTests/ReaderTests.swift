@@ -77,7 +77,8 @@ import Testing
     var seeds = syntaxes.map { slice($0) } + [Array(hl7.utf8)]
     seeds += frames(name).sorted { $0.key < $1.key }.map { compressed($0.key, [$0.value[...]]) }
     seeds.append(Array("accession,text,date\nA,\"b\"\"c\",2024-01-02\n".utf8))
-    var (random, restored) = (SplitMix64(seed: 1), 0)
+    var random = SplitMix64(seed: 1)
+    var restored = 0
     for round in 0..<3000 {
       var file = seeds[round % seeds.count]
       for _ in 0...random.next() % 3 {

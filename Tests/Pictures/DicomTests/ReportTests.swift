@@ -5,7 +5,8 @@ import Testing
 
 @Suite(.computes) struct DicomReportTests {
   @Test func aStructuredReportBecomesLines() throws {
-    var (finding, size) = (DataSet([.textValue: "No\u{1B} mass"]), DataSet())
+    var finding = DataSet([.textValue: "No\u{1B} mass"])
+    var size = DataSet()
     var measured = DataSet([.numericValue: "4"])
     measured.set(.units, items: [DataSet([.codeValue: "mm"])])
     size.set(.measuredValue, items: [measured])
@@ -20,7 +21,8 @@ import Testing
     var measured = DataSet([.classUID: DicomUID.storage + "88.34"])
     measured.set(.conceptName, items: [DataSet([.codeValue: "126000"])])
     measured.set(.content, items: [DataSet([.textValue: "A lesion in the liver"])])
-    var (drawn, dumped) = (measured, measured)
+    var drawn = measured
+    var dumped = measured
     drawn.set(.conceptName, items: [])
     drawn.set(.content, items: [DataSet([.valueType: "SCOORD"]), DataSet([.textValue: "Length"])])
     dumped.set(.conceptName, items: [])
@@ -29,7 +31,8 @@ import Testing
   }
 
   @Test func keyImagesAreNoRejection() throws {
-    var (note, image) = (DataSet([.classUID: DicomUID.storage + "88.59"]), DataSet())
+    var note = DataSet([.classUID: DicomUID.storage + "88.59"])
+    var image = DataSet()
     image.set(.referencedInstances, items: [DataSet([.referencedInstanceUID: "1.2"])])
     note.set(.content, items: [image, image])
     let rejection = RejectionNote(reason: .patientSafety, instanceUIDs: ["1.2"])
@@ -63,7 +66,8 @@ import Testing
     ("1\\0", nil),
   ]) func theOrientationGivesThePlane(cosines: String, plane: ImagePlane?) {
     let slice = DataSet([DicomTag(0x0020, 0x0037, .ds): cosines])
-    var (group, enhanced) = (DataSet(), DataSet())
+    var group = DataSet()
+    var enhanced = DataSet()
     group.set(DicomTag(0x0020, 0x9116, .sq), items: [slice])
     enhanced.set(DicomTag(0x5200, 0x9230, .sq), items: [DataSet(), group, DataSet()])
     #expect(ImagePlane(of: slice) == plane && ImagePlane(of: enhanced) == plane)

@@ -51,7 +51,9 @@ struct DataSetTests {
 
   /// A plain loop, because `min()` and `max()` are slow without optimization.
   private func extremes(_ values: UnsafePointer<Float>, count: Int) -> [Float] {
-    var (least, greatest, at) = (values[0], values[0], 0)
+    var least = values[0]
+    var greatest = values[0]
+    var at = 0
     while at < count {
       if values[at] < least { least = values[at] }
       if values[at] > greatest { greatest = values[at] }

@@ -50,13 +50,15 @@ import Testing
       #expect(try digest(file.encoded()) != expected)
     }
     var turned = original
-    (turned.rows, turned.columns) = (4, 3)
+    turned.rows = 4
+    turned.columns = 3
     #expect(try digest(turned.encoded()) != expected)
   }
 
   @Test(arguments: [TestFrame.jpegLossless, .jpegLS, .jpeg2000])
   func onlyTheFragmentsOfTheRequestedFrameAreDecoded(frame: TestFrame) throws {
-    let (head, tail) = (Array(frame.bytes[..<20]), Array(frame.bytes[20...]))
+    let head = Array(frame.bytes[..<20])
+    let tail = Array(frame.bytes[20...])
     let file = frame.file(TestDicom(frames: 3), fragments: [frame.bytes, head, head, tail])
     #expect(try values(file, frame: 2) == TestFrame.gray.samples)
     #expect(try ImageDecoder.decode(file, frame: 0).frameIndex == 0)

@@ -25,7 +25,8 @@ import Testing
   }
 
   private func isOutside(_ at: Int) -> Bool {
-    let (x, y) = (at % TestPicture.width - 24, at / TestPicture.width - 20)
+    let x = at % TestPicture.width - 24
+    let y = at / TestPicture.width - 20
     return x * x + y * y > 576
   }
 
@@ -103,7 +104,8 @@ import Testing
     file.windowCenter = "510,5\\40"
     file.windowWidth = "+1020,0\\80"
     let image = try ImageDecoder.decode(file.encoded()).image
-    (file.windowCenter, file.windowWidth) = ("510.5", "1020")
+    file.windowCenter = "510.5"
+    file.windowWidth = "1020"
     #expect(try ImageDecoder.decode(file.encoded()).image == image)
     file.windowCenter = nil
     #expect(try ImageDecoder.decode(file.encoded()).image != image)
@@ -192,14 +194,16 @@ import Testing
     var file = TestPicture.dicom(syntax)
     file.omitted = [0x101, 0x102, 0x103]
     file.bitsAllocated = 32
-    (file.pixelElement, file.pixelVR) = (0x08, "OF")
+    file.pixelElement = 0x08
+    file.pixelVR = "OF"
     var values = TestPicture.samples.map { Float($0) / 1_000 }
     values[9] = .nan
     values[10] = .infinity
     file.rawPixels = values.flatMap { file.u32(Int($0.bitPattern)) }
     TestPicture.expectSeen(in: file.encoded())
     file.bitsAllocated = 64
-    (file.pixelElement, file.pixelVR) = (0x09, "OD")
+    file.pixelElement = 0x09
+    file.pixelVR = "OD"
     file.rawPixels = values.flatMap { value -> [UInt8] in
       let bits = Double(value).bitPattern
       let halves = [Int(bits & 0xFFFF_FFFF), Int(bits >> 32)]

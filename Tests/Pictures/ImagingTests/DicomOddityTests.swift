@@ -89,7 +89,8 @@ import Testing
 
   @Test func numbersMayHaveAnotherType() {
     var file = TestPicture.dicom()
-    (file.omitted, file.photometric) = ([0x10, 0x11], "Monochrome1")
+    file.omitted = [0x10, 0x11]
+    file.photometric = "Monochrome1"
     file.samples = file.samples.map { 1_020 - $0 }
     file.functionalGroups =
       file.element(0x28, 0x10, "UL", file.u32(40)) + file.text(0x28, 0x11, "IS", "48")
@@ -112,7 +113,8 @@ import Testing
   @Test(arguments: ["Houndsfield Unit", "HU", "US", "mg/ml"])
   func aCTKeepsItsUnitAtOtherSites(unit: String) throws {
     var file = TestPicture.dicom()
-    (file.modality, file.intercept) = ("CT", "-1024")
+    file.modality = "CT"
+    file.intercept = "-1024"
     file.before = file.text(0x08, 0x103E, "LO", "Surview") + file.text(0x10, 0x10, "PN", "HU^US")
     file.functionalGroups = file.text(0x28, 0x1054, "LO", unit)
     try expectSamePictureAtOtherSites(file.encoded())

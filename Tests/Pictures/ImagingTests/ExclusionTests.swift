@@ -73,7 +73,8 @@ import Testing
       volume.intent = intent
       #expect(try PictureFile(volume.encoded()).exclusion == expected)
     }
-    (volume.intent, volume.voxels) = (0, TestPicture.samples.map { Double($0 / 64 * 1_001) })
+    volume.intent = 0
+    volume.voxels = TestPicture.samples.map { Double($0 / 64 * 1_001) }
     #expect(try exclusion(volume.encoded()) == .mask)
   }
 

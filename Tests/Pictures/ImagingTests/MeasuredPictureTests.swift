@@ -20,7 +20,8 @@ import Testing
   @Test(arguments: [nil, ("40", "400"), ("-600", "1500"), ("400", "1800")])
   func theWindowOfACTChangesOnlyWhatPeopleSee(window: (String, String)?) throws {
     var file = slice
-    (file.windowCenter, file.windowWidth) = (window?.0, window?.1)
+    file.windowCenter = window?.0
+    file.windowWidth = window?.1
     #expect(try followsCurve(file))
     let shown = try frame(file).shown
     #expect(try (shown.gray == frame(file).measured) == (window == nil))
@@ -39,10 +40,14 @@ import Testing
   }
 
   @Test func valuesThatAreNoHounsfieldUnitsUseTheirRange() throws {
-    var (mr, unscaled, capture) = (slice, slice, slice)
+    var mr = slice
+    var unscaled = slice
+    var capture = slice
     mr.modality = "MR"
     unscaled.intercept = nil
-    (capture.bitsAllocated, capture.bitsStored, capture.samples) = (8, 8, [0, 9, 9, 9, 9, 200])
+    capture.bitsAllocated = 8
+    capture.bitsStored = 8
+    capture.samples = [0, 9, 9, 9, 9, 200]
     for file in [mr, unscaled, capture] {
       #expect(try !followsCurve(file) && frame(file).measured.samples.last == 65_535)
     }

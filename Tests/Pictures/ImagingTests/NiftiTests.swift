@@ -9,12 +9,14 @@ import Testing
   @Test(arguments: [1, 2], [false, true])
   func eachVersionOrderAndTypeGivesThePicture(version: Int, isBigEndian: Bool) {
     var file = picture
-    (file.version, file.isBigEndian) = (version, isBigEndian)
+    file.version = version
+    file.isBigEndian = isBigEndian
     for type in [(2, 1), (4, 2), (512, 2), (8, 4), (768, 4), (1024, 8), (16, 4), (64, 8)] {
       file.type = type
       TestPicture.expectSeen(in: file.encoded(), "type \(type)")
     }
-    (file.voxels[5], file.voxels[6]) = (.nan, .infinity)
+    file.voxels[5] = .nan
+    file.voxels[6] = .infinity
     let bytes = file.encoded()
     TestPicture.expectSeen(in: gzip(bytes), "gzip")
     TestPicture.expectSeen(in: gzip(Array(bytes[..<99])) + gzip(Array(bytes[99...])), "members")
@@ -63,7 +65,9 @@ import Testing
     var dicom = TestDicom(modality: "CT", rows: 40, columns: 48, intercept: "-1024")
     dicom.samples = TestPicture.samples.map { $0 < 60 ? $0 : 900 + $0 }
     var file = picture
-    (file.voxels, file.slope, file.intercept) = (dicom.samples.map(Double.init), 1, -1_024)
+    file.voxels = dicom.samples.map(Double.init)
+    file.slope = 1
+    file.intercept = -1_024
     #expect(
       try ImageDecoder.decode(file.encoded()).image == ImageDecoder.decode(dicom.encoded()).image)
     let phase = (-4_096..<4_096).map(Double.init)

@@ -14,7 +14,8 @@ enum PictureFuzz {
     _ = (file.frameSpacing, file.exclusion, try? file.frame(file.middleFrame).standardised)
     var isDecoded = false
     _ = try? file.read(frames: [0, file.frameCount - 1]) { _, frame in
-      let (measured, shown) = (frame.measured, frame.shown)
+      let measured = frame.measured
+      let shown = frame.shown
       precondition(
         (shown.width, shown.height) == (measured.width, measured.height),
         "shown: \(shown.width) x \(shown.height), measured: \(measured.width) x \(measured.height)")
@@ -27,7 +28,8 @@ enum PictureFuzz {
   /// Corrects the chunks of a PNG file. Otherwise nearly all mutations would fail at a checksum.
   private static func withChecksums(_ input: [UInt8]) -> [UInt8] {
     guard ImageFormat.sniffed(from: input) == .png else { return input }
-    var (file, start) = (input, 8)
+    var file = input
+    var start = 8
     while start + 12 <= file.count {
       let end = start + 8 + file[start..<start + 4].unsigned(bigEndian: true)
       guard end + 4 <= file.count else { break }

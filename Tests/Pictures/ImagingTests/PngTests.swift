@@ -7,7 +7,8 @@ import Testing
   @Test(arguments: [1, 2, 4, 8, 16], [false, true])
   func readsGreyOfEveryDepth(depth: Int, interlaced: Bool) throws {
     var random = TestRandom(state: UInt64(depth))
-    let (width, height) = (13, 11)
+    let width = 13
+    let height = 11
     let samples = (0..<(width * height)).map { _ in
       Int.random(in: 0..<1 << depth, using: &random)
     }
@@ -28,7 +29,8 @@ import Testing
   func readsColourAndAlpha(color: TestPng.Color, interlaced: Bool) throws {
     for depth in [8, 16] {
       var random = TestRandom(state: UInt64(depth) + UInt64(color.rawValue))
-      let (width, height) = (9, 10)
+      let width = 9
+      let height = 10
       let channels = color.channels
       let full = 1 << depth - 1
       let samples = (0..<(width * height * channels)).map { _ in

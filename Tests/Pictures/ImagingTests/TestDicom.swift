@@ -46,7 +46,8 @@ struct TestDicom {
   private var big: Bool { syntax == .explicitBig }
 
   func u16(_ value: Int) -> [UInt8] {
-    let (low, high) = (UInt8(value & 0xFF), UInt8(value >> 8 & 0xFF))
+    let low = UInt8(value & 0xFF)
+    let high = UInt8(value >> 8 & 0xFF)
     return big ? [high, low] : [low, high]
   }
 

@@ -9,7 +9,8 @@ enum TestPicture {
 
   /// A bright disc at the upper left of a gradient from 0 to 250.
   static let samples: [Int] = (0..<(width * height)).map { at in
-    let (x, y) = (at % width, at / width)
+    let x = at % width
+    let y = at / width
     let isInDisc = (x - 14) * (x - 14) + (y - 12) * (y - 12) < 81
     return 2 * x + y + (isInDisc ? 190 : 0)
   }

@@ -34,7 +34,8 @@ import Testing
   @Test func stripsTilesAndInvertedPagesGiveTheSamePixels() throws {
     let tiles = (0..<4).map { (tile: Int) -> [UInt8] in
       (0..<1_024).map { at in
-        let (x, y) = (tile % 2 * 32 + at % 32, tile / 2 * 32 + at / 32)
+        let x = tile % 2 * 32 + at % 32
+        let y = tile / 2 * 32 + at / 32
         return x < 48 && y < 40 ? grays[y * 48 + x] : 0
       }
     }

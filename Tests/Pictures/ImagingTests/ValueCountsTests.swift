@@ -56,7 +56,8 @@ import Testing
         return (random * random * 4000).rounded() * unit
       }
       let sorted = values.sorted()
-      let (low, high) = (sorted[200], sorted[39_799])
+      let low = sorted[200]
+      let high = sorted[39_799]
       let range = try #require(GrayRange.robust(Self.counts(of: values)))
       #expect(range.black == sorted.first { $0 >= low - (high - low) / 4 })
       #expect(range.white == sorted.last { $0 <= high + (high - low) / 4 })

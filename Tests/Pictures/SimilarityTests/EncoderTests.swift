@@ -92,7 +92,8 @@ extension Safetensors {
     let model = try EncoderModel(path: Self.standardPath)
     let network = VisionTransformer(model, side: side)
     for (name, picture) in pictures {
-      let (input, key) = (picture.fitted(side: side), "\(name).\(side)")
+      let input = picture.fitted(side: side)
+      let key = "\(name).\(side)"
       if side == 112 { #expect(try input == outputs.planes("\(key).pixels"), "\(name)") }
       let encoded = try #require(
         EncodedPicture(tokens: network.tokens(of: input), model.configuration))
@@ -107,7 +108,8 @@ extension Safetensors {
   /// Without layer scales a DINOv2 is a plain ViT. So scales of 1 must give the same tokens.
   @Test func plainLayoutOfAClassifierIsRead() throws {
     let source = try Safetensors(bytes: weights)
-    var (plain, scaled) = (SafetensorsWriter(), SafetensorsWriter())
+    var plain = SafetensorsWriter()
+    var scaled = SafetensorsWriter()
     for entry in source.entries {
       let tensor = try source.tensor(named: entry.name)
       if entry.name.contains("layer_scale") {
@@ -198,7 +200,8 @@ extension Safetensors {
     let finding = (0..<32).map { _ in Float(random.normal()) }
     func picture(findingAt corner: (x: Int, y: Int)?) throws -> EncodedPicture {
       let tokens = (0..<257 * 32).map { at -> Float in
-        let (column, row) = ((at / 32 - 1) % 16, (at / 32 - 1) / 16)
+        let column = (at / 32 - 1) % 16
+        let row = (at / 32 - 1) / 16
         let isInside = corner.map { 0..<4 ~= column - $0.x && 0..<4 ~= row - $0.y } ?? false
         return Float(random.normal()) + (isInside ? finding[at % 32] : 0)
       }

@@ -86,7 +86,8 @@ struct GoldenDescriptors {
   /// The file does not contain the pictures of the fit. The test creates others with the same
   /// scatter matrices: the mean plus and minus the columns of their Cholesky factors.
   @Test func fitMatchesTheReference() throws {
-    let (count, pictures) = (Thumbnail.count, 2 * Thumbnail.count)
+    let count = Thumbnail.count
+    let pictures = 2 * Thumbnail.count
     let within = try golden.file.tensor(named: "scatter.within").elements
     let between = try golden.file.tensor(named: "scatter.between").elements
     // The scatter includes a ridge of a tenth of its mean variance.
@@ -95,12 +96,12 @@ struct GoldenDescriptors {
     for at in 0..<count { unridged[at * count + at] -= 0.1 * trace / 1.1 / Double(count) }
     let inside = Self.choleskyColumns(unridged)
     let outside = Self.choleskyColumns(between.map { Double($0) })
-    let (spread, deviation) = (
-      (Double(pictures - 1) / 2).squareRoot(), (Double(pictures) / 2).squareRoot()
-    )
+    let spread = (Double(pictures - 1) / 2).squareRoot()
+    let deviation = (Double(pictures) / 2).squareRoot()
     let copies = [1.0, -1].map { side in
       (0..<pictures).map { picture in
-        let (column, sign) = (picture % count, picture < count ? spread : -spread)
+        let column = picture % count
+        let sign = picture < count ? spread : -spread
         return (0..<count).map { at in
           Float(
             Double(golden.map.mean[at]) + sign * outside[column][at]

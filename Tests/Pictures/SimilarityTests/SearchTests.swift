@@ -12,7 +12,8 @@ private struct Pictures {
   mutating func embedding(at place: Double, label: Int = 0, kind: Int = 0) -> Embedding {
     var values = (0..<Embedding.count).map { _ in Int8.random(in: -1...1, using: &random) }
     values[100 * kind + 100..<100 * kind + 108] = ArraySlice(repeating: 127, count: 8)
-    (values[0], values[1 + label]) = (Int8(120 * place), 12)
+    values[0] = Int8(120 * place)
+    values[1 + label] = 12
     guard let embedding = Embedding(values: values) else { preconditionFailure("it is not 0") }
     return embedding
   }
@@ -61,7 +62,8 @@ extension DescriptorSet {
 
 @Suite(.computes) struct SearchTests {
   @Test(arguments: [1, 33, 4100]) func scanMatchesTheFormula(count: Int) throws {
-    var (pictures, descriptors) = (Pictures(), RandomDescriptors(seed: 2))
+    var pictures = Pictures()
+    var descriptors = RandomDescriptors(seed: 2)
     var table = DescriptorTable()
     var entries = (0..<count + 3).map {
       DescriptorSet.Entry(
@@ -71,7 +73,8 @@ extension DescriptorSet {
     for entry in entries { table.insert(entry) }
     // A removal moves the last picture.
     for _ in 0..<3 { table.remove(entries.removeFirst().object) }
-    let (descriptor, embedding) = (descriptors.next(), pictures.embedding(at: -0.5))
+    let descriptor = descriptors.next()
+    let embedding = pictures.embedding(at: -0.5)
     let expected = try entries.map { entry in
       let e = zip(try #require(entry.embedding).unit, embedding.unit).map(-).length
       let p = Float(descriptor.distance(to: entry.descriptor))
@@ -219,7 +222,8 @@ extension DescriptorSet {
     // The classes lie on the two sides of the place 0.
     func examples(embeddingKnows: Bool) -> [LabelledPicture] {
       (0..<120).map { number in
-        let (label, place) = (number % 2, Double(number % 2 == 0 ? number : -number) / 600)
+        let label = number % 2
+        let place = Double(number % 2 == 0 ? number : -number) / 600
         return LabelledPicture(
           embedding: pictures.embedding(
             at: pictures.random.uniform(-0.1...0.1), kind: embeddingKnows ? label : 0),

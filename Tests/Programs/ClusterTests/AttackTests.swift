@@ -60,7 +60,8 @@ import Testing
       let records = try await victim.records()
       /// Tries every key of the thief in the place of the victim's.
       func loot(_ thief: Thief) async throws -> (opened: Int, named: Int) {
-        var (opened, named) = (0, 0)
+        var opened = 0
+        var named = 0
         for key in try await thief.keys().held.values {
           let ring = KeyRing(keys: [
             KeyID(.identity(of: "north"), 1): key, KeyID(.image(.init(site: "north")), 1): key,
@@ -188,9 +189,8 @@ import Testing
       let entries = try await cluster.admin.lines("audit", "--person", "ulf").filter {
         ["removed", "looked up"].contains($0["action"]?.text)
       }
-      let (atOwner, all) = (
-        entries.count { $0["node"]?.text?.hasSuffix("/mo-1") == true }, entries.count
-      )
+      let atOwner = entries.count { $0["node"]?.text?.hasSuffix("/mo-1") == true }
+      let all = entries.count
       print(
         "figure: 4000 deletions in \(elapsed) left \(atOwner) entries at the owner and "
           + "\(all - atOwner) at the masters"

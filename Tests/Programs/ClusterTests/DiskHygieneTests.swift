@@ -165,7 +165,8 @@ import Testing
     _ store: KeyStore, _ cluster: TestCluster, _ paths: [String], _ curious: [Haystack]
   ) throws {
     let plain = try PlainCodes(paths: paths, modelPath: TestCluster.modelPath)
-    let (version, key) = (UInt32(1), try #require(store.contents.secrets[KeyID(.index, 1)]))
+    let version = UInt32(1)
+    let key = try #require(store.contents.secrets[KeyID(.index, 1)])
     // A blurred picture can be computed from a descriptor, so the user's index must encrypt them
     // too.
     let user = try Haystack(folder: cluster.state("mu-1"))
@@ -224,7 +225,8 @@ struct Haystack {
       data.withUnsafeBytes { bytes in
         guard let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
         let size = bytes.count
-        var (read, end) = (0, 0)
+        var read = 0
+        var end = 0
         while read < size {
           end = (end &* 256 &+ Int(start[read])) & 0xFF_FFFF
           read += 1

@@ -33,7 +33,8 @@ extension EndToEndTests {
   }
 
   @Test func fourOwnersGetThePooledHead() async throws {
-    let (folder, model) = (try TemporaryDirectory("encoder"), try TestEncoder.model())
+    let folder = try TemporaryDirectory("encoder")
+    let model = try TestEncoder.model()
     let options = [
       "--owners", "4", "--masters", "1", "--training", "--encoder",
       try folder.write("e", model.file),

@@ -62,7 +62,8 @@ extension TestCluster {
   func person(_ name: String, at site: String = "main", _ roles: String, settings: String = "")
     async throws -> Person
   {
-    let (token, file) = (directory.path("\(name).join"), "people/\(name).toml")
+    let token = directory.path("\(name).join")
+    let file = "people/\(name).toml"
     try await admin.lines("member", "add", "\(site)/\(name)", "--role", roles, "--out", token)
     let person = Person(
       cluster: self, config: directory.path(file),
@@ -99,7 +100,8 @@ extension TestCluster {
 
   /// Phantoms are heads. The first rule keeps them in "default" unless the uploader chooses.
   func allowFaces(in collection: String) async throws {
-    let (file, rule) = ("dev/config/mo-1.toml", "[[rules]]\nmodality = 'MR'\ncollection = ")
+    let file = "dev/config/mo-1.toml"
+    let rule = "[[rules]]\nmodality = 'MR'\ncollection = "
     let rules = "\(rule)'default'\n\(rule)'\(collection)'\nallow_faces = true\n"
     try directory.write(file, text: directory.text(file) + rules)
     try await restart("mo-1")

@@ -15,7 +15,8 @@ import Testing
         try await cluster.restart(node)
       }
       // Noise in the lower byte keeps the encrypted file above a master's window.
-      let (side, noise) = (512, SystemEntropy().bytes(512 * 512))
+      let side = 512
+      let noise = SystemEntropy().bytes(512 * 512)
       let frames = (0..<20).map { frame in
         var samples = [UInt16](repeating: 0, count: noise.count)
         // A loop over a range takes seconds in a debug build.

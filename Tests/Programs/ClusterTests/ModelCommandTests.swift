@@ -98,7 +98,8 @@ import Testing
       }
     }
     let parts = ["run/adversarial-8.safetensors", "run/adversarial-16.safetensors"]
-    let (joined, single) = (directory.path("all"), directory.path("one"))
+    let joined = directory.path("all")
+    let single = directory.path("one")
     let data = ["--data", pictures]
 
     let made = try await run(
@@ -179,7 +180,8 @@ import Testing
     #expect(line["towards"]?.text == "ring-lesion")
     let largest = try #require(line["linf"]?.number)
     #expect(largest > 0.9 * 8 / 255 && largest < 8 / 255 + 1e-6)
-    let (before, after) = (line["code"]?.text, line["attacked_code"]?.text)
+    let before = line["code"]?.text
+    let after = line["attacked_code"]?.text
     #expect((line["bits_changed"]?.number == 0) == (before == after))
     for name in ["attack.png", "changed.png"] {
       #expect(try directory.read(name).starts(with: [0x89, 0x50, 0x4E, 0x47]), "\(name)")

@@ -11,10 +11,8 @@ import Testing
 @Suite(.calls, .serialized) struct OfficerTests {
   @Test func anotherSiteOpensOnlyWhatIsGrantedAndTheAuditNamesEveryReader() async throws {
     try await TestCluster.withSecondSite { cluster, north in
-      let (admin, paths) = (
-        cluster.admin,
-        try cluster.files(in: await cluster.phantoms(6)).filter { $0.hasSuffix(".dcm") }
-      )
+      let admin = cluster.admin
+      let paths = try cluster.files(in: await cluster.phantoms(6)).filter { $0.hasSuffix(".dcm") }
       try await cluster.allowFaces(in: "research")
       let id = try await admin.ids("upload", paths[0], "--label", "patient=4711")[0]
       try await admin.lines("collection", "add", "research")
@@ -63,7 +61,8 @@ import Testing
 
   @Test func oneOfficerAloneAddsNoMasterAndErasesNoSite() async throws {
     try await TestCluster.withSecondSite { cluster, north in
-      let (admin, token) = (cluster.admin, cluster.directory.path("mcs-9.join"))
+      let admin = cluster.admin
+      let token = cluster.directory.path("mcs-9.join")
       let kept = try await admin.ids("upload", cluster.phantoms(1))
       try await north.lines("upload", cluster.phantoms(3, seed: 2))
       try await cluster.requireTwoOfficers()

@@ -14,7 +14,8 @@ struct PlainCodes {
 
   init(paths: [String], modelPath: String) throws {
     let model = try HashModel(path: modelPath)
-    (codeSpace, bits) = (model.codeSpace, model.codeBits)
+    codeSpace = model.codeSpace
+    bits = model.codeBits
     var (codes, descriptors): ([UInt64], [[UInt8]]) = ([], [])
     for path in paths {
       let file = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
@@ -23,7 +24,8 @@ struct PlainCodes {
       codes.append(description.code.bits)
       descriptors.append(description.descriptor.bytes)
     }
-    (self.codes, self.descriptors) = (codes, descriptors)
+    self.codes = codes
+    self.descriptors = descriptors
   }
 
   func mask(_ code: UInt64, key: SecretBytes, version: UInt32) -> UInt64 {

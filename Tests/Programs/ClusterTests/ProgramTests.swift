@@ -28,7 +28,8 @@ import Testing
     _ = try KeyControlConfiguration(path: Self.example("kce"))
     // The key control entity's `--check` needs its key store.
     for role in Role.daemons where role != .keyControl {
-      let (name, profile) = (role == .gateway ? "pacs" : role.rawValue, role.profile)
+      let name = role == .gateway ? "pacs" : role.rawValue
+      let profile = role.profile
       // The check also loads the model, which is in another folder after an installation.
       let text = try String(contentsOfFile: Self.example(name), encoding: .utf8)
         .replacingOccurrences(

@@ -40,7 +40,8 @@ import Testing
   }
 
   private func expectIdentical(_ line: Line?, _ cluster: TestCluster) async throws {
-    let (id, path) = (try #require(line?["image_id"]?.text), try #require(line?["path"]?.text))
+    let id = try #require(line?["image_id"]?.text)
+    let path = try #require(line?["path"]?.text)
     #expect(try await cluster.get(id, like: path).isIdentical)
   }
 

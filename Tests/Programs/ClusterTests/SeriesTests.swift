@@ -24,7 +24,8 @@ import Testing
 
   @Test func aSeriesIsFoundListedSharedAndReturned() async throws {
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
-      let (admin, files) = (cluster.admin, try await upload(to: cluster, series: 3))
+      let admin = cluster.admin
+      let files = try await upload(to: cluster, series: 3)
       let status = try #require(try await cluster.lines(of: ["status"]).last)
       #expect(status["images"]?.number == 90 && status["shadows"]?.number == 9)
       let ids = files.map(\.id)

@@ -175,7 +175,8 @@ enum SafetyCheck {
   @Test func erasedShadowsThatReturnAreNamedAndOfficersHaveThemDestroyed() async throws {
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       try await cluster.destroyDeletionsAtOnce()
-      let (admin, segments) = (cluster.admin, cluster.state("scs-1") + "/segments")
+      let admin = cluster.admin
+      let segments = cluster.state("scs-1") + "/segments"
       let erased = try await cluster.upload(cluster.phantoms(2)).values
       let needles = try await Thief(of: cluster.state("mcs-1"), in: cluster).shadows().map {
         Array($0.suffix(32))
@@ -285,7 +286,9 @@ private struct Attack: Sendable {
   let genuine: ErasureOrder
 
   init(as node: String, on ids: some Collection<String>, in cluster: TestCluster) async throws {
-    (self.node, self.cluster, self.ids) = (node, cluster, ids.compactMap { [UInt8](hex: $0) })
+    self.node = node
+    self.cluster = cluster
+    self.ids = ids.compactMap { [UInt8](hex: $0) }
     thief = try Thief(of: cluster.state(node), in: cluster)
     records = try await Thief(of: cluster.state("mo-1"), in: cluster).records()
     let officer = try Thief(of: cluster.admin.stateDirectory, in: cluster)
@@ -306,7 +309,9 @@ private struct Attack: Sendable {
 
   private var forged: ErasureOrder {
     var order = genuine
-    (order.number, order.subjectIDs, order.orderedAtMilliseconds) = (order.number + 1, ids, .max)
+    order.number = order.number + 1
+    order.subjectIDs = ids
+    order.orderedAtMilliseconds = .max
     return order
   }
 
@@ -371,7 +376,8 @@ private struct Attack: Sendable {
 
   private func sendEmptyState(to master: String) async throws {
     let view = try await thief.call(ConsensusMethods.consensusStatus, Empty(), at: master)
-    let (path, index) = (cluster.directory.path("empty.sqlite"), view.lastIndex + 1000)
+    let path = cluster.directory.path("empty.sqlite")
+    let index = view.lastIndex + 1000
     try Database(path: cluster.state(node) + "/state.sqlite").execute("VACUUM INTO '\(path)'")
     let state = try Database(path: path)
     try state.execute(

@@ -92,7 +92,8 @@ final class TestCluster: Sendable {
       directory.path("dev"),
     ]
     shell.standardInput = FileHandle(fileDescriptor: ends[1])
-    (shell.standardOutput, shell.standardError) = (FileHandle.nullDevice, FileHandle.nullDevice)
+    shell.standardOutput = FileHandle.nullDevice
+    shell.standardError = FileHandle.nullDevice
     try shell.run()
     return FileHandle(fileDescriptor: ends[0], closeOnDealloc: true)
   }

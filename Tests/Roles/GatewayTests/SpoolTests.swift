@@ -26,7 +26,9 @@ import Testing
       let disk = SimulatedDisk()
       let spool = try open(disk)
       disk.cutPower(atOperation: disk.operations + point)
-      var (kept, removed, refused) = ([SpoolEntry](), [UInt64](), [UInt64]())
+      var kept = [SpoolEntry]()
+      var removed = [UInt64]()
+      var refused = [UInt64]()
       let run = Result {
         for uid in ["1", "../2", "3"] { kept.append(try add(uid, to: spool)) }
         for entry in kept.prefix(2) {

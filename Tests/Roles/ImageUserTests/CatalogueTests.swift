@@ -25,9 +25,11 @@ extension UserFixture {
   {
     let call = try await (channel ?? client).open(ImageUserMethods.listSeries, options)
     try await call.sendLast(request)
-    var (items, more) = ([ListedItem](), false)
+    var items = [ListedItem]()
+    var more = false
     while let reply = try await call.receiveMessage() {
-      (items, more) = (items + reply.items, reply.next != 0)
+      items = items + reply.items
+      more = reply.next != 0
     }
     return (items, more)
   }
@@ -44,7 +46,8 @@ extension UserFixture {
   func found(_ header: QueryImagesHeader, file: [UInt8] = []) async throws -> [String] {
     try await search(file) { [size = file.count] in
       $0 = header
-      ($0.count, $0.fileBytes) = (max(header.count, 1), UInt64(size))
+      $0.count = max(header.count, 1)
+      $0.fileBytes = UInt64(size)
     }.results.map { $0.metadata?.shownPatient ?? "" }
   }
 }

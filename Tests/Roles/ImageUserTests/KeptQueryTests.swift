@@ -19,9 +19,8 @@ import Testing
 
   @Test func aKeptQueryIsSealedOutlastsARestartAndEndsWithAnErasure() async throws {
     let (first, ids) = try await UserFixture.storing(2)
-    let (file, call) = (
-      TestImages.png(1), try await first.client.open(ImageUserMethods.keepQuery, first.options)
-    )
+    let file = TestImages.png(1)
+    let call = try await first.client.open(ImageUserMethods.keepQuery, first.options)
     try await call.send(KeepQueryHeader(fileBytes: UInt64(file.count)))
     try await call.send(bulk: file)
     try await call.finishSending()
@@ -39,7 +38,9 @@ import Testing
   }
 
   @Test func queriesExpireAndNobodyPushesOutThoseOfOthers() async throws {
-    let (network, folder, clock) = (try TestNetwork(), try TemporaryDirectory(), ManualClock())
+    let network = try TestNetwork()
+    let folder = try TemporaryDirectory()
+    let clock = ManualClock()
     let queries = try KeptQueries(
       SealedFolder(folder.path("q"), keys: network.keySource(TestImages.keys())),
       quotaBytes: 3 << 17, clock: clock)

@@ -161,7 +161,8 @@ import Testing
     #expect((large?.code, large?.reason) == (.resourceExhausted, .fileTooLarge))
     let both = await refusalOf {
       _ = try await fixture.search(TestImages.png()) {
-        ($0.byCode, $0.region) = (true, PictureRegion())
+        $0.byCode = true
+        $0.region = PictureRegion()
       }
     }
     #expect(both?.code == .invalidArgument)

@@ -86,9 +86,8 @@ extension UserFixture {
     func words(_ bytes: [UInt8]) -> [Double] {
       bytes.withUnsafeBytes { $0.bindMemory(to: UInt16.self).map(Double.init) }
     }
-    let (slope, intercept) = (
-      Double(bitPattern: display.slope), Double(bitPattern: display.intercept)
-    )
+    let slope = Double(bitPattern: display.slope)
+    let intercept = Double(bitPattern: display.intercept)
     #expect(
       words(bytes).map { $0 * slope + intercept }
         == words(file.suffix(64 * 64 * 2)).map { $0 * 1.5 - 1024 })
@@ -113,7 +112,8 @@ extension UserFixture {
     let consented = SeriesFilter(consented: true)
     // Patient 4 has the query's own picture.
     let found = try await fixture.search(scan(0, patient: 1)) {
-      ($0.filter, $0.otherPatients) = (consented, true)
+      $0.filter = consented
+      $0.otherPatients = true
     }
     #expect(found.results.map(\.fileID) == [ids[2].bytes])
     #expect(try await fixture.search(scan(0, patient: 1)).results.count == 4)
@@ -133,7 +133,8 @@ extension UserFixture {
       try await fixture.store(
         scan(index, patient: index, [.sex: index < 2 ? "M" : "F"]), labels: ["grade": "2"])
     }
-    var (request, sizes) = (ListSeriesRequest(limit: 2), [Int]())
+    var request = ListSeriesRequest(limit: 2)
+    var sizes = [Int]()
     repeat {
       let page = try await fixture.listing(request)
       sizes.append(page.items.count)

@@ -73,7 +73,8 @@ import Testing
 
   @Test(arguments: ["south", "south/mu"])
   func anAcceptedGrantOpensOneCollectionAndItsWithdrawalRotatesTheKey(receiver: String) throws {
-    let (before, trial) = (try keys("south/mu"), "image/1 of north:trial")
+    let before = try keys("south/mu")
+    let trial = "image/1 of north:trial"
     #expect(grant("trial", to: receiver) == nil)
     #expect(answer(true, as: "north/ida")?.reason == .noSuchCollection)
     for accepts in [false, true, false, true] {

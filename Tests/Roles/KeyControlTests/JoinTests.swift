@@ -224,7 +224,8 @@ import Testing
 
   @Test func onlyAReplacingTokenTakesTheNameOfAMember() async throws {
     let first = try await load(joinFile: fixture.joinFile(in: folder))
-    let (enrollment, path) = (fixture.enrollment(in: folder), folder.path("b.join"))
+    let enrollment = fixture.enrollment(in: folder)
+    let path = folder.path("b.join")
     let error = await failure { try await enrollment.join(fixture.joinFile(in: folder)) }
     #expect(error?.reason == .nameTaken)
     let request = CreateTokenRequest(roles: "mcs", name: "mcs-1", lifetimeSeconds: 3600)

@@ -67,7 +67,8 @@ import Testing
   @Test func aRenewalInterruptsNoCall() async throws {
     let keeper = keeper()
     let client = try keeper.clientContext()
-    let (gate, began) = (Gate(), Locked(0))
+    let gate = Gate()
+    let began = Locked(0)
     let channel = try serve(keeper, gate, began)
     let call = Task { try await ask(channel) }
     await eventually { began.withLock { $0 == 1 } }

@@ -136,7 +136,8 @@ import Testing
     #expect(error?.code == .failedPrecondition)
     #expect(error?.reason == .neverRotated)
     #expect(error?.message.contains("never rotated") == true)
-    let (after, name) = (try await fixture.fetch(.imageOwner, "mo-1"), KeyName.identity(of: "main"))
+    let after = try await fixture.fetch(.imageOwner, "mo-1")
+    let name = KeyName.identity(of: "main")
     #expect(after.versions(name) == [1])
     #expect(after.current(name)?.key == before.current(name)?.key)
     await fixture.stop()
@@ -221,7 +222,8 @@ import Testing
 
   @Test func aRenewalIsForTheRegisteredKeyAndIdentityOnly() async throws {
     let fixture = try await Fixture(Rules(daysAgo: 5, ["scs-1": .slave]))
-    let (channel, own) = (try fixture.channel(of: "scs-1"), try Fixture.identity(.slave, "scs-1"))
+    let channel = try fixture.channel(of: "scs-1")
+    let own = try Fixture.identity(.slave, "scs-1")
     var request = RenewRequest(certificateRequest: Requests.certificate(own))
     #expect(await channel.refusal(KeyControlMethods.renew, request)?.reason == .notRegistered)
     request.certificateRequest = try CertificateRequest.der(

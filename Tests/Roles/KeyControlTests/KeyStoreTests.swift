@@ -202,7 +202,8 @@ private struct GoldenEntropy: Entropy {
 
   @Test func aCommandSealsANewStoreAndIsReplacedByAReseal() throws {
     let folder = try TemporaryDirectory()
-    var (old, new) = (Fixture.configuration(folder), Fixture.configuration(folder))
+    var old = Fixture.configuration(folder)
+    var new = Fixture.configuration(folder)
     old.sealKey = .command(["/usr/bin/printf", "%032d", "1"])
     new.sealKey = .command(["/usr/bin/printf", "%032d", "2"])
     try old.initialize()

@@ -10,8 +10,10 @@ import Testing
 
 @Suite(.calls, .teardown) struct LoginTests {
   @Test func aKeyWithAPassphraseWorksFromLoginToLogoutOrExpiry() async throws {
-    let (fixture, folder) = (try await Fixture(), try TemporaryDirectory())
-    let (passphrase, clock) = (SecretBytes(Array("correct horse".utf8)), ManualClock())
+    let fixture = try await Fixture()
+    let folder = try TemporaryDirectory()
+    let passphrase = SecretBytes(Array("correct horse".utf8))
+    let clock = ManualClock()
     let person = fixture.enrollment(in: folder, as: nil, clock: clock)
     defer { person.logOut() }
     let joined = try await person.join(

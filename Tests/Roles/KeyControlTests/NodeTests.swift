@@ -59,7 +59,8 @@ private struct IdleService: NodeService {}
   }
 
   @Test func aDaemonFollowsBulletinsAndRepairsAnOlderRegister() async throws {
-    let (fixture, folder) = (try await Fixture(), try TemporaryDirectory("node"))
+    let fixture = try await Fixture()
+    let folder = try TemporaryDirectory("node")
     let older = try fixture.folder.read("state/key-store")
     var slave = try await startSlave(fixture, in: folder)
     func servesThief() async throws -> Bool {

@@ -70,7 +70,8 @@ import Testing
   }
 
   @Test func threeOfficersUnsealACopyOnANewMachine() async throws {
-    let (machine, log) = (try TemporaryDirectory(), CapturedLog())
+    let machine = try TemporaryDirectory()
+    let log = CapturedLog()
     try machine.write("state/key-store", folder.read("state/key-store"))
     let restored = Fixture.configuration(machine)
     async let daemon = KeyControlDaemon.start(

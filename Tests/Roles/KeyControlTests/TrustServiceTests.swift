@@ -73,7 +73,8 @@ import Testing
   }
 
   @Test func aThiefWhoRenewedIsLockedOutAndTheNameGetsANewKey() async throws {
-    let (folder, node) = (try TemporaryDirectory(), try Fixture.identity(.imageUser, "mu-1"))
+    let folder = try TemporaryDirectory()
+    let node = try Fixture.identity(.imageUser, "mu-1")
     let stolen = try fixture.member("mu-1")
     try folder.install(stolen)
     let enrollment = fixture.enrollment(in: folder, as: node)
@@ -105,7 +106,8 @@ import Testing
   }
 
   @Test func aKeyIsRetiredOnlyWhenUnusedAndLeavesNoCopy() async throws {
-    let (old, retire) = (KeyID(.index, 1), KeyControlMethods.retireKeys)
+    let old = KeyID(.index, 1)
+    let retire = KeyControlMethods.retireKeys
     let request = KeysRequest(kind: .index, version: 1)
     func count(_ records: UInt64) async throws {
       let usage = KeyUsage(key: KnownKey(old), records: records)

@@ -258,7 +258,8 @@ struct ChangingState {
   @Test func aReaderNoticesAnotherHistory() async throws {
     var lost = try ChangingState()
     for number in 0..<3 { try await lost.store(number) }
-    var (old, current) = (ChangeReader(), ChangeReader())
+    var old = ChangeReader()
+    var current = ChangeReader()
     try await old.read(lost.state)
     _ = try await lost.state.writeSnapshot(to: lost.folder.path("copy.sqlite"))
     let past = lost

@@ -26,7 +26,8 @@ import Testing
   @Test func anyRangeComesBack() async throws {
     let harness = try await harness()
     let object = try await harness.store(object())
-    let (id, count) = (object.fileID, object.sealed.count)
+    let id = object.fileID
+    let count = object.sealed.count
     for range in [0..<count, 0..<1, Self.window - 3..<2 * Self.window + 9, count - 7..<count] {
       let isEqual =
         try await fetch(id, on: harness.user, range: range).bytes == Array(object.sealed[range])
@@ -43,7 +44,8 @@ import Testing
 
   @Test func anUploadThatEndsWronglyStoresNothingAndBlamesNoSlave() async throws {
     let harness = try await harness()
-    var (short, forged) = (object(), object())
+    var short = object()
+    var forged = object()
     short.contents[0].removeLast(1 << 20)
     forged.contents[0][forged.sealed.count - 16] ^= 1
     for wrong in [short, forged] {

@@ -388,14 +388,18 @@ extension KeySource {
 extension MaskedCode {
   init(test code: UInt64, codeSpace: String = "radiology-1", keyVersion: UInt32 = 1) {
     self.init()
-    (self.codeSpace, indexKeyVersion, bits, self.code) = (codeSpace, keyVersion, 16, code)
+    self.codeSpace = codeSpace
+    indexKeyVersion = keyVersion
+    bits = 16
+    self.code = code
   }
 }
 
 extension SearchablePicture {
   init(frame: UInt32, code: MaskedCode, entropy: SeededEntropy, hasRegions: Bool = false) {
     self.init()
-    (self.frame, self.code) = (frame, code)
+    self.frame = frame
+    self.code = code
     // The version of the format.
     sealedDescriptor = [1] + entropy.bytes(92)
     if hasRegions { embed(entropy) }

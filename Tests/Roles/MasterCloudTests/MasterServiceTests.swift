@@ -148,12 +148,14 @@ import Testing
   }
 
   @Test func readsAskALateSlaveLastForAWhile() async throws {
-    let (authority, clock) = (try TestAuthority(), ManualClock())
+    let authority = try TestAuthority()
+    let clock = ManualClock()
     let harness = try await MasterHarness(
       slaves: 3, extra: [SlowSlave("scs-9", authority)],
       sharing: Sharing(threshold: 3, shadowCount: 4), authority: authority, clock: clock)
     let object = try await harness.store(SampleObject(seed: 1, bytes: 1000))
-    let (master, id) = (harness.master, object.record.objectID)
+    let master = harness.master
+    let id = object.record.objectID
     let placements = try #require(try await master.state.object(id)).placements
     func lastSlaves() -> Set<String?> {
       Set((0..<100).map { _ in master.reader.order([placements])[0].last?.slave })
@@ -206,7 +208,8 @@ import Testing
       _ = try await objects[index].put(on: harness.owner)
     }
     let expected = objects.sorted {
-      let (left, right) = ($0.code, $1.code)
+      let left = $0.code
+      let right = $1.code
       return (left.nonzeroBitCount, ObjectID($0.record.objectID)!)
         < (right.nonzeroBitCount, ObjectID($1.record.objectID)!)
     }

@@ -150,7 +150,8 @@ import Testing
 
   @Test func freeSpaceWeightsTheChoice() {
     let slaves = [Self.slave("scs-1", free: 30 << 30), Self.slave("scs-2", free: 10 << 30)]
-    let (policy, entropy) = (Self.policy(), SeededEntropy(seed: 3))
+    let policy = Self.policy()
+    let entropy = SeededEntropy(seed: 3)
     let first = (0..<4000).count { _ in
       policy.places(for: [1], on: slaves, purpose: .upload, entropy: entropy)[1] == "scs-1"
     }

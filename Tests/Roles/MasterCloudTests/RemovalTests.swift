@@ -53,7 +53,8 @@ import Testing
     let other = try await MasterHarness(
       slaves: 3, extra: [slow], authority: harness.authority, background: false
     ) { $0.repair.retryAfter = .zero }
-    let (master, id) = (other.master, try await other.store(object).id)
+    let master = other.master
+    let id = try await other.store(object).id
     let place = try #require(try await master.state.object(id)).placements[0]
     master.slaves.reportMissing(place.name, on: place.slave)
     slow.whenSearched.withLock { $0 = { _ = try await master.log.propose(.erase(id)) } }
@@ -121,7 +122,8 @@ import Testing
   }
 
   @Test func theAuditTakesBackShadowsThatAThiefHasDeleted() async throws {
-    let (slave, trail) = (harness.slaves[0], CapturedAudit())
+    let slave = harness.slaves[0]
+    let trail = CapturedAudit()
     let thief = try harness.channel(to: slave)
     let names = try await thief.ask(SlaveCloudMethods.listShadows, ListShadowsRequest()).names
     try await thief.ask(SlaveCloudMethods.deleteShadows, ShadowNames(names: names))
@@ -133,7 +135,8 @@ import Testing
   }
 
   @Test func aFollowerNoticesWhatAStolenLeaderHides() async throws {
-    let (trail, master) = (CapturedAudit(), harness.master)
+    let trail = CapturedAudit()
+    let master = harness.master
     let checks = FollowerChecks(
       audit: harness.audit(trail: trail), leadership: master.leadership)
     await checks.auditSlaves()

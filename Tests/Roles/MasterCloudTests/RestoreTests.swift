@@ -111,7 +111,9 @@ import Testing
     for slave in slaves { try await keep(mark, on: slave) }
     try await harness.master.poller.poll()
     #expect(try await Self.alarm(harness) == "")
-    (mark.generation, mark.appliedIndex, mark.changeIndex) = (0, 1 << 40, 1 << 40)
+    mark.generation = 0
+    mark.appliedIndex = 1 << 40
+    mark.changeIndex = 1 << 40
     for (number, slave) in slaves.prefix(3).enumerated() {
       try await keep(mark, on: slave)
       try await harness.master.poller.poll()

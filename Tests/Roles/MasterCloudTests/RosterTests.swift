@@ -50,7 +50,8 @@ import Testing
 
   @Test func onlyAnOperatorAddsARemovedSlaveAgain() async throws {
     let harness = try await MasterHarness(slaves: 3)
-    let (entry, log) = (harness.slaves[0].address.entry, harness.master.log)
+    let entry = harness.slaves[0].address.entry
+    let log = harness.master.log
     let before = try await harness.master.state.roster()
     try await log.propose(.removeSlave(RemoveSlave(slave: entry.node))).check()
     try await log.propose(.addSlave(AddSlave(slave: entry, configured: true))).check()

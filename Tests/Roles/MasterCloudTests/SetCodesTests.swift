@@ -60,7 +60,8 @@ extension SampleObject {
   }
 
   @Test func anOwnerReachesOnlyItsOwnObjects() async throws {
-    let (own, foreign) = (try await harness.store(SampleObject(1)), SampleObject(2))
+    let own = try await harness.store(SampleObject(1))
+    let foreign = SampleObject(2)
     _ = try await foreign.put(on: harness.channel(.imageOwner, "north/mo-1"))
     let refusal = await rpcError { try await skipped(own.recoding(new), foreign.recoding(new)) }
     #expect(refusal?.reason == .notOwner)

@@ -24,7 +24,8 @@ import Testing
   }
 
   private func read(_ feed: ShadowFeed, _ offset: Int) async throws -> Shadow? {
-    var (body, bytes) = (feed.body(offset), [UInt8]())
+    var body = feed.body(offset)
+    var bytes = [UInt8]()
     while bytes.count < body.byteCount {
       bytes += try await body.next()
       #expect(await feed.waiting.allSatisfy { $0?.count ?? 0 <= 6 })

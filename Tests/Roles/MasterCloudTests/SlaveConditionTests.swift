@@ -48,7 +48,8 @@ extension RepairTests {
     let holds = (1...6).map { number in first.placements.contains { $0.slave == "scs-\(number)" } }
     let victim = try #require(holds.firstIndex(of: true))
     let spare = try #require(holds.firstIndex(of: false))
-    let (lost, replacement) = ("scs-\(victim + 1)", "scs-\(spare + 1)")
+    let lost = "scs-\(victim + 1)"
+    let replacement = "scs-\(spare + 1)"
     var had: Set<[UInt8]> = []
     for object in objects {
       let stored = try #require(try await harness.master.state.object(object.record.objectID))

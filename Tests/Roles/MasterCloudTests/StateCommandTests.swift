@@ -117,9 +117,9 @@ import Testing
     #expect(try await stored.state.pendingMoves().isEmpty)
     #expect(try await stored.state.garbage(on: "scs-1", limit: 9) == [Stored.name(1)])
     #expect(try await stored.state.garbage(on: "scs-3", limit: 9).isEmpty)
-    (adoption.oldName, adoption.slave, adoption.name) = (
-      Stored.name(11), "scs-2", Stored.name(12)
-    )
+    adoption.oldName = Stored.name(11)
+    adoption.slave = "scs-2"
+    adoption.name = Stored.name(12)
     #expect(try await stored.apply(.beginMove(adoption)).reason == .slaveTaken)
   }
 

@@ -26,7 +26,8 @@ import Testing
 
   @Test(arguments: [part - 1, part, 2 * part + 100])
   func aLongShadowIsOneShadowAfterARestart(count: Int) async throws {
-    let (first, body) = (try ServedSlave(), SystemEntropy().bytes(count))
+    let first = try ServedSlave()
+    let body = SystemEntropy().bytes(count)
     for _ in 0..<2 { try await first.put(body, named: name) }
     await first.stop()
     let slave = try ServedSlave(in: first.directory)
@@ -44,7 +45,8 @@ import Testing
   }
 
   @Test func oneCallReturnsWholeShadowsAndRanges() async throws {
-    let (slave, body) = (try ServedSlave(), SystemEntropy().bytes(1000))
+    let slave = try ServedSlave()
+    let body = SystemEntropy().bytes(1000)
     try await slave.put(body, named: name)
     let call = try await slave.channel.open(
       SlaveCloudMethods.getShadow, CallOptions(timeout: .seconds(120)))
@@ -57,7 +59,8 @@ import Testing
   }
 
   @Test(arguments: [true, false]) func noPartOutlivesItsShadow(isComplete: Bool) async throws {
-    let (clock, body) = (ManualClock(), SystemEntropy().bytes(2 * Self.part + 100))
+    let clock = ManualClock()
+    let body = SystemEntropy().bytes(2 * Self.part + 100)
     let slave = try ServedSlave(clock: clock)
     let call = try await slave.channel.open(
       SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(120)))

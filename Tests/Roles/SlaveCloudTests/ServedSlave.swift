@@ -30,7 +30,8 @@ struct ServedSlave {
       configuration: SlaveServiceTests.configuration, maintenance: SlaveServiceTests.settings,
       audit: audit, workers: Workers(clock: clock, logger: logger))
     service.follow(authority.bulletin(voters: ["mcs-0", "mcs-1"]))
-    let (network, address) = (InProcessNetwork(), Address(host: "scs-1", port: 1))
+    let network = InProcessNetwork()
+    let address = Address(host: "scs-1", port: 1)
     var router = Router()
     service.register(on: &router)
     let server = Server(

@@ -162,7 +162,8 @@ import Testing
 
   @Test func aSlaveReportsDamagedShadows() async throws {
     let slave = try ServedSlave(EventLoopGroup(count: 1))
-    let (directory, channel) = (slave.directory, slave.channel)
+    let directory = slave.directory
+    let channel = slave.channel
     for number in 0..<20 {
       try await slave.put(
         [UInt8](repeating: UInt8(number), count: 10_000), named: name(number))
@@ -184,7 +185,8 @@ import Testing
   /// The disk may answer slowly, and other calls share the event loop.
   @Test func freeSpaceIsReadOutsideTheEventLoop() async throws {
     let group = EventLoopGroup(count: 1)
-    let (asked, askedOnLoop) = (Locked(0), Locked(0))
+    let asked = Locked(0)
+    let askedOnLoop = Locked(0)
     let disk = FillableDisk {
       asked.withLock { $0 += 1 }
       if group.loops[0].inLoop { askedOnLoop.withLock { $0 += 1 } }

@@ -18,7 +18,8 @@ import Testing
   }
 
   @Test func aDeletedShadowIsKeptForFourteenDaysDespiteRestartsAndPurges() async throws {
-    let (clock, name) = (ManualClock(), name(of: id))
+    let clock = ManualClock()
+    let name = name(of: id)
     var slave = try ServedSlave(clock: clock)
     try await slave.put(body, named: name)
     try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]))
@@ -39,7 +40,8 @@ import Testing
   }
 
   @Test func aRestoredShadowDoesNotExpire() async throws {
-    let (clock, names) = (ManualClock(), [name(of: id)])
+    let clock = ManualClock()
+    let names = [name(of: id)]
     let slave = try ServedSlave(clock: clock)
     try await slave.put(body, named: names[0])
     try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: names))
@@ -104,9 +106,8 @@ import Testing
 
   @Test func theMarkAndThePowerOfAThiefEndWithItsRevocation() async throws {
     var slave = try ServedSlave()
-    let (forged, honest) = (
-      MasterMark(generation: 900, appliedIndex: 1 << 60), MasterMark(appliedIndex: 7)
-    )
+    let forged = MasterMark(generation: 900, appliedIndex: 1 << 60)
+    let honest = MasterMark(appliedIndex: 7)
     try await slave.call(SlaveCloudMethods.keepMark, forged, on: slave.other)
     await slave.stop()
     slave = try ServedSlave(in: slave.directory)

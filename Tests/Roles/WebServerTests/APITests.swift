@@ -72,7 +72,8 @@ import Testing
   @Test(arguments: ["", "main/uploader+officer/a", "north/uploader/a", "main/mo/mo-1"])
   func aStolenWebServerCanNameOnlyReadersAndUploadersOfItsSite(person: String) async throws {
     let site = try WebFixture()
-    var (options, own) = (CallOptions(timeout: .seconds(300)), CallOptions(timeout: .seconds(300)))
+    var options = CallOptions(timeout: .seconds(300))
+    var own = CallOptions(timeout: .seconds(300))
     if let person = Identity(uri: "sfmedir://test/\(person)") {
       options.attribute(to: person, purpose: nil)
     }
@@ -109,7 +110,8 @@ import Testing
       "GET \(await site.ask("POST /api/downloads", session).json.string("url") ?? "")"
     }
     #expect(await site.ask(link()).status == 404)
-    let (line, cookie) = (await link(), session.filter { $0.key == "cookie" })
+    let line = await link()
+    let cookie = session.filter { $0.key == "cookie" }
     guard case .stream(_, let produce) = await site.ask(line, cookie).body else {
       throw CancellationError()
     }
@@ -124,7 +126,8 @@ import Testing
   @Test func theDocumentHasEachRouteOfTheAPI() throws {
     let text = String(
       decoding: try #require(PageFiles.response(for: "/api/openapi.yaml")).bytes, as: UTF8.self)
-    var (path, described) = ("", Set<String>())
+    var path = ""
+    var described = Set<String>()
     for line in text.split(separator: "\n") {
       if line.hasPrefix("  /") { path = String(line.dropFirst(2).dropLast()) }
       for method in ["get", "post", "patch", "delete"] where line.hasPrefix("    \(method):") {

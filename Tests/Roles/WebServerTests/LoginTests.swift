@@ -11,7 +11,8 @@ import Testing
 @Suite(.calls) struct LoginTests {
   @Test func aLinkWorksOnceAndForFiveMinutes() async throws {
     let site = try WebFixture()
-    let (used, late) = (try await site.link(), try await site.link())
+    let used = try await site.link()
+    let late = try await site.link()
     func status(_ line: String, _ link: String) async -> Int {
       await site.ask(line, ["authorization": "Bearer \(link.suffix(64))"]).status
     }
@@ -54,7 +55,8 @@ import Testing
   @Test func tokensEndByTimeByRevocationAndWithTheirCertificate() async throws {
     let site = try WebFixture()
     let session = try await site.logIn(by: site.link())
-    let (first, second) = (await site.token(session), await site.token(session))
+    let first = await site.token(session)
+    let second = await site.token(session)
     #expect(
       await site.revoke(first, session) == 204)
     #expect(await site.ask("GET /api/cases", first.bearer).status == 401)
@@ -107,7 +109,8 @@ import Testing
   }
 
   @Test func aSilentProviderHoldsUpNobodyElse() async throws {
-    let (site, provider) = (try WebFixture(), Monitor((callers: 0, hasAnswered: false)))
+    let site = try WebFixture()
+    let provider = Monitor((callers: 0, hasAnswered: false))
     let session = try await site.logIn(by: site.link())
     try await site.admitProvider()
     site.provider.beforeAnswer.withLock {

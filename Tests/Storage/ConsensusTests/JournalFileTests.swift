@@ -184,7 +184,8 @@ extension Journal {
     confirmed.isCreated = true
     for index in 1...24 as ClosedRange<Index> {
       guard journal.append(index, [entry(index)]) else { return confirmed }
-      (confirmed.term, confirmed.last) = (1, index)
+      confirmed.term = 1
+      confirmed.last = index
       guard index % 8 == 0 else { continue }
       confirmed.base = index - 5
       journal.compact(

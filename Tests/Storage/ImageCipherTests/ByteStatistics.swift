@@ -47,7 +47,11 @@ struct ByteStatistics: Equatable {
     let rows = bytes.count / rowBytes - down
     let columns = rowBytes - right
     let step = down * rowBytes + right
-    var (sumX, sumY, sumXX, sumYY, sumXY) = (0, 0, 0, 0, 0)
+    var sumX = 0
+    var sumY = 0
+    var sumXX = 0
+    var sumYY = 0
+    var sumXY = 0
     for row in 0..<rows {
       for index in row * rowBytes..<row * rowBytes + columns {
         let x = Int(bytes[index])

@@ -64,7 +64,10 @@ import Testing
             ? edges[entropy.below(edges.count)] : entropy.uniform(below: .max)
         }
       }
-      var (quantumX, y, z, quantumW) = (start[0], start[1], start[2], start[3])
+      var quantumX = start[0]
+      var y = start[1]
+      var z = start[2]
+      var quantumW = start[3]
       sfm_qms1_quantum_advance(&quantumX, &y, &z, &quantumW, 1)
       for lane in 0..<16 {
         #expect(

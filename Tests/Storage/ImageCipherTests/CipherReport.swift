@@ -70,7 +70,8 @@ struct CipherReport {
       defer { zero(&changed) }
       return SecretBytes(changed)
     }
-    let (width, height) = (UInt32(rowBytes), UInt32(pixels.count / rowBytes))
+    let width = UInt32(rowBytes)
+    let height = UInt32(pixels.count / rowBytes)
     func encrypted(_ pixels: [UInt8]) -> Ciphertexts {
       let container = QMS1.encrypt(
         plaintext: pixels, key: key, width: width, height: height, channels: 1, bitsPerSample: 8,

@@ -55,9 +55,8 @@ import Testing
   }
 
   @Test func stripesCannotBeExchangedCutOrRepeated() throws {
-    let (file, cipher) = (
-      entropy.bytes(3 * Self.stripe), StripeCipher(key: key, fileBytes: 3 * Self.stripe)
-    )
+    let file = entropy.bytes(3 * Self.stripe)
+    let cipher = StripeCipher(key: key, fileBytes: 3 * Self.stripe)
     let stripes = cipher.stripes.map {
       cipher.seal(file[cipher.fileRange(of: $0)], stripe: $0, entropy: entropy)
     }

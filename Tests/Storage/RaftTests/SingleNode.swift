@@ -41,7 +41,8 @@ struct SingleNode {
   @discardableResult
   mutating func step(_ event: Event) -> [Message] {
     var events = [event]
-    (actions, sent) = ([], [])
+    actions = []
+    sent = []
     while !events.isEmpty {
       for action in raft.step(events.removeFirst(), at: now) {
         actions.append(action)

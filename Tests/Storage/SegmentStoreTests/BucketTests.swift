@@ -15,7 +15,8 @@ import Testing
     owner: String = "test/scs-1", keepLocal: Duration = .zero
   ) throws(SegmentStoreError) -> (store: SegmentStore, report: RecoveryReport) {
     var options = BucketOptions(other ?? bucket, owner: owner)
-    (options.clock, options.keepLocal) = (clock, keepLocal)
+    options.clock = clock
+    options.keepLocal = keepLocal
     var configuration = smallConfiguration()
     configuration.bucket = options
     return try open(disk, configuration)
@@ -265,7 +266,8 @@ import Testing
   /// The replaced record is the danger: its old value must stay until the bucket has the new one.
   @Test(arguments: [true, false]) func aCrashAtAnyStepLosesNothing(ofTheDisk: Bool) async throws {
     for cut in 0..<1000 {
-      let (disk, bucket) = (SimulatedDisk(), SimulatedBucket())
+      let disk = SimulatedDisk()
+      let bucket = SimulatedBucket()
       let store = try await uploaded(on: disk, in: bucket)
       try await store.delete(key: bytes("key-1"))
       try await store.fill(7..<8, payloadBytes: 700)
@@ -294,7 +296,8 @@ import Testing
   @Test func aRebuildContinuesAfterAPowerFailure() async throws {
     await (try await uploaded()).close()
     for cut in 0..<1000 {
-      let (disk, bucket) = (SimulatedDisk(), bucket.copy())
+      let disk = SimulatedDisk()
+      let bucket = bucket.copy()
       disk.cutPower(atOperation: cut)
       await (try? store(on: disk, in: bucket))?.store.close()
       var random = SplitMix64(seed: UInt64(cut))

@@ -110,7 +110,8 @@ import Testing
   ]) func referenceShadows(_ reference: Reference) throws {
     var secretStream = ShakeStream(seed: "secret" + reference.seed)
     let secret = secretStream.bytes(reference.byteCount)
-    let (id, threshold) = (ObjectID(Array(16..<32))!, reference.threshold)
+    let id = ObjectID(Array(16..<32))!
+    let threshold = reference.threshold
     let scheme = BaiScheme(order: 16, source: ShakeStream(seed: reference.seed))
     let shadows = scheme.referenceForm(
       of: secret, threshold, reference.shadowCount, id: id, epoch: 7)
@@ -144,7 +145,8 @@ import Testing
     let shadows = Self.published(PrefixedSource(prefix: Self.encoded(matrix)))
     for shadow in shadows {
       let words = (0..<16).map { (i: Int) -> UInt32 in
-        let (low, high) = (UInt32(shadow[36 + 2 * i]), UInt32(shadow[37 + 2 * i]))
+        let low = UInt32(shadow[36 + 2 * i])
+        let high = UInt32(shadow[37 + 2 * i])
         return low | high << 8
       }
       #expect(words == FieldTests.share(order: 16, rank: 3, matrix, Int(shadow[6])))

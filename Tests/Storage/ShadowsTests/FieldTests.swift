@@ -81,7 +81,8 @@ import Testing
     matrices[7] = matrices[7].map { [65536, 32768, 32769][Int($0) % 3] }
     let block = UnsafeMutablePointer<field65537_block>.allocate(capacity: 1)
     defer { block.deallocate() }
-    (block.pointee.order, block.pointee.rank) = (order, rank)
+    block.pointee.order = order
+    block.pointee.rank = rank
     func words(_ bytes: [UInt8]) -> [UInt32] {
       stride(from: 0, to: bytes.count, by: 2).map { UInt32(bytes[$0]) | UInt32(bytes[$0 + 1]) << 8 }
     }

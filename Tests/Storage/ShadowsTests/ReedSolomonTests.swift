@@ -8,7 +8,9 @@ import Testing
 @Suite(.computes) struct ReedSolomonTests {
   /// The product in GF(2^8) with polynomial 0x11D, computed bit by bit.
   static func multiply(_ left: UInt8, _ right: UInt8) -> UInt8 {
-    var (a, b, sum) = (UInt16(left), right, UInt16(0))
+    var a = UInt16(left)
+    var b = right
+    var sum = UInt16(0)
     while b != 0 {
       if b & 1 == 1 { sum ^= a }
       a <<= 1
@@ -41,7 +43,8 @@ import Testing
   @Test func everyShardFollowsFromAnyOthers() {
     let seed: UInt64 = 31
     let entropy = SeededEntropy(seed: seed)
-    let (dataCount, byteCount) = (4, 5003)
+    let dataCount = 4
+    let byteCount = 5003
     let data = (0..<dataCount).map { _ in entropy.bytes(byteCount) }
     func shards(_ wanted: [Int], from available: [Int], _ sources: [[UInt8]]) -> [[UInt8]] {
       var coefficients = [UInt8](repeating: 0, count: wanted.count * dataCount)

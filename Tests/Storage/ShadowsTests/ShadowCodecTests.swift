@@ -13,7 +13,8 @@ import Testing
     for count in [
       0, 1, 513, 32_768, 32_769, Self.stripe, Self.stripe + 1, 2 * Self.stripe + 40_001,
     ] {
-      let (secret, codec) = (SystemEntropy().bytes(count), try scheme.codec(count, threshold))
+      let secret = SystemEntropy().bytes(count)
+      let codec = try scheme.codec(count, threshold)
       let shadows = codec.split(secret, threshold + 3)
       #expect(shadows.allSatisfy { $0.body.count == codec.layout.bodyByteCount })
       let chosen = entropy.subset(of: Array(shadows.indices), count: threshold).map { shadows[$0] }
@@ -38,7 +39,8 @@ import Testing
   }
 
   @Test func sharingsOfOneSecretDiffer() throws {
-    let (secret, codec) = ([UInt8](repeating: 0, count: 40_000), try scheme.codec(40_000, 2))
+    let secret = [UInt8](repeating: 0, count: 40_000)
+    let codec = try scheme.codec(40_000, 2)
     for (one, other) in zip(codec.split(secret, 3), codec.split(secret, 3)) {
       #expect(zip(one.body, other.body).count { $0 == $1 } < one.body.count / 50)
     }
@@ -59,7 +61,8 @@ import Testing
     let count = 2 * Self.stripe
     let codec = try scheme.codec(count, 2)
     let body = codec.split(SystemEntropy().bytes(count), 3)[0].body
-    let (first, second) = (Array(body[..<(body.count / 2)]), Array(body[(body.count / 2)...]))
+    let first = Array(body[..<(body.count / 2)])
+    let second = Array(body[(body.count / 2)...])
     for wrong in [second + first, first + first, first, body + second, Array(body.dropLast()), []] {
       #expect(codec.verify(wrong, index: 1, stripes: 0..<2) == nil)
     }

@@ -59,7 +59,8 @@ struct ShakeStream: MatrixByteSource {
   }
 
   private mutating func rhoPiChi() {
-    var (x, y) = (1, 0)
+    var x = 1
+    var y = 0
     var current = state[1]
     for step in 1...24 {
       (x, y) = (y, (2 * x + 3 * y) % 5)

@@ -14,7 +14,8 @@ public enum TestEncoder {
   /// The hub's `model.safetensors`.
   public static func weights(seed: UInt64 = 1) throws -> [UInt8] {
     guard case .object(let keys) = try JSONValue(parsing: settings) else { return [] }
-    var (writer, random) = (SafetensorsWriter(), SplitMix64(seed: seed))
+    var writer = SafetensorsWriter()
+    var random = SplitMix64(seed: seed)
     for (name, shape) in try EncoderConfiguration(keys).shapes {
       let isScale = shape.count == 1 && !name.hasSuffix("bias")
       let deviation = shape.count == 2 ? 0.2 : name.contains("position") ? 1 : 0.02

@@ -59,7 +59,8 @@ private enum ExtremeFields {
 
   /// The content of the last inner message with this number; empty if there is none.
   private static func content(of number: UInt32, in bytes: [UInt8]) -> [UInt8] {
-    var (rest, content) = (bytes[...], [UInt8]())
+    var rest = bytes[...]
+    var content = [UInt8]()
     func next() -> UInt64 {
       let length = rest.prefix { $0 >= 0x80 }.count + 1
       defer { rest = rest.dropFirst(length) }
@@ -80,7 +81,8 @@ private enum ExtremeFields {
   }
 
   private static func varint(_ value: UInt64) -> [UInt8] {
-    var (rest, bytes) = (value, [UInt8]())
+    var rest = value
+    var bytes = [UInt8]()
     while rest >= 0x80 {
       bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
       rest >>= 7

@@ -38,7 +38,8 @@ public final class PlainClient: Sendable {
     defer { wait.end() }
     return await withTaskCancellationHandler {
       await blocking { [self] in
-        var (all, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 64 << 10))
+        var all = [UInt8]()
+        var buffer = [UInt8](repeating: 0, count: 64 << 10)
         while case let count = recv(descriptor, &buffer, buffer.count, 0), count > 0 {
           all += buffer.prefix(count)
         }

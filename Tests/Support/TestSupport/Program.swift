@@ -29,7 +29,8 @@ private func runProgramBlocking(
   _ path: String, _ arguments: [String], _ environment: [String: String], _ running: Locked<pid_t?>
 ) throws -> ProgramOutcome {
   let scratch = try TemporaryDirectory("program")
-  let (output, errors) = (scratch.path("output"), scratch.path("errors"))
+  let output = scratch.path("output")
+  let errors = scratch.path("errors")
   var actions = posix_spawn_file_actions_t()
   posix_spawn_file_actions_init(&actions)
   defer { posix_spawn_file_actions_destroy(&actions) }

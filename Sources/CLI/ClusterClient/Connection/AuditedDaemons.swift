@@ -23,7 +23,8 @@ extension ClusterConnection {
   package func auditedDaemons(
     timeout: Duration
   ) async -> (daemons: [AuditedDaemon], failures: [CommandFailure]) {
-    var (daemons, failures) = ([AuditedDaemon](), [CommandFailure]())
+    var daemons = [AuditedDaemon]()
+    var failures = [CommandFailure]()
     func add(_ role: Role, _ node: String?, _ address: Address?) {
       guard let address else {
         if let node {

@@ -21,9 +21,9 @@ extension JSONObject {
   private mutating func add(_ message: UnsafePointer<ProtobufCMessage>) {
     let base = UnsafeRawPointer(message)
     for field in MessageField.all(of: message.pointee.descriptor) {
-      let (place, quantifier, kind) = (
-        base + field.offset, base + field.quantifierOffset, field.kind
-      )
+      let place = base + field.offset
+      let quantifier = base + field.quantifierOffset
+      let kind = field.kind
       if field.isRepeated {
         let values = place.load(as: UnsafeRawPointer?.self)
         self[field.name] = .array(
@@ -104,7 +104,8 @@ private final class MessageBuilder {
       guard let field = fields.first(where: { $0.name == member.key }) else {
         throw invalid(name, "has no field '\(member.key)'")
       }
-      let (place, quantifier) = (base + field.offset, base + field.quantifierOffset)
+      let place = base + field.offset
+      let quantifier = base + field.quantifierOffset
       if field.isRepeated {
         guard case .array(let items) = member.value else {
           throw invalid(field.name, "must be an array")

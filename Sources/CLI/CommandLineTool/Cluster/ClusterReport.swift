@@ -263,7 +263,9 @@ struct ClusterReport: Sendable {
       output.emit(line)
     }
     var line = state.map { JSONObject("cluster", of: $0).withImageKeys } ?? ["type": "cluster"]
-    (line["cluster"], line["node"], line["slaves"]) = (.string(cluster), nil, nil)
+    line["cluster"] = .string(cluster)
+    line["node"] = nil
+    line["slaves"] = nil
     line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresMilliseconds)
     ClusterAnswers(report: self).add(to: &line)
     line["delayed_erasures"] = .array(

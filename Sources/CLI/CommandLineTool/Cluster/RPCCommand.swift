@@ -84,7 +84,8 @@ struct RPCCallCommand: ClusterCommand {
     defer { cluster.close() }
     let timeouts = connection.timeouts
     let channel = try await DaemonDirectory(cluster).channel(to: daemon)
-    var (replies, bulkBytes) = (0, 0)
+    var replies = 0
+    var bulkBytes = 0
     do throws(any Error) {
       let streams = method.clientStreams || method.serverStreams
       let call = try await channel.open(

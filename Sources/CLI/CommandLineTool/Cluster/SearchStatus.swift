@@ -45,7 +45,8 @@ extension NodeStatusReply {
   }
 
   func addSearchFacts(to line: inout JSONObject) {
-    (line["encoder"], line["encoder_version"]) = (.string(encoderName), .string(encoderVersion))
+    line["encoder"] = .string(encoderName)
+    line["encoder_version"] = .string(encoderVersion)
     if !encoderProblem.isEmpty { line["encoder_problem"] = .string(encoderProblem) }
     line["images_to_recode"] = JSONValue(filesToRecode)
     line["images_to_embed"] = JSONValue(filesToEmbed)

@@ -161,8 +161,10 @@ struct DevUpCommand: ToolCommand {
 
   var repairSettings: DevRepair {
     var settings = DevRepair()
-    (settings.spareSlaves, settings.tolerance) = (spareSlaves, tolerance)
-    (settings.repairAfterSeconds, settings.isOff) = (repairAfter, repair.map { !$0 })
+    settings.spareSlaves = spareSlaves
+    settings.tolerance = tolerance
+    settings.repairAfterSeconds = repairAfter
+    settings.isOff = repair.map { !$0 }
     return settings
   }
 

@@ -49,7 +49,8 @@ struct PhantomCommand: ToolCommand {
     func write(_ file: [UInt8], as name: String, _ index: Int, _ format: ImageFormat) throws {
       try Task.checkCancellation()
       try Runtime.disk.write(file, to: "\(out)/\(name)", mode: AtomicFile.sharedMode)
-      (files, bytes) = (files + 1, bytes + file.count)
+      files = files + 1
+      bytes = bytes + file.count
       output.emit([
         "type": "file", "path": .string("\(out)/\(name)"),
         "class": .string(Phantom.phantomClass(index: index).rawValue),

@@ -180,8 +180,11 @@ struct PacsSyncCommand: ClusterCommand {
   @Flag(help: "Fetch nothing, and also list what the PACS no longer has.") var compare = false
 
   private struct Difference {
-    var (inPacs, missing, fetched) = (0, 0, 0)
-    var (problem, isCut) = ("", false)
+    var inPacs = 0
+    var missing = 0
+    var fetched = 0
+    var problem = ""
+    var isCut = false
     var notInPacs: [String] = []
 
     mutating func add(_ part: SyncedInstances) {
@@ -209,12 +212,14 @@ struct PacsSyncCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    let (gateway, days) = (try cluster.remote(.gateway), try days())
+    let gateway = try cluster.remote(.gateway)
+    let days = try days()
     let stored = compare ? try await instances(on: days, cluster) : [:]
     var total = Difference()
     for day in days {
       let date = CalendarDay(number: day).text
-      var (studies, unseen) = ([String: Difference](), stored[day] ?? [:])
+      var studies = [String: Difference]()
+      var unseen = stored[day] ?? [:]
       let earlierDays = total
       try await gateway.stream(
         PacsGatewayMethods.syncDay, SyncDayRequest(pacs: from ?? "", date: date, compare: compare),

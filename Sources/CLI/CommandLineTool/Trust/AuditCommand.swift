@@ -79,9 +79,8 @@ struct AuditShowCommand: ClusterCommand {
       throw ValidationError("--id must have an even number of digits")
     }
     if let since {
-      let (text, style) = (
-        since.count == 10 ? since + "T00:00:00Z" : since, Date.ISO8601FormatStyle()
-      )
+      let text = since.count == 10 ? since + "T00:00:00Z" : since
+      let style = Date.ISO8601FormatStyle()
       guard let date = try? style.parse(text), style.format(date) == text else {
         throw ValidationError("--since must be a date such as 2026-03-01 or 2026-03-01T14:30:00Z")
       }
@@ -140,7 +139,8 @@ struct AuditShowCommand: ClusterCommand {
   private func search(
     _ daemon: AuditedDaemon, _ filter: AuditFilter, _ cluster: ClusterConnection
   ) async -> (entries: [AuditEntry], failure: CommandFailure?) {
-    var (entries, bytes) = ([AuditEntry](), 0)
+    var entries = [AuditEntry]()
+    var bytes = 0
     var failure: CommandFailure?
     func addProblem(_ problem: String, advice: String = "run 'sfmedir admin audit verify'") {
       failure = CommandFailure(.someFailed, "\(daemon.name): \(problem)", advice: advice)
@@ -179,7 +179,8 @@ struct AuditShowCommand: ClusterCommand {
     line["action"] = .string(entry.refused ? "refused" : entry.verb)
     line["image_ids"] = line["files"]
     line["files"] = nil
-    (line["trace"], line["trace_id"]) = (line["trace_id"], nil)
+    line["trace"] = line["trace_id"]
+    line["trace_id"] = nil
     return line
   }
 

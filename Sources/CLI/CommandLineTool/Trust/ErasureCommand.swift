@@ -32,7 +32,8 @@ extension Erasure {
   fileprivate var validReceipt: Receipt? { [.hiding, .purging].contains(stage) ? nil : receipt }
 
   fileprivate var line: JSONObject {
-    let (order, outcome) = (order ?? ErasureOrder(), outcome ?? ErasureOutcome())
+    let order = order ?? ErasureOrder()
+    let outcome = outcome ?? ErasureOutcome()
     func list(_ texts: [String]) -> JSONValue { JSONValue(texts) }
     return [
       "type": "erasure", "number": JSONValue(order.number), "site": .string(order.site),

@@ -73,7 +73,8 @@ struct LoginCommand: ClusterCommand {
       } else {
         login = try await logIn(enrollment, configuration)
       }
-      let (person, roles) = (login.identity, login.identity.roles.map(\.rawValue))
+      let person = login.identity
+      let roles = login.identity.roles.map(\.rawValue)
       output.emit([
         "type": "login", "name": .string(person.node), "site": .string(person.site),
         "roles": JSONValue(roles),

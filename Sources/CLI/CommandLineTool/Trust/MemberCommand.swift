@@ -176,7 +176,8 @@ struct MemberAddCommand: ClusterCommand {
     // Open the file first, so that signatures are not used up for a token that cannot be stored.
     let writer = try AtomicFile(out, mode: 0o600)
     let calls = try await connection.trustCalls(output)
-    let (configuration, name) = (calls.cluster.configuration, name.resolved(calls))
+    let configuration = calls.cluster.configuration
+    let name = name.resolved(calls)
     let request = CreateTokenRequest(
       roles: role.joined(separator: ","), name: name, lifetimeSeconds: UInt64(hours) * 3600)
     var reply = try await calls.call(TrustMethods.createToken, request, during: "adding \(name)")

@@ -36,7 +36,8 @@ package final class ProgressLine: Sendable {
     let title = state.withLock { state -> String? in
       let now = clock.monotonicNanoseconds()
       guard now - state.lastDraw > interval else { return nil }
-      (state.lastDraw, state.isDrawn) = (now, output.errorIsTerminal)
+      state.lastDraw = now
+      state.isDrawn = output.errorIsTerminal
       return state.title
     }
     guard let title else { return }

@@ -138,9 +138,11 @@ extension [Label] {
     }
     try require(
       count <= Label.maximumCount, "there are \(count) labels; the limit is \(Label.maximumCount)")
-    var (total, keys) = (0, Set<String>())
+    var total = 0
+    var keys = Set<String>()
     for label in self {
-      let (key, size) = (label.key, label.value.utf8.count)
+      let key = label.key
+      let size = label.value.utf8.count
       try require(
         (1...Label.maximumKeyBytes).contains(key.utf8.count)
           && !key.utf8.contains { $0 <= 0x20 || $0 == 0x3D || (0x41...0x5A).contains($0) },

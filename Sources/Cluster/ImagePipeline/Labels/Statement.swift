@@ -21,8 +21,10 @@ struct Statement {
   static let correction = "correction"
 
   init(_ labels: [Label]) {
-    (code, source) = (labels[Label.diagnosis], labels[Label.source])
-    (date, withdrawn) = (labels[Label.date] ?? "", labels[Label.withdrawn])
+    code = labels[Label.diagnosis]
+    source = labels[Label.source]
+    date = labels[Label.date] ?? ""
+    withdrawn = labels[Label.withdrawn]
   }
 
   /// Returns a short hash that stands for a withdrawn code, which no search must find any more.
@@ -35,7 +37,8 @@ struct Statement {
       return false
     }
     let count = min(date.count, present.date.count)
-    let (own, other) = (date.prefix(count), present.date.prefix(count))
+    let own = date.prefix(count)
+    let other = present.date.prefix(count)
     // Otherwise a repeated import would undo the correction.
     if present.source == Self.correction { return own <= other && present.date >= date }
     if !isWithdrawal, let code, Self.mark(of: code) == present.withdrawn { return own <= other }
@@ -66,7 +69,8 @@ extension [Label] {
   public func changed(by changes: [Label]) -> [Label] {
     var labels = Dictionary(grouping: self, by: \.key)
     var changes = changes.map { $0.at(.unspecified) }
-    let (new, present) = (Statement(changes), Statement(self))
+    let new = Statement(changes)
+    let present = Statement(self)
     func dropStatement() { changes.removeAll { Statement.keys.contains($0.key) } }
     if new.isOutdated(by: present) {
       dropStatement()

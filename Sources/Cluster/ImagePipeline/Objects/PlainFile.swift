@@ -68,9 +68,10 @@ public struct LargeFile: Sendable {
   private let recent = Locked<[(number: Int, bytes: [UInt8])]>([])
 
   init(cipher: StripeCipher, sealedBytes: Int, digest: [UInt8], source: @escaping SealedSource) {
-    (self.cipher, self.sealedBytes, self.digest, self.source) = (
-      cipher, sealedBytes, digest, source
-    )
+    self.cipher = cipher
+    self.sealedBytes = sealedBytes
+    self.digest = digest
+    self.source = source
   }
 
   func forEachStripe(_ take: ([UInt8]) async throws -> Void) async throws {

@@ -160,7 +160,8 @@ public struct PreparedFile: Sendable {
     throws(PipelineError)
   {
     let isLarge = file.spooled != nil
-    var (whole, damage) = (DicomObject?.none, file.spooled?.damage)
+    var whole = DicomObject?.none
+    var damage = file.spooled?.damage
     do { whole = isLarge ? nil : try DicomObject(bytes) } catch { damage = "\(error)" }
     damage = damage ?? whole?.damage ?? (reading.isDamaged ? reading.failure?.description : nil)
     description.shared.damage = damage ?? ""

@@ -46,7 +46,8 @@ public struct SpooledFile: Sendable {
     guard ImageFormat.sniffed(from: firstStripe) != nil else {
       throw PipelineError.undecodable(.noPicture("\(ImageError.unrecognisedFormat)"))
     }
-    var (lengths, end) = ([Int](), cipher.tableBytes)
+    var lengths = [Int]()
+    var end = cipher.tableBytes
     var hasher = SHA256Hasher()
     for stripe in cipher.stripes {
       let bytes = stripe == 0 ? firstStripe : try await reader.next(StripeCipher.stripeBytes)

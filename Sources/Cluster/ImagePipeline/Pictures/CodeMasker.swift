@@ -12,7 +12,8 @@ public struct CodeMasker: Sendable {
   private let keys: KeyRing
 
   public init(codeSpace: String, keys: KeyRing) {
-    (self.codeSpace, self.keys) = (codeSpace, keys)
+    self.codeSpace = codeSpace
+    self.keys = keys
   }
 
   /// Returns the code masked with the current version of the index key (K_IDX), for storing.

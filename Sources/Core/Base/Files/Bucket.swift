@@ -42,7 +42,10 @@ public struct ObjectVersion: Hashable, Sendable {
   public var isCurrent: Bool
 
   public init(key: String, id: String?, sizeBytes: UInt64, isCurrent: Bool) {
-    (self.key, self.id, self.sizeBytes, self.isCurrent) = (key, id, sizeBytes, isCurrent)
+    self.key = key
+    self.id = id
+    self.sizeBytes = sizeBytes
+    self.isCurrent = isCurrent
   }
 }
 
@@ -64,7 +67,8 @@ public struct BucketError: Error, Equatable, Sendable, CustomStringConvertible {
   public let description: String
 
   public init(_ kind: Kind = .unavailable, _ bucket: String, _ problem: String) {
-    (self.kind, description) = (kind, "bucket \(bucket): \(problem)")
+    self.kind = kind
+    description = "bucket \(bucket): \(problem)"
   }
 }
 
@@ -85,7 +89,9 @@ public struct BucketSettings: Sendable {
   public var authorityFile: String?
 
   public init(url: String, prefix: String, region: String) {
-    (self.url, self.prefix, self.region) = (url, prefix, region)
+    self.url = url
+    self.prefix = prefix
+    self.region = region
   }
 }
 

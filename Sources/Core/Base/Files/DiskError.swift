@@ -19,7 +19,9 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
   private var problem: String?
 
   public init(operation: Operation, path: String, code: Int32) {
-    (self.operation, self.path, self.code) = (operation, path, code)
+    self.operation = operation
+    self.path = path
+    self.code = code
   }
 
   /// Creates an error with an `errno` value, by default that of the system call that has just

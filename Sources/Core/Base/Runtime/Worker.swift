@@ -51,8 +51,12 @@ public struct Worker: Sendable {
     wakeOn wakeup: Wakeup? = nil, backoff: Backoff? = nil, priority: TaskPriority? = nil,
     severity: Logger.Level = .warning
   ) {
-    (self.name, self.interval, self.delay) = (name, interval, delay)
-    (self.wakeup, self.priority, self.severity) = (wakeup, priority, severity)
+    self.name = name
+    self.interval = interval
+    self.delay = delay
+    self.wakeup = wakeup
+    self.priority = priority
+    self.severity = severity
     let longest = min(max(interval, .seconds(5)), .seconds(30))
     self.backoff = backoff ?? Backoff(first: min(interval, .seconds(1)), longest: longest)
   }
@@ -73,7 +77,9 @@ public final class Workers: Sendable {
   }
 
   private init(_ clock: any Clock, _ logger: Logger, _ board: Locked<[String: Worker.Status]>) {
-    (self.clock, self.logger, self.board) = (clock, logger, board)
+    self.clock = clock
+    self.logger = logger
+    self.board = board
   }
 
   /// Returns a new group of workers, which shares the clock, the log and ``statuses`` with this
@@ -106,7 +112,8 @@ public final class Workers: Sendable {
   }
 
   private func run(_ worker: Worker, _ step: () async throws -> Worker.Next) async {
-    var (pause, failures) = (worker.delay, 0)
+    var pause = worker.delay
+    var failures = 0
     while true {
       board.withLock { $0[worker.name]?.isBusy = false }
       if pause > .zero, let wakeup = worker.wakeup {

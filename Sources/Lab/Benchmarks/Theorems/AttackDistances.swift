@@ -56,7 +56,9 @@ struct AttackDistances: Sendable {
     _ model: ModelFile, _ folder: PictureFolder, queryCount: Int, seed: UInt64
   ) throws -> [Queries] {
     var options = ModelEvaluation.Options()
-    (options.attack, options.measuresPixels, options.lanes) = (nil, false, NetworkThreads.count())
+    options.attack = nil
+    options.measuresPixels = false
+    options.lanes = NetworkThreads.count()
     options.isCancelled = { Interruption.happened }
     let set = try folder.load(side: model.side, isCancelled: options.isCancelled)
     let clean = try ModelEvaluation(model, set: set, folder: folder, options: options)
@@ -65,10 +67,12 @@ struct AttackDistances: Sendable {
       width: set.side, lanes: options.lanes)
     var random = SplitMix64(seed: seed)
     let images = Array(folder.testImages.shuffled(using: &random).prefix(queryCount))
-    let (labels, classes) = (images.map { set.labels[$0] }, set.classes.count)
+    let labels = images.map { set.labels[$0] }
+    let classes = set.classes.count
     let wanted = labels.map { ($0 + Int.random(in: 1..<classes, using: &random)) % classes }
     var descent = HashAttack()
-    (descent.steps, descent.stepSize) = (steps, 2 / 255)
+    descent.steps = steps
+    descent.stepSize = 2 / 255
     return try Attack.allCases.map { attack in
       if attack == .absent { return Queries(attack, clean.queryCodes, among: clean.storedCodes) }
       let changed = descent.run(

@@ -140,7 +140,9 @@ extension Availability.Experiment {
     func formula(_ chance: Double) -> Double {
       (0..<sharing.threshold).reduce(0) { $0 + Probability.binomial($1, of: count, each: chance) }
     }
-    var (enumerated, simulated, real) = (0.0, Frequency(), 0.0)
+    var enumerated = 0.0
+    var simulated = Frequency()
+    var real = 0.0
     for lost in joinFails.indices where joinFails[lost] {
       var weight = 1.0
       for slave in 0..<count { weight *= lost >> slave & 1 == 1 ? chance : 1 - chance }

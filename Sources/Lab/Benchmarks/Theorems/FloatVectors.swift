@@ -39,7 +39,8 @@ extension [Float] {
   /// Returns the dot products of all rows with all rows of another matrix. The result has one row
   /// for each row of this matrix, and one column for each row of `other`.
   func products(with other: [Float], columns: Int) -> [Float] {
-    let (rows, outputs) = (count / columns, other.count / columns)
+    let rows = count / columns
+    let outputs = other.count / columns
     var result = Self(zeros: rows * outputs)
     MatrixProduct.apply(
       other, to: self, output: &result, rows: rows, inputs: columns, outputs: outputs)

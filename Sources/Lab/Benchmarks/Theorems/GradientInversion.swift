@@ -77,7 +77,8 @@ struct GradientInversion {
       _ network: any NetworkArchitecture, _ workspace: PassWorkspace,
       gradient: UnsafeMutablePointer<Float>?
     ) -> (outputs: [Float], imageGradient: [Float]) {
-      var (outputs, imageGradient) = ([Float](zeros: errors.count), [Float](zeros: pixels.count))
+      var outputs = [Float](zeros: errors.count)
+      var imageGradient = [Float](zeros: pixels.count)
       network.forward(
         pixels, input: extent, in: workspace,
         purpose: gradient == nil ? .inputGradient : .parameterGradient, outputs: &outputs,

@@ -25,7 +25,9 @@ struct LeakExperiment: Sendable {
   ///
   /// - Parameter known: the numbers of the pictures that the attacker has.
   init(model: ModelFile, set: TrainingSet, secret: [Int], known: [Int], seed: UInt64) {
-    (self.model, self.set, self.seed) = (model, set, seed)
+    self.model = model
+    self.set = set
+    self.seed = seed
     var random = SplitMix64(seed: seed)
     self.secret = secret.shuffled(using: &random)
     gallery = self.secret.flatMap { Self.edges(set.pixels($0), side: set.side) }

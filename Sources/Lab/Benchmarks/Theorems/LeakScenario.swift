@@ -42,11 +42,16 @@ struct LeakScenario: Sendable, Equatable {
 
   func recipe(bits: Int) -> TrainingRecipe {
     var recipe = TrainingRecipe()
-    (recipe.heads, recipe.batchSize) = ([bits], batchSize)
+    recipe.heads = [bits]
+    recipe.batchSize = batchSize
     recipe.optimizer = adamSteps == nil ? .sgd : .adamW
-    (recipe.loss.original, recipe.classCodes) = (.central, .equidistant)
-    (recipe.schedule.shape, recipe.schedule.warmUpEpochs) = (.constant, 0)
-    (recipe.augmentation, recipe.dropPath, recipe.weightDecay) = (.none, 0, 0)
+    recipe.loss.original = .central
+    recipe.classCodes = .equidistant
+    recipe.schedule.shape = .constant
+    recipe.schedule.warmUpEpochs = 0
+    recipe.augmentation = .none
+    recipe.dropPath = 0
+    recipe.weightDecay = 0
     return recipe
   }
 }

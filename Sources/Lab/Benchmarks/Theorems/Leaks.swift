@@ -71,7 +71,8 @@ struct Leaks: Sendable {
 
   private var reason: String {
     let realistic = LeakScenario.realistic.map { self[$0] }
-    let (attack, baseline) = (realistic.flatMap(\.attack), realistic.flatMap(\.baseline))
+    let attack = realistic.flatMap(\.attack)
+    let baseline = realistic.flatMap(\.baseline)
     let outcome = leaksRealisticUpdates ? "also reconstructs" : "does not reconstruct"
     return """
       gradient inversion reconstructs pictures in \(rows.count { leaks($0.scenario) }) of \
@@ -124,9 +125,11 @@ struct Leaks: Sendable {
   private var picture: Finding.Picture {
     let zoom = 2
     let columns = [originals] + rows.map { $0.attack.map(\.picture) }
-    let (width, height) = (columns.count * side * zoom, originals.count * side * zoom)
+    let width = columns.count * side * zoom
+    let height = originals.count * side * zoom
     let samples = (0..<width * height).map { index -> UInt16 in
-      let (x, y) = (index % width / zoom, index / width / zoom)
+      let x = index % width / zoom
+      let y = index / width / zoom
       let pixel: Int = y % side * side + x % side
       return UInt16(255 * columns[x / side][y / side][pixel])
     }

@@ -94,7 +94,8 @@ extension ShadowGames.Attacker {
     let fitting = candidates.firstIndex { ($0 - remainder).applied(to: vectors[0]) == vectors[0] }
     wins.record((fitting ?? Int.random(in: 0...1, using: &random)) == chosen)
 
-    let (secret, estimate) = (candidates[chosen], remainder + projection)
+    let secret = candidates[chosen]
+    let estimate = remainder + projection
     for (left, right) in zip(secret.words, estimate.words) { words.record(left == right) }
     for (left, right) in zip(secret.differences, estimate.differences) {
       differences.record(left == right)
@@ -124,7 +125,8 @@ extension ShadowGames {
     }
     let single = Dictionary(
       uniqueKeysWithValues: attackers.filter { $0.stolen == .one }.map { ($0.scheme, $0) })
-    let (alone, informed) = (single[.vectors]!, single[.withRemainder]!)
+    let alone = single[.vectors]!
+    let informed = single[.withRemainder]!
     let storedLeaks = attackers.contains { $0.scheme == .stored && !$0.isControl && $0.learns }
     let scope =
       switch (alone.learns, informed.learns) {

@@ -28,7 +28,8 @@ struct SlaveOutages {
       }
     }
     // Prefer a superset of the previous set, because a restart takes longer than a kill.
-    var (sets, left) = ([0], Array(1..<1 << slaveCount))
+    var sets = [0]
+    var left = Array(1..<1 << slaveCount)
     while let last = sets.last, !left.isEmpty {
       sets.append(left.remove(at: left.firstIndex { $0 & last == last } ?? 0))
     }
@@ -39,9 +40,12 @@ struct SlaveOutages {
   static func failedReads(
     _ sharing: Sharing, seed: UInt64, _ options: BenchClusterOptions, _ output: Output
   ) async throws -> [Frequency] {
-    var (fixed, repair) = (DevSharing(), DevRepair())
-    (fixed.threshold, fixed.shadows) = (sharing.threshold, sharing.shadowCount)
-    (repair.isOff, repair.spareSlaves) = (true, 0)
+    var fixed = DevSharing()
+    var repair = DevRepair()
+    fixed.threshold = sharing.threshold
+    fixed.shadows = sharing.shadowCount
+    repair.isOff = true
+    repair.spareSlaves = 0
     let settings = DevSettings(slaves: fixed.shadows, masters: 1, sharing: fixed, repair: repair)
     return try await options.run(settings, output) { cluster in
       let connection = try await cluster.connect()

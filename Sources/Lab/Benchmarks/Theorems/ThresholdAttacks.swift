@@ -55,7 +55,8 @@ struct ThresholdAttacks {
   private static func steal(
     from shared: SharedSecret, _ strategy: Strategy, using random: inout SplitMix64
   ) -> [Share] {
-    let (threshold, holders) = (shared.sharing.threshold, shared.shadows.count)
+    let threshold = shared.sharing.threshold
+    let holders = shared.shadows.count
     func take(_ count: Int, among slaves: Int) -> [Share] {
       (0..<slaves).shuffled(using: &random).prefix(count).filter { $0 < holders }
         .map { shared.shadows[$0] }
@@ -93,7 +94,8 @@ struct ThresholdAttacks {
 
 extension ThresholdAttacks {
   func finding() throws -> Finding {
-    let (blind, informed) = (attackers[0].published, attackers[1].published)
+    let blind = attackers[0].published
+    let informed = attackers[1].published
     guard let control = attackers.last, min(control.published.rate, control.stored.rate) > 0.9
     else { throw CommandFailure(.internalError, "theorem 3: the attack fails even with r shadows") }
     let refuted = [Self.equation11, Self.equation12].count(where: informed.exceeds)

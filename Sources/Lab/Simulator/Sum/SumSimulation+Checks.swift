@@ -40,7 +40,8 @@ extension SumSimulation {
       let set = UInt64(bigEndian: Array(request.body), at: 0) ?? 0
       try check(sites[site].signedSet ?? set == set, .oneSet, "\(name) signed a second set")
       sites[site].signedSet = set
-      let (counted, size) = (set.nonzeroBitCount, sites[site].roster?.count ?? 0)
+      let counted = set.nonzeroBitCount
+      let size = sites[site].roster?.count ?? 0
       try check(
         counted >= max(3, twoThirds(of: size)), .acceptedOnly,
         "\(name) signed a set of \(counted) of \(size) participants")

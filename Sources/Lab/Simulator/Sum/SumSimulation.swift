@@ -61,7 +61,9 @@ public final class SumSimulation {
   private var now: UInt64 = 0
 
   init(seed: UInt64, mutant: Mutant?, log: ((String) -> Void)?) throws {
-    (self.seed, self.mutant, self.log) = (seed, mutant, log)
+    self.seed = seed
+    self.mutant = mutant
+    self.log = log
     var random = SplitMix64(seed: SplitMix64.mixed(seed))
     isHostile = random.next() % 4 == 0
     let count = Int.random(in: 3...(random.next() % 8 == 0 ? 10 : 6), using: &random)
@@ -112,7 +114,8 @@ public final class SumSimulation {
     #if FAULT_INJECTION
       round.mutant = mutant?.inner
     #endif
-    (savedRound, acknowledged) = (round, [])
+    savedRound = round
+    acknowledged = []
     epoch += 1
     crashesLeft = Int.random(in: 0...12, using: &random)
     let isDisputed = chance(6)

@@ -20,7 +20,9 @@ public enum AveragePrecision {
   public static func ranked(
     _ relevance: some Sequence<Bool>, at k: Int, relevant: Int, _ convention: Convention
   ) -> Double {
-    var (hits, sum, place) = (0, 0.0, 0)
+    var hits = 0
+    var sum = 0.0
+    var place = 0
     for isRelevant in relevance {
       if place == k { break }
       place += 1
@@ -43,7 +45,9 @@ public enum AveragePrecision {
   ) -> Double {
     let divisor = min(relevant, k)
     if divisor == 0 { return 0 }
-    var (before, hits, sum) = (0, 0, 0.0)
+    var before = 0
+    var hits = 0
+    var sum = 0.0
     for group in groups {
       if before >= k { break }
       if group.relevant > 0 {

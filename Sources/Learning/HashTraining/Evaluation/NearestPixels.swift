@@ -77,7 +77,8 @@ public struct NearestPixels: Sendable {
     for (number, picture) in pictures.enumerated() {
       let image = set.image(picture)
       for at in 0..<length {
-        let (top, left) = (at / width * block, at % width * block)
+        let top = at / width * block
+        let left = at % width * block
         var sum: Float = 0
         for row in top..<top + block {
           for column in left..<left + block { sum += image[row * set.side + column] }

@@ -118,7 +118,8 @@ public struct RetrievalScores: Sendable {
         cuts[index].tieAware += AveragePrecision.tied(
           groups, at: cuts[index].k, relevant: relevant)
       }
-      var (within, hits) = (0, 0)
+      var within = 0
+      var hits = 0
       for radius in 0...bits {
         within += groups[radius].items
         hits += groups[radius].relevant

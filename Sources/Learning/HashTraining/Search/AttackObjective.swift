@@ -31,7 +31,8 @@ struct AttackObjective {
     _ database: SearchDatabase, _ number: Int, _ file: ModelFile, size: (width: Int, height: Int),
     channels: Int
   ) throws {
-    let (own, query) = (database.rows[number], database.stored[number].query.descriptor)
+    let own = database.rows[number]
+    let query = database.stored[number].query.descriptor
     let others = database.rows.indices.filter { database.rows[$0].patient != own.patient }
       .map { (at: $0, distance: query.distance(to: database.stored[$0].query.descriptor)) }.sorted {
         $0.distance < $1.distance
@@ -51,9 +52,8 @@ struct AttackObjective {
     network = try TrainableNetwork(
       configuration: file.configuration, parameters: file.parameters, height: file.side,
       width: file.side, lanes: 1)
-    (toCanvas, toEncoder) = (
-      Fitting(size, into: Self.side), Fitting(size, into: EncoderConfiguration.side)
-    )
+    toCanvas = Fitting(size, into: Self.side)
+    toEncoder = Fitting(size, into: EncoderConfiguration.side)
     lumas = channels == 1 ? [1] : [0.299, 0.587, 0.114]
   }
 
@@ -76,7 +76,8 @@ struct AttackObjective {
     let canvas = toCanvas.apply(
       (0..<count).map { at in lumas.indices.reduce(0) { $0 + lumas[$1] * pixels[$1 * count + at] } }
     )
-    let (map, thumbnail) = (ThumbnailMap.format, Thumbnail.values(of: canvas))
+    let map = ThumbnailMap.format
+    let thumbnail = Thumbnail.values(of: canvas)
     let appearance = map.projected(thumbnail).map { $0 / map.step }
     var byAppearance = appearance.map { _ in Float(0) }
     var targetSlopes: [Float] = []
@@ -93,7 +94,8 @@ struct AttackObjective {
       targetSlopes = slopes(distances)
       var byContent = content.map { _ in Float(0) }
       for (at, (a, b)) in squares.enumerated() {
-        let (factor, share) = (targetSlopes[at] / distances[at], b / (2 * a + b))
+        let factor = targetSlopes[at] / distances[at]
+        let share = b / (2 * a + b)
         byAppearance.add(parts[at].a, times: factor * (1 + 2 * share * share))
         byContent.add(parts[at].b, times: factor * (1 - share) * (1 - share))
       }
@@ -126,7 +128,8 @@ struct AttackObjective {
     let planes = lumas.indices.map { toEncoder.apply(Array(pixels[$0 * count..<($0 + 1) * count])) }
     let byInput = transformer.gradient(at: (0..<3).flatMap { planes[$0 % planes.count] }) {
       tokens, sizes in
-      let (width, patches) = (sizes.width, sizes.tokenCount - 1)
+      let width = sizes.width
+      let patches = sizes.tokenCount - 1
       guard let encoded = EncodedPicture(tokens: tokens, sizes) else {
         return tokens.map { _ in 0 }
       }
@@ -176,7 +179,8 @@ private struct Fitting {
 
   init(_ size: (width: Int, height: Int), into side: Int) {
     let fitted = Resampler.fittedSize(width: size.width, height: size.height, into: side)
-    (self.size, self.side) = (size, side)
+    self.size = size
+    self.side = side
     across = Resampler.matrix(from: size.width, to: fitted.width, centredIn: side)
     down = Resampler.matrix(from: size.height, to: fitted.height, centredIn: side)
   }
@@ -204,7 +208,8 @@ extension [Float] {
 
   /// Takes a gradient with respect to v / |v| to one with respect to v.
   fileprivate func throughNormalizing(_ vector: [Float]) -> [Float] {
-    let (unit, length) = (vector.normalized, vector.length + 1e-9)
+    let unit = vector.normalized
+    let length = vector.length + 1e-9
     let along = zip(self, unit).reduce(0) { $0 + $1.0 * $1.1 }
     return zip(self, unit).map { ($0 - along * $1) / length }
   }

@@ -35,7 +35,8 @@ struct QueryPicture: Sendable {
   /// The middle of the picture, with 80 % of its width and of its height.
   var cropped: QueryPicture {
     map { image in
-      let (left, top) = ((image.width + 5) / 10, (image.height + 5) / 10)
+      let left = (image.width + 5) / 10
+      let top = (image.height + 5) / 10
       return image.made(max(1, image.width - 2 * left), max(1, image.height - 2 * top)) {
         (left + $0, top + $1)
       }
@@ -47,9 +48,8 @@ struct QueryPicture: Sendable {
   func changed() throws -> QueryPicture {
     try map { image in
       var turned = image.fractions
-      let (mean, view) = (
-        turned.reduce(0, +) / Float(turned.count), QueryView(degrees: 3, scale: 1 / 0.95)
-      )
+      let mean = turned.reduce(0, +) / Float(turned.count)
+      let view = QueryView(degrees: 3, scale: 1 / 0.95)
       sfmedir_affine_view(
         image.fractions, &turned, image.height, image.width, view.map, 1.15, 0.15 * mean, 0.02)
       let copy = GrayImage(fractions: turned, width: image.width).limited(

@@ -46,9 +46,8 @@ struct SearchAttack: Sendable {
     let row = database.rows[number]
     guard let original = try QueryPicture(path: row.path) else { return [:] }
     let planes = original.planes.map { $0.limited(to: Self.largestSide).reducedTo8Bits }
-    let (clean, size) = (
-      planes.flatMap(\.fractions), (width: planes[0].width, height: planes[0].height)
-    )
+    let clean = planes.flatMap(\.fractions)
+    let size = (width: planes[0].width, height: planes[0].height)
     func picture(_ values: [Float]) -> QueryPicture {
       let count = size.width * size.height
       return QueryPicture(

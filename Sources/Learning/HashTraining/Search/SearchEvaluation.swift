@@ -70,7 +70,8 @@ package struct SearchEvaluation: Sendable {
     let database = try SearchDatabase(manifest, networks) {
       try progress("describing the pictures", $0, $1)
     }
-    (self.database, setCount) = (database, manifest.sets.count)
+    self.database = database
+    setCount = manifest.sets.count
     for (set, name) in manifest.sets.enumerated() {
       let all = database.rows.indices.filter {
         database.rows[$0].set == set && database.rows[$0].isQuery
@@ -111,7 +112,8 @@ package struct SearchEvaluation: Sendable {
   /// Measures one query. Also returns the distance to the nearest embedding of another patient, and
   /// the same distance if the query's set is not stored.
   private func answer(_ number: Int) -> (figures: Figures, nearest: Float?, nearestAbsent: Float?) {
-    let (row, query) = (database.rows[number], database.stored[number])
+    let row = database.rows[number]
+    let query = database.stored[number]
     func precision(_ result: Search.Result) -> Double {
       database.precision(result.matches, for: number)
     }
@@ -130,7 +132,8 @@ package struct SearchEvaluation: Sendable {
     figures[.afterMarks] = database.precision(
       database.search(for: number, marking: plain), for: number)
     guard query.embedding != nil else { return (figures, nil, nil) }
-    (figures[.noLabels], figures[.alarms]) = (precision(plain), plain.mayBeManipulated ? 1 : 0)
+    figures[.noLabels] = precision(plain)
+    figures[.alarms] = plain.mayBeManipulated ? 1 : 0
     figures[.nothingAlike] = plain.hasNothingAlike ? 1 : 0
     if database.heads[row.set] != nil { figures.merge(differential(for: number)) { $1 } }
     guard setCount > 1 else { return (figures, plain.nearestEmbedding, nil) }

@@ -48,7 +48,8 @@ package struct SearchManifest: Sendable {
     guard columns.contains("path") else { throw .badManifest(line: 1, reason: "no column path") }
     for line in lines where line.fields != [""] {
       let fields = Dictionary(zip(columns, line.fields)) { first, _ in first }
-      let (path, split) = (fields["path"] ?? "", fields["split"])
+      let path = fields["path"] ?? ""
+      let split = fields["split"]
       let box = (fields["box"] ?? "").split(separator: " ").compactMap { Int($0) }
       guard line.fields.count == columns.count, !path.pathParts.contains(".."),
         [0, 4].contains(box.count),

@@ -80,7 +80,8 @@ public struct CampaignPlan: Sendable {
   /// worse at first. The test is then lenient, or off in an adversarial stage, for the longest of
   /// these: a tenth of the stage, twice the warm-up, and two rounds.
   package func strictness(stage: Int, position: Int, pictures: Int) -> Veto.Strictness {
-    let (rounds, steps) = (terms.stages[stage].rounds, steps(stage: stage, pictures: pictures))
+    let rounds = terms.stages[stage].rounds
+    let steps = steps(stage: stage, pictures: pictures)
     // A closing order has the moving average. It is worse than the best model if the first half of
     // the stage still has weight in it, estimated here for three participants.
     let lags = pow(terms.stages[stage].averageDecay, 1.5 * Double(rounds * steps)) > 0.1

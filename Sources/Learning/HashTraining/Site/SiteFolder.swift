@@ -130,7 +130,9 @@ struct SiteFolder {
 
   /// All files except hidden ones and lists. Links to folders are not followed.
   private mutating func walk(_ control: JobControl) throws(SiteError) -> [Entry] {
-    var (entries, pending, seen) = ([Entry](), [""], 0)
+    var entries = [Entry]()
+    var pending = [""]
+    var seen = 0
     while let folder = pending.popLast() {
       control.proceed(TrainerProgress(.reading, done: 0, total: entries.count))
       var names: [String] = []

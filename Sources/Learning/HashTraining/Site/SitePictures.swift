@@ -22,7 +22,8 @@ struct SitePictures {
     control: JobControl
   ) {
     self.files = files
-    var (failed, distinct) = (Set<Int>(), Set<[UInt8]>())
+    var failed = Set<Int>()
+    var distinct = Set<[UInt8]>()
     let labels = files.compactMap { $0.name.flatMap(classes.firstIndex) }
     precondition(labels.count == files.count, "\(labels.count) labels, \(files.count) pictures")
     set = TrainingSet(labels: labels, classes: classes, side: side) { number, out in

@@ -50,7 +50,8 @@ extension SiteRound {
     try state.write(memory, to: Self.vetoFile)
     judgement.objects = objects
     judgement.figures = figures.mapValues { ($0 * 1000).rounded() / 1000 }
-    (judgement.queries, judgement.precisionSum) = (found.count, found.reduce(0, +))
+    judgement.queries = found.count
+    judgement.precisionSum = found.reduce(0, +)
     if order.position == plan.terms.stages[order.stage].rounds {
       try addFinalFigures(to: &judgement)
     }
@@ -103,13 +104,17 @@ extension SitePictures {
       throw SiteError.nothingToMeasure
     }
     var options = ModelEvaluation.Options()
-    (options.ks, options.attackedQueries, options.lanes) = ([100], 64, lanes)
-    (options.attacksAwayToo, options.measuresPixels) = (false, false)
+    options.ks = [100]
+    options.attackedQueries = 64
+    options.lanes = lanes
+    options.attacksAwayToo = false
+    options.measuresPixels = false
     options.isCancelled = control.measuring(queries.count)
     let evaluation = try ModelEvaluation(
       model, set: set, queries: queries, database: database, options: options)
     var figures = SiteFigures()
-    (figures.queries, figures.database) = (queries.count, database.count)
+    figures.queries = queries.count
+    figures.database = database.count
     figures.clean = evaluation.clean.cuts[0].hashing
     figures.chance = evaluation.shuffled.cuts[0].hashing
     figures.attackedQueries = evaluation.targeted?.queries ?? 0

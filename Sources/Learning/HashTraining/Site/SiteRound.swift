@@ -100,7 +100,9 @@ struct SiteRound {
 
   /// Trains this round's part of the participant's endless sequence of epochs.
   private func run(_ trainer: HashTrainer, _ progress: inout Progress) throws {
-    let (clock, batches, steps) = (Runtime.clock, trainer.batchesPerEpoch, steps)
+    let clock = Runtime.clock
+    let batches = trainer.batchesPerEpoch
+    let steps = steps
     let epochs = Double(plan.terms.stages[order.stage].rounds * steps) / Double(batches)
     var savedAt = clock.monotonicNanoseconds()
     func save() throws {

@@ -19,7 +19,9 @@ public final class SiteTrainer {
 
   /// Creates a trainer. `defaults` supplies the training settings that a stage of the terms lacks.
   public init(setup: TrainerSetup, control: JobControl, defaults: RecipeSettings = .init()) {
-    (self.setup, self.control, self.defaults) = (setup, control, defaults)
+    self.setup = setup
+    self.control = control
+    self.defaults = defaults
   }
 
   /// Performs a request, and returns the reply with its raw bytes. An error becomes the reply
@@ -124,7 +126,8 @@ public final class SiteTrainer {
   }
 
   private func check(_ plan: CampaignPlan?) throws -> PictureReport {
-    let (folder, pictures) = (try scanned ?? scan(), try pictures(for: plan))
+    let folder = try scanned ?? scan()
+    let pictures = try pictures(for: plan)
     let unreadable = folder.unreadable + pictures.unreadable.map { pictures.files[$0].path }
     var report = PictureReport()
     report.classes = pictures.set.classes

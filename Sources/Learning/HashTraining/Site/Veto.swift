@@ -22,7 +22,10 @@ package struct Veto: Codable, Sendable {
     let precision: Double
 
     package init(id: String, patient: [UInt8], label: Int, precision: Double) {
-      (self.id, self.patient, self.label, self.precision) = (id, patient, label, precision)
+      self.id = id
+      self.patient = patient
+      self.label = label
+      self.precision = precision
     }
   }
 
@@ -68,7 +71,9 @@ package struct Veto: Codable, Sendable {
     var groups = Dictionary(grouping: queries, by: \.label)
       .filter { $1.count >= Self.minimumPicturesOfClass }
     groups[Self.allClasses] = queries
-    var (objects, isBest, figures) = (false, true, ["chance": chance])
+    var objects = false
+    var isBest = true
+    var figures = ["chance": chance]
     for (label, queries) in groups {
       let isAll = label == Self.allClasses
       let prefix = isAll ? "" : "class\(label)_"
@@ -106,7 +111,8 @@ package struct Veto: Codable, Sendable {
     let mean = pairs.map(\.loss).mean
     let residuals = Dictionary(pairs.map { ($0.patient, $0.loss - mean) }, uniquingKeysWith: +)
     guard residuals.count >= minimumPatients else { return nil }
-    let (patients, count) = (Double(residuals.count), Double(pairs.count))
+    let patients = Double(residuals.count)
+    let count = Double(pairs.count)
     // Sorted, so that every process adds in the same order.
     let squares = residuals.values.sorted().reduce(0) { $0 + $1 * $1 }
     return (mean, squares / (count * count) * patients / (patients - 1))

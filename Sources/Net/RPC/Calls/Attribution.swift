@@ -35,7 +35,8 @@ extension CallContext {
     else {
       throw RPCError(.permissionDenied, "\(daemon.node) must name a person of its site").asRefusal
     }
-    (caller, standIn) = (person, daemon)
+    caller = person
+    standIn = daemon
     if let refusal = permissions.refusal(of: method, to: person) { throw refusal.asRefusal }
   }
 

@@ -80,7 +80,8 @@ struct Balancer {
       let rank = isReady(endpoint) ? 0 : isHopeful(endpoint) ? 2 : 4
       return tried.contains(endpoint) ? rank + (strictly ? 6 : 1) : rank
     }
-    var (best, candidates) = (Int.max, 0)
+    var best = Int.max
+    var candidates = 0
     for endpoint in endpoints.indices {
       let rank = rank(endpoint)
       if rank < best { (best, candidates) = (rank, 0) }
@@ -98,7 +99,8 @@ struct Balancer {
     if candidates == 1 { return candidate(first) }
     var second = random.below(candidates - 1)
     if second >= first { second += 1 }
-    let (left, right) = (candidate(first), candidate(second))
+    let left = candidate(first)
+    let right = candidate(second)
     return endpoints[right].callsInFlight < endpoints[left].callsInFlight ? right : left
   }
 

@@ -416,7 +416,11 @@ final class Connection: @unchecked Sendable {
     streamsInTurn.removeAll()
     for stream in streams.removeAll() { endStream(stream, error, aborted: true) }
     onClosed?(error)
-    (onReady, onCall, onGoAway, onClosed, admit) = (nil, nil, nil, nil, nil)
+    onReady = nil
+    onCall = nil
+    onGoAway = nil
+    onClosed = nil
+    admit = nil
   }
 }
 

@@ -41,7 +41,8 @@ extension Connection {
     if let end = transport.peerKey?.expiresAtMilliseconds {
       watchCertificate(until: side == .server ? end : .max)
     }
-    var (oldest, grace) = (limits.maximumAgeMilliseconds, limits.ageGraceMilliseconds)
+    var oldest = limits.maximumAgeMilliseconds
+    var grace = limits.ageGraceMilliseconds
     if peer == nil {
       oldest = min(oldest == 0 ? .max : oldest, limits.anonymousAgeMilliseconds)
       grace = min(grace, limits.anonymousAgeMilliseconds)

@@ -231,7 +231,8 @@ final class Stream: @unchecked Sendable {
       loop.resume(waiting, returning: error.map { .failure($0) } ?? .success(nil))
     case .bulk: endCollecting(error)
     }
-    let (abort, taker) = (onAbort, receiver)
+    let abort = onAbort
+    let taker = receiver
     onAbort = nil
     receiver = nil
     taker?.finished(error)

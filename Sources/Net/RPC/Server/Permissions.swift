@@ -15,7 +15,9 @@ public struct PermissionTable: Sendable, Equatable {
   ///   - clusterWide: the methods that only callers of ``Identity/mainSite`` may call.
   public init(_ allowed: [String: Set<Role>], open: Set<String> = [], clusterWide: Set<String> = [])
   {
-    (self.allowed, self.open, self.clusterWide) = (allowed, open, clusterWide)
+    self.allowed = allowed
+    self.open = open
+    self.clusterWide = clusterWide
   }
 
   /// Returns a copy of this permission table with the further methods of `more` and their roles. A

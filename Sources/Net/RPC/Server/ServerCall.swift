@@ -201,7 +201,8 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   private func enter(
     _ gate: AdmissionGate, _ workBytes: Int, holding excess: Int
   ) async throws(RPCError) -> AdmissionPass {
-    let (load, excess) = (stream.connection.load, max(0, excess))
+    let load = stream.connection.load
+    let excess = max(0, excess)
     load.unreadBytes(excess)
     defer { load.unreadBytes(-excess) }
     return try await gate.enter(sizeBytes: workBytes, for: context.caller)

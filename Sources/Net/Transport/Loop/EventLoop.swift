@@ -301,7 +301,10 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
       if localJobs.isEmpty { break }
       runLocalJobs()
     }
-    (handlers, warm, atRoundEnd, flushers) = ([], [], [], [])
+    handlers = []
+    warm = []
+    atRoundEnd = []
+    flushers = []
     timers = TimerQueue()
     // Release them without the lock: their destruction may call this loop.
     let dropped = remote.withLock { remote in

@@ -43,7 +43,8 @@ public struct SafetensorsWriter: Sendable {
       throw .tooManyTensors(count: tensors.count)
     }
     let names = tensors.keys.sorted { first, second in
-      let (a, b) = (tensors[first]!.dataType.sizeBytes, tensors[second]!.dataType.sizeBytes)
+      let a = tensors[first]!.dataType.sizeBytes
+      let b = tensors[second]!.dataType.sizeBytes
       return a == b ? first < second : a > b
     }
     var header = headerText(names)

@@ -12,7 +12,9 @@ public enum MatrixPeak {
     let memory = buffers.map { SharedMemory($0.pointer) }
     let elapsed = seconds {
       Lanes.inParallel(threads) { thread in
-        let (a, b, c) = (memory[3 * thread], memory[3 * thread + 1], memory[3 * thread + 2])
+        let a = memory[3 * thread]
+        let b = memory[3 * thread + 1]
+        let c = memory[3 * thread + 2]
         for _ in 0..<products {
           MatrixProduct.apply(
             b.pointer, to: a.pointer, output: c.pointer, rows: side, inputs: side, outputs: side)

@@ -9,9 +9,10 @@ public struct LabelledPicture: Sendable {
   public let label: Int
 
   public init(embedding: Embedding, descriptor: Descriptor, patient: UInt64, label: Int) {
-    (self.embedding, self.descriptor, self.patient, self.label) = (
-      embedding, descriptor, patient, label
-    )
+    self.embedding = embedding
+    self.descriptor = descriptor
+    self.patient = patient
+    self.label = label
   }
 }
 
@@ -85,11 +86,13 @@ public struct HeadSums: Sendable {
   /// embeddings to one output for each class. Returns nil if the sums cover no picture, or are so
   /// inconsistent that the regression has no solution.
   public func solve() -> HeadWeights? {
-    let (size, count) = (Self.size, count)
+    let size = Self.size
+    let count = count
     guard count >= 1 else { return nil }
     var mean = [Double](repeating: 0, count: size)
     for (at, sum) in sums.enumerated() { mean[at % size] += sum / count }
-    var (scatter, weights) = (products, sums)
+    var scatter = products
+    var weights = sums
     // The errors form a random matrix, whose eigenvalues reach 2 sqrt(768) times their size.
     let penalty = max(Self.ridge * variance, 4 * Double(size).squareRoot() * error)
     for row in 0..<size {
@@ -183,9 +186,9 @@ package enum Matrix {
   /// Returns the dot product of each row of `left` with each row of `right`, in the shape
   /// [left][right]. Each row has `inner` values.
   package static func products(_ left: [Float], _ right: [Float], inner: Int) -> [Float] {
-    let (rows, columns, k) = (
-      blasint(left.count / inner), blasint(right.count / inner), blasint(inner)
-    )
+    let rows = blasint(left.count / inner)
+    let columns = blasint(right.count / inner)
+    let k = blasint(inner)
     var result = [Float](repeating: 0, count: Int(rows) * Int(columns))
     if result.isEmpty { return result }
     cblas_sgemm(

@@ -39,7 +39,9 @@ public struct HeadValidation: Sendable, Equatable {
   /// `precision` exceeds `precisionWithout` by at least 0.02, and otherwise `nothing`.
   public init(queries: Int, precision: Double, precisionWithout: Double, margin: Double) {
     self.margin = margin
-    (self.queries, self.precision, self.precisionWithout) = (queries, precision, precisionWithout)
+    self.queries = queries
+    self.precision = precision
+    self.precisionWithout = precisionWithout
     verdict = precision - precisionWithout >= Self.leastGain ? .head : .nothing
   }
 
@@ -61,7 +63,9 @@ public struct HeadValidation: Sendable, Equatable {
     func estimate(_ value: (Trial) -> Double) -> Estimate {
       Estimate(trials.map { ($0.patient, value($0)) })
     }
-    let (head, fused, robust) = (estimate(\.head), estimate(\.fused), estimate(\.descriptors))
+    let head = estimate(\.head)
+    let fused = estimate(\.fused)
+    let robust = estimate(\.descriptors)
     let gain = estimate { $0.head - (robust.mean > fused.mean ? $0.descriptors : $0.fused) }
     // Always answering with the most frequent class reaches this. Among many meaningless keys, one
     // would often win without that test.
@@ -114,7 +118,8 @@ public struct HeadValidation: Sendable, Equatable {
         ? sums.subtracting(HeadSums(held.map { pictures[$0] }, classes: sums.counts.count)) : sums
       let weights = rest.solve()
       set.compare(Array(held.prefix(maximumQueries / Self.folds))) { query, distances in
-        let (label, patient) = (pictures[query].label, pictures[query].patient)
+        let label = pictures[query].label
+        let patient = pictures[query].patient
         // A rare class cannot fill ten results.
         let count = max(1, min(10, (patients[label] ?? 0) - 1))
         func precision(_ distances: [Float]) -> Double {
@@ -142,7 +147,8 @@ private struct Estimate {
     let count = Double(max(1, values.count))
     let mean = values.reduce(0) { $0 + $1.value } / count
     let deviations = Dictionary(values.map { ($0, $1 - mean) }, uniquingKeysWith: +).values
-    (self.mean, error) = (mean, deviations.reduce(0) { $0 + $1 * $1 }.squareRoot() / count)
+    self.mean = mean
+    error = deviations.reduce(0) { $0 + $1 * $1 }.squareRoot() / count
   }
 
   func exceeds(_ limit: Double, by errors: Double) -> Bool { mean > limit + errors * error }

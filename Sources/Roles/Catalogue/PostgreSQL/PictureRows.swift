@@ -21,7 +21,8 @@ enum PictureRows {
   ) {
     let rows = pictures.map { "(?, ?, ?, ?, ?, ?, ?, ?, ?, \($0.embedding == nil ? "NULL" : "?"))" }
     let values = pictures.flatMap { picture in
-      let (place, descriptor) = (picture.place, picture.descriptor)
+      let place = picture.place
+      let descriptor = picture.descriptor
       let numbers = [
         Int64(picture.frame), Int64(bitPattern: picture.patient), Int64(place.series),
         Int64(place.plane), Int64(place.traits), Int64(picture.file),

@@ -44,7 +44,9 @@ final class PostgreSQLEngine: IndexEngine {
   private func read() throws -> IndexProgress {
     var stored: [UInt8] = []
     try connection.query("SELECT seed, revision, shards, progress FROM state", isReused: true) {
-      (seed, revision, hasShards) = ($0.bytes(0), $0.integer(1), $0.integer(2) > 0)
+      seed = $0.bytes(0)
+      revision = $0.integer(1)
+      hasShards = $0.integer(2) > 0
       stored = $0.bytes(3)
     }
     if stored.isEmpty { return IndexProgress() }

@@ -54,7 +54,8 @@ package final class SharedTables: Sendable {
           "DROP SCHEMA IF EXISTS \(schema) CASCADE; CREATE SCHEMA \(schema)", on: shard)
       }
       for part in 0..<PictureRows.parts {
-        let (table, shard) = (name(of: part), shards.isEmpty ? nil : shards[part % shards.count])
+        let table = name(of: part)
+        let shard = shards.isEmpty ? nil : shards[part % shards.count]
         try connection.execute(
           """
           CREATE TABLE \(table) (\(PictureRows.definition));
@@ -189,7 +190,8 @@ package final class SharedTables: Sendable {
       guard buildsIndexes else { return }
       for part in parts
       where part.pictures >= max(Int64(Self.leastIndexedPictures), 2 * part.indexed) {
-        let (table, lists) = (name(of: part.number), Int(Double(part.pictures).squareRoot()))
+        let table = name(of: part.number)
+        let lists = Int(Double(part.pictures).squareRoot())
         for (column, distance) in [("embedding", "cosine"), ("appearance", "l2")] {
           let index = "\(column)_\(part.number)"
           for sql in [

@@ -32,7 +32,9 @@ extension ImageOwner {
   /// left.
   func startRecoding(on workers: Workers, if runsJobs: @escaping @Sendable () -> Bool) {
     let backoff = Backoff(first: .seconds(2), longest: .seconds(3600))
-    var (stalls, leftBefore, lastUpload) = (0, UInt64.max, uploads.lastEnd)
+    var stalls = 0
+    var leftBefore = UInt64.max
+    var lastUpload = uploads.lastEnd
     let worker = Worker(
       "re-code", every: .seconds(10), wakeOn: newObjects, backoff: backoff, priority: .utility)
     models.encoder?.watch(on: workers, recovered: newObjects)

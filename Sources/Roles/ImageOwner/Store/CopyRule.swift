@@ -85,9 +85,8 @@ extension FileIdentity {
   /// Returns why a copy with other content may be another instance. Returns nil for a better or a
   /// worse copy of the same picture, and for a new version of a document.
   fileprivate func conflict(with old: FileIdentity, isLesser: Bool) -> String? {
-    let (before, after) = (
-      old.metadata?.dicom ?? DicomAttributes(), metadata?.dicom ?? DicomAttributes()
-    )
+    let before = old.metadata?.dicom ?? DicomAttributes()
+    let after = metadata?.dicom ?? DicomAttributes()
     func differs(_ value: KeyPath<DicomAttributes, String>) -> Bool {
       // A damaged copy may have lost the value.
       let values = [before[keyPath: value], after[keyPath: value]]

@@ -56,7 +56,8 @@ final class ChangeFile {
       try file.truncate(toSizeBytes: 0)
       // Flush, because the receipt of a purge may state that the old content is gone.
       try file.synchronize()
-      (end, hasGap) = (0, false)
+      end = 0
+      hasGap = false
     }
     if hasGap || end >= Self.maximumBytes {
       hasGap = true

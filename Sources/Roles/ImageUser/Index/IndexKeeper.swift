@@ -90,7 +90,10 @@ actor IndexKeeper {
     database: IndexDatabase?,
     sources: [Source], alarms: RecordAlarms, opener: ObjectOpener?, link: MasterLink, logger: Logger
   ) {
-    (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
+    self.models = models
+    self.keys = keys
+    self.sources = sources
+    self.logger = logger
     self.database = database
     self.alarms = alarms
     self.opener = opener
@@ -293,8 +296,10 @@ actor IndexKeeper {
   }
 
   private func adopt(_ progress: IndexProgress) {
-    (latest.progress, position) = (progress, progress.position)
-    (storedFiles, isComplete) = (progress.storedFiles, progress.isComplete)
+    latest.progress = progress
+    position = progress.position
+    storedFiles = progress.storedFiles
+    isComplete = progress.isComplete
     // The rows of the last listing stay in a database until the next one ends.
     if progress.wasComplete || previous?.index === latest.index {
       previous = progress.wasComplete && !isComplete ? latest : nil
@@ -459,9 +464,11 @@ actor IndexKeeper {
     if message.startsAgain {
       if isComplete { previous = latest }
       latest = Filling(index: CatalogueIndex(for: models, lists: lists, savedIn: saved?.folder))
-      (isComplete, completedAtMilliseconds) = (false, 0)
+      isComplete = false
+      completedAtMilliseconds = 0
     }
-    let (index, next) = (latest.index, message.position ?? ChangePosition())
+    let index = latest.index
+    let next = message.position ?? ChangePosition()
     // The file may be much older than the masters' state, so the index is complete only after the
     // whole file has been read.
     let isListed = hasReadFile && next.index > 0
@@ -475,7 +482,8 @@ actor IndexKeeper {
       position = ChangePosition()
       throw error
     }
-    (position, storedFiles) = (next, message.files)
+    position = next
+    storedFiles = message.files
     if isListed { noteComplete() }
   }
 

@@ -39,7 +39,9 @@ public actor KeptQueries {
   }
 
   init(_ folder: SealedFolder, quotaBytes: Int = 2 << 30, clock: any Clock = Runtime.clock) throws {
-    (self.folder, self.quotaBytes, self.clock) = (folder, quotaBytes, clock)
+    self.folder = folder
+    self.quotaBytes = quotaBytes
+    self.clock = clock
     var found: [String: Entry] = [:]
     for name in try folder.names() {
       let parts = name.split(separator: ".").map(String.init)

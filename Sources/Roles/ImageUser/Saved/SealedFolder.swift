@@ -12,7 +12,8 @@ struct SealedFolder: Sendable {
   private static let headerBytes = versionBytes + AES256GCM.nonceBytes
 
   init(_ path: String, keys: KeySource) throws {
-    (self.path, self.keys) = (path, keys)
+    self.path = path
+    self.keys = keys
     try Runtime.disk.createDirectories(path)
     try AtomicFile.removeTemporaryFiles(in: path)
   }
@@ -25,8 +26,10 @@ struct SealedFolder: Sendable {
 
   /// Seals and writes a file, and returns when it is on stable storage.
   func write(_ bytes: [UInt8], as name: String) throws {
-    let (version, nonce) = (currentVersion, Runtime.entropy.bytes(AES256GCM.nonceBytes))
-    var (header, text) = ([UInt8](), bytes)
+    let version = currentVersion
+    let nonce = Runtime.entropy.bytes(AES256GCM.nonceBytes)
+    var header = [UInt8]()
+    var text = bytes
     header.append(bigEndian: version)
     let tag = try withKey(version, for: "seal") { key in
       text.withUnsafeMutableBytes { text in

@@ -125,7 +125,8 @@ extension ImageUser {
     }
     if snapshot.isComplete {
       var whole = ranking
-      (whole.index, whole.isCurrent) = (snapshot.index, snapshot.problem.isEmpty)
+      whole.index = snapshot.index
+      whole.isCurrent = snapshot.problem.isEmpty
       do {
         return try await rank(whole, in: snapshot.index)
       } catch let error as RPCError where error.reason == .indexDatabaseFailed {
@@ -204,7 +205,8 @@ extension ImageUser {
       let call = try await master.open(
         MasterCloudMethods.searchCodes, CallOptions(within: context))
       try await call.sendLast(request)
-      var (results, bytes) = ([SearchResult](), 0)
+      var results = [SearchResult]()
+      var bytes = 0
       while let result = try await call.receiveMessage() {
         guard results.count < count else {
           throw RPCError(.internalError, "the master sent more than \(count) results")

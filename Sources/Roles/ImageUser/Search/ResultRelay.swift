@@ -63,7 +63,8 @@ struct ResultRelay: Sendable {
 
   func run(_ receive: Receiver) async throws {
     try await reportOtherSites()
-    var (numbers, sent) = (ranking.candidates.indices, 0)
+    var numbers = ranking.candidates.indices
+    var sent = 0
     // The next candidates replace those that were left out.
     while case let wanted = numbers.prefix(Int(header.count) - sent), !wanted.isEmpty {
       numbers = numbers.dropFirst(wanted.count)
@@ -139,7 +140,9 @@ struct ResultRelay: Sendable {
     -> Int
   {
     try await withThrowingTaskGroup(of: (Int, FoundCase?).self) { group in
-      var (rank, unopened, ready) = (lastRank, items[...], [Int: FoundCase?]())
+      var rank = lastRank
+      var unopened = items[...]
+      var ready = [Int: FoundCase?]()
       for item in items {
         while let next = unopened.first, next.number < item.number + ImageUserLimits.resultsInWork {
           unopened.removeFirst()

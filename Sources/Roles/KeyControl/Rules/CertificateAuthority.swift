@@ -91,7 +91,8 @@ extension KeyStoreContents {
     guard !isSuccessionPending(at: now) else {
       throw RPCError(.successionPending, "the last new authority is not in use yet")
     }
-    let (key, id) = (SigningKey(), KeyID(.authority, UInt32(state.authorities.count + 1)))
+    let key = SigningKey()
+    let id = KeyID(.authority, UInt32(state.authorities.count + 1))
     // Each part of a name has at most 64 characters (RFC 5280), so the cluster is a separate part.
     let certificate = try Certificate.authority(
       key, organization: state.cluster, name: "SFMedIR authority \(id.version)",
@@ -115,9 +116,8 @@ extension KeyStoreContents {
   /// - Parameter steady: The time since the date last jumped. Authorities and revocations stay
   ///   until all certificates from before the jump have expired, because the date may be wrong.
   mutating func maintain(_ policy: TrustPolicy, at now: UInt64, steady: UInt64) throws {
-    let (version, end) = (
-      authorityVersion(at: now), try authority(at: now).certificate.expiresAtMilliseconds
-    )
+    let version = authorityVersion(at: now)
+    let end = try authority(at: now).certificate.expiresAtMilliseconds
     if !isSuccessionPending(at: now), now + Self.overlap >= end {
       // All members must trust the new authority before it is used.
       try addAuthority(usedFrom: max(now, min(end, now + 30 * TrustPolicy.day)), at: now)
@@ -140,7 +140,8 @@ extension KeyStoreContents {
     guard let identity = Identity(cluster: state.cluster, role: .keyControl, node: node) else {
       throw EnrollmentError.invalidName(node)
     }
-    let (authority, key) = (try authority(at: now), SigningKey())
+    let authority = try authority(at: now)
+    let key = SigningKey()
     let leaf = try authority.issue(identity, key.publicKey, lifetime: policy.nodeLifetime, at: now)
     // With the endorsement, a member that only knows the predecessor accepts the certificate.
     let chain = [leaf, authority.endorsement].compactMap { $0?.pem }.joined(separator: "\n")

@@ -27,7 +27,8 @@ extension KeyStoreContents {
     var order = request
     // The time keeps numbers unique even if an older copy of the store is restored.
     order.number = max(now, (state.erasures.last?.order?.number ?? 0) + 1)
-    (order.orderedAtMilliseconds, order.signers) = (now, decision.signers)
+    order.orderedAtMilliseconds = now
+    order.signers = decision.signers
     order.signature = try authority(at: now).key.signature(for: order.signedBytes)
     if order.wholeSite {
       let keys = liveKeys.filter { $0.name.site == order.site }

@@ -66,9 +66,9 @@ extension KeyStoreContents {
       throw RPCError(
         .invalidArgument, "the site '\(grant.site)' needs no grant for its own collections")
     }
-    (grant.collection, grant.grantedBy, grant.grantedAtMilliseconds) = (
-      "\(collection)", caller.node, now
-    )
+    grant.collection = "\(collection)"
+    grant.grantedBy = caller.node
+    grant.grantedAtMilliseconds = now
     if let present = state.grants.first(where: {
       ($0.collection, $0.site, $0.node) == (grant.collection, grant.site, grant.node)
     }) {

@@ -40,9 +40,8 @@ extension KeyStoreContents {
   /// The keys that a node receives.
   func keys(for node: Identity) -> [KeyID: SecretBytes] {
     if node.role == .keyControl { return secrets.filter { $0.key == Self.rootKey } }
-    let (kinds, access) = (
-      node.role.profile.keys, CollectionAccess(of: node, grants: acceptedGrants)
-    )
+    let kinds = node.role.profile.keys
+    let access = CollectionAccess(of: node, grants: acceptedGrants)
     return secrets.filter { id, _ in
       guard kinds.contains(id.name.kind) else { return false }
       if id.name.scope.isEmpty { return true }
@@ -178,7 +177,8 @@ extension KeyStoreContents {
   /// - Returns: the versions that were retired and are back.
   mutating func adoptStates(of keys: [KnownKey]) -> [KnownKey] {
     var places = Dictionary(zip(state.keys.map(\.id), 0...)) { first, _ in first }
-    var (revived, lost) = ([KnownKey](), Set<KeyID>())
+    var revived = [KnownKey]()
+    var lost = Set<KeyID>()
     for var key in keys {
       guard let place = places[key.id] else {
         if key.state == .retired {

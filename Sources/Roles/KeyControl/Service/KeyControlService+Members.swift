@@ -168,7 +168,8 @@ extension KeyControlService {
   private func revoke(_ request: MemberRequest, _ context: CallContext) async throws -> MemberRecord
   {
     try await context.confirmCallerWaits()
-    let (caller, contents) = (context.identity, store.contents)
+    let caller = context.identity
+    let contents = store.contents
     guard !contents.isReplicated || request.name != contents.state.primary else {
       throw RPCError(.failedPrecondition, "\(request.name) is the primary; promote a standby first")
     }

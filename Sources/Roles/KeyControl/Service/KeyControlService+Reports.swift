@@ -14,7 +14,8 @@ extension KeyControlService {
     router.unary(TrustMethods.orderErasure) { [self] in try await orderErasure($0, $1) }
     router.streaming(TrustMethods.listErasures) { [self] call in
       let number = try await call.receiveMessage().number
-      let (contents, reports) = (store.contents, reports)
+      let contents = store.contents
+      let reports = reports
       if contents.state.isStandby, number > contents.state.erasures.last?.order?.number ?? 0 {
         throw RPCError(.standbyBehind, "only a standby answers, and it lacks the erasure \(number)")
       }

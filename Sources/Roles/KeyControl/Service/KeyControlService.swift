@@ -123,7 +123,8 @@ final class KeyControlService: Sendable {
   /// every node takes the first bulletin after a start.
   func publish() throws {
     try published.withLock { published in
-      let (contents, old) = (store.contents, published.bulletin)
+      let contents = store.contents
+      let old = published.bulletin
       let state = contents.state
       var new = Bulletin(
         sequence: old.sequence, keysSequence: old.keysSequence,

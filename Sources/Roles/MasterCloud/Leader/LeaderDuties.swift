@@ -38,7 +38,8 @@ struct LeaderDuties: Sendable {
     supervisor.start(worker) {
       if case let current = leadership.period, current != period {
         await workers.stop()
-        (period, hasStarted) = (current, false)
+        period = current
+        hasStarted = false
         // Compare even while the state is refused: the voters may be restored from different
         // copies.
         if period != nil { startComparingStates() }
@@ -138,7 +139,8 @@ struct LeaderDuties: Sendable {
     let configured = configuration.slaves
     return try? await state.read { machine in
       // Only committed changes of the voters may revoke anybody.
-      let (base, roster) = (try machine.base(), try machine.slaveTable.roster())
+      let base = try machine.base()
+      let roster = try machine.slaveTable.roster()
       return LeaderReport(
         voters: base.membership.everyone.map(\.id.name).sorted(),
         slaves: roster.inUse + roster.unrecorded(of: configured).map(\.node),

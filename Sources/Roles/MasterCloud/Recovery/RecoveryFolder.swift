@@ -27,7 +27,8 @@ enum RecoveryFolder {
   static func finish(in directory: String) throws {
     try Runtime.disk.removeTree(unfinished(in: directory))
     guard try isPending(in: directory) else { return }
-    let (disk, folder) = (Runtime.disk, path(in: directory))
+    let disk = Runtime.disk
+    let folder = path(in: directory)
     // The write-ahead log belongs to the old state: SQLite would apply it to the new one.
     for (new, present) in [
       (newState, ["state.sqlite-wal", "state.sqlite-shm", "state.sqlite"]), (newLog, ["raft"]),

@@ -182,7 +182,9 @@ actor ClusterRepair {
     guard !items.isEmpty else { return (true, 0) }
     var left = 0
     var remaining = items[...]
-    let (mover, pace, progress) = (mover, pace, progress)
+    let mover = mover
+    let pace = pace
+    let progress = progress
     await withTaskGroup(of: Bool.self) { group in
       var running = 0
       while true {

@@ -26,7 +26,8 @@ final class RepairProgress: Sendable {
   ) {
     state.withLock { state in
       if state.status.pendingShadows == 0, !state.hasUnfinishedWork, shadows > 0 {
-        (state.status.doneShadows, state.status.doneBytes) = (0, 0)
+        state.status.doneShadows = 0
+        state.status.doneBytes = 0
         state.status.failedAttempts = 0
         state.writes = []
       }

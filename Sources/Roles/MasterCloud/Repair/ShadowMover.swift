@@ -187,9 +187,8 @@ struct ShadowMover: Sendable {
     var bodies: [UInt32: Body] = [:]
     for move in moves {
       guard let (piece, isRebuilt) = pieces[move.placement.index] else { continue }
-      let (ready, rest) = (
-        Locked<[UInt8]?>(piece), Locked(sharing.layout.stripes[first.upperBound...])
-      )
+      let ready = Locked<[UInt8]?>(piece)
+      let rest = Locked(sharing.layout.stripes[first.upperBound...])
       let content = ShadowBody(byteCount: sharing.layout.bodyByteCount) {
         if let piece = ready.withLock({ $0.take() }) { return piece }
         let stripes = rest.withLock { sharing.layout.window(in: $0) }

@@ -202,7 +202,8 @@ public enum ConsensusFolder {
   /// Completes ``setTerm(_:in:cluster:node:)`` after a crash that left the new journal under its
   /// temporary name.
   static func finishSetTerm(in directory: String) throws(DiskError) {
-    let (path, disk) = (path(in: directory), Runtime.disk)
+    let path = path(in: directory)
+    let disk = Runtime.disk
     func hasJournal(_ folder: String) -> Bool {
       (try? disk.listDirectory(folder).isEmpty) == false
     }

@@ -31,8 +31,11 @@ final class EntryScreen: Sendable {
     applied: @escaping @Sendable () async throws -> RunningTime
   ) {
     self.applied = applied
-    (self.keys, self.bulletin, self.undoDays) = (keys, bulletin, undoDays)
-    (self.audit, self.clock) = (audit, clock)
+    self.keys = keys
+    self.bulletin = bulletin
+    self.undoDays = undoDays
+    self.audit = audit
+    self.clock = clock
   }
 
   /// The reason why an entry was refused within the last hour, or empty if none was.
@@ -56,7 +59,8 @@ final class EntryScreen: Sendable {
       HKDF.derive(salt: [], inputKeyMaterial: $0, info: "SFMedIR/log-entry/1", byteCount: 32)
     }
     defer { zero(&key) }
-    var (mac, position) = ([UInt8](), [UInt8]())
+    var mac = [UInt8]()
+    var position = [UInt8]()
     mac.append(bigEndian: version)
     position.append(bigEndian: index)
     let bytes = EntryCodec.encode([Entry(term: entry.term, payload: entry.payload)])

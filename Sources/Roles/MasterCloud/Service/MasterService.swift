@@ -75,9 +75,12 @@ public final class MasterService: Sendable {
     audit: (any AuditTrail)? = nil,
     workers: Workers, onHalt: @escaping @Sendable (String) -> Void = { _ in }
   ) async throws {
-    (self.node, self.directory, self.configuration) = (node, directory, configuration)
+    self.node = node
+    self.directory = directory
+    self.configuration = configuration
     (self.keys, self.workers, leaderWorkers) = (keys, workers.group(), workers.group())
-    let (clock, logger) = (workers.clock, workers.logger)
+    let clock = workers.clock
+    let logger = workers.logger
     uploadsInMemory = Self.gate("uploads", configuration.maximumUploadBytesInMemory)
     fetchesInMemory = Self.gate("objects being fetched", configuration.maximumFetchBytesInMemory)
     lock = try Self.lock(directory)
@@ -118,7 +121,8 @@ public final class MasterService: Sendable {
       directory: directory, marks: { await state.marks() },
       alarms: { [comparison] in [screen.alarm, restores.alarm, comparison.alarm, keys.alarm] },
       screen: screen.check)
-    let (activeUploads, activeMoves) = (ActiveSet<PendingUpload>(), ActiveSet<PendingMove>())
+    let activeUploads = ActiveSet<PendingUpload>()
+    let activeMoves = ActiveSet<PendingMove>()
     reader = ShadowReader(
       slaves: slaves, state: state, bad: bad, hedgeAfter: configuration.hedgeAfter, logger: logger)
     uploads = UploadPipeline(
@@ -216,7 +220,10 @@ public final class MasterService: Sendable {
     _ audit: SlaveAudit, active: ActiveSet<PendingMove>, foreground: ForegroundGauge,
     _ clock: any Clock
   ) -> ClusterRepair {
-    let (state, log, slaves, bad) = (survey.state, audit.log, survey.slaves, survey.bad)
+    let state = survey.state
+    let log = audit.log
+    let slaves = survey.slaves
+    let bad = survey.bad
     let mover = ShadowMover(
       placement: configuration.placement, state: state, log: log, slaves: slaves,
       keys: survey.keys, reader: reader, bad: bad, active: active, progress: RepairProgress())

@@ -464,7 +464,8 @@ final class SlaveDirectory: Sendable {
 extension SlaveHealth {
   fileprivate mutating func update(_ status: SlaveStatusReply) {
     bucket = status.bucket
-    (shadows, deletedShadows) = (status.shadows, status.deletedShadows)
+    shadows = status.shadows
+    deletedShadows = status.deletedShadows
     storedBytes = status.storedBytes
     freeBytes = status.freeBytes
     readOnly = status.readOnly

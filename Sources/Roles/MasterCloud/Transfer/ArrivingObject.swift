@@ -19,7 +19,8 @@ final class ArrivingObject: Sendable {
     of record: ObjectRecord, from call: ServerCall<PutObjectHeader, PutObjectReply>,
     entering gate: AdmissionGate
   ) async throws {
-    (byteCount, lastMac) = (Int(record.sealedBytes), record.lastMac)
+    byteCount = Int(record.sealedBytes)
+    lastMac = record.lastMac
     if byteCount <= StripeLayout.windowBytes {
       (start, memory) = try await call.receiveBulk(
         count: record.sealedBytes, maximum: byteCount, entering: gate, workBytes: byteCount)
@@ -39,7 +40,11 @@ final class ArrivingObject: Sendable {
 
   /// Wraps an object that is in memory already.
   init(_ bytes: [UInt8]) {
-    (byteCount, lastMac, start, memory, rest) = (bytes.count, Self.end(of: bytes), bytes, nil, nil)
+    byteCount = bytes.count
+    lastMac = Self.end(of: bytes)
+    start = bytes
+    memory = nil
+    rest = nil
   }
 
   func release() { memory?.leave() }

@@ -79,7 +79,9 @@ struct FetchPipeline: Sendable {
     guard let first = files.first?.file.number, let last = files.last?.file.number else { return }
     let starts = object.record.partBytes.reduce(into: [0]) { $0.append($0[$0.count - 1] + Int($1)) }
     let range = starts[Int(first)]..<starts[Int(last) + 1]
-    var (bytes, offset, next) = ([UInt8]()[...], range.lowerBound, 0)
+    var bytes = [UInt8]()[...]
+    var offset = range.lowerBound
+    var next = 0
     try await fetch(object, range: range, mayBeOld: mayBeOld, within: context) { window in
       bytes += window
       while next < files.count, case let number = Int(files[next].file.number),
@@ -87,7 +89,9 @@ struct FetchPipeline: Sendable {
       {
         let part = bytes.prefix(starts[number + 1] - offset).dropFirst(starts[number] - offset)
         files[next].file.sealed = try? FileDescription(decoding: Array(part))
-        (bytes, offset, next) = (bytes[part.endIndex...], starts[number + 1], next + 1)
+        bytes = bytes[part.endIndex...]
+        offset = starts[number + 1]
+        next = next + 1
       }
     }
   }
@@ -104,7 +108,8 @@ struct FetchPipeline: Sendable {
     for stripes in layout.windows(of: layout.stripes(covering: range)) {
       async let window = fetch([Piece(object: object) { _ in stripes }], mayBeOld, within: context)
       if let bytes = previous.take() { try await take(bytes) }
-      let (bytes, place) = (try await window[0], layout.secretRange(of: stripes))
+      let bytes = try await window[0]
+      let place = layout.secretRange(of: stripes)
       let wanted = place.clamped(to: range)
       previous =
         wanted == place

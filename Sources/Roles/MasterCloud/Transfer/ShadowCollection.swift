@@ -40,7 +40,8 @@ struct ShadowCollection: Sendable {
 
   mutating func takeReads() -> [(position: Int, read: ShadowReader.Read)] {
     let positions = remaining.prefix(isComplete ? 0 : due)
-    (remaining, due) = (remaining.dropFirst(positions.count), 0)
+    remaining = remaining.dropFirst(positions.count)
+    due = 0
     awaited.formUnion(positions)
     return positions.map { ($0, .init(placement: order[$0], sharing: sharing, stripes: stripes)) }
   }

@@ -44,8 +44,11 @@ actor ShadowFeed {
     read: @escaping @Sendable (Range<Int>) async throws -> ArraySlice<UInt8>,
     isDispensable: @escaping @Sendable (Set<Int>) -> Bool
   ) {
-    (self.codec, self.read, self.isDispensable) = (codec, read, isDispensable)
-    (self.patience, unsplit) = (patience, codec.layout.stripes)
+    self.codec = codec
+    self.read = read
+    self.isDispensable = isDispensable
+    self.patience = patience
+    unsplit = codec.layout.stripes
     waiting = Array(repeating: [], count: shadowCount)
     (dropped, drop) = AsyncStream.makeStream()
   }
@@ -80,7 +83,8 @@ actor ShadowFeed {
     defer { splitting = nil }
     await waitForRoom()
     guard waiting.contains(where: { $0 != nil }) else { return }
-    let (stripes, count) = (codec.layout.first(Self.stepBytes, of: unsplit), waiting.count)
+    let stripes = codec.layout.first(Self.stepBytes, of: unsplit)
+    let count = waiting.count
     do {
       let bytes = try await read(codec.layout.secretRange(of: stripes))
       let shadows = try await compute(sizeBytes: bytes.count) { [codec] in

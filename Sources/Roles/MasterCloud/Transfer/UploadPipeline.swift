@@ -143,7 +143,8 @@ struct UploadPipeline: Sendable {
     let writer = ShadowWriter(slaves: slaves, mark: try await state.mark())
     let began = Runtime.clock.monotonicNanoseconds()
     var (stored, failures): (Set<Int>, [Int: RPCError]) = ([], [:])
-    var (isPatienceOver, isHopeless) = (false, false)
+    var isPatienceOver = false
+    var isHopeless = false
     await withTaskGroup(of: WriteEvent.self) { group in
       @Sendable func nextDrop() async -> WriteEvent {
         .dropped(offset: await feed.dropped.first { _ in true })
@@ -278,7 +279,8 @@ struct UploadPipeline: Sendable {
     var commit = draft
     commit.epoch = upload.epoch
     commit.placements = placements
-    (commit.encryptedThreshold, commit.thresholdKeyVersion) = (encrypted.bytes, version)
+    commit.encryptedThreshold = encrypted.bytes
+    commit.thresholdKeyVersion = version
     let outcome = try await log.propose(.commitUpload(commit))
     try outcome.check()
     if outcome.existed { return nil }

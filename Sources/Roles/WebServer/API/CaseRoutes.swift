@@ -31,7 +31,8 @@ struct CaseRoutes {
       "next": reply.next == 0 ? .null : .string("\(reply.next)"),
     ]
     if let counts = reply.counts {
-      (json["total"], json["total_is_partial"]) = (JSONValue(counts.series), .bool(counts.partial))
+      json["total"] = JSONValue(counts.series)
+      json["total_is_partial"] = .bool(counts.partial)
       json["counts"] = .list(
         counts.values.map {
           ["filter": .string($0.filter), "value": .string($0.value), "cases": JSONValue($0.series)]

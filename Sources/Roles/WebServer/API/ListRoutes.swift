@@ -38,10 +38,8 @@ struct ListRoutes {
   }
 
   func change() async throws -> HTTPResponse {
-    let (id, body) = (
-      try context.id(),
-      try await context.body(keys: ["name", "put", "remove"], maximumBytes: 768 << 10)
-    )
+    let id = try context.id()
+    let body = try await context.body(keys: ["name", "put", "remove"], maximumBytes: 768 << 10)
     let put = try body.objects("put", count: 0...1000, keys: ["id", "frame", "label", "note"])
       .map {
         CaseListEntry(

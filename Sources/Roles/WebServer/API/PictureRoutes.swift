@@ -75,7 +75,8 @@ struct PictureRoutes {
       ("window_center", display.windowCenter), ("window_width", display.windowWidth),
     ]
     for (key, bits) in numbers { json[key] = .number(Double(bitPattern: bits)) }
-    (json["inverted"], json["unit"]) = (.bool(display.inverted), display.hounsfield ? "HU" : "")
+    json["inverted"] = .bool(display.inverted)
+    json["unit"] = display.hounsfield ? "HU" : ""
     return json
   }
 }

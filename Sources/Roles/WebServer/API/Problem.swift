@@ -26,7 +26,9 @@ struct Problem: Error, Equatable {
 
   init(_ status: Int, _ detail: String, advice: String = "") {
     precondition(Self.titles[status] != nil, "no title for the status \(status)")
-    (self.status, self.detail, self.advice) = (status, detail, advice)
+    self.status = status
+    self.detail = detail
+    self.advice = advice
   }
 
   init(_ error: any Error) {

@@ -95,7 +95,8 @@ struct SearchRoutes: Sendable {
   }
 
   private func answer(_ call: Call) async throws -> JSONObject {
-    var (summary, results) = (QuerySummary(), [JSONObject]())
+    var summary = QuerySummary()
+    var results = [JSONObject]()
     while let reply = try await call.receiveMessage(), results.count <= Self.maximumResults {
       switch reply.content {
       case .summary(let given): summary = given
@@ -103,7 +104,8 @@ struct SearchRoutes: Sendable {
       case nil: break
       }
     }
-    let (metadata, kind) = (summary.query ?? FileMetadata(), summary.ownKind ?? SeriesFilter())
+    let metadata = summary.query ?? FileMetadata()
+    let kind = summary.ownKind ?? SeriesFilter()
     context.site.asOfMilliseconds.withLock { [summary] in $0 = max($0, summary.asOfMilliseconds) }
     var remarks = summary.remarks.map(\.key)
     if summary.filesToEmbed > 0 { remarks.append("roughly_compared") }

@@ -38,7 +38,8 @@ struct Rendering {
         numbers.allSatisfy(\.isFinite), numbers[1] > 0,
         [[], ["linear"], ["linear-exact"]].contains(parts.dropFirst(2))
       else { throw Problem(400, "'window' must be like 40,400,linear.") }
-      (request.windowCenter, request.windowWidth) = (numbers[0].bitPattern, numbers[1].bitPattern)
+      request.windowCenter = numbers[0].bitPattern
+      request.windowWidth = numbers[1].bitPattern
     }
     let (call, header) = try await context.site.stream(
       ImageUserMethods.getFrame, request, seconds: 600
@@ -78,7 +79,8 @@ struct Rendering {
     guard case let box = parts.compactMap({ UInt16($0).map(Double.init) }), parts.count == 2,
       box.count == 2, !box.contains(0)
     else { throw Problem(400, "'viewport' must be a width and a height, like 512,512.") }
-    let (width, height) = (Double(metadata.width), Double(max(1, metadata.height)))
+    let width = Double(metadata.width)
+    let height = Double(max(1, metadata.height))
     return UInt32(min(4096, max(16, min(box[0] / width, box[1] / height) * max(width, height))))
   }
 }

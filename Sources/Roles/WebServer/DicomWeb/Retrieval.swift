@@ -99,7 +99,8 @@ struct Retrieval {
     return HTTPResponse(
       type: RequestContext.json,
       .stream(sizeBytes: nil) { write in
-        var (text, separator) = (Array("[".utf8), "")
+        var text = Array("[".utf8)
+        var separator = ""
         try await headers.read { id, object in
           var set = object.dataSet.explicit
           let uids = [DicomTag.studyUID, .seriesUID, .instanceUID].compactMap(set.string)

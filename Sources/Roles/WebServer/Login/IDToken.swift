@@ -49,7 +49,9 @@ struct IDToken {
     try require(seconds < Self.number(claims["exp"]) + Self.clockSkewSeconds, "has expired")
     try require(seconds > Self.number(claims["nbf"]) - Self.clockSkewSeconds, "is not valid yet")
     try require(claims.string("nonce") == nonce, "belongs to another login")
-    (subject, issuer, self.claims) = (claims.string("sub") ?? "", provider.issuer, claims)
+    subject = claims.string("sub") ?? ""
+    issuer = provider.issuer
+    self.claims = claims
     try require(!subject.isEmpty, "has no subject")
   }
 

@@ -22,7 +22,8 @@ struct LoginCalls {
   }
 
   private func makeLink(_ call: ServerCall<MakeLinkRequest, LoginLink>) async throws {
-    let (request, caller) = (try await call.receiveMessage(), call.context.identity)
+    let request = try await call.receiveMessage()
+    let caller = call.context.identity
     let roles = Delegation.rolesStoodIn(by: .web).intersection(caller.roles)
     let view = request.search.map { "search?" + formText(SearchParameters.pairs(of: $0)) } ?? ""
     guard let person = Identity(cluster: caller.cluster, roles: roles, node: caller.node),

@@ -81,7 +81,8 @@ struct LoginRoutes {
         logins.noteLogin(of: link.identity?.node ?? "", as: link.identity, at: now)
       }
       var session = link
-      (session.kind, session.name) = (.session, "")
+      session.kind = .session
+      session.name = ""
       return (link, try logins.add(session, at: now))
     }
     // If the audit fails, the client does not get the secret, so the session is unusable.

@@ -15,13 +15,15 @@ final class LoginStore: Sendable {
 
   /// Reads the saved logins, if there are any. Blocks on the disk.
   init(path: String, idleMilliseconds: UInt64, clock: any Clock) throws {
-    (self.path, self.clock) = (path, clock)
+    self.path = path
+    self.clock = clock
     let bytes =
       try Runtime.disk.contains(path) ? Runtime.disk.readSecret(path, maximumBytes: 64 << 20) : []
     guard let state = try? WebState(decoding: bytes) else {
       throw RPCError(.dataLoss, "\(path) is damaged; delete it; people then log in again")
     }
-    (logins, written) = (Locked(Logins(state, idleMilliseconds: idleMilliseconds)), Locked(state))
+    logins = Locked(Logins(state, idleMilliseconds: idleMilliseconds))
+    written = Locked(state)
   }
 
   var now: UInt64 { clock.wallMilliseconds() }

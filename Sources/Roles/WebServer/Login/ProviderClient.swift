@@ -41,7 +41,9 @@ final class ProviderClient: Sendable {
   static let attemptSeconds: UInt64 = 900
 
   init(callbackURL: String, clock: any Clock, fetch: @escaping Fetch) {
-    (self.callbackURL, self.clock, self.fetch) = (callbackURL, clock, fetch)
+    self.callbackURL = callbackURL
+    self.clock = clock
+    self.fetch = fetch
   }
 
   /// Whether a failure may be logged. Strangers can cause them at any rate.

@@ -17,17 +17,16 @@ struct TokenRoutes {
   }
 
   func make() async throws -> HTTPResponse {
-    let (session, person) = (context.login, context.site.person)
+    let session = context.login
+    let person = context.site.person
     // Emergency access lasts one hour, and must not be prolonged. Clocks may differ.
     guard session.kind == .session, session.endsAt > session.createdAt + 2 * 3_600_000 else {
       throw Problem(
         403, "Only a new session on the page can make a token.", advice: "Log in again.")
     }
     let body = try await context.body(keys: ["name", "roles", "days"])
-    let (name, days) = (
-      try body.text("name", bytes: 1...100),
-      try body.number("days", in: 1...Logins.maximumTokenDays)
-    )
+    let name = try body.text("name", bytes: 1...100)
+    let days = try body.number("days", in: 1...Logins.maximumTokenDays)
     let roles = try body.texts("roles", count: 1...3).map(Role.init(rawValue:))
     guard
       let holder = Identity(
@@ -35,7 +34,9 @@ struct TokenRoutes {
       roles.allSatisfy({ $0.map(person.tokenRoles.contains) == true })
     else { throw Problem(403, "A token can have only your roles: \(person.roleNames).") }
     var token = session
-    (token.kind, token.person, token.name) = (.token, holder.uri, name)
+    token.kind = .token
+    token.person = holder.uri
+    token.name = name
     (token.endsAt, token.purpose) = (logins.now + days * 86_400_000, "token \(name)")
     try await LoginRoutes(web: context.web).record(
       "made a web token", token, detail: "\(name), \(days) days")

@@ -20,7 +20,8 @@ struct BucketClaim {
   private var bucket: any Bucket { options.bucket }
 
   init(_ options: BucketOptions, _ files: SegmentFiles) {
-    (self.options, self.files) = (options, files)
+    self.options = options
+    self.files = files
   }
 
   /// Reads the bucket's claim and note. Returns nil if the bucket has no owner, and throws if it

@@ -19,7 +19,9 @@ struct BucketSweep {
   private static let legalHold = "their legal hold is lifted"
 
   init(_ options: BucketOptions, _ files: SegmentFiles) {
-    (claim, bucket, self.files) = (BucketClaim(options, files), options.bucket, files)
+    claim = BucketClaim(options, files)
+    bucket = options.bucket
+    self.files = files
   }
 
   /// Lists the bucket, marks lost segments, and deletes replaced objects.

@@ -91,7 +91,8 @@ final class SegmentUploader: @unchecked Sendable {
       return outcome
     } catch {
       // An upload may have left an object.
-      (lastCheck, lastSweep) = (nil, nil)
+      lastCheck = nil
+      lastSweep = nil
       progress.withLock { $0.problem = "\(error)" }
       if case .foreignBucket = error { progress.withLock { $0.isFenced = true } }
       throw error

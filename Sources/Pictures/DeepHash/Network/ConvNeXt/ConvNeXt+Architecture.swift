@@ -67,9 +67,9 @@ extension ConvNeXt: NetworkArchitecture {
   static func multiplyAdds(
     of configuration: NetworkConfiguration, height: Int, width: Int
   ) -> Int {
-    let (channels, depths, dims) = (
-      configuration.channels, configuration.depths, configuration.dims
-    )
+    let channels = configuration.channels
+    let depths = configuration.depths
+    let dims = configuration.dims
     let input = ImageExtent(count: 1, height: height, width: width, channels: channels)
     let extents = input.stages(of: configuration)
     var sum = extents[0].elements * 16 * channels + dims[dims.count - 1] * configuration.bits

@@ -81,7 +81,8 @@ final class ConvNeXt: @unchecked Sendable {
   }
 
   private func foldAll() {
-    let (from, to) = (values.pointer, folded.pointer)
+    let from = values.pointer
+    let to = folded.pointer
     to.update(from: from, count: values.count)
     for (index, stage) in map.stages.enumerated() {
       if let downsampling = stage.downsampling {
@@ -94,7 +95,9 @@ final class ConvNeXt: @unchecked Sendable {
   }
 
   private func fold(_ block: ConvNeXtMap.Block, hidden: Int) {
-    let (from, to, width) = (values.pointer, folded.pointer, block.width)
+    let from = values.pointer
+    let to = folded.pointer
+    let width = block.width
     for tap in 0..<Self.kernelTaps {
       for channel in 0..<width {
         let value = from[block.depthwise.weight + channel * Self.kernelTaps + tap]
@@ -118,7 +121,8 @@ final class ConvNeXt: @unchecked Sendable {
   private func foldNormalization(
     _ normalization: ConvNeXtMap.Layer, into layer: ConvNeXtMap.Linear, taps: Int = 1
   ) {
-    let (from, to) = (values.pointer, folded.pointer)
+    let from = values.pointer
+    let to = folded.pointer
     let inputs = layer.inputs / taps
     for output in 0..<layer.outputs {
       let begin = layer.weight + output * layer.inputs

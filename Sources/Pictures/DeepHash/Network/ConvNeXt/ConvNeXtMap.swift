@@ -66,7 +66,8 @@ struct ConvNeXtMap: Sendable {
     func layer(_ name: String) -> Layer {
       Layer(weight: begin("\(name).weight"), bias: begin("\(name).bias"))
     }
-    var (end, panelEnd) = (layout.parameterCount, 0)
+    var end = layout.parameterCount
+    var panelEnd = 0
     var linears: [Linear] = []
     func linear(_ name: String, inputs: Int, outputs: Int) -> Linear {
       let panels = panelEnd

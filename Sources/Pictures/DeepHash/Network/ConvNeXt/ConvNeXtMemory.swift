@@ -88,11 +88,9 @@ final class ConvNeXtMemory {
     stemPatches = keepsAll ? reserve(stemPatchElements) : patches
     let rowScales = reserve(largest { $0.rows })
     branch = reserve(largest { tile($0).elements })
-    let (hidden, padded, standardized) = (
-      reserve(largest { 4 * tile($0).elements }),
-      reserve(largest { $0.tileImages * $0.paddedImageElements }),
-      reserve(largest { tile($0).elements })
-    )
+    let hidden = reserve(largest { 4 * tile($0).elements })
+    let padded = reserve(largest { $0.tileImages * $0.paddedImageElements })
+    let standardized = reserve(largest { tile($0).elements })
     func values(_ isKept: Bool, _ count: Int, else scratch: UnsafeMutablePointer<Float>) -> Values {
       Values(pointer: isKept ? reserve(count) : scratch, isKept: isKept)
     }
@@ -120,7 +118,10 @@ final class ConvNeXtMemory {
       standardized: reserve(capacity.count * extents[extents.count - 1].channels),
       scales: reserve(capacity.count))
     self.extents = extents
-    (self.state, self.hidden, self.padded, self.buffers) = (state, hidden, padded, buffers)
+    self.state = state
+    self.hidden = hidden
+    self.padded = padded
+    self.buffers = buffers
   }
 
   func fits(

@@ -34,7 +34,8 @@ extension ConvNeXtPass {
     _ outputGradient: UnsafePointer<Float>, _ parameterGradient: UnsafeMutablePointer<Float>?
   ) {
     let extent = lastExtent
-    let (count, channels) = (extent.count, extent.channels)
+    let count = extent.count
+    let channels = extent.channels
     if let parameterGradient {
       addGradient(
         of: map.head, outputGradient, input: memory.head.standardized, rows: count,
@@ -54,11 +55,13 @@ extension ConvNeXtPass {
     let channels = extent.channels
     let width = 4 * channels
     forEachTile(of: extent) { first, tile in
-      let (row, rows) = (first * extent.pixels, tile.rows)
+      let row = first * extent.pixels
+      let rows = tile.rows
       let gradient = UnsafePointer(memory.gradient + row * channels)
       let standardized = UnsafePointer(kept.standardized.at(row * channels))
       let derivative = UnsafePointer(kept.derivative.at(row * width))
-      let (hidden, branch) = (memory.hidden, memory.branch)
+      let hidden = memory.hidden
+      let branch = memory.branch
       applyBackward(block.projection, to: gradient, output: hidden, rows: rows)
       if let parameterGradient {
         forEachFactor(factors.map { $0 + first }, of: tile) { first, rows, factor in
@@ -127,7 +130,9 @@ extension ConvNeXtPass {
     _ imageGradient: UnsafeMutablePointer<Float>?
   ) {
     let extent = stageExtent(0)
-    let (gradient, rows, channels) = (memory.gradient, extent.rows, extent.channels)
+    let gradient = memory.gradient
+    let rows = extent.rows
+    let channels = extent.channels
     if let parameterGradient {
       sfmedir_add_column_products(
         gradient, memory.stem.standardized, parameterGradient + map.stemNormalization.weight, rows,

@@ -63,7 +63,8 @@ extension ConvNeXtPass {
   ) {
     let channels = extent.channels
     forEachTile(of: extent) { first, tile in
-      let (row, rows) = (first * extent.pixels, tile.rows)
+      let row = first * extent.pixels
+      let rows = tile.rows
       let state = memory.state + row * channels
       let padded = kept.padded.at(first * extent.paddedImageElements)
       let standardized = kept.standardized.at(row * channels)
