@@ -84,8 +84,10 @@ struct QuotaWrites: Sendable {
   }
 
   func write(_ caller: Int, _ number: UInt64) async throws {
+    // The masters compare the version as usual, but no writer has to read it first.
     let request = SetQuotaRequest(
-      site: Self.site(caller, Int(number % UInt64(sitesPerCaller))), maximumBytes: number + 1)
+      site: Self.site(caller, Int(number % UInt64(sitesPerCaller))), maximumBytes: number + 1,
+      knownVersion: .max)
     _ = try await masters.unary(
       MasterCloudMethods.setQuota, request, CallOptions(timeout: timeout))
   }

@@ -4401,7 +4401,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_slave_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__remove_slave_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__set_quota_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__set_quota_request__field_descriptors[4] =
 {
   {
     "site",
@@ -4439,8 +4439,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__set_quota_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "known_version",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetQuotaRequest, known_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__set_quota_request__field_indices_by_name[] = {
+  3,   /* field[3] = known_version */
   1,   /* field[1] = maximum_bytes */
   2,   /* field[2] = maximum_files */
   0,   /* field[0] = site */
@@ -4448,7 +4461,7 @@ static const unsigned sfmedir__v1__set_quota_request__field_indices_by_name[] = 
 static const ProtobufCIntRange sfmedir__v1__set_quota_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__set_quota_request__descriptor =
 {
@@ -4458,7 +4471,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_quota_request__descriptor =
   "Sfmedir__V1__SetQuotaRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SetQuotaRequest),
-  3,
+  4,
   sfmedir__v1__set_quota_request__field_descriptors,
   sfmedir__v1__set_quota_request__field_indices_by_name,
   1,  sfmedir__v1__set_quota_request__number_ranges,
@@ -4581,7 +4594,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__site_usage__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__site_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_sites_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_sites_reply__field_descriptors[2] =
 {
   {
     "sites",
@@ -4595,14 +4608,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_sites_reply__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "quota_version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSitesReply, quota_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_sites_reply__field_indices_by_name[] = {
+  1,   /* field[1] = quota_version */
   0,   /* field[0] = sites */
 };
 static const ProtobufCIntRange sfmedir__v1__list_sites_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_sites_reply__descriptor =
 {
@@ -4612,7 +4638,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_sites_reply__descriptor =
   "Sfmedir__V1__ListSitesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSitesReply),
-  1,
+  2,
   sfmedir__v1__list_sites_reply__field_descriptors,
   sfmedir__v1__list_sites_reply__field_indices_by_name,
   1,  sfmedir__v1__list_sites_reply__number_ranges,

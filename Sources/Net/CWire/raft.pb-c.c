@@ -1357,7 +1357,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__raise_level__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__raise_level__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__set_quota__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__set_quota__field_descriptors[4] =
 {
   {
     "site",
@@ -1395,8 +1395,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__set_quota__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "known_version",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetQuota, known_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__set_quota__field_indices_by_name[] = {
+  3,   /* field[3] = known_version */
   1,   /* field[1] = maximum_bytes */
   2,   /* field[2] = maximum_files */
   0,   /* field[0] = site */
@@ -1404,7 +1417,7 @@ static const unsigned sfmedir__v1__set_quota__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__set_quota__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__set_quota__descriptor =
 {
@@ -1414,7 +1427,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_quota__descriptor =
   "Sfmedir__V1__SetQuota",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SetQuota),
-  3,
+  4,
   sfmedir__v1__set_quota__field_descriptors,
   sfmedir__v1__set_quota__field_indices_by_name,
   1,  sfmedir__v1__set_quota__number_ranges,

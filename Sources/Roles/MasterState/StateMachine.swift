@@ -204,7 +204,7 @@ package struct StateMachine: StateTable {
     case .addSlave(let add): outcome = try slaveTable.apply(add)
     case .removeSlave(let remove): outcome = try slaveTable.apply(remove)
     case .raiseLevel(let raise): try apply(raise)
-    case .setQuota(let quota): try siteTable.apply(quota)
+    case .setQuota(let quota): outcome = try siteTable.apply(quota)
     case .keepInventory(let keep): try keyTable.apply(keep)
     case .continueCheckpoint(let step):
       return Applied(outcome: outcome, changed: try checkpoints.apply(step, of: command))

@@ -67,7 +67,7 @@ import Testing
 
     #expect(try await fetch(object.fileID, on: user).bytes == object.sealed)
     let last = SampleObject(seed: 3, bytes: 2000, code: 9)
-    let none = SetQuotaRequest(site: "main")
+    let none = SetQuotaRequest(site: "main", knownVersion: .max)
     _ = try await person.unary(
       MasterCloudMethods.setQuota, none, CallOptions(timeout: .seconds(30)))
     _ = try await last.put(on: owner)

@@ -170,9 +170,22 @@ import Testing
     #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).status == 0)
   }
 
+  @Test func aDelayedQuotaUndoesNoLaterOne() async throws {
+    var stored = try await Stored()
+    let first = SetQuota(site: "main", maximumBytes: 500)
+    #expect(try await stored.apply(.setQuota(first)).status == 0)
+    let delayed = SetQuota(site: "main", maximumBytes: 200, knownVersion: 1)
+    // The operator has given up on that call, and confirms the former limit.
+    let later = SetQuota(site: "main", maximumBytes: 500, knownVersion: 1)
+    #expect(try await stored.apply(.setQuota(later)).status == 0)
+    #expect(try await stored.apply(.setQuota(delayed)).reason == .quotaChanged)
+    #expect(try await stored.apply(.setQuota(later)).status == 0)
+    #expect(try await stored.state.sites().map(\.maximumBytes) == [500])
+  }
+
   @Test func uploadsBeyondTheQuotaAreRefused() async throws {
     var stored = try await Stored()
-    var quota = SetQuota(site: "main", maximumBytes: 250)
+    var quota = SetQuota(site: "main", maximumBytes: 250, knownVersion: .max)
     _ = try await stored.apply(.setQuota(quota))
     func begin(_ number: UInt8, _ bytes: UInt64, site: String = "main") async throws -> LogOutcome {
       let begin = BeginUpload(

@@ -99,18 +99,32 @@ struct QuotaCommand: ClusterCommand {
     guard files ?? 0 <= UInt64(Int64.max) else { throw ValidationError("--files is too large") }
   }
 
+  /// Reads the quotas and sets one; again if another operator came between the two steps. Returns
+  /// what the site stored before, and its new limit of files.
+  private func set(_ site: String, to bytes: UInt64, at master: Remote, attempts: Int = 10)
+    async throws -> (usage: SiteUsage?, files: UInt64)
+  {
+    let reply = try await master.call(
+      MasterCloudMethods.listSites, Empty(), during: "reading the quota of \(site)")
+    let usage = reply.sites.first { $0.site == site }
+    let request = SetQuotaRequest(
+      site: site, maximumBytes: bytes, maximumFiles: files ?? usage?.maximumFiles ?? 0,
+      knownVersion: reply.quotaVersion)
+    do {
+      _ = try await master.call(
+        MasterCloudMethods.setQuota, request, during: "setting the quota of \(site)")
+      return (usage, request.maximumFiles)
+    } catch let failure as CommandFailure where failure.reason == .quotaChanged && attempts > 1 {
+      return try await set(site, to: bytes, at: master, attempts: attempts - 1)
+    }
+  }
+
   func execute(_ output: Output) async throws -> ExitStatus {
     guard let site, let size else {
       return try await QuotaList(connection: connection).show(output)
     }
     let master = try await connection.remote(.master, output)
-    let reply = try await master.call(
-      MasterCloudMethods.listSites, Empty(), during: "reading the quota of \(site)")
-    let usage = reply.sites.first { $0.site == site }
-    let files = files ?? usage?.maximumFiles ?? 0
-    let request = SetQuotaRequest(site: site, maximumBytes: size.bytes, maximumFiles: files)
-    _ = try await master.call(
-      MasterCloudMethods.setQuota, request, during: "setting the quota of \(site)")
+    let (usage, files) = try await set(site, to: size.bytes, at: master)
     var line: JSONObject = [
       "type": "site", "site": .string(site), "maximum_bytes": JSONValue(size.bytes),
       "maximum_images": JSONValue(files),

@@ -1509,10 +1509,15 @@ struct  Sfmedir__V1__SetQuotaRequest
    * The limit for the site's files; 0: no limit.
    */
   uint64_t maximum_files;
+  /*
+   * ListSitesReply.quota_version. If any quota was set since, the call fails with QuotaChanged,
+   * unless the site has these limits already. So a delayed call undoes no later one.
+   */
+  uint64_t known_version;
 };
 #define SFMEDIR__V1__SET_QUOTA_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_quota_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 /*
@@ -1557,10 +1562,14 @@ struct  Sfmedir__V1__ListSitesReply
   ProtobufCMessage base;
   size_t n_sites;
   Sfmedir__V1__SiteUsage **sites;
+  /*
+   * Grows whenever the quota of any site is set.
+   */
+  uint64_t quota_version;
 };
 #define SFMEDIR__V1__LIST_SITES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_sites_reply__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0 }
 
 
 /* Sfmedir__V1__PutObjectHeader methods */

@@ -409,10 +409,14 @@ struct  Sfmedir__V1__SetQuota
    * The limit for the site's files; 0: no limit.
    */
   uint64_t maximum_files;
+  /*
+   * The version of the quotas that the caller has read. If they have a later one, nothing changes.
+   */
+  uint64_t known_version;
 };
 #define SFMEDIR__V1__SET_QUOTA__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_quota__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 /*

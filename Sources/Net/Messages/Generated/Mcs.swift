@@ -1389,14 +1389,16 @@ public struct SetQuotaRequest: WireMessage, Equatable {
   public var site: String = ""
   public var maximumBytes: UInt64 = 0
   public var maximumFiles: UInt64 = 0
+  public var knownVersion: UInt64 = 0
 
   public init() {}
   public init(
-    site: String = "", maximumBytes: UInt64 = 0, maximumFiles: UInt64 = 0
+    site: String = "", maximumBytes: UInt64 = 0, maximumFiles: UInt64 = 0, knownVersion: UInt64 = 0
   ) {
     self.site = site
     self.maximumBytes = maximumBytes
     self.maximumFiles = maximumFiles
+    self.knownVersion = knownVersion
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetQuotaRequest>) { sfmedir__v1__set_quota_request__init(c) }
@@ -1404,6 +1406,7 @@ public struct SetQuotaRequest: WireMessage, Equatable {
     try a.copy(&site, &c.site)
     try a.copy(&maximumBytes, &c.maximum_bytes)
     try a.copy(&maximumFiles, &c.maximum_files)
+    try a.copy(&knownVersion, &c.known_version)
   }
 }
 
@@ -1444,17 +1447,20 @@ public struct SiteUsage: WireMessage, Equatable {
 
 public struct ListSitesReply: WireMessage, Equatable {
   public var sites: [SiteUsage] = []
+  public var quotaVersion: UInt64 = 0
 
   public init() {}
   public init(
-    sites: [SiteUsage] = []
+    sites: [SiteUsage] = [], quotaVersion: UInt64 = 0
   ) {
     self.sites = sites
+    self.quotaVersion = quotaVersion
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSitesReply>) { sfmedir__v1__list_sites_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListSitesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&sites, &c.sites, &c.n_sites)
+    try a.copy(&quotaVersion, &c.quota_version)
   }
 }
 

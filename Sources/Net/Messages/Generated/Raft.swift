@@ -382,14 +382,16 @@ public struct SetQuota: WireMessage, Equatable {
   public var site: String = ""
   public var maximumBytes: UInt64 = 0
   public var maximumFiles: UInt64 = 0
+  public var knownVersion: UInt64 = 0
 
   public init() {}
   public init(
-    site: String = "", maximumBytes: UInt64 = 0, maximumFiles: UInt64 = 0
+    site: String = "", maximumBytes: UInt64 = 0, maximumFiles: UInt64 = 0, knownVersion: UInt64 = 0
   ) {
     self.site = site
     self.maximumBytes = maximumBytes
     self.maximumFiles = maximumFiles
+    self.knownVersion = knownVersion
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetQuota>) { sfmedir__v1__set_quota__init(c) }
@@ -397,6 +399,7 @@ public struct SetQuota: WireMessage, Equatable {
     try a.copy(&site, &c.site)
     try a.copy(&maximumBytes, &c.maximum_bytes)
     try a.copy(&maximumFiles, &c.maximum_files)
+    try a.copy(&knownVersion, &c.known_version)
   }
 }
 

@@ -113,6 +113,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case noSuchRegion = "NoSuchRegion"
   /// the cluster does not have the code space of a record or search
   case unknownCodeSpace = "UnknownCodeSpace"
+  /// another quota was set after the caller had read the quotas
+  case quotaChanged = "QuotaChanged"
   /// the cluster does not have the key version of a record or search
   case unknownKeyVersion = "UnknownKeyVersion"
   /// the version of a sealed descriptor is not 1
@@ -472,6 +474,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noSuchHead: .notFound
     case .noSuchRegion: .invalidArgument
     case .unknownCodeSpace: .failedPrecondition
+    case .quotaChanged: .failedPrecondition
     case .unknownKeyVersion: .failedPrecondition
     case .unknownDescriptorVersion: .invalidArgument
     case .sealBroken: .dataLoss
@@ -663,6 +666,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .patientWithheld: "'sfmedir admin study release' ends this, if the patient agrees"
     case .quotaExceeded: "removed files count until they are erased; 'sfmedir admin quota' raises the quota"
     case .noSuchHead: "'sfmedir status' lists what the search has learned from labels"
+    case .quotaChanged: "repeat the command"
     case .storedWithSeries: "move the whole series: 'sfmedir admin collection move' takes its id"
     case .placeholderId: "name the study instead, or give it the label 'patient'"
     case .pacsFailed: "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"

@@ -24,13 +24,12 @@ struct OperatorCalls: Sendable {
     router.unary(MasterCloudMethods.listEndangered) { request, _ in
       try await listEndangered(request)
     }
-    router.unary(MasterCloudMethods.setQuota) { request, context in
-      try await context.confirmCallerWaits()
-      return try await setQuota(request)
-    }
+    router.unary(MasterCloudMethods.setQuota) { request, _ in try await setQuota(request) }
     router.unary(MasterCloudMethods.listSites) { _, _ in
       try await log.readBarrier()
-      return ListSitesReply(sites: try await state.sites())
+      // The version must not be newer than the quotas.
+      let version = try await state.read { try $0.siteTable.quotaVersion() }
+      return ListSitesReply(sites: try await state.sites(), quotaVersion: version)
     }
   }
 
@@ -79,7 +78,7 @@ struct OperatorCalls: Sendable {
     }
     let quota = SetQuota(
       site: request.site, maximumBytes: request.maximumBytes,
-      maximumFiles: request.maximumFiles)
+      maximumFiles: request.maximumFiles, knownVersion: request.knownVersion)
     try await log.propose(.setQuota(quota)).check()
     return Empty()
   }

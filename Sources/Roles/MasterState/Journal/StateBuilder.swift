@@ -220,7 +220,7 @@ package struct StateBuilder: StateTable {
         SetSlaveCondition(
           slave: key.scope, condition: slave.condition, replacement: slave.replacement))
     case (.quota, .quota(let quota)):
-      try siteTable.apply(
+      try siteTable.store(
         SetQuota(
           site: key.scope, maximumBytes: quota.maximumBytes, maximumFiles: quota.maximumFiles))
     default: return false

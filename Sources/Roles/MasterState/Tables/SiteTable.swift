@@ -5,7 +5,26 @@ import SQLite
 package struct SiteTable: StateTable {
   package let database: Database
 
-  func apply(_ quota: SetQuota) throws(DatabaseError) {
+  /// Returns a number that grows whenever the quota of any site is set.
+  package func quotaVersion() throws(DatabaseError) -> UInt64 {
+    UInt64(try database.meta("quota_version"))
+  }
+
+  /// Sets a quota, unless one was set after the caller had read them. A repeated call succeeds.
+  func apply(_ quota: SetQuota) throws(DatabaseError) -> LogOutcome {
+    if try quota.knownVersion < quotaVersion() {
+      let usage = try sites(named: quota.site).first
+      let isRepeated =
+        usage?.maximumBytes == quota.maximumBytes && usage?.maximumFiles == quota.maximumFiles
+      if isRepeated { return LogOutcome() }
+      return LogOutcome(.quotaChanged, "another quota was set meanwhile")
+    }
+    try store(quota)
+    try database.addToMeta("quota_version", 1)
+    return LogOutcome()
+  }
+
+  func store(_ quota: SetQuota) throws(DatabaseError) {
     try database.query(
       """
       INSERT INTO sites VALUES (?, 0, 0, ?, ?) ON CONFLICT (site)
