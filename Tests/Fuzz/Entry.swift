@@ -29,9 +29,15 @@ nonisolated(unsafe) private var target: ([UInt8]) -> Bool = { _ in false }
 private func select(_ name: String) throws -> [[UInt8]] {
   let seeds: [[UInt8]]
   switch name {
-  case "dicom": (target, seeds) = (DicomFuzz.accepts, DicomFuzz.seeds)
-  case "dicom-network": (target, seeds) = (NetworkFuzz.accepts, NetworkFuzz.seeds)
-  case "pictures": (target, seeds) = (PictureFuzz.accepts, PictureFuzz.seeds)
+  case "dicom":
+    target = DicomFuzz.accepts
+    seeds = DicomFuzz.seeds
+  case "dicom-network":
+    target = NetworkFuzz.accepts
+    seeds = NetworkFuzz.seeds
+  case "pictures":
+    target = PictureFuzz.accepts
+    seeds = PictureFuzz.seeds
   case "formats":
     let formats = try FormatFuzz()
     target = formats.accepts

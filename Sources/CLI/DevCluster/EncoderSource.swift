@@ -15,9 +15,8 @@ package enum EncoderSource {
     "ae1e99fcefd534ed978cdeb8326f08030c96e28b7a81ffcbc98a857c84d14be1"
   static let standardVersion =
     "fafded22203fe4c1e10545bdc413aa8a9ea78146b52a1365109d1686142a8e15"
-  private static let (weights, settings) = (
-    "model.safetensors", ["config.json", "preprocessor_config.json"]
-  )
+  private static let weights = "model.safetensors"
+  private static let settings = ["config.json", "preprocessor_config.json"]
   /// The size limit of the hub's weights. That file has layers that are dropped, and may have a
   /// classifier.
   private static let maximumWeightBytes = 2 * EncoderModel.maximumBytes

@@ -37,7 +37,8 @@ package struct CommandWords {
   /// A correction for a mistyped command: the first word that is no command, and the whole command
   /// that it resembles most. Nil if no command is close.
   package var suggestion: (typed: String, meant: String)? {
-    var (command, path): (any ParsableCommand.Type, String) = (root, root._commandName)
+    var command: any ParsableCommand.Type = root
+    var path: String = root._commandName
     for word in arguments.prefix(while: { !$0.hasPrefix("-") && $0 != "help" }) {
       if let child = command.children[word] {
         command = child

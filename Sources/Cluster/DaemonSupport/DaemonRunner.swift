@@ -123,7 +123,8 @@ private struct DaemonLife: Sendable {
   func run(
     _ start: @escaping @Sendable (DaemonContext) async throws -> any RunningDaemon
   ) async throws {
-    let (context, stop) = (context, context.stop)
+    let context = context
+    let stop = context.stop
     // A start and a reload read files between their calls.
     let queue = BlockingQueue.forProgram()
     let starting = Task { try await queue.host { try await start(context) } }

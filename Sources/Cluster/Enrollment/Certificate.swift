@@ -22,7 +22,8 @@ public final class Certificate: Sendable {
 
   private init?(owning pointer: OpaquePointer?) {
     guard let pointer else { return nil }
-    var (starts, ends): (Int64, Int64) = (0, 0)
+    var starts: Int64 = 0
+    var ends: Int64 = 0
     guard sfm_certificate_dates(pointer, &starts, &ends) == 1,
       let key = sfm_certificate_key(pointer)
     else {

@@ -10,7 +10,10 @@ public struct KeyName: Hashable, Sendable, CustomStringConvertible {
   /// of the whole cluster.
   public let scope: String
 
-  public init(_ kind: KeyKind, scope: String = "") { (self.kind, self.scope) = (kind, scope) }
+  public init(_ kind: KeyKind, scope: String = "") {
+    self.kind = kind
+    self.scope = scope
+  }
 
   public static let threshold = KeyName(.threshold)
   public static let index = KeyName(.index)
@@ -39,7 +42,10 @@ public struct KeyID: Hashable, Sendable, CustomStringConvertible {
   public let name: KeyName
   public let version: UInt32
 
-  public init(_ name: KeyName, _ version: UInt32) { (self.name, self.version) = (name, version) }
+  public init(_ name: KeyName, _ version: UInt32) {
+    self.name = name
+    self.version = version
+  }
 
   /// The key's kind, version and scope, such as "index/2" or "image/1 of main:default".
   public var description: String {

@@ -115,7 +115,9 @@ package final class Connection: @unchecked Sendable {
   package func query(
     _ sql: String, _ values: [Value] = [], isReused: Bool = false, _ row: (Row) -> Void = { _ in }
   ) throws(PostgreSQLError) {
-    var (types, lengths, bytes): ([Oid], [Int32], [UInt8]) = ([], [], [])
+    var types: [Oid] = []
+    var lengths: [Int32] = []
+    var bytes: [UInt8] = []
     for (type, encoded) in values.map(\.encoded) {
       types.append(type)
       lengths.append(Int32(encoded.count))

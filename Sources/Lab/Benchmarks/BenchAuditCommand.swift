@@ -32,7 +32,8 @@ struct BenchAuditCommand: ToolCommand {
     false
   @OptionGroup var cluster: BenchClusterOptions
 
-  private static let (clients, queriesOfClient) = (4, 10)
+  private static let clients = 4
+  private static let queriesOfClient = 10
 
   func validate() throws { try (1...10_000).check(rounds, of: "--rounds") }
 

@@ -108,7 +108,10 @@ private final class ContinuousWriters: Sendable {
   /// Waits until a write that began after `moment` is acknowledged, and returns the time of that
   /// acknowledgement. Both times are monotonic nanoseconds. Throws after `patienceSeconds`.
   func firstWrite(after moment: UInt64, patienceSeconds: Double) async throws -> UInt64 {
-    record.withLock { ($0.awaitsAfter, $0.found) = (moment, nil) }
+    record.withLock {
+      $0.awaitsAfter = moment
+      $0.found = nil
+    }
     let deadline = moment + UInt64(patienceSeconds * 1e9)
     while clock.monotonicNanoseconds() < deadline {
       if let found = record.withLock({ $0.found }) { return found }

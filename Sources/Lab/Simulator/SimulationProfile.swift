@@ -63,18 +63,30 @@ struct SimulationProfile {
     replica.commitTicks = one(of: [5, 100])
     replica.checkpointTicks = one(of: [100, 500, 3000])
     replica.snapshotRetryTicks = one(of: [50, 500])
-    if chance(50) { (longestFaultInterval, longestOutage) = (400, 300) }
+    if chance(50) {
+      longestFaultInterval = 400
+      longestOutage = 300
+    }
     if chance(30) { quickRestart = 90 }
     longestDelay = one(of: [2, 2, 20, 60])
-    if chance(40) { (late, latest) = (one(of: [1, 5, 25]), one(of: [300, 1000, 5000])) }
+    if chance(40) {
+      late = one(of: [1, 5, 25])
+      latest = one(of: [300, 1000, 5000])
+    }
     if chance(25) { duplication = 15 }
     if chance(20) { loss = 5 }
-    if chance(30) { (leaderCut, longestCut) = (30, 1500) }
+    if chance(30) {
+      leaderCut = 30
+      longestCut = 1500
+    }
     if chance(20) { leaderCrash = 30 }
     if chance(20) { voterCrash = 30 }
     longestFaultDelay = one(of: [5, 40, 300])
     if chance(30) { backgroundWriteInterval = one(of: [20, 100]) }
-    if chance(30) { (longestThinkTime, reads) = (20, 10) }
+    if chance(30) {
+      longestThinkTime = 20
+      reads = 10
+    }
     if chance(60) { faults = faults.filter { _ in chance(60) } }
     kind = one(of: Kind.allCases)
     switch kind {
@@ -99,7 +111,9 @@ struct SimulationProfile {
       leaderCrash = 60
       voterCrash = 60
       faultsAtLeader = 80
-      (longestCut, longestFaultDelay, longestDelay) = (400, one(of: [10, 40]), one(of: [60, 100]))
+      longestCut = 400
+      longestFaultDelay = one(of: [10, 40])
+      longestDelay = one(of: [60, 100])
       faults = [.crash, .crash, .isolate, .cutBothWays, .transfer, .clockJump]
       configuration.electionSpreadTicks = 5
       // With leases, restarted nodes grant no votes for a while.

@@ -66,7 +66,8 @@ struct MessageGenerator {
     let name = lowerCamel(source)
     let type = upperCamel(source)
     properties.append(Property(name: name, type: "\(type)?", initial: "nil"))
-    var (decoding, encoding): ([String], [String]) = ([], [])
+    var decoding: [String] = []
+    var encoding: [String] = []
     enums.append("public enum \(type): Equatable, Sendable {")
     for field in fields {
       let member = String(cString: field.name)

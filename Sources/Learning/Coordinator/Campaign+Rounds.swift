@@ -224,6 +224,7 @@ extension RoundRecord {
     steps = UInt64(statistics.steps)
     norm = aggregate.meanNorm.bitPattern
     loss = statistics.loss.bitPattern
-    (clean, attacked) = (figure(statistics.clean), figure(statistics.attacked))
+    clean = figure(statistics.clean)
+    attacked = figure(statistics.attacked)
   }
 }

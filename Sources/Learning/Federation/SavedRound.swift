@@ -12,7 +12,10 @@ public struct SavedRound: Equatable, Sendable {
   /// large for a protobuf message.
   public var vector: [UInt8]
 
-  public init(state: StoredRound, vector: [UInt8]) { (self.state, self.vector) = (state, vector) }
+  public init(state: StoredRound, vector: [UInt8]) {
+    self.state = state
+    self.vector = vector
+  }
 
   public init(_ round: Round) {
     let turns = round.invited.sorted { $0.key < $1.key }.map { name, key in

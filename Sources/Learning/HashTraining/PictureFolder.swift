@@ -401,7 +401,8 @@ public struct PictureFolder: Sendable {
       throw PictureFolderError.tooMuch(
         path: directory, sizeBytes: sizeBytes, maximumBytes: Self.maximumMemoryBytes)
     }
-    var (decoded, failures): ([Result<[Float], any Error>], [String]) = ([], [])
+    var decoded: [Result<[Float], any Error>] = []
+    var failures: [String] = []
     let set = try TrainingSet(
       labels: pictures.map(\.label), classes: classes, side: side
     ) { number, out throws(CancellationError) in

@@ -30,8 +30,12 @@ package struct Chart: Sendable {
   private static let colours = [
     "#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#000000",
   ]
-  private static let (width, plotHeight) = (720.0, 300.0)
-  private static let (left, right, top, axis) = (64.0, 16.0, 40.0, 44.0)
+  private static let width = 720.0
+  private static let plotHeight = 300.0
+  private static let left = 64.0
+  private static let right = 16.0
+  private static let top = 40.0
+  private static let axis = 44.0
   private static let legendLine = 18.0
 
   package init(title: String, horizontal: String, vertical: String) {

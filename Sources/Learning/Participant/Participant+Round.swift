@@ -97,7 +97,11 @@ extension Participant {
     try step(.order(order))
     guard sum.stage == .ordered else { return try await answer(offered.prompt) }
     setDeadline(view)
-    defer { (work.pace, work.progress, work.mark) = (nil, nil, nil) }
+    defer {
+      work.pace = nil
+      work.progress = nil
+      work.mark = nil
+    }
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask {
         guard let head = self.terms.head else {

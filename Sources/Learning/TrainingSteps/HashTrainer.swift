@@ -204,9 +204,9 @@ public final class HashTrainer {
     }
     func vector(_ name: String) -> [Float] { state.vectors[name, default: []] }
     optimizer.steps = state.steps
-    (optimizer.first, optimizer.second, average) = (
-      vector("first"), vector("second"), vector("average")
-    )
+    optimizer.first = vector("first")
+    optimizer.second = vector("second")
+    average = vector("average")
     let labels = set.labels(of: images)
     let classes = set.classes.count
     for (head, bits) in recipe.heads.enumerated() {

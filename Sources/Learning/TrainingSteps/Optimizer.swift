@@ -23,9 +23,10 @@ public struct Optimizer: Sendable {
   public internal(set) var second: [Float]
   public internal(set) var steps = 0
 
-  private static let (beta1, beta2, epsilon, momentum): (Float, Float, Float, Float) = (
-    0.9, 0.999, 1e-8, 0.9
-  )
+  private static let beta1: Float = 0.9
+  private static let beta2: Float = 0.999
+  private static let epsilon: Float = 1e-8
+  private static let momentum: Float = 0.9
   private let ranges: [(range: Range<Int>, decays: Bool)]
 
   public init(_ kind: Kind, layout: ParameterLayout, weightDecay: Float) {

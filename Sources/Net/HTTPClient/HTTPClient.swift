@@ -28,7 +28,10 @@ public final class HTTPClient: Sendable {
     /// The transfer rate below which the request counts as silent, for the limit `silenceSeconds`.
     public var minimumBytesPerSecond = 1
 
-    public init(_ method: String, _ url: String) { (self.method, self.url) = (method, url) }
+    public init(_ method: String, _ url: String) {
+      self.method = method
+      self.url = url
+    }
   }
 
   /// The status and header fields of an HTTP response. The value is valid only inside the closure

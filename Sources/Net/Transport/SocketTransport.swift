@@ -41,7 +41,8 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   ///
   /// - Parameter connecting: whether the TCP handshake is still in progress.
   init(loop: EventLoop, stream: SocketStream, connecting: Bool) {
-    (self.stream, tls) = (stream, stream as? TLSStream)
+    self.stream = stream
+    tls = stream as? TLSStream
     state = .created(isConnected: !connecting)
     super.init(loop: loop)
   }

@@ -7,7 +7,10 @@ public struct DataSet: Sendable, Equatable {
     package var tag: DicomTag
     package var value: Value
 
-    package init(tag: DicomTag, value: Value) { (self.tag, self.value) = (tag, value) }
+    package init(tag: DicomTag, value: Value) {
+      self.tag = tag
+      self.value = value
+    }
   }
 
   /// The value of a DICOM attribute. Its slices share the memory that was read, and their indices

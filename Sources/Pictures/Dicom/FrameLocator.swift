@@ -110,7 +110,10 @@ public struct FrameLocator: Sendable {
   {
     var table = set.bytes(DicomTag(0x7FE0, 0x0001, .ob)) ?? []
     var width = 8
-    if basic.count == 4 * frameCount { (table, width) = (try await read(basic)[...], 4) }
+    if basic.count == 4 * frameCount {
+      table = try await read(basic)[...]
+      width = 4
+    }
     starts = [basic.upperBound]
     guard table.count == width * frameCount else { return }
     let offsets = stride(from: table.startIndex, to: table.endIndex, by: width).map {

@@ -114,7 +114,9 @@ private struct HL7Reader {
     // The first delimiter counts as MSH-1, so these are MSH-7, MSH-9 and MSH-18.
     case "MSH":
       if let emptyMessage { try add(emptyMessage) }
-      (sentAt, isResult, patientIDs) = (time(6), value(8) == "ORU", [])
+      sentAt = time(6)
+      isResult = value(8) == "ORU"
+      patientIDs = []
       encoding = TextEncoding(hl7: value(17))
       emptyMessage = HL7Result(
         line: line, skipped: isResult ? "the message has no order" : "the message is no result")
@@ -180,7 +182,10 @@ private struct HL7Reader {
     result.text = result.text.printable(limit: DicomObject.maximumTextBytes)
     let voidCode = order.voidCode ?? ""
     // DG1 may repeat a void code.
-    if result.code == voidCode, !voidCode.isEmpty { (result.code, result.text) = ("", "") }
+    if result.code == voidCode, !voidCode.isEmpty {
+      result.code = ""
+      result.text = ""
+    }
     // A correction replaces the whole result, so one without a code leaves none.
     let corrects = order.status == .corrected || order.isCorrected || !voidCode.isEmpty
     if order.status == .void {

@@ -65,11 +65,18 @@ enum PDU: Equatable {
   }
 
   var encoded: [UInt8] {
-    var (type, body): (UInt8, [UInt8]) = (0, [0, 0, 0, 0])
+    var type: UInt8 = 0
+    var body: [UInt8] = [0, 0, 0, 0]
     switch self {
-    case .request(let request): (type, body) = (1, request.encoded(isRequest: true))
-    case .accept(let answer): (type, body) = (2, answer.encoded(isRequest: false))
-    case .reject(let rejection): (type, body) = (3, [0] + rejection.codes)
+    case .request(let request):
+      type = 1
+      body = request.encoded(isRequest: true)
+    case .accept(let answer):
+      type = 2
+      body = answer.encoded(isRequest: false)
+    case .reject(let rejection):
+      type = 3
+      body = [0] + rejection.codes
     case .data(let fragments):
       type = 4
       body = []

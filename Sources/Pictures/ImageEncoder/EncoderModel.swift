@@ -36,7 +36,8 @@ public struct EncoderModel: Sendable {
     for (name, shape) in configuration.shapes {
       _ = try Self.tensor(name, shape, in: tensors)
     }
-    (self.file, version) = (file, sha256(file).hex)
+    self.file = file
+    version = sha256(file).hex
   }
 
   /// Reads and checks the encoder's file at `path`. Blocks on the disk.

@@ -20,7 +20,8 @@ struct Panels: @unchecked Sendable {
   ///
   /// - Parameter matrix: the values as [outputs][inputs], or if transposed as [inputs][outputs].
   init(_ matrix: [Float], inputs: Int, isTransposed: Bool = false) {
-    (self.inputs, outputs) = (inputs, matrix.count / inputs)
+    self.inputs = inputs
+    outputs = matrix.count / inputs
     storage = FloatBuffer(count: sfmedir_panel_floats(inputs, outputs))
     (isTransposed ? sfmedir_make_panels_of_rows : sfmedir_make_panels_of_columns)(
       matrix, storage.pointer, inputs, outputs)
@@ -117,7 +118,8 @@ struct TransformerBlock: Sendable {
     qkv = linear(
       "attention.attention.query", "attention.attention.key", "attention.attention.value")
     mix = linear("attention.output.dense", scale: 1)
-    (expand, contract) = (linear("mlp.fc1"), linear("mlp.fc2", scale: 2))
+    expand = linear("mlp.fc1")
+    contract = linear("mlp.fc2", scale: 2)
   }
 }
 

@@ -56,8 +56,12 @@ public struct CaseSheet: Sendable {
   public static let maximumCases = 10
   public static let pictureSide = 288
   private static let warning = "OTHER PATIENT, NOT FOR DIAGNOSIS"
-  private static let (margin, gap, top) = (28, 16, 96)
-  private static let (cardWidth, bandHeight, cardHeight) = (380, 30, 394)
+  private static let margin = 28
+  private static let gap = 16
+  private static let top = 96
+  private static let cardWidth = 380
+  private static let bandHeight = 30
+  private static let cardHeight = 394
   private static let lineHeight = 25
 
   private enum Palette {

@@ -116,13 +116,34 @@ struct Geometry: Sendable {
     let bottom = (image.height - 1) * width
     let (start, across, down): (Int, Int, Int)
     switch orientation {
-    case 2: (start, across, down) = (right, -1, width)
-    case 3: (start, across, down) = (right + bottom, -1, -width)
-    case 4: (start, across, down) = (bottom, 1, -width)
-    case 5: (start, across, down) = (0, width, 1)
-    case 6: (start, across, down) = (bottom, -width, 1)
-    case 7: (start, across, down) = (right + bottom, -width, -1)
-    case 8: (start, across, down) = (right, width, -1)
+    case 2:
+      start = right
+      across = -1
+      down = width
+    case 3:
+      start = right + bottom
+      across = -1
+      down = -width
+    case 4:
+      start = bottom
+      across = 1
+      down = -width
+    case 5:
+      start = 0
+      across = width
+      down = 1
+    case 6:
+      start = bottom
+      across = -width
+      down = 1
+    case 7:
+      start = right + bottom
+      across = -width
+      down = -1
+    case 8:
+      start = right
+      across = width
+      down = -1
     default: return image
     }
     let (newWidth, newHeight) = isTurned ? (image.height, width) : (width, image.height)

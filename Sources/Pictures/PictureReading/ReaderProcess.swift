@@ -137,7 +137,10 @@ final class ReaderProcess: @unchecked Sendable {
     guard reply.failure.isEmpty else { throw Self.unusable(reply.failureText) }
   }
 
-  private func begin(allowing seconds: Double) { (start, allowedSeconds) = (now, seconds) }
+  private func begin(allowing seconds: Double) {
+    start = now
+    allowedSeconds = seconds
+  }
 
   func checkLimits() throws {
     try Task.checkCancellation()

@@ -52,7 +52,10 @@ public struct Reading: Sendable {
   /// The encoder's output, which is the only result of a job for the encoder.
   private(set) var tokens: [Float] = []
 
-  public init(_ failure: Unreadable) { (self.failure, isDamaged) = (failure, failure == .crashed) }
+  public init(_ failure: Unreadable) {
+    self.failure = failure
+    isDamaged = failure == .crashed
+  }
 
   init(ofUnknown file: [UInt8]) {
     failure =

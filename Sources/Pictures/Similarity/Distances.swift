@@ -89,7 +89,9 @@ struct Distances {
   /// The positions of the least keys in their order, with all that equal the last one.
   private func least(_ wanted: Int, _ order: Order) -> [Int] {
     // Key and position. Invariant: it has all keys so far that are below the radius.
-    var (found, radius, room): ([UInt64], UInt32, Int) = ([], Self.excluded, 2 * wanted)
+    var found: [UInt64] = []
+    var radius: UInt32 = Self.excluded
+    var room = 2 * wanted
     func narrow() {
       found.sort()
       guard found.count >= wanted else { return }

@@ -23,7 +23,10 @@ public struct Embedding: Sendable, Equatable {
     self.init(values: values, scale: 1 / Float(square).squareRoot())
   }
 
-  init(values: [Int8], scale: Float) { (self.values, self.scale) = (values, scale) }
+  init(values: [Int8], scale: Float) {
+    self.values = values
+    self.scale = scale
+  }
 
   public var bytes: [UInt8] { values.withUnsafeBytes(Array.init) }
 

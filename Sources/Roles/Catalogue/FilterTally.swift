@@ -18,7 +18,8 @@ struct FilterTally {
   /// The most series that are counted, the latest first. This bounds the time for which searches
   /// wait.
   static let maximumSeries = 50_000
-  private static let (maximumValues, maximumKeys) = (12, 8)
+  private static let maximumValues = 12
+  private static let maximumKeys = 8
   /// The label keys that are not counted, because they name one case or only describe its
   /// diagnosis.
   private static let omittedKeys = [
@@ -51,7 +52,8 @@ struct FilterTally {
 
   var result: FilterCounts {
     let sorted = counts.sorted { ($1.value.series, $0.key.text) < ($0.value.series, $1.key.text) }
-    var (taken, keys): ([[String]: Int], Set) = ([:], ["", Label.diagnosis])
+    var taken: [[String]: Int] = [:]
+    var keys: Set = ["", Label.diagnosis]
     var result = FilterCounts(series: series, partial: series >= Self.maximumSeries)
     for (value, count) in sorted {
       if keys.count <= Self.maximumKeys { keys.insert(value.key) }

@@ -18,7 +18,8 @@ final class SQLCatalogue {
 
   /// The most variants of objects and the most reports that a series' row considers. They bound the
   /// work for one change, and the size of an entry.
-  private static let (maximumVariants, maximumReports) = (10_000, 8)
+  private static let maximumVariants = 10_000
+  private static let maximumReports = 8
   /// The number of a study's series that share its reports. Further series have only the reports of
   /// their own files.
   private static let seriesWithReports = 256

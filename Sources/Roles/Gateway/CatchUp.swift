@@ -171,7 +171,8 @@ struct CatchUp {
     }
     let moved = try await move([], study, series, peer, noting: &result)
     let unlisted = series == nil ? 0 : UInt32(max(0, moved - listed.count))
-    (result.instances, result.missing) = (result.instances + unlisted, result.missing + unlisted)
+    result.instances += unlisted
+    result.missing += unlisted
     result.fetched = result.missing - UInt32(try await missing(among: wanted).count)
     result.isCut = !result.problem.isEmpty
     return result

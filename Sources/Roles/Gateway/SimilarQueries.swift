@@ -111,7 +111,10 @@ final class SimilarQueries: Sendable {
       context.warn("query not removed from the spool; retrying", ["reason": "\($0)"])
       return true
     }
-    state.withLock { ($0.studies, $0.objects) = ($0.studies - 1, $0.objects - pictures.count) }
+    state.withLock {
+      $0.studies -= 1
+      $0.objects -= pictures.count
+    }
   }
 
   private func complete(_ key: Key) async throws -> [Picture] {

@@ -25,7 +25,8 @@ struct SpoolFile: Sendable {
 
   /// Whether the data sets are equal byte for byte. Blocks on the disk.
   func hasSameBytes(as other: SpoolFile) throws -> Bool {
-    let (own, foreign) = try (header(), other.header())
+    let own = try header()
+    let foreign = try other.header()
     guard own.transferSyntax == foreign.transferSyntax else { return false }
     return try matches(from: own.dataSetOffset, other, from: foreign.dataSetOffset)
   }

@@ -184,7 +184,8 @@ extension KeyControlConfiguration {
     defer { lock.release() }
     var present = self
     present.sealKey = old?.sealKey ?? sealKey
-    let (store, identifier) = try (present.openStore(shares: shares), header().identifier)
+    let store = try present.openStore(shares: shares)
+    let identifier = try header().identifier
     let isPrimary = !store.contents.state.isStandby
     guard isPrimary || sheet == nil else { throw StandbyGate.refusal }
     let isUnattended = split?.isUnattended ?? true

@@ -412,9 +412,9 @@ public final class SlaveService: Sendable {
   func status() async -> SlaveStatusReply {
     // Ask the disk first, because that may take time. The other values are then from one moment.
     let free = await freeSpaceBytes()
-    let (statistics, trash, (mark, isVoid)) = (
-      store.statistics(), segments.trash.totals, marks.status
-    )
+    let statistics = store.statistics()
+    let trash = segments.trash.totals
+    let (mark, isVoid) = marks.status
     var reply = SlaveStatusReply(
       node: node,
       shadows: UInt64(max(0, statistics.keys - segments.parts.furtherCount - 2 * trash.count)),

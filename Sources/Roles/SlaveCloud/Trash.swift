@@ -27,7 +27,8 @@ final class Trash: Sendable {
   private let changes = AdmissionGate(name: "deletions", places: 1, bytes: 1, queueLimit: 64)
 
   init(in store: SegmentStore) {
-    (self.store, parts) = (store, ShadowParts(in: store))
+    self.store = store
+    parts = ShadowParts(in: store)
     for key in store.keys(after: StoredKey.markerPrefix, limit: store.statistics().keys) {
       if case .deletion(let name, let time) = StoredKey(key) { remember(name, time) }
     }

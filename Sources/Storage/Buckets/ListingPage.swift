@@ -70,7 +70,10 @@ final class XMLRecords {
     Unmanaged<XMLRecords>.fromOpaque(context!).takeUnretainedValue()
   }
 
-  private func begin() { (depth, text) = (depth + 1, []) }
+  private func begin() {
+    depth += 1
+    text = []
+  }
 
   private func end(_ name: String) {
     let value = String(decoding: exchange(&text, with: []), as: UTF8.self)

@@ -129,7 +129,8 @@ public final class S3Bucket: Bucket {
   /// Returns nil if the store does not implement this kind of listing.
   private func list(_ kind: [(String, String)]) throws(BucketError) -> [ObjectVersion]? {
     let prefix = settings.prefix + "/"
-    var (all, position): ([ObjectVersion], [(String, String)]) = ([], [])
+    var all: [ObjectVersion] = []
+    var position: [(String, String)] = []
     var listedBytes = 0
     let deadline = Instant.now + .seconds(1800)
     while listedBytes < Self.maximumListingBytes, .now < deadline {
@@ -219,7 +220,8 @@ public final class S3Bucket: Bucket {
     _ request: HTTPClient.Request, _ receive: (Int, UnsafeRawBufferPointer, UInt64) -> Bool
   ) throws(HTTPClient.Failure) -> Reply {
     count.withLock { $0 += 1 }
-    var (done, problem): (UInt64, [UInt8]) = (0, [])
+    var done: UInt64 = 0
+    var problem: [UInt8] = []
     var reply = try client.send(request) { response, piece in
       guard (200..<300).contains(response.status) else {
         problem += piece

@@ -219,7 +219,10 @@ struct ApplyQueue: Sendable {
   /// part of the snapshot: their outcomes stay unknown.
   mutating func install(_ base: LogBase) -> (unanswered: [Replica.Proposal], [Action]) {
     precondition(!isInstalling, "a second snapshot of \(base.position)")
-    defer { (entries, proposals) = ([], []) }
+    defer {
+      entries = []
+      proposals = []
+    }
     nextSnapshot = base
     return (proposals, installNext())
   }

@@ -61,7 +61,8 @@ extension SegmentFiles {
         Array(bytes.prefix(FileBlock.sizeBytes)), magic: Self.noteMagic, fields: { () })
     else { return nil }
     let note = Array(bytes[FileBlock.sizeBytes...])
-    let (count, checksum): (UInt32, UInt32) = (integer(bytes[16..<20]), integer(bytes[20..<24]))
+    let count: UInt32 = integer(bytes[16..<20])
+    let checksum: UInt32 = integer(bytes[20..<24])
     return note.count == Int(count) && Checksum.crc32c(note) == checksum ? note : nil
   }
 

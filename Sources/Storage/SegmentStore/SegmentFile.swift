@@ -70,7 +70,10 @@ final class SegmentFile: ReadableFile {
   func retire() throws(DiskError) {
     try name.withLock { _ throws(DiskError) in
       let handle = try localFile()
-      locked.withLock { ($0.handle, $0.isRetired) = (handle, true) }
+      locked.withLock {
+        $0.handle = handle
+        $0.isRetired = true
+      }
     }
   }
 
@@ -82,7 +85,11 @@ final class SegmentFile: ReadableFile {
       guard !state.isRetired else { return }
       try files.write(upload)
       try files.disk.synchronizeDirectory(files.directory)
-      locked.withLock { ($0.upload, $0.uploadedAtNanoseconds, $0.isSuspect) = (upload, now, false) }
+      locked.withLock {
+        $0.upload = upload
+        $0.uploadedAtNanoseconds = now
+        $0.isSuspect = false
+      }
     }
   }
 
@@ -92,7 +99,10 @@ final class SegmentFile: ReadableFile {
       let state = state
       guard state.isLocal, state.upload != nil, !state.isRetired else { return }
       try files.disk.remove(path)
-      locked.withLock { ($0.handle, $0.isLocal) = (nil, false) }
+      locked.withLock {
+        $0.handle = nil
+        $0.isLocal = false
+      }
     }
   }
 

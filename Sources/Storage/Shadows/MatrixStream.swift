@@ -48,7 +48,10 @@ struct MatrixStream {
   private var position: Int
 
   /// Creates a stream over a source. Call ``release()`` at the end.
-  init(source: any MatrixByteSource) { (self.source, position) = (source, buffer.count) }
+  init(source: any MatrixByteSource) {
+    self.source = source
+    position = buffer.count
+  }
 
   func release() {
     sfm_zero(buffer.baseAddress, buffer.count)
@@ -65,7 +68,8 @@ struct MatrixStream {
       let kept = buffer.count - position
       buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: buffer[position...]))
       source.fill(UnsafeMutableRawBufferPointer(rebasing: buffer[kept...]))
-      (position, used) = (0, field65537_draw(block, start, buffer.count))
+      position = 0
+      used = field65537_draw(block, start, buffer.count)
     }
     precondition(used > 0, "\(buffer.count) random bytes hold no matrix")
     position += used

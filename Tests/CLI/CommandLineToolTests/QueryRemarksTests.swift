@@ -15,7 +15,10 @@ import Testing
   @Test func completeResultsHaveNoWarnings() {
     #expect(QueryRemarks.warnings(Self.summary { _ in }, of: "a.png").isEmpty)
     // A search by code does not use the index.
-    let byCode = Self.summary { ($0.byCode, $0.rankedFiles) = (true, 0) }
+    let byCode = Self.summary {
+      $0.byCode = true
+      $0.rankedFiles = 0
+    }
     #expect(QueryRemarks.warnings(byCode, of: "a.png").isEmpty)
   }
 

@@ -23,7 +23,8 @@ import Testing
 
   @Test func aRestartAfterEveryCommitGivesTheSameBits() throws {
     let disk = SimulatedDisk()
-    let (calm, restarted) = try (Consortium.running(), Consortium(aggregation: "secure"))
+    let calm = try Consortium.running()
+    let restarted = try Consortium(aggregation: "secure")
     var present = folder(disk)
     var steps = Set<String>()
     restarted.save = { campaign, actions in

@@ -40,7 +40,8 @@ import Testing
   }
 
   @Test func aRestartRenewsTheTimeLimitAndAsksAgainForTheUpdatesOfAMedian() async throws {
-    let (sites, folder) = try (Consortium(), TemporaryDirectory("campaigns"))
+    let sites = try Consortium()
+    let folder = try TemporaryDirectory("campaigns")
     var present = coordinator(sites, folder.path("all"))
     let id = try await begin(present, sites)
     func answer(_ letters: String) async throws {
@@ -68,7 +69,8 @@ import Testing
   }
 
   @Test func withoutTheRegisterNoParticipantIsRemoved() async throws {
-    let (sites, folder) = try (Consortium(), TemporaryDirectory("campaigns"))
+    let sites = try Consortium()
+    let folder = try TemporaryDirectory("campaigns")
     let id = try await begin(coordinator(sites, folder.path), sites)
     let blind = Coordinator(
       path: folder.path, disk: SystemDisk(), clock: clock, logger: CapturedLog().logger
@@ -96,7 +98,8 @@ import Testing
   }
 
   @Test func aStartIsCheckedAndNeverReplacesACampaign() async throws {
-    let (sites, folder) = try (Consortium(), TemporaryDirectory("campaigns"))
+    let sites = try Consortium()
+    let folder = try TemporaryDirectory("campaigns")
     var present = coordinator(sites, folder.path("all"))
     func refusal(_ terms: [UInt8], _ parameters: [UInt8]? = nil) async -> Reason? {
       await rpcError {
@@ -129,9 +132,9 @@ import Testing
     func channel(of name: String, as role: Role = .participant) throws -> Channel {
       try network.channel(to: server.address, of: .coordinator, as: role, name)
     }
-    let (officer, a, d) = try (
-      channel(of: "alice", as: .officer), channel(of: "a"), channel(of: "d")
-    )
+    let officer = try channel(of: "alice", as: .officer)
+    let a = try channel(of: "a")
+    let d = try channel(of: "d")
     var header = StartCampaignHeader(terms: Consortium.terms(), sizeBytes: .max)
     #expect(await rpcError { try await officer.stream(Methods.startCampaign, header) } != nil)
     header.sizeBytes = 8

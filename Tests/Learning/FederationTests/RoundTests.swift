@@ -68,7 +68,8 @@ import Testing
   @Test func anUploadIsAddedOnceAndOnlyBeforeTheCountedSet() throws {
     let session = try Session()
     try session.run(until: .uploading)
-    let (late, upload) = try (session.answer(0), session.answer(1))
+    let late = try session.answer(0)
+    let upload = try session.answer(1)
     #expect(try session.send(1, upload) == [.save] && session.send(1, upload) == [])
     #expect(refusal { try session.send(1, upload.altered()) } == .otherUpload)
     try session.run(until: .agreeing, silent: 0..<1)

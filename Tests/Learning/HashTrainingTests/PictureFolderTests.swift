@@ -404,10 +404,8 @@ import TrainingSteps
     let set = Self.pictures(3)
     // The bias determines the outputs. Half precision stores its values exactly, so the codes stay.
     let layout = ParameterLayout(model.configuration)
-    let (weight, bias) = try (
-      #require(layout.entry(named: "head.fc.weight")),
-      #require(layout.entry(named: "head.fc.bias"))
-    )
+    let weight = try #require(layout.entry(named: "head.fc.weight"))
+    let bias = try #require(layout.entry(named: "head.fc.bias"))
     for at in weight.range { model.parameters[at] = 0 }
     for at in bias.range { model.parameters[at] = at % 2 == 0 ? 0.5 : -0.25 }
     let same = try CompactModel(model, comparedOn: set, lanes: 2)

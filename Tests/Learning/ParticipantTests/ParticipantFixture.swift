@@ -36,7 +36,12 @@ final class FakeTrainer: TrainerConnection {
     if case .exclude(let files) = request { state.withLock { $0.excluded = files } }
   }
 
-  func stop() { state.withLock { ($0.pace, $0.excluded) = (nil, []) } }
+  func stop() {
+    state.withLock {
+      $0.pace = nil
+      $0.excluded = []
+    }
+  }
 
   func run(_ request: TrainerRequest, bulk: [UInt8], _ supervisor: Supervisor) async throws
     -> (reply: TrainerReply, bulk: [UInt8])

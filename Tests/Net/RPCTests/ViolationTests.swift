@@ -10,14 +10,15 @@ import Testing
 /// Tests each row of the table of violations in docs/formats/wire.md on both sides: the message of
 /// the go-away, the end of the connection, and frames that look similar but are valid.
 @Suite(.calls) struct ViolationTests {
-  private static let (hello, header, message, bulk, trailer) = (
-    FrameType.hello.rawValue, FrameType.header.rawValue, FrameType.message.rawValue,
-    FrameType.bulk.rawValue, FrameType.trailer.rawValue
-  )
-  private static let (cancel, window, ping, goAway) = (
-    FrameType.cancel.rawValue, FrameType.window.rawValue, FrameType.ping.rawValue,
-    FrameType.goAway.rawValue
-  )
+  private static let hello = FrameType.hello.rawValue
+  private static let header = FrameType.header.rawValue
+  private static let message = FrameType.message.rawValue
+  private static let bulk = FrameType.bulk.rawValue
+  private static let trailer = FrameType.trailer.rawValue
+  private static let cancel = FrameType.cancel.rawValue
+  private static let window = FrameType.window.rawValue
+  private static let ping = FrameType.ping.rawValue
+  private static let goAway = FrameType.goAway.rawValue
   private static let echo = EchoMethods.echoBulk.name
   private static let open = headerFrame(echo, stream: 1)
   private static let most: [UInt8] = [255, 255, 255, 255]

@@ -40,7 +40,9 @@ import Testing
   @Test(arguments: 0..<20 as Range<UInt64>) func bytesAreSentInOrderAndNotTooEarly(seed: UInt64) {
     let entropy = SeededEntropy(seed: seed)
     var held = HeldBytes()
-    var (total, left, now): (Int, Int, UInt64) = (0, 0, 0)
+    var total = 0
+    var left = 0
+    var now: UInt64 = 0
     /// How many bytes may have been sent by a certain time.
     var allowed: [(due: UInt64, upTo: Int)] = []
     for _ in 0..<500 {

@@ -111,7 +111,10 @@ import TrainingSteps
         batch = try part.run(epoch: epoch, of: 3, from: batch) { _, _ in false }
         state = part.state
         parameters = part.network.parameters
-        if batch == part.batchesPerEpoch { (epoch, batch) = (epoch + 1, 0) }
+        if batch == part.batchesPerEpoch {
+          epoch += 1
+          batch = 0
+        }
       }
       #expect(parameters == whole.network.parameters)
       #expect(state?.vectors["average"] == whole.averagedParameters)

@@ -88,7 +88,10 @@ import Testing
       (.unsupported("NIfTI voxels that are not real numbers or RGB"), { $0.type.code = 32 }),
       (
         .tooLarge(width: .max, height: .max, frames: .max),
-        { ($0.version, $0.sizes) = (2, [.max, .max, .max]) }
+        {
+          $0.version = 2
+          $0.sizes = [.max, .max, .max]
+        }
       ),
     ]
     for (expected, lie) in lies { #expect(error(lie) == [expected, expected]) }

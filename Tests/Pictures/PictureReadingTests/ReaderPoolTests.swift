@@ -70,7 +70,10 @@ import Testing
     let reader = try await TakenOverReader("for (;;);")
     // On a busy machine the honest file must stay in the quick lane, which allows 20 times as much
     // wall time.
-    let pool = reader.pool { ($0.quick, $0.small) = (1.5, 1000) }
+    let pool = reader.pool {
+      $0.quick = 1.5
+      $0.small = 1000
+    }
     let caller = Identity(cluster: "test", role: .gateway, node: "g")
     let calls = (0..<3).map { _ in Task { try await pool.read(hostile, job, for: caller) } }
     await eventually { reader.states.sorted() == ["R", "T", "T"] }

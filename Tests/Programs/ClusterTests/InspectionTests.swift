@@ -63,7 +63,8 @@ import Testing
         try await status("Store", "--node", "mo", "--bulk-in", file, "--json-in", header) == 0)
       let id = try #require(
         try await cluster.lines(of: ["ls"]).compactMap { $0["image_id"]?.text }.first)
-      let (out, request) = (cluster.directory.path("out"), #"{"file_id":"\#(id)"}"#)
+      let out = cluster.directory.path("out")
+      let request = #"{"file_id":"\#(id)"}"#
       // The second call keeps the existing file.
       for code: Int32 in [0, 74] {
         #expect(

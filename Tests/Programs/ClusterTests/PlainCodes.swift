@@ -16,7 +16,8 @@ struct PlainCodes {
     let model = try HashModel(path: modelPath)
     codeSpace = model.codeSpace
     bits = model.codeBits
-    var (codes, descriptors): ([UInt64], [[UInt8]]) = ([], [])
+    var codes: [UInt64] = []
+    var descriptors: [[UInt8]] = []
     for path in paths {
       let file = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
       let image = try ImageDecoder.decode(file).image

@@ -27,7 +27,8 @@ private let hasTools = ["softhsm2-util", "pkcs11-tool", "swtpm", "tpm2_unseal"].
     .enabled(if: hasTools, "NOT RUN: install softhsm2, opensc, swtpm and tpm2-tools"),
     arguments: ["TPM", "HSM"])
   func aDeviceUnsealsTheKeyStoreAndSharesOutliveIt(device: String) async throws {
-    let (folder, runbook) = try (TemporaryDirectory("seal"), Runbook("seal-key-command"))
+    let folder = try TemporaryDirectory("seal")
+    let runbook = try Runbook("seal-key-command")
     let common = """
       cluster = "c"
       node = "kce-1"

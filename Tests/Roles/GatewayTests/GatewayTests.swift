@@ -181,7 +181,10 @@ import Testing
       try await hospital.send((1...3).map { slice($0) })
       #expect(try await ask() == [])
       // One file is removed, and the correction of another is refused.
-      hospital.change { ($0.stored["3.1"], $0.siteError) = (nil, tooLarge) }
+      hospital.change {
+        $0.stored["3.1"] = nil
+        $0.siteError = tooLarge
+      }
       try await hospital.send([slice(2, pixels: 4)])
       #expect(try await ask() == [0x112, 0x110])
       hospital.change { $0.siteError = outage }

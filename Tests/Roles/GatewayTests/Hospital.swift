@@ -128,7 +128,10 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
       DataSet([.referencedClassUID: classUID, .referencedInstanceUID: "3.\($0)"])
     }
     request.set(.referencedInstances, items: items)
-    change { ($0.reports, $0.rejections) = ([], 1) }
+    change {
+      $0.reports = []
+      $0.rejections = 1
+    }
     try await call(from: title, SOPClass.commitment) {
       try await $0.call(Command(.action, Syntax(SOPClass.commitment)), request)
     }

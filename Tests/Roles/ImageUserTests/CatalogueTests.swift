@@ -12,7 +12,8 @@ import Testing
 @testable import ImageUser
 
 private let orientation = DicomTag(0x0020, 0x0037, .ds)
-private let (axial, sagittal) = ("1\\0\\0\\0\\1\\0", "0\\1\\0\\0\\0\\-1")
+private let axial = "1\\0\\0\\0\\1\\0"
+private let sagittal = "0\\1\\0\\0\\0\\-1"
 
 extension ListedItem {
   var series: SeriesEntry? { if case .series(let entry) = item { entry } else { nil } }

@@ -15,7 +15,8 @@ import Testing
     let rules = try Rules()
     var nodes = [try rules.admit(.master, "mcs-1"), try rules.admit(.slave, "scs-1")]
     let person = try rules.admit(.reader, "eva").publicKey
-    var (serials, issued): (Set<[UInt8]>, Int) = ([], 0)
+    var serials: Set<[UInt8]> = []
+    var issued = 0
     var trusted = [try rules.contents.authority(at: rules.now).certificate]
     func renew(_ key: PublicKey) throws -> Certificate {
       let new = try rules.contents.renew(key, rules.policy, at: rules.now)

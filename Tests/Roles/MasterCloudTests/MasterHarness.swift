@@ -236,7 +236,8 @@ final class MasterHarness: Sendable {
         expecting: PeerExpectation(cluster: authority.cluster, role: .master), group: group,
         logger: logger)
     }
-    (owner, user) = try (channel(.imageOwner, "mo-1"), channel(.imageUser, "mu-1"))
+    owner = try channel(.imageOwner, "mo-1")
+    user = try channel(.imageUser, "mu-1")
     // The folder must outlast the master that works in it.
     stop = Teardown { [directory = self.directory] in
       await server.shutdown(graceMilliseconds: 0)

@@ -59,7 +59,11 @@ import Testing
     let changes: [(inout SlaveSnapshot) -> Void] = [
       { $0.isReachable = false }, { $0.isReadOnly = true }, { $0.isResting = true },
       { $0.decision.condition = .draining }, { $0.decision.condition = .lost },
-      { $0.freeBytes = 0 }, { ($0.lostShadows, $0.shadows) = (100, 1000) },
+      { $0.freeBytes = 0 },
+      {
+        $0.lostShadows = 100
+        $0.shadows = 1000
+      },
     ]
     for (number, change) in changes.enumerated() {
       let slave = Self.changed(good, change)
@@ -69,7 +73,10 @@ import Testing
     }
     // Few losses, or few for the size of the slave, may be chance.
     for (lost, shadows) in [(99, 100), (100, 1010)] as [(UInt64, UInt64)] {
-      let slave = Self.changed(good) { ($0.lostShadows, $0.shadows) = (lost, shadows) }
+      let slave = Self.changed(good) {
+        $0.lostShadows = lost
+        $0.shadows = shadows
+      }
       #expect(policy.accepts(slave, for: .upload))
     }
   }
@@ -272,10 +279,9 @@ import Testing
 
   @Test func theSameInputGivesTheSamePlaces() throws {
     let slaves = Self.slaves(zones: [3, 4, 5])
-    let (one, other) = try (
-      Self.policy().placesForNewObject(on: slaves, entropy: SeededEntropy(seed: 9)),
-      Self.policy().placesForNewObject(on: slaves.reversed(), entropy: SeededEntropy(seed: 9))
-    )
+    let one = try Self.policy().placesForNewObject(on: slaves, entropy: SeededEntropy(seed: 9))
+    let other = try Self.policy().placesForNewObject(
+      on: slaves.reversed(), entropy: SeededEntropy(seed: 9))
     #expect(one.sharing == other.sharing && one.slaves == other.slaves)
   }
 

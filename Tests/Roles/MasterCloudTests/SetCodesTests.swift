@@ -44,7 +44,8 @@ extension SampleObject {
   }
 
   @Test func newCodesReachReadersAndTheIndexOnce() async throws {
-    let (one, two) = try await (harness.store(SampleObject(1)), harness.store(SampleObject(2)))
+    let one = try await harness.store(SampleObject(1))
+    let two = try await harness.store(SampleObject(2))
     var read = try await changes(after: nil)
     for expected: [String] in [["new", "new"], []] {
       #expect(try await skipped(one.recoding(new), two.recoding(new)) == 0)

@@ -23,7 +23,8 @@ struct ServedSlave {
     on disk: any Disk = SystemDisk(), in known: TemporaryDirectory? = nil,
     clock: any Clock = SystemClock(), _ group: EventLoopGroup = EventLoopGroup(count: 1)
   ) throws {
-    (directory, authority) = try (known ?? TemporaryDirectory("served"), TestAuthority())
+    directory = try known ?? TemporaryDirectory("served")
+    authority = try TestAuthority()
     let logger = CapturedLog().logger
     service = try SlaveService(
       node: "scs-1", directory: directory.path("segments"), disk: disk,
@@ -43,7 +44,8 @@ struct ServedSlave {
         to: address, as: Identity(cluster: "test", role: .master, node: node),
         expecting: PeerExpectation(cluster: "test", role: .slave), group: group, logger: logger)
     }
-    (channel, other) = (caller("mcs-1"), caller("mcs-0"))
+    channel = caller("mcs-1")
+    other = caller("mcs-0")
     stop = Teardown { [channel, other, service] in
       channel.close()
       other.close()

@@ -86,7 +86,8 @@ import Testing
     let site = try WebFixture()
     #expect(await site.ask("GET /auth/start").fields["Location"] == "/#failed/provider")
     try await site.admitProvider()
-    let (start, other) = (await site.ask("GET /auth/start"), await site.ask("GET /auth/start"))
+    let start = await site.ask("GET /auth/start")
+    let other = await site.ask("GET /auth/start")
     func value(_ name: String) throws -> String {
       let parts = start.fields["Location"]?.split(separator: "&")
       return String(try #require(parts?.first { $0.hasPrefix(name) }).suffix(64))

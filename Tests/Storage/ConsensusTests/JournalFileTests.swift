@@ -196,7 +196,10 @@ extension Journal {
     // completes.
     confirmed.last = 19
     let new = (20...25 as ClosedRange<Index>).map { entry($0, term: 2) }
-    if journal.append(20, new, term: 2) { (confirmed.term, confirmed.last) = (2, 25) }
+    if journal.append(20, new, term: 2) {
+      confirmed.term = 2
+      confirmed.last = 25
+    }
     return confirmed
   }
 

@@ -256,7 +256,10 @@ import Testing
         "bucket simulated keeps deleted shadows until 2030-01-01T00:00:00Z"
       ])
     #expect(try await presentAfterRebuild() == Array(2...12))
-    bucket.state.withLock { ($0.lockedUntil, $0.ignoresDeletions) = (nil, true) }
+    bucket.state.withLock {
+      $0.lockedUntil = nil
+      $0.ignoresDeletions = true
+    }
     #expect(await failure { try await store.purge() }?.description.contains("keeps") == true)
     bucket.state.withLock { $0.ignoresDeletions = false }
     #expect(try await store.purge().bucketRemarks == [] && !bucket.contains(payload(1, 32)))

@@ -63,7 +63,9 @@ struct ShakeStream: MatrixByteSource {
     var y = 0
     var current = state[1]
     for step in 1...24 {
-      (x, y) = (y, (2 * x + 3 * y) % 5)
+      let nextY = (2 * x + 3 * y) % 5
+      x = y
+      y = nextY
       let shift = UInt64(step * (step + 1) / 2 % 64)
       let rotated = current << shift | current >> ((64 - shift) % 64)
       current = state[x + 5 * y]

@@ -24,7 +24,8 @@ public enum TestFiles {
   {
     (0..<count).map { slice in
       let samples = (0..<64 * 64).map { (at: Int) -> UInt16 in
-        let (x, y): (Int, Int) = (at % 64 - 20 - 7 * number % 24, at / 64 - 32)
+        let x = at % 64 - 20 - 7 * number % 24
+        let y = at / 64 - 32
         let isInside = x * x + y * y < 30 + 700 * slice / count
         return UInt16(at * (number + 6) % 61) + (isInside ? 1100 : 800)
       }

@@ -68,7 +68,8 @@ package struct DaemonDirectory: Sendable {
   package let timeout: Duration
 
   package init(_ cluster: ClusterConnection) {
-    (self.cluster, timeout) = (cluster, min(cluster.timeouts.small, .seconds(10)))
+    self.cluster = cluster
+    timeout = min(cluster.timeouts.small, .seconds(10))
   }
 
   var configured: [DaemonTarget] {

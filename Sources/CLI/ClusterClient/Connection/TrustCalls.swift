@@ -176,7 +176,10 @@ package struct TrustCalls: Sendable {
     var last = ""
     var since = Instant.now
     while let state = try await step().map(printable) {
-      if state != last { (last, since) = (state, .now) }
+      if state != last {
+        last = state
+        since = .now
+      }
       let isHeld = state.contains(NodeReport.heldPurge)
       guard .now < since + .seconds(remote.timeouts.chosenSeconds ?? (isHeld ? 60 : 600)) else {
         throw CommandFailure(

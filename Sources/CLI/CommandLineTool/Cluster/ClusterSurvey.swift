@@ -55,7 +55,10 @@ enum ClusterSurvey {
       cluster: cluster.configuration.cluster,
       operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds, site: cluster.person.site
     )
-    if let (daemons, keys) = answers.keyControl { (report.daemons, report.keys) = (daemons, keys) }
+    if let (daemons, keys) = answers.keyControl {
+      report.daemons = daemons
+      report.keys = keys
+    }
     report.daemons += answers.masters
     report.state = answers.state
     report.daemons += await comparingModels(owners + users) + doors

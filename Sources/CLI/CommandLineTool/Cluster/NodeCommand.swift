@@ -287,7 +287,10 @@ struct DrainOptions: ParsableArguments, Sendable {
           advice: "enable it with 'repair = true' in the masters' configuration")
       }
       let left = state.placedShadows.addingClamped(garbage)
-      if left < least { (least, passesAtLeast) = (left, repair.passes) }
+      if left < least {
+        least = left
+        passesAtLeast = repair.passes
+      }
       if state.placedShadows > 0,
         repair.passes >= passesAtLeast.addingClamped(Self.maximumIdlePasses)
       {

@@ -78,9 +78,11 @@ extension CaseSheet {
 extension ShownImage {
   /// Creates an image from a preview, or returns nil if its samples do not fit its size.
   fileprivate init?(_ preview: Preview?) {
-    guard let preview, (1...4096).contains(preview.width), (1...4096).contains(preview.height),
-      case (let width, let height) = (Int(preview.width), Int(preview.height)),
-      let channels = [1, 3].first(where: { $0 * width * height == preview.samples.count })
+    guard let preview, (1...4096).contains(preview.width), (1...4096).contains(preview.height)
+    else { return nil }
+    let width = Int(preview.width)
+    let height = Int(preview.height)
+    guard let channels = [1, 3].first(where: { $0 * width * height == preview.samples.count })
     else { return nil }
     self.init(
       width: width, height: height, channels: channels, bitsPerSample: 8,

@@ -4,18 +4,23 @@ import RPC
 
 /// The label keys that have a meaning, and the limits of labels (docs/formats/labels.md).
 extension Label {
-  /// The keys of the labels with which a person states the patient and the study of a file that
-  /// lacks these DICOM attributes, such as a PNG.
-  public static let (patient, study) = ("patient", "study")
+  /// The key of the label with which a person states the patient of a file that lacks this DICOM
+  /// attribute, such as a PNG.
+  public static let patient = "patient"
+  /// The key of the label with which a person states the study of a file that lacks this DICOM
+  /// attribute, such as a PNG.
+  public static let study = "study"
   public static let report = "report"
   public static let diagnosis = "diagnosis"
   /// The key of the label that gives a coded diagnosis in words. Unlike the code, this label never
   /// leaves its site.
   public static let words = "diagnosis_text"
-  /// The keys of the labels for the coding system, the evidence and the date of the diagnosis.
-  public static let (system, source, date) = (
-    "diagnosis_system", "diagnosis_source", "diagnosis_date"
-  )
+  /// The key of the label for the coding system of the diagnosis.
+  public static let system = "diagnosis_system"
+  /// The key of the label for the evidence of the diagnosis.
+  public static let source = "diagnosis_source"
+  /// The key of the label for the date of the diagnosis.
+  public static let date = "diagnosis_date"
   /// The key of the label that says that a diagnosis was taken back by its source, such as a
   /// pathology report. In a request that changes labels, the label `diagnosis` beside it names the
   /// withdrawn diagnosis.
@@ -186,9 +191,8 @@ extension FileMetadata {
     let dicom = dicom ?? DicomAttributes()
     let names = dicom.patientName.split { !$0.isLetter }.map(String.init)
     let own = names + patientIDs + [dicom.accession, dicom.birthDate]
-    let (text, words) = (
-      text.lowercased(), text.lowercased().split { !$0.isLetter && !$0.isNumber }
-    )
+    let text = text.lowercased()
+    let words = text.split { !$0.isLetter && !$0.isNumber }
     // Short values occur in codes by chance.
     return own.map { $0.lowercased() }.contains { value in
       let isTelling = value.count > (value.allSatisfy(\.isLetter) ? 1 : 2)

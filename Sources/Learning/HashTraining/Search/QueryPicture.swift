@@ -9,7 +9,10 @@ struct QueryPicture: Sendable {
   /// The picture's one or three colour channels.
   var planes: [GrayImage]
 
-  init(planes: [GrayImage]) { (measured, self.planes) = (ShownImage(planes: planes).gray, planes) }
+  init(planes: [GrayImage]) {
+    measured = ShownImage(planes: planes).gray
+    self.planes = planes
+  }
 
   /// Reads the middle frame of a file. Returns nil if the file has no picture that searches find.
   init?(path: String) throws {
@@ -24,7 +27,8 @@ struct QueryPicture: Sendable {
 
   private func map(_ change: (GrayImage) throws -> GrayImage) rethrows -> QueryPicture {
     var copy = self
-    (copy.measured, copy.planes) = (try change(measured), try planes.map(change))
+    copy.measured = try change(measured)
+    copy.planes = try planes.map(change)
     return copy
   }
 

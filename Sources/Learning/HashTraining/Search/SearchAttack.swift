@@ -14,7 +14,8 @@ struct SearchAttack: Sendable {
   private let transformer: TransformerGradient
 
   private static let radius: Float = 8 / 255
-  private static let (descriptorSteps, jointSteps) = (50, 16)
+  private static let descriptorSteps = 50
+  private static let jointSteps = 16
   /// The largest side of an attacked picture in pixels. Larger pictures are scaled down first.
   private static let largestSide = 256
 

@@ -161,7 +161,8 @@ struct SearchDatabase: Sendable {
 
   /// Returns the precision of the masters' ranking: by Hamming distance, then by id.
   func precisionByCode(for number: Int) -> Double {
-    var (seen, same): (Set, Int) = ([rows[number].patient], 0)
+    var seen: Set = [rows[number].patient]
+    var same = 0
     let distances = stored.map { stored[number].code.hammingDistance(to: $0.code) }
     for distance in 0...stored[number].code.length {
       for other in rows.indices where seen.count <= 10 && distances[other] == distance {

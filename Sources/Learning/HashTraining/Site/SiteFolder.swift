@@ -206,7 +206,8 @@ extension TrainerSetup {
       throw .badSetup("cores must be 1 to 64, and memory_mib 64 to \(1 << 24)")
     }
     var setup = self
-    (setup.pictures, setup.workFolder) = (try real(pictures), try real(workFolder))
+    setup.pictures = try real(pictures)
+    setup.workFolder = try real(workFolder)
     let readable = setup.pictures.pathParts
     guard !setup.workFolder.pathParts.starts(with: readable) else {
       throw .badSetup("the folder of pictures must not contain the daemon's state folder")

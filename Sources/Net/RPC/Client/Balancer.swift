@@ -84,7 +84,10 @@ struct Balancer {
     var candidates = 0
     for endpoint in endpoints.indices {
       let rank = rank(endpoint)
-      if rank < best { (best, candidates) = (rank, 0) }
+      if rank < best {
+        best = rank
+        candidates = 0
+      }
       if rank == best { candidates += 1 }
     }
     func candidate(_ number: Int) -> Int {

@@ -15,7 +15,11 @@ public final class BulkReader: @unchecked Sendable {
   public init(
     count: Int, piece: @escaping @Sendable () async throws -> [UInt8]?,
     end: @escaping @Sendable () async throws -> Void = {}
-  ) { (remaining, self.piece, self.end) = (count, piece, end) }
+  ) {
+    remaining = count
+    self.piece = piece
+    self.end = end
+  }
 
   /// Returns `count` bytes, or all that remain if they are fewer. Throws INVALID_ARGUMENT if more
   /// or fewer arrive than were announced.

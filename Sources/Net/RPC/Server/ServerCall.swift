@@ -158,7 +158,8 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
     count: UInt64, maximum: Int, entering gate: AdmissionGate, workBytes: Int
   ) async throws(RPCError) -> (bytes: [UInt8], pass: AdmissionPass) {
     let caller = context.caller
-    var (pass, counted): (AdmissionPass?, Int) = (nil, 0)
+    var pass: AdmissionPass? = nil
+    var counted = 0
     defer { gate.arrivals.giveBack(counted, of: caller) }
     let bytes = try await stream.receiveBulk(count: count, maximum: maximum) {
       (filled) async throws(RPCError) -> Int in

@@ -39,7 +39,8 @@ public struct Head: Sendable {
 
   /// The most classes and pictures from which a head is fitted. These limits bound the time of a
   /// fit and of a query. The most frequent classes are kept.
-  public static let (maximumClasses, maximumPictures) = (100, 10_000)
+  public static let maximumClasses = 100
+  public static let maximumPictures = 10_000
   private static let maximumAnchors = 1024
   static let fewestPatients = 3
 }

@@ -141,7 +141,8 @@ extension HeadSums {
       defer { rest.removeFirst(count) }
       return rest.prefix(count)
     }
-    (counts, sums) = (Array(next(classes)), Array(next(classes * Self.size)))
+    counts = Array(next(classes))
+    sums = Array(next(classes * Self.size))
     for row in 0..<Self.size { products[row * Self.size...row * Self.size + row] = next(row + 1) }
   }
 }

@@ -82,6 +82,7 @@ public struct PooledHead: Sendable {
         queries: Int(queries), precision: figures[0], precisionWithout: figures[1],
         margin: figures[3]),
       campaign: campaign, anchors: means, reach: Float(figures[2]))
-    (self.encoder, version) = (encoder, sha256(file).hex)
+    self.encoder = encoder
+    version = sha256(file).hex
   }
 }

@@ -8,8 +8,10 @@ struct CaseLists: Sendable {
   let rows: ValueRows
 
   static let maximumEntries = 1000
-  private static let (maximumOfAuthor, maximumLists) = (100, 2000)
-  private static let (maximumNameBytes, maximumNoteBytes) = (200, 4000)
+  private static let maximumOfAuthor = 100
+  private static let maximumLists = 2000
+  private static let maximumNameBytes = 200
+  private static let maximumNoteBytes = 4000
   /// The size of the largest encoded list. A list must fit into one row.
   private static let maximumBytes = 500 << 10
   /// The limit for all lists together, because one read returns them all. Beyond it, only small

@@ -105,9 +105,8 @@ extension ImageUser {
     // A condition that nearly all series meet is slow, so CaseChoice applies this one.
     filter.consented = false
     let kind = query.ownKind(for: header)
-    (filter.modalities, filter.planes) = (
-      filter.modalities + kind.modalities, filter.planes + kind.planes
-    )
+    filter.modalities += kind.modalities
+    filter.planes += kind.planes
     var condition = try Condition(filter)
     if !header.anyKind, let dicom = query.metadata.dicom { condition.prefer(regionOf: dicom) }
     let snapshot = try await searchedIndex(access)
@@ -150,7 +149,8 @@ extension ImageUser {
     let progress = try await index.apply(
       ObjectChanges(changes: changes), keys: keys.ring(opening: records.compactMap(\.record)))
     ranking.summary.rankedFiles = UInt64(progress?.counts.searchable ?? 0)
-    (ranking.index, ranking.isCurrent) = (index, ranking.summary.problem.isEmpty)
+    ranking.index = index
+    ranking.isCurrent = ranking.summary.problem.isEmpty
     return try await rank(ranking, in: index)
   }
 

@@ -190,7 +190,8 @@ extension KeyStoreContents {
       let own = state.keys[place]
       guard own.fingerprint == key.fingerprint, key.stage > own.stage else { continue }
       if key.state == .retired, own.state != .retired {
-        (key.state, key.revivals) = (.closed, key.revivals + 1)
+        key.state = .closed
+        key.revivals += 1
         revived.append(key)
       }
       // This copy was made between a retirement and a revival, so it lacks the value.

@@ -29,7 +29,8 @@ struct Unsealing: Sendable {
     }
     logger.warning(
       "sealed; officers must run 'sfmedir-kce unseal'", metadata: ["needed": "\(needed)"])
-    var (shares, received): ([SealShare], Int) = ([], 0)
+    var shares: [SealShare] = []
+    var received = 0
     while true {
       ServiceManager().notify(
         "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=sealed: \(shares.count) of \(needed) shares")

@@ -31,7 +31,8 @@ struct LeaderDuties: Sendable {
   /// Starts the jobs whenever this master becomes the leader, and stops them when it no longer
   /// leads. Stop `supervisor` before ``workers``.
   func follow(_ leadership: LeadershipWatch, on supervisor: Workers) {
-    var (period, hasStarted): (Int?, Bool) = (nil, false)
+    var period: Int? = nil
+    var hasStarted = false
     let backoff = Backoff(first: .milliseconds(10), longest: .seconds(1))
     let worker = Worker(
       "leadership", every: .seconds(60), wakeOn: leadership.changes, backoff: backoff)
@@ -107,7 +108,8 @@ struct LeaderDuties: Sendable {
   }
 
   private func startStoringInventory() {
-    var (isSent, stored): (Bool, [UInt8]?) = (false, nil)
+    var isSent = false
+    var stored: [UInt8]? = nil
     workers.start(Worker("key inventory", every: .seconds(1), priority: .utility)) {
       // The key control entity rotates keys only after a master has sent it the inventory.
       if !exchange(&isSent, with: true) {

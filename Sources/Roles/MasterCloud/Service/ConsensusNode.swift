@@ -164,9 +164,9 @@ public enum ConsensusFolder {
     }
     defer { lock.release() }
     try await blocking { try RecoveryFolder.finish(in: directory) }
-    let (path, old, new) = (
-      path(in: directory), path(in: directory) + ".old", path(in: directory) + ".new"
-    )
+    let path = path(in: directory)
+    let old = path + ".old"
+    let new = path + ".new"
     let (journal, stored) = try await blocking {
       let (journal, stored) = try Journal.open(
         directory: path, disk: disk, cluster: cluster, node: NodeID(node))

@@ -78,7 +78,9 @@ public final class MasterService: Sendable {
     self.node = node
     self.directory = directory
     self.configuration = configuration
-    (self.keys, self.workers, leaderWorkers) = (keys, workers.group(), workers.group())
+    self.keys = keys
+    self.workers = workers.group()
+    leaderWorkers = workers.group()
     let clock = workers.clock
     let logger = workers.logger
     uploadsInMemory = Self.gate("uploads", configuration.maximumUploadBytesInMemory)

@@ -142,7 +142,8 @@ struct UploadPipeline: Sendable {
       within: context, atMost: sealed.isInMemory ? Self.writeTimeout : context.remaining)
     let writer = ShadowWriter(slaves: slaves, mark: try await state.mark())
     let began = Runtime.clock.monotonicNanoseconds()
-    var (stored, failures): (Set<Int>, [Int: RPCError]) = ([], [:])
+    var stored: Set<Int> = []
+    var failures: [Int: RPCError] = [:]
     var isPatienceOver = false
     var isHopeless = false
     await withTaskGroup(of: WriteEvent.self) { group in

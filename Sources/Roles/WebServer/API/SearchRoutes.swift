@@ -12,7 +12,8 @@ struct SearchRoutes: Sendable {
   private typealias Call = ClientCall<QueryImagesHeader, QueryReply>
 
   private static let maximumBodyBytes = 6 << 20
-  private static let (maximumQueries, maximumResults) = (100, 2000)
+  private static let maximumQueries = 100
+  private static let maximumResults = 2000
   private static let queriesInWork = 4
 
   func search() async throws -> HTTPResponse {

@@ -202,7 +202,8 @@ final class ProviderClient: Sendable {
 
   static let curl: Fetch = { url, form, authorization in
     var request = HTTPClient.Request(form == nil ? "GET" : "POST", url)
-    (request.fields, request.isDirect) = (authorization.map { [$0] } ?? [], isLocal(url))
+    request.fields = authorization.map { [$0] } ?? []
+    request.isDirect = isLocal(url)
     if let form {
       request.fields.append("Content-Type: application/x-www-form-urlencoded")
       request.body = (BytesFile(Array(form.utf8)), 0..<UInt64(form.utf8.count))

@@ -37,7 +37,8 @@ struct TokenRoutes {
     token.kind = .token
     token.person = holder.uri
     token.name = name
-    (token.endsAt, token.purpose) = (logins.now + days * 86_400_000, "token \(name)")
+    token.endsAt = logins.now + days * 86_400_000
+    token.purpose = "token \(name)"
     try await LoginRoutes(web: context.web).record(
       "made a web token", token, detail: "\(name), \(days) days")
     // An officer may end the session meanwhile, also at another server.

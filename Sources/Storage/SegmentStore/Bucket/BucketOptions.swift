@@ -18,7 +18,10 @@ public struct BucketOptions: Sendable {
   public var objectionToRebuild: String?
   public var clock: any Clock = Runtime.clock
 
-  public init(_ bucket: any Bucket, owner: String) { (self.bucket, self.owner) = (bucket, owner) }
+  public init(_ bucket: any Bucket, owner: String) {
+    self.bucket = bucket
+    self.owner = owner
+  }
 
   /// Throws unless a store in this folder can use the bucket. Changes nothing. Blocks.
   public func check(directory: String, disk: any Disk = Runtime.disk) throws(SegmentStoreError) {

@@ -88,7 +88,8 @@ struct BucketSweep {
     garbage: Set<ObjectVersion>, foreign: [String]
   ) {
     let keys = Set(listing.map(\.key))
-    var (garbage, foreign): (Set<ObjectVersion>, [String]) = ([], [])
+    var garbage: Set<ObjectVersion> = []
+    var foreign: [String] = []
     for version in listing {
       guard let name = ObjectName(key: version.key) else {
         if version.key == BucketClaim.key, !version.isCurrent { garbage.insert(version) }

@@ -38,7 +38,9 @@ final class SegmentUploader: @unchecked Sendable {
   }
 
   init(_ reader: BucketReader, _ writer: SegmentWriter) {
-    (self.reader, self.writer, shared) = (reader, writer, writer.shared)
+    self.reader = reader
+    self.writer = writer
+    shared = writer.shared
     sweep = BucketSweep(reader.options, writer.files)
     start = reader.options.clock.monotonicNanoseconds()
   }
@@ -87,7 +89,10 @@ final class SegmentUploader: @unchecked Sendable {
     progress.withLock { $0.isInterrupted = false }
     do {
       let outcome = try failing { try work(sweeps: sweeps) }
-      progress.withLock { ($0.problem, $0.isFenced) = ("", false) }
+      progress.withLock {
+        $0.problem = ""
+        $0.isFenced = false
+      }
       return outcome
     } catch {
       // An upload may have left an object.
