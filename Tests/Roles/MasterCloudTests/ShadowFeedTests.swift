@@ -24,7 +24,7 @@ import Testing
   }
 
   private func read(_ feed: ShadowFeed, _ offset: Int) async throws -> Shadow? {
-    var body = feed.body(offset)
+    let body = feed.body(offset)
     var bytes = [UInt8]()
     while bytes.count < body.byteCount {
       bytes += try await body.next()
