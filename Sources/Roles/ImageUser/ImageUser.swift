@@ -229,7 +229,7 @@ public final class ImageUser: Sendable {
   }
 
   /// Updates the index, and removes from the cache what may no longer be shown.
-  func followMasters() async throws -> IndexKeeper.Snapshot {
+  func followMasters() async throws -> IndexSnapshot {
     let revision = cache.revision
     let snapshot = await index.caughtUp(timeout: .seconds(3600))
     if note(snapshot, at: revision) {
@@ -238,7 +238,7 @@ public final class ImageUser: Sendable {
     return snapshot
   }
 
-  func currentIndex(timeout: Duration) async -> IndexKeeper.Snapshot {
+  func currentIndex(timeout: Duration) async -> IndexSnapshot {
     let revision = cache.revision
     let snapshot = await index.current(timeout: timeout)
     _ = note(snapshot, at: revision)
@@ -246,7 +246,7 @@ public final class ImageUser: Sendable {
   }
 
   /// Advances `indexedRevision` if the update has succeeded, and returns whether it has.
-  private func note(_ snapshot: IndexKeeper.Snapshot, at revision: UInt64) -> Bool {
+  private func note(_ snapshot: IndexSnapshot, at revision: UInt64) -> Bool {
     guard snapshot.isComplete, snapshot.problem.isEmpty else { return false }
     indexedRevision.withLock { $0 = max($0, revision) }
     return true
@@ -314,7 +314,7 @@ public final class ImageUser: Sendable {
 
   /// Returns the heads and their statuses from the ``HeadKeeper``. During the initial fill there
   /// are none.
-  func heads(of snapshot: IndexKeeper.Snapshot, waits: Bool = false) async
+  func heads(of snapshot: IndexSnapshot, waits: Bool = false) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
     guard snapshot.isComplete else { return ([], []) }

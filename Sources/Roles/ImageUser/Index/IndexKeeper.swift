@@ -10,23 +10,6 @@ import Words
 
 /// Keeps the descriptors and the catalogue up to date, from the masters' stream of changes.
 actor IndexKeeper {
-  /// The state of the index for one search.
-  struct Snapshot: Sendable {
-    var index: CatalogueIndex
-    var files: Int
-    /// Whether the index can be searched: false during the initial fill or a database outage.
-    var isComplete: Bool
-    /// Number of stored files according to the masters, except those without a picture.
-    var storedFiles: UInt64
-    var unreadablePictures: UInt64
-    var filesToRecode: Int
-    var filesToEmbed: Int
-    /// The reason why the last update failed, or empty if it succeeded.
-    var problem = ""
-    /// The time at which the index last had all changes, or 0 if that is unknown.
-    var asOfMilliseconds: UInt64 = 0
-  }
-
   private struct Filling {
     let index: CatalogueIndex
     var progress = IndexProgress()
@@ -114,7 +97,7 @@ actor IndexKeeper {
   // MARK: - Searching
 
   /// Returns the index with all earlier changes or, after a timeout or in an outage, as it is.
-  func current(timeout: Duration) async -> Snapshot {
+  func current(timeout: Duration) async -> IndexSnapshot {
     do { return try await link.run { await self.caughtUp(timeout: timeout) } } catch {
       var snapshot = snapshot
       snapshot.problem = RPCError(answering: error).message
@@ -123,14 +106,14 @@ actor IndexKeeper {
   }
 
   /// Returns the index as it is, or nil unless it had all changes at some time within the last day.
-  func ofLastDay() -> Snapshot? {
+  func ofLastDay() -> IndexSnapshot? {
     let snapshot = snapshot
     let age = Int128(Runtime.clock.wallMilliseconds()) - Int128(snapshot.asOfMilliseconds)
     return snapshot.isComplete && abs(age) <= ImageUserLimits.outageMilliseconds ? snapshot : nil
   }
 
   /// Waits for all earlier changes, as ``current(timeout:)`` does, but also during an outage.
-  func caughtUp(timeout: Duration) async -> Snapshot {
+  func caughtUp(timeout: Duration) async -> IndexSnapshot {
     let (stream, continuation) = AsyncStream<Void>.makeStream()
     waiting.append(continuation)
     if !isCatchingUp { startCatchingUp() }
@@ -154,9 +137,9 @@ actor IndexKeeper {
   }
 
   /// The index as it is, without a call to the masters.
-  var snapshot: Snapshot {
+  var snapshot: IndexSnapshot {
     let searched = previous ?? latest
-    return Snapshot(
+    return IndexSnapshot(
       index: searched.index, files: searched.counts.searchable,
       isComplete: outage.isEmpty && (isComplete || previous != nil), storedFiles: searchableFiles,
       unreadablePictures: latest.counts.unreadablePictures,

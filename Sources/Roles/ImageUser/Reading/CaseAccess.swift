@@ -64,7 +64,7 @@ struct CaseAccess: Sendable {
 
   /// Returns the index during an outage. From then on the call sees only its own site. Throws
   /// `MastersUnreachable` if the index is too old.
-  func offlineIndex() async throws -> IndexKeeper.Snapshot {
+  func offlineIndex() async throws -> IndexSnapshot {
     guard let snapshot = await user.index.ofLastDay() else {
       let cause = user.link.outage?.message ?? "no leading master answers"
       throw RPCError(.mastersUnreachable, "\(cause); this daemon has no index of the last 24 hours")

@@ -35,7 +35,7 @@ struct IndexSearch: Sendable {
 
   init(
     _ query: Query, _ header: QueryImagesHeader, _ condition: Condition, _ view: CatalogueView,
-    _ snapshot: IndexKeeper.Snapshot
+    _ snapshot: IndexSnapshot
   ) async throws {
     self.query = query
     self.header = header
@@ -160,7 +160,7 @@ struct IndexSearch: Sendable {
   /// Returns the head that the request names, or else the one that suits the query. A search with a
   /// box or examples gets none, because they say better what the reader wants.
   private static func head(
-    for query: Query, _ header: QueryImagesHeader, _ snapshot: IndexKeeper.Snapshot,
+    for query: Query, _ header: QueryImagesHeader, _ snapshot: IndexSnapshot,
     at user: ImageUser
   ) async throws -> Head? {
     let embedding = query.analysed.embedding

@@ -178,7 +178,7 @@ extension ImageUser {
     return ranking
   }
 
-  private func searchedIndex(_ access: CaseAccess) async throws -> IndexKeeper.Snapshot {
+  private func searchedIndex(_ access: CaseAccess) async throws -> IndexSnapshot {
     let snapshot = await currentIndex(timeout: limits.catchUpTimeout)
     guard link.outage != nil else { return snapshot }
     if access.maximumAgeMilliseconds > 0, await reads.reachesAnyMaster(within: access.context) {

@@ -14,7 +14,7 @@ struct ResultRelay: Sendable {
   let access: CaseAccess
   /// The catalogue that describes failed results of a search by codes. Only the first of them wait
   /// until it is current.
-  private let catalogue = Locked<IndexKeeper.Snapshot?>(nil)
+  private let catalogue = Locked<IndexSnapshot?>(nil)
 
   /// A candidate, and what is known about it so far.
   private struct Item: Sendable {
