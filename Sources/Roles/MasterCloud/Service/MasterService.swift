@@ -90,16 +90,9 @@ public final class MasterService: Sendable {
     self.state = state
     // The guard holds the voter's log, so the voter must not hold the guard.
     let notifyGuard = Locked<@Sendable () -> Void>({})
-    let voter = try await ConsensusNode(
-      node: node, cluster: cluster, directory: directory, role: .data,
-      voters: Self.voters(node, configuration),
-      configuration: configuration.consensus(tagging: keys),
-      machine: state, state: try await state.base(), dialer: peers ?? dialer, logger: logger,
-      onLeadership: { [leadership] in
-        leadership.set($0)
-        notifyGuard.withLock { $0 }()
-      },
-      onHalt: leadership.ending(before: onHalt))
+    let voter = try await Self.openVoter(
+      node, cluster, directory, configuration, keys: keys, state: state, dialer: peers ?? dialer,
+      logger: logger, leadership: leadership, notifyGuard: notifyGuard, onHalt: onHalt)
     self.voter = voter
     comparison = StateComparison(logger: logger)
     slaves = SlaveDirectory(
@@ -118,11 +111,9 @@ public final class MasterService: Sendable {
       sender: blocks, log: log, leadership: leadership, trail: audit,
       mastersFollow: voter.mastersFollow)
     let screen = Self.makeScreen(configuration, state, keys, bulletin, audit)
-    consensus = ConsensusService(
-      driver: voter.driver, links: voter.links, highestLevel: configuration.highestLevel,
-      directory: directory, marks: { await state.marks() },
-      alarms: { [comparison] in [screen.alarm, restores.alarm, comparison.alarm, keys.alarm] },
-      screen: screen.check)
+    consensus = Self.makeConsensus(
+      configuration, voter, state, directory: directory, screen: screen, restores: restores,
+      comparison: comparison, keys: keys)
     let activeUploads = ActiveSet<PendingUpload>()
     let activeMoves = ActiveSet<PendingMove>()
     reader = ShadowReader(
@@ -206,6 +197,36 @@ public final class MasterService: Sendable {
         path: directory + "/state.sqlite", keptChanges: configuration.keptChanges,
         highestLevel: configuration.highestLevel, audit: audit)
     }
+  }
+
+  private static func openVoter(
+    _ node: String, _ cluster: String, _ directory: String, _ configuration: MasterConfiguration,
+    keys: KeySource, state: ClusterState, dialer: Dialer, logger: Logger,
+    leadership: LeadershipWatch, notifyGuard: Locked<@Sendable () -> Void>,
+    onHalt: @escaping @Sendable (String) -> Void
+  ) async throws -> ConsensusNode<ClusterState> {
+    try await ConsensusNode(
+      node: node, cluster: cluster, directory: directory, role: .data,
+      voters: voters(node, configuration),
+      configuration: configuration.consensus(tagging: keys),
+      machine: state, state: try await state.base(), dialer: dialer, logger: logger,
+      onLeadership: {
+        leadership.set($0)
+        notifyGuard.withLock { $0 }()
+      },
+      onHalt: leadership.ending(before: onHalt))
+  }
+
+  private static func makeConsensus(
+    _ configuration: MasterConfiguration, _ voter: ConsensusNode<ClusterState>,
+    _ state: ClusterState, directory: String, screen: EntryScreen, restores: RestoreGuard,
+    comparison: StateComparison, keys: KeySource
+  ) -> ConsensusService<ClusterState> {
+    ConsensusService(
+      driver: voter.driver, links: voter.links, highestLevel: configuration.highestLevel,
+      directory: directory, marks: { await state.marks() },
+      alarms: { [screen.alarm, restores.alarm, comparison.alarm, keys.alarm] },
+      screen: screen.check)
   }
 
   private static func makeScreen(
