@@ -38,6 +38,44 @@ enum LayoutRules {
     }
   }
 
+  /// Finds tuple literals that are assigned to tuple patterns, as in `(a, b) = (x, y)`.
+  static func tupleAssignments(in file: SourceFile) -> [Problem] {
+    guard file.language == .swift else { return [] }
+    let tokens = file.tokens
+    return tokens.indices.compactMap { start -> Problem? in
+      guard let end = tupleEnd(start, in: tokens), !isTypeOfVariable(start, in: tokens),
+        end + 1 < tokens.count, tokens[end + 1].isSymbol("="),
+        let value = tokens[(end + 2)...].firstIndex(where: { !["try", "await"].contains($0.text) }),
+        tupleEnd(value, in: tokens) != nil
+      else { return nil }
+      return file.problem(
+        tokens[start].line, "a tuple assigns several values: write one statement for each")
+    }
+  }
+
+  /// The index of the end of the tuple that begins at `start`, or nil if none begins there.
+  private static func tupleEnd(_ start: Int, in tokens: [Token]) -> Int? {
+    guard tokens[start].isSymbol("(") else { return nil }
+    var depth = 0
+    var hasComma = false
+    for index in start..<tokens.count where tokens[index].kind == .symbol {
+      switch tokens[index].text {
+      case "(", "[", "{": depth += 1
+      case ")", "]", "}": depth -= 1
+      case "," where depth == 1: hasComma = true
+      default: break
+      }
+      if depth == 0 { return hasComma ? index : nil }
+    }
+    return nil
+  }
+
+  /// Whether the token at `start` follows `let name:` or `var name:`.
+  private static func isTypeOfVariable(_ start: Int, in tokens: [Token]) -> Bool {
+    guard start >= 3, tokens[start - 1].isSymbol(":") else { return false }
+    return ["let", "var"].contains(tokens[start - 3].text)
+  }
+
   private struct Function {
     let name: String
     /// From the signature to the end of the body.

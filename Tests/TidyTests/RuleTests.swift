@@ -13,6 +13,21 @@ import Testing
     #expect(problems.map(\.line) == [2])
   }
 
+  @Test func aTupleLiteralIsNotAssignedToATuplePattern() throws {
+    let text = """
+      let (a, b) = (1, 2)
+      state.withLock { ($0.a, $0.b) = (f(1), [2]) }
+      var (a, b): (Int, Int) = try await (f(), g())
+      case .some(let c): (a, b) = (c, c)
+      let (a, b) = f(1, 2)
+      let (a, b) = (c + d[1, 2]).quotientAndRemainder(dividingBy: 8)
+      var pair: (a: Int, b: Int) = (1, 2)
+      if (a, b) == (1, 2) { print("(a, b) = (1, 2)") }
+      """
+    let problems = LayoutRules.tupleAssignments(in: try file("a.swift", text))
+    #expect(problems.map(\.line) == [1, 2, 3, 4])
+  }
+
   @Test func onlyWorkersLoopUntilTheyAreCancelled() throws {
     let text = """
       while !Task.isCancelled {}

@@ -20,6 +20,10 @@ import Testing
     expectNone(code.flatMap(LayoutRules.longFunctions))
   }
 
+  @Test func eachAssignmentIsAStatement() {
+    expectNone(code.flatMap(LayoutRules.tupleAssignments))
+  }
+
   @Test func theProductReachesTheMachineThroughItsRuntime() {
     expectNone(code.flatMap(ConcurrencyRules.bypassesOfRuntime))
   }
