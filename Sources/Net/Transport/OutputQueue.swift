@@ -12,10 +12,13 @@ struct OutputQueue {
   private var gathered: UnsafeMutableRawPointer?
   /// The size of the buffer.
   private(set) var capacity = 0
+  /// The first unsent byte of the buffer. Invariant: start <= end <= capacity, and the position of
+  /// each unsent slice is in start...end.
   private var start = 0
   private var end = 0
   private var slices: [Slice] = []
   private var firstSlice = 0
+  /// The unsent bytes of the slices from `firstSlice` on.
   private var sliceBytes = 0
 
   private let buffers: LoopBuffers
@@ -48,6 +51,7 @@ struct OutputQueue {
   /// Returns room for `count` bytes. The caller must fill all of it at once.
   mutating func reserve(_ count: Int) -> UnsafeMutableRawBufferPointer {
     if count > capacity - end { grow(count) }
+    assert(end + count <= capacity, "\(count) bytes at \(end) in a buffer of \(capacity)")
     let room = UnsafeMutableRawBufferPointer(start: gathered! + end, count: count)
     end += count
     return room
@@ -55,6 +59,9 @@ struct OutputQueue {
 
   /// Adds a part of an array without copying it.
   mutating func append(slice bytes: [UInt8], from first: Int, to last: Int) {
+    assert(
+      0 <= first && first <= last && last <= bytes.count,
+      "bytes \(first) to \(last) of \(bytes.count)")
     if firstSlice >= 32, firstSlice * 2 >= slices.count { dropSentSlices() }
     slices.append(Slice(position: end, bytes: bytes, start: first, end: last))
     sliceBytes += last - first
@@ -93,6 +100,9 @@ struct OutputQueue {
   ) -> Bool {
     let total = self.count
     let boundary = firstSlice < slices.count ? slices[firstSlice].position : end
+    assert(
+      start <= boundary && boundary <= end,
+      "a slice at \(boundary), outside the unsent bytes \(start) to \(end)")
     if start < boundary {
       let count = min(limit, boundary - start)
       body(UnsafeRawBufferPointer(start: gathered! + start, count: count), count < total)
@@ -120,6 +130,7 @@ struct OutputQueue {
   /// memory.
   private mutating func rewind() {
     guard firstSlice == slices.count else { return }
+    assert(count == 0, "\(end - start) buffered bytes and \(sliceBytes) of slices are unsent")
     slices.removeAll(keepingCapacity: true)
     firstSlice = 0
     giveBack()

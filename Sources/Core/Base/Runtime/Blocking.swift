@@ -127,6 +127,9 @@ public final class BlockingQueue: SerialExecutor, TaskExecutor {
 
   private func next() -> Job? {
     state.withLock { state in
+      assert(
+        state.running >= 1 && state.running <= width,
+        "\(state.running) threads run a queue of width \(width)")
       guard let job = state.waiting.first else {
         state.running -= 1
         return nil

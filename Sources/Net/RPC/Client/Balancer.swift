@@ -37,6 +37,7 @@ struct Balancer {
 
   struct Endpoint {
     var condition = Condition.out(until: 0)
+    /// Invariant: never negative, because each assignment ends once.
     var callsInFlight = 0
     var failures = 0
     var ejections = 0
@@ -116,6 +117,9 @@ struct Balancer {
     _ assignment: Assignment, _ verdict: Verdict, now: UInt64, _ random: inout SplitMix64
   ) {
     let endpoint = assignment.endpoint
+    assert(
+      endpoints[endpoint].callsInFlight > 0,
+      "a call ends at address \(endpoint), which has \(endpoints[endpoint].callsInFlight)")
     endpoints[endpoint].callsInFlight -= 1
     guard assignment.generation == endpoints[endpoint].generation else { return }
     switch verdict {

@@ -23,6 +23,7 @@ extension Connection {
   func writeBulk(
     _ stream: UInt32, _ flags: UInt8, _ bytes: [UInt8], _ start: Int, _ count: Int
   ) {
+    assert(sendCredit >= 0, "\(count) bytes leave a credit of \(sendCredit)")
     if count < 4096 {
       let target = room(.bulk, flags, stream, count)
       bytes.withUnsafeBytes {
@@ -55,6 +56,10 @@ extension Connection {
   }
 
   func sendWindow(stream: UInt32, _ credit: Int) {
+    // Each charge is returned once, so the peer never gets more credit than the window.
+    assert(
+      isClosed || receiveCredit <= limits.connectionWindowBytes,
+      "a credit of \(receiveCredit) bytes in a window of \(limits.connectionWindowBytes)")
     withUnsafeBytes(of: UInt32(credit).bigEndian) { send(.window, stream: stream, $0) }
   }
 

@@ -2,6 +2,8 @@ import Synchronization
 
 /// The running calls and the bytes that a server, or one caller of it, holds at this moment. May be
 /// used on any thread.
+///
+/// Invariant: no count is negative, because each amount is added before it is subtracted once.
 final class ServerLoad: Sendable {
   private let calls = Atomic(0)
   private let unread = Atomic(0)
@@ -26,17 +28,20 @@ final class ServerLoad: Sendable {
   }
 
   func callReturned() {
-    calls.wrappingSubtract(1, ordering: .relaxed)
+    let left = calls.wrappingSubtract(1, ordering: .relaxed).newValue
+    assert(left >= 0, "\(left) calls run after one has returned")
     whole?.callReturned()
   }
 
   func unreadBytes(_ change: Int) {
-    unread.wrappingAdd(change, ordering: .relaxed)
+    let total = unread.wrappingAdd(change, ordering: .relaxed).newValue
+    assert(total >= 0, "\(total) bytes are unread after a change by \(change)")
     whole?.unreadBytes(change)
   }
 
   func waitingBytes(_ change: Int) {
-    waiting.wrappingAdd(change, ordering: .relaxed)
+    let total = waiting.wrappingAdd(change, ordering: .relaxed).newValue
+    assert(total >= 0, "\(total) bytes wait after a change by \(change)")
     whole?.waitingBytes(change)
   }
 }

@@ -2,12 +2,14 @@
 ///
 /// Numbers grow one by one, so the low bits serve as hash, and successive calls are neighbours.
 struct StreamTable {
+  /// Invariant: no id occurs twice, and at most half of the slots are used, so each search ends.
   private var slots: [Stream?] = []
   private(set) var count = 0
 
   private var mask: Int { slots.count - 1 }
 
   subscript(id: UInt32) -> Stream? {
+    assert(2 * count <= slots.count, "\(count) streams in \(slots.count) slots")
     guard !slots.isEmpty else { return nil }
     var index = Int(id) & mask
     while let stream = slots[index] {
@@ -18,6 +20,7 @@ struct StreamTable {
   }
 
   mutating func insert(_ stream: Stream) {
+    assert(self[stream.id] == nil, "stream \(stream.id) is open already")
     if 2 * (count + 1) > slots.count { grow() }
     put(stream)
     count += 1

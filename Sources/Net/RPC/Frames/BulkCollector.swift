@@ -5,7 +5,7 @@
 final class BulkCollector {
   /// The number of announced bytes.
   let expected: Int
-  /// The number of bytes that have arrived.
+  /// The number of bytes that have arrived. Invariant: 0 <= filled <= expected.
   private(set) var filled = 0
   /// Collecting pauses after this number of bytes until more memory may be held.
   var pauseBytes = Int.max
@@ -24,6 +24,7 @@ final class BulkCollector {
   /// Returns the bytes. All must have arrived.
   func take() -> [UInt8] {
     precondition(filled == expected, "\(filled) of \(expected) bytes have arrived")
+    assert(bytes.count == expected, "the memory has \(bytes.count) of \(expected) bytes")
     defer { bytes = [] }
     return bytes
   }
@@ -36,6 +37,7 @@ final class BulkCollector {
     let put = bytes.withUnsafeMutableBytes {
       body(UnsafeMutableRawBufferPointer(rebasing: $0[start..<start + count]))
     }
+    assert(put >= 0 && put <= count, "\(put) bytes were written into room for \(count)")
     filled += put
     return put
   }

@@ -49,7 +49,8 @@ struct FrameDecoder {
   private var current: FrameHeader?
   private var payload: [UInt8] = []
   private var collector: BulkCollector?
-  /// The bytes of the current payload that have arrived.
+  /// The bytes of the current payload that have arrived. Invariant: at most the payload's size,
+  /// and 0 between frames.
   private var filled = 0
 
   /// The least number of missing bytes that are read directly into place. Copying fewer is cheaper
@@ -132,6 +133,7 @@ struct FrameDecoder {
   }
 
   private mutating func begin(_ header: FrameHeader, _ sink: some FrameSink) {
+    assert(current == nil && filled == 0, "a frame begins after \(filled) bytes of another one")
     current = header
     filled = 0
     collector = header.type == .bulk ? sink.collector(for: header) : nil
@@ -159,6 +161,7 @@ struct FrameDecoder {
   }
 
   private mutating func finishIfWhole(_ sink: some FrameSink) throws(ProtocolViolation) {
+    assert(remaining >= 0, "\(filled) bytes of a payload of \(current?.payloadBytes ?? 0)")
     guard let header = current, filled == header.payloadBytes else { return }
     let whole: FramePayload = collector.map { .collected($0) } ?? .owned(payload)
     current = nil

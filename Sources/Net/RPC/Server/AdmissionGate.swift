@@ -51,6 +51,7 @@ public final class AdmissionGate: Sendable {
     typealias Continuation = UnsafeContinuation<Result<AdmissionPass, RPCError>, Never>
   }
 
+  /// The sum of admitted claims. Invariant: each claim is removed once, as it was added.
   private struct Share {
     var places = 0
     var bytes = 0
@@ -63,14 +64,17 @@ public final class AdmissionGate: Sendable {
     mutating func remove(_ claim: Claim) {
       places -= 1
       bytes -= claim.sizeBytes
+      assert(places > 0 || (places == 0 && bytes == 0), "\(places) jobs hold \(bytes) bytes")
     }
   }
 
   private struct State {
+    /// The admitted jobs. Invariant: they are within the gate's `places` and `bytes`.
     var inside = Share()
     /// The jobs inside that have overtaken others.
     var overtakers = Share()
     var shares: [Identity: Share] = [:]
+    /// The queue. Invariant: whenever the lock is free, none of these jobs can enter.
     var waiters: [Waiter] = []
     var lastID: UInt64 = 0
     /// Waiters that were cancelled before they could be queued.
@@ -178,6 +182,7 @@ public final class AdmissionGate: Sendable {
       state.waiters.append(waiter)
       // Nothing else changed, so only the last waiter can enter.
       if let admitted = admitWaiters(&state).first {
+        assert(admitted.id == waiter.id, "job \(admitted.id) enters when job \(waiter.id) arrives")
         return .success(AdmissionPass(gate: self, claim: admitted.claim))
       }
       guard isFull else { return nil }
@@ -252,6 +257,8 @@ public final class AdmissionGate: Sendable {
       var waiter = state.waiters.remove(at: index)
       waiter.claim.hasOvertaken = hasOvertaken
       state.add(waiter.claim)
+      assert(state.inside.places <= places, "\(state.inside.places) jobs in \(places) places")
+      assert(state.inside.bytes <= bytes, "\(state.inside.bytes) of \(bytes) bytes are reserved")
       admitted.append(waiter)
     }
     return admitted

@@ -8,6 +8,7 @@ import Base
 /// once.
 final class ArrivalBudget: Sendable {
   private struct State {
+    /// Invariant: 0 <= taken <= `bytes`, and the callers' bytes are a part of it.
     var taken = 0
     var byCaller: [Identity: Int] = [:]
   }
@@ -31,6 +32,7 @@ final class ArrivalBudget: Sendable {
   /// Counts more bytes; false if a limit is reached.
   func take(_ count: Int, for caller: Identity?) -> Bool {
     state.withLock { state in
+      assert(count >= 0, "a reservation of \(count) bytes, with \(state.taken) taken")
       let own = caller.map { state.byCaller[$0, default: 0] } ?? 0
       guard count <= bytes - state.taken, count <= callerBytes - own else { return false }
       state.taken += count
@@ -42,9 +44,12 @@ final class ArrivalBudget: Sendable {
   func giveBack(_ count: Int, of caller: Identity?) {
     guard count > 0 else { return }
     state.withLock { state in
+      assert(count <= state.taken, "\(count) bytes are given back, \(state.taken) were taken")
       state.taken -= count
       guard let caller else { return }
-      let left = state.byCaller[caller, default: count] - count
+      let own = state.byCaller[caller, default: 0]
+      assert(count <= own, "a caller gives back \(count) bytes, but has taken \(own)")
+      let left = own - count
       state.byCaller[caller] = left > 0 ? left : nil
     }
   }

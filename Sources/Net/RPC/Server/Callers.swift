@@ -30,6 +30,7 @@ final class Callers: Sendable {
   func leave(_ identity: Identity) {
     callers.withLock { callers in
       guard var caller = callers[identity] else { return }
+      assert(caller.connections > 0, "\(identity) closes one of \(caller.connections) connections")
       caller.connections -= 1
       callers[identity] = caller
       // Handlers may outlive their connection, and what they hold still counts against their

@@ -4,6 +4,7 @@ import Synchronization
 
 /// Counts connections by the network of their peers, which have no other identity yet.
 final class PlacesByNetwork: Sendable {
+  /// Invariant: each place is given back once, by the network that has taken it.
   private let taken = Locked<(all: Int, byNetwork: [String: Int])>((0, [:]))
 
   /// Counts one more; false if a limit is reached.
@@ -21,8 +22,10 @@ final class PlacesByNetwork: Sendable {
 
   func giveBack(from network: String?) {
     taken.withLock { taken in
+      assert(taken.all > 0, "a place is given back, but \(taken.all) are taken")
       taken.all -= 1
       guard let network else { return }
+      assert(taken.byNetwork[network] != nil, "\(network) gives back a place, but has none")
       let left = taken.byNetwork[network, default: 1] - 1
       taken.byNetwork[network] = left > 0 ? left : nil
     }
@@ -77,7 +80,8 @@ final class ServerCounters: Sendable {
   }
 
   func closed(isHandshaking: Bool) {
-    openCount.wrappingSubtract(1, ordering: .relaxed)
+    let left = openCount.wrappingSubtract(1, ordering: .relaxed).newValue
+    assert(left >= 0, "\(left) connections are open: one was released twice")
     if isHandshaking { handshakingCount.wrappingSubtract(1, ordering: .relaxed) }
   }
 

@@ -7,6 +7,7 @@ final class LoopBuffers {
   private static let smallestOutput = 16 << 10
   private static let keptOutputs = 8
   private static let largestKept = 1 << 20
+  /// The unused buffers, the largest last. Invariant: none occurs twice.
   private var outputs: [(memory: UnsafeMutableRawPointer, size: Int)] = []
 
   /// Returns a buffer for output, which must be given back when the output was sent.
@@ -21,6 +22,9 @@ final class LoopBuffers {
   }
 
   func giveBack(_ memory: UnsafeMutableRawPointer, _ size: Int) {
+    assert(
+      !outputs.contains(where: { $0.memory == memory }),
+      "a buffer of \(size) bytes is given back twice")
     if outputs.count == Self.keptOutputs || size > Self.largestKept {
       memory.deallocate()
       return

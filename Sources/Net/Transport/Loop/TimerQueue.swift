@@ -6,6 +6,7 @@ package struct TimerID: Hashable, Sendable {
 
 /// A binary heap of timers by deadline. Cancelled timers stay until they reach the top.
 struct TimerQueue {
+  /// Invariant: it has each key of `actions`, and no timer comes before its parent.
   private var heap: [TimerID] = []
   private var actions: [TimerID: () -> Void] = [:]
   private var counter: UInt64 = 0
@@ -29,6 +30,7 @@ struct TimerQueue {
 
   mutating func cancel(_ timer: TimerID) {
     actions[timer] = nil
+    assert(actions.count <= heap.count, "\(actions.count) actions for \(heap.count) timers")
     // Calls that end early cancel their timers. Without this rebuild, the heap of a busy connection
     // only grows.
     if heap.count > 64, heap.count > 2 * actions.count {
@@ -49,6 +51,7 @@ struct TimerQueue {
   mutating func takeNext(of round: Round) -> (() -> Void)? {
     while let first = heap.first, first.deadline <= round.now, first.number <= round.lastNumber {
       removeFirst()
+      assert(heap.isEmpty || comesBefore(first, heap[0]), "\(first) runs before \(heap[0])")
       if let action = actions.removeValue(forKey: first) { return action }
     }
     return nil
