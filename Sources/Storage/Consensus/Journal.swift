@@ -48,6 +48,7 @@ public final class Journal {
   private var hardState: HardState
   private var acknowledged: [NodeID: Index]
   /// The durable records, with their sequence numbers in the store and their last log index.
+  /// Invariant: the sequence numbers ascend.
   private var records: [(sequence: UInt64, lastIndex: Index)] = []
   private var queue: [JournalRecord] = []
   private var next = Written(number: nil, lastIndex: 0, dropThrough: nil)
@@ -270,6 +271,10 @@ public final class Journal {
   /// so that the next one can start. Drops the segment files that the write has made obsolete. Call
   /// it after each successful write.
   public func wrote(_ written: Written) {
+    assert(isWriting, "record \(written.sequence) was written, but no write was in progress")
+    assert(
+      records.isEmpty || records[records.count - 1].sequence < written.sequence,
+      "record \(written.sequence) after record \(records[records.count - 1].sequence)")
     isWriting = false
     records.append((written.sequence, written.lastIndex))
     // If this fails, the store becomes read-only, and the next write reports it.

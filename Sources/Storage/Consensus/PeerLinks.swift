@@ -151,6 +151,7 @@ private final class LogIdentity: Sendable {
 private final class PeerLink: Sendable {
   private struct State {
     var waiting: [Message] = []
+    /// Invariant: until the link is closed, this is the sum of `sizeBytes` over `waiting`.
     var waitingBytes = 0
     var isRunning = false
     var isClosed = false
@@ -245,6 +246,9 @@ private final class PeerLink: Sendable {
       let batch = Array(state.waiting.prefix(count))
       state.waiting.removeFirst(count)
       state.waitingBytes -= bytes
+      assert(
+        state.waiting.isEmpty == (state.waitingBytes == 0),
+        "\(state.waiting.count) waiting messages have \(state.waitingBytes) bytes")
       return batch
     }
   }

@@ -56,6 +56,7 @@ struct ApplyQueue: Sendable {
   /// Committed entries that wait for the state machine.
   private var entries: [Entry] = []
   private var first: Index = 0
+  /// The requests that wait for `entries`. Invariant: their offsets ascend, and are indices of it.
   private var proposals: [Replica.Proposal] = []
   private var appliedSinceCheckpoint: UInt64 = 0
   private var lastCheckpoint: Tick = 0
@@ -104,6 +105,9 @@ struct ApplyQueue: Sendable {
     precondition(
       newFirst == first + UInt64(entries.count),
       "entries from \(newFirst) after \(entries.count) from \(first)")
+    assert(
+      (newProposals.last?.offset ?? -1) < new.count,
+      "a proposal at offset \(newProposals.last?.offset ?? -1) of \(new.count) entries")
     let offset = entries.count
     proposals += newProposals.map { .init(id: $0.id, offset: $0.offset + offset) }
     entries += new

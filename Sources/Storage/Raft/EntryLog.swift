@@ -3,12 +3,14 @@ struct EntryLog: Sendable {
   private(set) var base: LogBase
   private var entries: [Entry] = []
   /// For each entry, the total size of the log up to and including it. Counts from the creation of
-  /// this object.
+  /// this object. Invariant: it is as long as `entries`.
   private var endBytes: [UInt64] = []
   /// The number of compacted entries that are still at the front of both arrays.
   private var droppedCount = 0
+  /// The total size of the log up to the base. Invariant: the last compacted entry ends there.
   private var baseBytes: UInt64 = 0
-  /// The memberships in the log with their indices, oldest first.
+  /// The memberships in the log with their indices, oldest first. Invariant: the indices are in
+  /// firstIndex...lastIndex.
   private var memberships: [(index: Index, membership: Membership)] = []
 
   init(base: LogBase, entries: [Entry] = []) {
@@ -57,6 +59,7 @@ struct EntryLog: Sendable {
         memberships.append((lastIndex, membership))
       }
     }
+    assertInvariants()
   }
 
   /// Returns the base of a log that continues after `index`.
@@ -74,6 +77,7 @@ struct EntryLog: Sendable {
     entries.removeLast(entries.count - count)
     endBytes.removeLast(endBytes.count - count)
     memberships.removeAll { $0.index >= index }
+    assertInvariants()
   }
 
   /// Returns entries from `index` on, limited to `maximumBytes` but at least one.
@@ -111,10 +115,24 @@ struct EntryLog: Sendable {
       endBytes.removeFirst(droppedCount)
       droppedCount = 0
     }
+    assertInvariants()
   }
 
   /// Replaces the whole log with a base, after a snapshot was installed.
   mutating func reset(to base: LogBase) {
     self = EntryLog(base: base)
+  }
+
+  private func assertInvariants() {
+    assert(endBytes.count == entries.count, "\(endBytes.count) sizes for \(entries.count) entries")
+    assert(
+      droppedCount == 0 || endBytes[droppedCount - 1] == baseBytes,
+      "the compacted entries end at byte \(endBytes[droppedCount - 1]), the base at \(baseBytes)")
+    guard let oldest = memberships.first?.index, let latest = memberships.last?.index else {
+      return
+    }
+    assert(
+      oldest >= firstIndex && latest <= lastIndex,
+      "memberships at \(oldest) to \(latest), the log has \(firstIndex) to \(lastIndex)")
   }
 }

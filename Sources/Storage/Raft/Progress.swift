@@ -16,7 +16,7 @@ struct Progress: Sendable {
   var next: Index
   /// Whether the leader waits for the answer to a probe.
   var isPaused = false
-  /// The last index of each message in flight, oldest first.
+  /// The last index of each message in flight, oldest first. Invariant: all are below `next`.
   var inFlight: [Index] = []
   /// The time of its last answer of any kind.
   var lastHeard: Tick
@@ -77,6 +77,7 @@ struct LeaderState: Sendable {
   /// The last log index at the latest heartbeat and at the one before.
   var lastIndexAtHeartbeats: (last: Index, earlier: Index) = (0, 0)
   /// The highest heartbeat that a quorum answered, and its send time.
+  /// Invariant: quorumRound <= round.
   var quorumRound: UInt64 = 0
   var leaseStart: Tick?
   /// Whether a node was asked to start an election. Its voters do not wait for this leader's
@@ -109,6 +110,8 @@ struct Durability: Sendable {
   ///   - lastIndex: the last index of the log.
   mutating func begin(first: Index?, lastIndex: Index, hasHardState: Bool) -> UInt64 {
     if let first {
+      assert(
+        first >= 1 && first <= lastIndex + 1, "a write from \(first), the log ends at \(lastIndex)")
       // The write replaces these entries, whether they were durable or in progress.
       index = min(index, first - 1)
       for position in outstanding.indices {

@@ -203,6 +203,9 @@ extension Raft {
 
   private mutating func sendEntries(to node: NodeID) {
     while role == .leader, let progress = leading!.progress[node] {
+      assert(
+        progress.match < progress.next,
+        "\(node) matches up to \(progress.match), and gets \(progress.next) next")
       guard progress.state != .snapshot, !progress.isPaused else { return }
       if progress.state == .replicate {
         guard progress.next <= log.lastIndex,
@@ -225,6 +228,10 @@ extension Raft {
         leading!.progress[node]!.isPaused = true
         return
       }
+      assert(!entries.isEmpty, "no entries from \(progress.next), the log ends at \(log.lastIndex)")
+      assert(
+        (progress.inFlight.last ?? 0) < progress.next,
+        "entry \(progress.next) is sent while \(progress.inFlight) are in flight")
       leading!.progress[node]!.next += UInt64(entries.count)
       leading!.progress[node]!.inFlight.append(progress.next + UInt64(entries.count) - 1)
     }

@@ -38,6 +38,7 @@ extension Raft {
     let round = membership.quorumValue { node in
       node == id ? leading!.round : leading!.progress[node]?.round ?? 0
     }
+    assert(round <= leading!.round, "a quorum answered heartbeat \(round) of \(leading!.round)")
     guard round > leading!.quorumRound else { return }
     leading!.quorumRound = round
     if let sent = leading!.sentAt.last(where: { $0.round <= round }) {

@@ -7,6 +7,7 @@ public struct Replica: Sendable {
   public private(set) var haltReason: String?
   public private(set) var raft: Raft
   /// The last index that the state machine has applied. `raft.applied` may be ahead.
+  /// Invariant: it never decreases, and each batch begins directly after it.
   public private(set) var applied: Index
   private var queue: ApplyQueue
   /// Proposals in the log by their index.
@@ -202,7 +203,11 @@ public struct Replica: Sendable {
   /// state machine is busy, or after a halt. Report ``Completion/batch`` when they are applied.
   ///
   /// Call this after several events: entries that commit together are applied together.
-  public mutating func nextBatch() -> Batch? { haltReason == nil ? queue.nextBatch() : nil }
+  public mutating func nextBatch() -> Batch? {
+    guard haltReason == nil, let batch = queue.nextBatch() else { return nil }
+    assert(batch.first == applied + 1, "a batch from \(batch.first), the state is at \(applied)")
+    return batch
+  }
 
   /// Reports that the state machine has applied a batch of log entries, or that other requested
   /// work (an ``Effect``) has ended. Returns the work that the caller must perform next.
@@ -216,6 +221,7 @@ public struct Replica: Sendable {
     case .batch:
       let isLogLong = raft.logSizeBytes > raft.configuration.retainedLogBytes / 2
       let (last, actions) = queue.applied(isLogLong: isLogLong, at: now)
+      assert(last > applied, "a batch ends at \(last), the state was at \(applied)")
       applied = last
       effects = releaseReads()
       perform(actions, at: now, &effects)
