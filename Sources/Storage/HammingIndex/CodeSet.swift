@@ -79,6 +79,9 @@ struct CodeSet: Sendable {
   mutating func remove(_ code: UInt64, slot: Int) -> UInt64? {
     for index in substrings.indices {
       tables[index].modify(substrings[index].key(of: code)) { bucket in
+        assert(
+          bucket?.count != 1 || bucket?.first == code,
+          "the only code of a bucket is \(bucket?.first ?? 0), not \(code)")
         if bucket?.count == 1 { bucket = nil } else { bucket?.removeAll { $0 == code } }
       }
     }

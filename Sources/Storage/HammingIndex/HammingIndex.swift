@@ -26,6 +26,7 @@ public struct HammingIndex<ID: Comparable & Hashable & Sendable>: Sendable {
   private var codeByID = ShardedDictionary<ID, UInt64>()
   /// The distinct codes.
   private var codes: CodeSet
+  /// Invariant: it has exactly the codes of `codes`, and lists each identifier of `codeByID` once.
   private var postings = ShardedDictionary<UInt64, Posting>()
 
   /// Creates an empty index for codes with 1 to 64 bits.
@@ -63,13 +64,17 @@ public struct HammingIndex<ID: Comparable & Hashable & Sendable>: Sendable {
   private mutating func removePosting(_ id: ID, code: UInt64) {
     var emptySlot: Int?
     let exists = postings.modify(code) { posting in
+      assert(
+        posting.list.count > 1 || posting.list.first == id,
+        "the code \(code) belongs to \(posting.list.first), not to \(id)")
       if posting.list.count == 1 { emptySlot = posting.slot } else { posting.list.remove(id) }
     }
     precondition(exists, "no identifier has the code \(code)")
     guard let emptySlot else { return }
     postings.remove(code)
     if let moved = codes.remove(code, slot: emptySlot) {
-      _ = postings.modify(moved) { $0.slot = emptySlot }
+      let isKnown = postings.modify(moved) { $0.slot = emptySlot }
+      assert(isKnown, "the code \(moved) moved to slot \(emptySlot), and has no identifiers")
     }
   }
 
@@ -94,7 +99,11 @@ public struct HammingIndex<ID: Comparable & Hashable & Sendable>: Sendable {
       collector.offer(posting.list, distance: distance)
       return collector.bound
     }
-    return collector.finish()
+    let hits = collector.finish()
+    assert(
+      hits.count == min(limit, count),
+      "\(hits.count) hits for a limit of \(limit) among \(count) identifiers")
+    return hits
   }
 
   private func check(_ code: UInt64) throws(HammingIndexError) {

@@ -19,6 +19,7 @@ struct PostingList<ID: Comparable & Hashable & Sendable>: Sendable {
   /// Adds an identifier that is not in the list.
   mutating func insert(_ id: ID) {
     var id = id
+    assert(id != first, "\(id) is in the list already")
     if id < first { swap(&id, &first) }
     count += 1
     guard !leaves.isEmpty else {
@@ -26,7 +27,11 @@ struct PostingList<ID: Comparable & Hashable & Sendable>: Sendable {
       return
     }
     let leaf = leafIndex(for: id)
-    leaves[leaf].insert(id, at: Self.position(of: id, in: leaves[leaf]))
+    let position = Self.position(of: id, in: leaves[leaf])
+    assert(
+      position == leaves[leaf].count || leaves[leaf][position] != id,
+      "\(id) is in the list already")
+    leaves[leaf].insert(id, at: position)
     if leaves[leaf].count > Self.maximumLeafCount {
       let half = leaves[leaf].count / 2
       let upper = Array(leaves[leaf][half...])
@@ -55,12 +60,14 @@ struct PostingList<ID: Comparable & Hashable & Sendable>: Sendable {
   /// Appends the smallest identifiers in ascending order.
   /// - Parameter wanted: at least 1, at most ``count``.
   func append(first wanted: Int, to ids: inout [ID]) {
+    assert(wanted >= 1 && wanted <= count, "\(wanted) of \(count) identifiers are wanted")
     ids.append(first)
     var rest = wanted - 1
     for leaf in leaves where rest > 0 {
       ids += leaf.prefix(rest)
       rest -= min(rest, leaf.count)
     }
+    assert(rest == 0, "the leaves lack \(rest) of \(count) identifiers")
   }
 
   /// Returns the leaf that contains `id` or has to take it: the last one that does not begin after

@@ -83,6 +83,9 @@ struct OrderedIndex<Value> {
   }
 
   private mutating func noteLast(of block: Int) {
+    assert(
+      blocks[block].count <= Self.blockLimit,
+      "a block of \(blocks[block].count) entries, the limit is \(Self.blockLimit)")
     lastPrefixes[block] = blocks[block][blocks[block].count - 1].prefix
   }
 
@@ -122,6 +125,9 @@ struct OrderedIndex<Value> {
 
   /// Returns the block and position of the key, or of its insertion point.
   private func locate(_ key: [UInt8]) -> (block: Int, position: Int, found: Bool) {
+    assert(
+      lastPrefixes.count == blocks.count,
+      "\(lastPrefixes.count) prefixes for \(blocks.count) blocks")
     let prefix = Self.prefix(of: key)
     // The first block whose last key is not below the key.
     let block = firstPosition(of: blocks.count) { block in
@@ -130,6 +136,10 @@ struct OrderedIndex<Value> {
         : Self.isBelow(blocks[block][blocks[block].count - 1].key, key)
     }
     if block == blocks.count { return (max(0, block - 1), blocks.last?.count ?? 0, false) }
+    // With a stale prefix, the search below could read beyond the block.
+    assert(
+      blocks[block].last?.prefix == lastPrefixes[block],
+      "block \(block) ends with \(blocks[block].last?.prefix ?? 0), not \(lastPrefixes[block])")
     return blocks[block].withUnsafeBufferPointer { entries in
       let position = firstPosition(of: entries.count) { position in
         entries[position].prefix != prefix

@@ -37,6 +37,7 @@ final class SegmentWindow {
     let isInside = offset >= start && offset + UInt64(wanted) <= start + UInt64(filled)
     if !isInside { fill(from: offset) }
     let skipped = Int(offset - start)
+    assert(skipped + wanted <= filled, "\(wanted) bytes at \(skipped) in a window of \(filled)")
     return UnsafeRawBufferPointer(
       rebasing: buffer[skipped..<(skipped + min(wanted, filled - skipped))])
   }

@@ -15,6 +15,7 @@ final class SegmentWriter: @unchecked Sendable {
   private let lock: any DiskLock
 
   private var backlog: ArraySlice<PendingWrite> = []
+  /// The segment that is written to. Invariant: it is the last one of the shared state.
   var active: ActiveSegment?
   private var nextSequence: UInt64
   private let staging: StagingBuffer
@@ -189,6 +190,9 @@ final class SegmentWriter: @unchecked Sendable {
         throw BatchFailure(reason: .writeFailed(error))
       }
     }
+    assert(
+      staging.end == batch.end,
+      "the records end at \(staging.end), their locations at \(batch.end)")
     return batch.end > active.sizeBytes
   }
 
@@ -204,6 +208,9 @@ final class SegmentWriter: @unchecked Sendable {
         }
       }
       guard writesAnything else { return }
+      assert(
+        state.segments.last?.identifier == active!.identifier,
+        "segment \(active!.identifier) is active, \(state.segments.last?.identifier ?? 0) is last")
       state.segments[state.segments.count - 1].sizeBytes = batch.end
       state.segments[state.segments.count - 1].nextSequence = batch.nextSequence
       state.nextSequence = batch.nextSequence
@@ -213,6 +220,9 @@ final class SegmentWriter: @unchecked Sendable {
   }
 
   private func answerBatch(_ writes: ArraySlice<PendingWrite>, _ batch: Batch) {
+    assert(
+      writes.count == batch.outcomes.count,
+      "\(batch.outcomes.count) outcomes for \(writes.count) writes")
     for (write, outcome) in zip(writes, batch.outcomes) {
       switch (write.completion, outcome) {
       case (.location(let answer), .written(_, let location, _)): answer(.success(location))
@@ -281,6 +291,9 @@ final class SegmentWriter: @unchecked Sendable {
     // The hints are written first, because an upload includes them.
     writeHints(of: rolled)
     shared.withLock { state in
+      assert(
+        (state.segments.last?.identifier ?? 0) < identifier,
+        "segment \(identifier) after segment \(state.segments.last?.identifier ?? 0)")
       state.segments.append(segment)
       state.segments.dropLast(configuration.maximumOpenSegments).last?.file.closeHandle()
     }

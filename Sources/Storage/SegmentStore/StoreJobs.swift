@@ -52,6 +52,7 @@ final class StoreJobs: Sendable {
 
   private func finishOne() {
     let waiters = state.withLock { state in
+      assert(state.unfinished > 0, "a job ends, but \(state.unfinished) are unfinished")
       state.unfinished -= 1
       return state.unfinished == 0 ? exchange(&state.endWaiters, with: []) : []
     }

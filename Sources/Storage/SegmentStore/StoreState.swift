@@ -43,7 +43,8 @@ struct StoreState {
   var uncompactable: Set<UInt64> = []
   /// Segments with payload bytes that no key points to: deleted, replaced, torn or damaged ones.
   var unpurged: Set<UInt64> = []
-  /// Bytes of the records that keys point to, by segment.
+  /// Bytes of the records that keys point to, by segment. Invariant: a segment counts each record
+  /// of it that the index names.
   private(set) var liveBytes: [UInt64: UInt64] = [:]
   var status = SegmentStoreStatus.readWrite
   var liveSizeBytes: UInt64 = 0
@@ -105,6 +106,10 @@ struct StoreState {
       liveSizeBytes += entry.recordSizeBytes
       liveBytes[identifier, default: 0] += entry.recordSizeBytes
     } else {
+      assert(
+        entry.recordSizeBytes <= liveBytes[identifier, default: 0],
+        "a record of \(entry.recordSizeBytes) bytes in segment \(identifier), which has "
+          + "\(liveBytes[identifier, default: 0]) live bytes")
       unpurged.insert(identifier)
       liveSizeBytes -= entry.recordSizeBytes
       liveBytes[identifier, default: 0] -= entry.recordSizeBytes

@@ -57,6 +57,9 @@ final class StagingBuffer {
   /// The offset in the file of the buffer's first byte.
   private var offset: UInt64 = 0
 
+  /// The offset in the file of the next record.
+  var end: UInt64 { offset + UInt64(filled) }
+
   deinit { buffer.deallocate() }
 
   func begin(at offset: UInt64) {

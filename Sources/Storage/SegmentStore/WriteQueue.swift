@@ -42,6 +42,7 @@ final class GroupCompletion: @unchecked Sendable {
     case .success(let location): locations.append(location)
     case .failure(let error): failure = failure ?? error
     }
+    assert(remaining > 0, "a write is answered, but \(remaining) are waiting")
     remaining -= 1
     if remaining == 0 {
       continuation.resume(returning: failure.map { .failure($0) } ?? .success(locations))
@@ -111,6 +112,8 @@ struct WriteQueue {
   /// Whether the writer will ask for its next step without being started. It stays true after
   /// `finish`, so that the store closes once.
   var isAwake = false
+  /// The accepted writes without an answer. Invariant: they are in `incoming` or in the writer's
+  /// backlog, and `waitingBytes` is the size of their payloads.
   private(set) var waitingWrites = 0
   private var waitingBytes = 0
   private var incoming: [PendingWrite] = []
@@ -141,6 +144,9 @@ struct WriteQueue {
   /// - Parameter hasBacklog: whether the writer has writes left that it took earlier.
   mutating func next(hasBacklog: Bool) -> Step {
     if hasBacklog || !incoming.isEmpty { return .write(exchange(&incoming, with: [])) }
+    assert(
+      waitingWrites == 0 && waitingBytes == 0,
+      "the writer has no work, but \(waitingWrites) writes with \(waitingBytes) bytes wait")
     if isClosing { return .finish }
     isAwake = false
     return .rest
@@ -149,6 +155,9 @@ struct WriteQueue {
   mutating func answered(_ writes: ArraySlice<PendingWrite>) {
     waitingWrites -= writes.count
     waitingBytes -= writes.reduce(0) { $0 + $1.payloadSizeBytes }
+    assert(
+      waitingWrites >= 0 && waitingBytes >= 0,
+      "\(waitingWrites) writes with \(waitingBytes) bytes wait")
   }
 
   mutating func close() { isClosing = true }

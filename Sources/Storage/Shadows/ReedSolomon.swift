@@ -38,6 +38,7 @@ struct ShardTransform {
     over shards: [UnsafeMutablePointer<UInt8>]
   ) {
     let count = data.count / threshold
+    assert(data.count % threshold == 0, "\(data.count) bytes for \(threshold) equal shards")
     for at in 0..<threshold {
       UnsafeMutableRawPointer(shards[at]).copyMemory(
         from: data.baseAddress! + at * count, byteCount: count)
@@ -51,6 +52,7 @@ struct ShardTransform {
     _ shards: [UnsafePointer<UInt8>], indices: [Int], into data: UnsafeMutableRawBufferPointer
   ) {
     let count = data.count / shards.count
+    assert(data.count % shards.count == 0, "\(data.count) bytes from \(shards.count) equal shards")
     let available = indices.map { $0 - 1 }
     let start = data.baseAddress!.assumingMemoryBound(to: UInt8.self)
     for (number, shard) in zip(available, shards) where number < shards.count {
