@@ -111,6 +111,8 @@ final class Trash: Sendable {
           guard let (time, size) = state.withLock({ $0.entries[name] }) else { return }
           try await store.delete(key: Self.marker(name, time))
           state.withLock { state in
+            assert(size <= state.sizeBytes, "\(size) bytes leave a trash of \(state.sizeBytes)")
+            assert(state.counts[time] != nil, "no deletion is counted at time \(time)")
             state.entries[name] = nil
             state.sizeBytes -= size
             state.counts[time] = state.counts[time].flatMap { $0 > 1 ? $0 - 1 : nil }

@@ -128,6 +128,9 @@ final class SlaveDirectory: Sendable {
           address: address, channel: state.slaves[node]?.channel ?? connect(to: address))
         state.health[node] = state.health[node] ?? Health(silentSinceNanoseconds: now)
       }
+      assert(
+        state.health.count == state.slaves.count,
+        "the health of \(state.health.count) slaves, but \(state.slaves.count) are members")
     }
   }
 

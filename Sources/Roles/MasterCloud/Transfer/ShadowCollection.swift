@@ -11,6 +11,7 @@ struct ShadowCollection: Sendable {
   private let order: [ShadowPlacement]
   /// The positions in `order` of the shadows that were not asked for yet.
   private var remaining: Range<Int>
+  /// The positions in `order` whose reads are running. Invariant: each gets at most one arrival.
   private var awaited: Set<Int> = []
   private var lastDelivered = 0
   /// The number of reads to begin next.
@@ -51,11 +52,15 @@ struct ShadowCollection: Sendable {
 
   mutating func add(_ arrival: ShadowReader.Arrival, at position: Int) {
     if isComplete { return }
+    assert(awaited.contains(position), "an arrival for position \(position), not of \(awaited)")
     awaited.remove(position)
     let placement = order[position]
     switch arrival {
     case .shadow(let shadow):
       shadows.append(shadow)
+      assert(
+        shadows.count <= sharing.threshold,
+        "\(shadows.count) shadows for a threshold of \(sharing.threshold)")
       lastDelivered = max(lastDelivered, position)
     case .failed(let error):
       let name = "\(placement.slave): "

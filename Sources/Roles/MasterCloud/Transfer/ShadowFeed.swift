@@ -23,7 +23,7 @@ actor ShadowFeed {
   nonisolated let dropped: AsyncStream<Int>
   /// The error that has kept the object from arriving. No slave is to blame then.
   private(set) var failure: (any Error)?
-  /// The waiting pieces of each shadow; nil after ``close(_:)``.
+  /// The waiting pieces of each shadow; nil after ``close(_:)``. Invariant: at most `backlogSteps`.
   private(set) var waiting: [[[UInt8]]?]
 
   private let codec: ShadowCodec
@@ -90,7 +90,11 @@ actor ShadowFeed {
       let shadows = try await compute(sizeBytes: bytes.count) { [codec] in
         codec.split(bytes, stripes: stripes, shadowCount: count, entropy: Runtime.entropy)
       }
-      for offset in waiting.indices { waiting[offset]?.append(shadows[offset].body) }
+      for offset in waiting.indices {
+        let backlog = waiting[offset]?.count ?? 0
+        assert(backlog < Self.backlogSteps, "\(backlog) pieces of shadow \(offset + 1) wait")
+        waiting[offset]?.append(shadows[offset].body)
+      }
       unsplit = unsplit.dropFirst(stripes.count)
     } catch { failure = error }
   }

@@ -14,7 +14,8 @@ struct Replacement: StateTable, CheckedUpload {
   /// The versions of the new object's row. Invariant: not empty, the oldest first.
   private let versions: [SealedRow]
   private var old: [ObjectEntry] = []
-  /// The former place of each file of the new object, in the order of its record.
+  /// The former place of each file of the new object, in the order of its record. Invariant: there
+  /// is one for each file.
   private var origins: [Origin] = []
 
   private struct Origin {
@@ -106,6 +107,9 @@ struct Replacement: StateTable, CheckedUpload {
   }
 
   func apply() throws -> Applied {
+    assert(
+      origins.count == record.files.count,
+      "\(origins.count) origins for \(record.files.count) files")
     for (file, origin) in zip(record.files, origins) where !origin.file.isVisible {
       try database.query(
         """
