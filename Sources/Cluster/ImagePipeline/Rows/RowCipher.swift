@@ -191,6 +191,7 @@ public struct RowCipher: Sendable {
     return text
   }
 
+  /// Returns the bytes that both seals authenticate. They are frozen (docs/formats/rows.md#seals).
   private func additional(of row: SealedRow) -> [UInt8] {
     let readable = SealedRow(
       kind: row.kind, id: row.id, version: row.version, command: row.command,
