@@ -21,6 +21,7 @@ from google.protobuf import descriptor_pb2, message_factory
 
 # No block, description, container or remainder may be larger, because each is held in memory.
 MEMORY_LIMIT = 256 << 20
+LATER_FORMAT = "the archive has a later format than 1; use a newer version of this reader"
 
 
 class Unreadable(Exception):
@@ -39,10 +40,10 @@ def require(condition, problem):
 SCHEMA = {
     "KnownKey": "uint32 kind 1, uint32 version 2, bytes fingerprint 3, string scope 4,"
                 "uint32 state 5",
-    "KeyStoreState": "uint64 root_serial 2, repeated KnownKey keys 4",
+    "KeyStoreState": "uint64 root_serial 2, repeated KnownKey keys 4, uint32 format 22",
     "JournalBlock": "bytes previous 1, uint32 kind 2, uint32 blocks_before 3, bool continues 4,"
                     "uint64 at_milliseconds 5, uint32 copies 6, repeated Fact facts 7,"
-                    "repeated bytes manifest 8",
+                    "repeated bytes manifest 8, uint32 format 9",
     "Fact": "FactKey key 1, bytes row 3, bytes object 4, bytes sharing 5, bytes slave 11",
     "FactKey": "uint32 kind 1, string scope 2, uint32 row_kind 3, bytes id 4, uint64 number 5",
     "RowFact": "SealedRow row 1",
@@ -244,6 +245,13 @@ def open_block(threshold_key, name, sealed):
     text = unpad(open_gcm(key, bytes(12), sealed[5:], sealed[:5], "a block"))
     require(sha256(text)[:16] == name[16:], "a block has another name")
     return parse("JournalBlock", text)
+
+
+def is_understood(block):
+    """README.md, Later formats. Format 1 has 11 kinds of facts. Kind 1 has 7 kinds of rows."""
+    keys = (fact.key for fact in block.facts)
+    return block.format <= 1 and all(
+        1 <= key.row_kind <= 7 if key.kind == 1 else 2 <= key.kind <= 11 for key in keys)
 
 
 # ---- Shadows

@@ -186,6 +186,7 @@ def read_keys(slaves, root_key):
         root = slaves.open_any_copy(name, lambda sealed: decoding.open_root(root_key, name, sealed))
         if root:
             state, bundle = root
+            require(keys or state.format <= 1, decoding.LATER_FORMAT)
             keys |= {key: value for key, value in bundle.items() if key not in listed}
             listed |= {(known.kind, known.scope, known.version) for known in state.keys}
     require(keys, "no root opens; the sheet belongs to another archive, or all roots are damaged")
@@ -235,13 +236,11 @@ class Archive:
 
     def find_end(self):
         """journal.md, Reading, step 2."""
-        for name in reversed(self.names):
-            if self.slaves.is_deleted(name):
-                continue
-            block = self.block(name)
-            if block is None:
+        for name in reversed([name for name in self.names if not self.slaves.is_deleted(name)]):
+            if (block := self.block(name)) is None:
                 self.report_gap(name)
             elif not block.continues:
+                require(block.format <= 1, decoding.LATER_FORMAT)
                 return name, block
         raise Unreadable("no block of the journal opens")
 
@@ -250,8 +249,7 @@ class Archive:
         # What the manifest names so far. None outside a manifest, and after a gap in it.
         named = None
         while name:
-            block = self.block(name)
-            if block is None:
+            if (block := self.block(name)) is None:
                 self.report_gap(name)
                 named = None
                 earlier = (other for other in self.names if sequence_of(other) < sequence_of(name))
@@ -277,6 +275,8 @@ class Archive:
         facts = {ROW_FACT: {}, OBJECT_FACT: {}, SHARING_FACT: {}, SLAVE_FACT: {}}
         sequences = {}
         for name, block in self.blocks_in_use(end_name):
+            if not decoding.is_understood(block):
+                self.report("the journal has facts of an unknown kind or of a later format")
             for fact in block.facts:
                 kind = fact.key.kind
                 key = (fact.key.scope, fact.key.row_kind, fact.key.id, fact.key.number)
@@ -294,6 +294,7 @@ class Archive:
         named = MESSAGES["SealedRow"](
             kind=kind, id=row_id, version=row.version, command=row.command, facts=row.facts)
         named.facts.SetInParent()
+        named.facts.DiscardUnknownFields()
         additional = f"SFMedIR/row/1 {site} ".encode() + named.SerializeToString()
         key = self.key(IMAGE_KEY, f"{site}:default", row.sealed[1:5])
         text = open_seal(key, row.sealed, additional, has_key_version=True)

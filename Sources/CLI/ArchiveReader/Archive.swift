@@ -88,7 +88,7 @@ package final class Archive {
     try builder.finish(staged, as: origin, keeping: end.objections, keys: keys)
     if case let count = try builder.unusableFacts(), count > 0 {
       findings.report(
-        "left out: \(Units.count(count, "fact")) of the journal, incomplete or invalid")
+        "left out: \(Units.count(count, "fact")) of the journal, unknown, incomplete or invalid")
     }
     if case let missing = try builder.keyTable.missing(in: keys), !missing.isEmpty {
       findings.report(missing.missingKeysText)

@@ -28,6 +28,29 @@ struct JournalReader {
   private static let largestStep: UInt32 = 500
   private static let namedGaps = 10
 
+  // MARK: Later formats
+
+  /// The highest archive format that this version reads (docs/formats/README.md#later-formats).
+  private static let knownFormat: UInt32 = 1
+
+  /// Refuses the chosen root or end if it has a later format. No other root or block may stop a
+  /// restore: a thief can write any number, and `--before` must return to the time before that.
+  private func requireKnown(format: UInt32) throws {
+    guard format > Self.knownFormat else { return }
+    throw CommandFailure(
+      .badInput,
+      "the archive has format \(format), and this version reads only format \(Self.knownFormat)",
+      advice: "use a newer version of sfmedir; after a theft, use restore --before",
+      code: "LATER_FORMAT")
+  }
+
+  /// Reports a problem if `format`, the highest one among `items`, is a later format.
+  private func reportIfLater(format: UInt32, of items: String, mayLose lost: String) {
+    guard format > Self.knownFormat else { return }
+    findings.report(
+      "\(items) have format \(format), so \(lost) may be missing; use a newer version of sfmedir")
+  }
+
   // MARK: The root
 
   func keyStore(opening key: RecoveryKey) throws -> RestoredKeyStore {
@@ -43,17 +66,22 @@ struct JournalReader {
         if !root.isDeleted(before: before) { unopened += 1 }
         continue
       }
+      try requireKnown(format: store.format)
       if unopened > 0 {
         findings.report(
           "the newest root does not open, so an older one is used; is there a newer recovery sheet?"
         )
       }
+      var laterFormat: UInt32 = 0
       for other in roots where other != name {
         guard
           let opened = try BlockCopies(other, in: index).open({ RestoredKeyStore($0, key: key) })
         else { continue }
-        store.merge(opened.value, isLater: other.sequence > name.sequence)
+        let isLater = other.sequence > name.sequence
+        store.merge(opened.value, isLater: isLater)
+        if isLater { laterFormat = max(laterFormat, opened.value.format) }
       }
+      reportIfLater(format: laterFormat, of: "later roots", mayLose: "their revocations")
       return store
     }
     guard unopened == 0 else {
@@ -100,6 +128,7 @@ struct JournalReader {
       skipped.highestSequence = max(skipped.highestSequence, name.sequence)
       if !hasArrived {
         skipped.addObjections(in: block, keys: keys)
+        skipped.laterFormat = max(skipped.laterFormat, block.format)
       } else if isDeleted {
         skipped.firstDeleted = (block.previous, copies)
       } else if !block.continues {
@@ -113,6 +142,8 @@ struct JournalReader {
   private func end(
     at last: BlockCopies, _ block: JournalBlock, after skipped: SkippedBlocks, keys: KeyRing
   ) throws -> End {
+    try requireKnown(format: block.format)
+    reportIfLater(format: skipped.laterFormat, of: "later blocks", mayLose: "their objections")
     if skipped.unopened > 0 {
       findings.report(
         "the journal ends with \(Units.count(skipped.unopened, "block")) that cannot be opened;"
@@ -157,12 +188,16 @@ struct JournalReader {
   ) throws {
     var count = 0
     var gaps = 0
+    var format: UInt32 = 0
     func stage(_ name: BlockName) throws -> JournalBlock? {
       try Task.checkCancellation()
       count += 1
       findings.progress.show(
         "reading the journal: \(count) blocks, \(Units.bytes(index.readBytes.withLock { $0 }))")
-      if let known = try staged.outline(of: name) { return known }
+      if let known = try staged.outline(of: name) {
+        format = max(format, known.format)
+        return known
+      }
       guard let block = try BlockCopies(name, in: index).open({ BlockCipher.open($0, keys: keys) })
       else {
         gaps += 1
@@ -172,6 +207,7 @@ struct JournalReader {
         }
         return nil
       }
+      format = max(format, block.value.format)
       try staged.add(block.value, from: block.sealed)
       return block.value
     }
@@ -196,6 +232,7 @@ struct JournalReader {
     if gaps > Self.namedGaps {
       findings.report("the journal has \(gaps - Self.namedGaps) more gaps")
     }
+    reportIfLater(format: format, of: "blocks of the journal", mayLose: "their facts")
   }
 
   private func predecessor(ofMissing name: BlockName) throws -> BlockName? {
@@ -213,6 +250,8 @@ private struct SkippedBlocks {
   var unopened = 0
   var generations: Set<UInt32> = []
   var highestSequence: UInt64 = 0
+  /// The highest format among the blocks that arrived after the time limit.
+  var laterFormat: UInt32 = 0
   var firstDeleted: (previous: [UInt8], copies: BlockCopies)?
   /// The latest objection of each patient, by row id and site.
   var objections: [[UInt8]: Fact] = [:]

@@ -26,6 +26,17 @@ import Testing
     }
   }
 
+  /// An older reader would misread an addition to these (docs/formats/README.md#later-formats).
+  @Test(arguments: ["RowFacts", "RowKind", "Fact", "FactKey", "FactKind", "SharingFact"])
+  func anAdditionNeedsANewArchiveFormat(name: String) throws {
+    let lines = try texts(below: "Protos", ending: ".proto").flatMap(\.lines)
+    let body = lines.drop { $0 != "message \(name) {" && $0 != "enum \(name) {" }
+      .prefix { $0 != "}" }
+    let fields = body.filter { line in line.prefix { $0 != "/" }.contains("=") }
+    let promised = try sections(of: "messages.txt")[name]
+    #expect(fields.count == promised?.count)
+  }
+
   @Test func theHelpOfEachCommandKeepsItsKeys() throws {
     for (name, promised) in try sections(of: "json-keys.txt") {
       var command: any ParsableCommand.Type = SFMedIR.self

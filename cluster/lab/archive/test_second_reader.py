@@ -3,6 +3,7 @@
 import binascii
 import csv
 import hashlib
+import importlib
 import json
 import re
 import shutil
@@ -180,6 +181,73 @@ def test_no_name_leads_out_of_the_folder(monkeypatch):
         line = {"site": name, "patient": name, "id": "f0"}
         for component in export_path(line, original, b"\xc0", b"\xe0"):
             assert re.fullmatch(r"\w[\w.-]{0,200}", component, re.ASCII)
+
+
+@pytest.fixture
+def reader(monkeypatch):
+    monkeypatch.syspath_prepend(READER.parent)
+    return importlib.import_module(READER.stem)
+
+
+def open_golden(reader):
+    root_key = reader.decoding.root_key_of([SHEET.read_text("ascii", errors="ignore")])
+    return reader.Archive(reader.Slaves(SLAVES), root_key)
+
+
+def add_to_blocks(monkeypatch, reader, fields, only=lambda block: True):
+    """Lets the reader find further encoded fields in the blocks that it opens."""
+    open_block = reader.decoding.open_block
+
+    def extended(*arguments):
+        block = open_block(*arguments)
+        if only(block):
+            block.MergeFromString(bytes.fromhex(fields))
+        return block
+
+    monkeypatch.setattr(reader.decoding, "open_block", extended)
+
+
+@pytest.mark.short
+def test_an_end_of_a_later_format_is_refused(monkeypatch, reader):
+    add_to_blocks(monkeypatch, reader, "4802")
+    with pytest.raises(reader.Unreadable, match="use a newer version"):
+        open_golden(reader)
+
+
+@pytest.mark.short
+def test_a_root_of_a_later_format_is_refused(monkeypatch, reader):
+    open_root = reader.decoding.open_root
+
+    def extended(*arguments):
+        state, keys = open_root(*arguments)
+        state.MergeFromString(bytes.fromhex("b00102"))
+        return state, keys
+
+    monkeypatch.setattr(reader.decoding, "open_root", extended)
+    with pytest.raises(reader.Unreadable, match="use a newer version"):
+        open_golden(reader)
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("fields", ["4802", "3a040a02080c", "3a060a0408011808", "3a00"],
+                         ids=["format 2", "fact of kind 12", "row of kind 8", "no key"])
+def test_unknown_data_before_the_end_are_reported(monkeypatch, reader, fields):
+    golden = open_golden(reader)
+    assert not golden.has_problems
+    add_to_blocks(monkeypatch, reader, fields, only=lambda block: block != golden.end)
+    archive = open_golden(reader)
+    assert archive.has_problems
+    assert archive.facts[reader.OBJECT_FACT] == golden.facts[reader.OBJECT_FACT]
+
+
+@pytest.mark.short
+def test_a_seal_does_not_cover_unknown_fields_of_a_row(reader):
+    archive = open_golden(reader)
+    name = next(name for name in archive.rows if name[1] == reader.STUDY_ROW)
+    content = archive.open_row(*name).content
+    # This adds field 15 to the row's facts.
+    archive.rows[name] += bytes.fromhex("0a042a027801")
+    assert archive.open_row(*name).content == content
 
 
 def write_slice(path, **attributes):

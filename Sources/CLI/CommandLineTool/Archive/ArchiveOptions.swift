@@ -20,9 +20,10 @@ struct ArchiveOptions: ParsableArguments, Sendable {
     offset, size_bytes, or site, patient, patient_id, series_id, lost_files; lines \
     {"type":"remark"} with remark; then one {"type":"summary"} with files, lost_files, problems, \
     read_bytes, ends_at_milliseconds.
-    Exit codes: 0 all is well; 1 something is lost, damaged or unproven; 65 the key is mistyped; \
-    66 there is no archive; 69 its daemon runs; 70 a configuration is wrong; 74 an output \
-    exists or cannot be written; 77 the key belongs to another archive.
+    Exit codes: 0 all is well; 1 something is lost, damaged or unproven; 65 the key is mistyped, \
+    or the archive has a later format; 66 there is no archive; 69 its daemon runs; 70 a \
+    configuration is wrong; 74 an output exists or cannot be written; 77 the key belongs to \
+    another archive.
     """
 
   @Argument(

@@ -57,7 +57,8 @@ package struct StagedFacts {
   }
 
   private func add(_ fact: Fact, sequence: UInt64) throws {
-    guard let key = fact.key else { return }
+    // A fact without a key is staged too, so that the restore reports it.
+    let key = fact.key ?? FactKey()
     try database.query(
       """
       INSERT INTO facts VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE

@@ -49,7 +49,7 @@ package struct StateBuilder: StateTable {
   /// ones. A fact is one keyed value in the journal, such as a version of a row or an object.
   package func builtFacts() throws -> Int { Int(try database.meta("built_facts")) }
   /// Returns how many facts of the journal (keyed values such as rows and objects) the restore has
-  /// left out because they failed their checks.
+  /// left out because their kind is unknown, or because they failed their checks.
   package func unusableFacts() throws -> Int { Int(try database.meta("unusable_facts")) }
 
   /// Inserts the next batch of up to 200 facts into the masters' state, during a restore. Facts are
@@ -64,8 +64,11 @@ package struct StateBuilder: StateTable {
     try database.begin()
     for row in rows {
       let fact = try Fact(decoding: row.fact)
-      guard let key = fact.key, fact.value != nil else { continue }
-      guard fact.position < Self.positionLimit, try insert(fact, key, staged) else {
+      let key = fact.key ?? FactKey()
+      // The decoder drops the value of an unknown kind, so such a fact looks like a deletion.
+      if key.hasKnownKind, fact.value == nil { continue }
+      guard key.hasKnownKind, fact.position < Self.positionLimit, try insert(fact, key, staged)
+      else {
         try database.addToMeta("unusable_facts", 1)
         continue
       }
@@ -272,5 +275,14 @@ package struct StateBuilder: StateTable {
     try pictureTable.replace(pictureTable.pictures(of: entry), by: pictures, of: entry)
     try objectTable.refresh([id])
     return true
+  }
+}
+
+extension FactKey {
+  /// Whether archive format 1 has this kind of fact and, for a row, this kind of row.
+  fileprivate var hasKnownKind: Bool {
+    let facts = FactKind.row.rawValue...FactKind.features.rawValue
+    let rows = RowKind.consent.rawValue...RowKind.setting.rawValue
+    return facts.contains(kind.rawValue) && (kind != .row || rows.contains(rowKind.rawValue))
   }
 }
