@@ -47,6 +47,9 @@ public struct TrainerSetup: Codable, Sendable, Equatable {
     case csv(file: String)
   }
 
+  /// The numbers of cores that a trainer can be given.
+  public static let coreRange: ClosedRange<Int> = 1...64
+
   /// The path of the folder with the site's training pictures.
   public var pictures: String
   public var labels: LabelSource

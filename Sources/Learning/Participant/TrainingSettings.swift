@@ -30,7 +30,8 @@ struct TrainingSettings: Sendable {
     folder = "\(stateDirectory)/federation"
     setup = TrainerSetup(
       pictures: pictures, labels: try Self.source(labels), classOfLabel: classes,
-      workFolder: "\(folder)/trainer", cores: try table.integer("cores", default: 1, in: 1...256),
+      workFolder: "\(folder)/trainer",
+      cores: try table.integer("cores", default: 1, in: TrainerSetup.coreRange),
       memoryMiB: try table.integer("memory_mib", default: 2048, in: 256...(1 << 20)))
     let range = try table.string("hours", default: "always")
     guard let hours = TrainingHours(range) else {

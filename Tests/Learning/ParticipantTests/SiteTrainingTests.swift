@@ -30,6 +30,7 @@ import Testing
       "hours = '20-06'": "hours", "hours = '08:00-08:00'": "hours", "hours = '1:00-24:01'": "hours",
       "seed = '-1'": "seed", "labels.attribute = '8,1080'": "labels.attribute",
       "labels.attribute = 'csv'": "labels.file", "labels.file = 'f'": "labels.file",
+      "cores = 65": "cores",
     ]
     for (text, key) in mistakes {
       let error = #expect(throws: ConfigurationError.self) { try settings(text) }

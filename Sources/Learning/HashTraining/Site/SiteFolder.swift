@@ -202,8 +202,9 @@ extension TrainerSetup {
       defer { free(resolved) }
       return String(cString: resolved)
     }
-    guard (1...64).contains(cores), (64...1 << 24).contains(memoryMiB) else {
-      throw .badSetup("cores must be 1 to 64, and memory_mib 64 to \(1 << 24)")
+    guard Self.coreRange.contains(cores), (64...1 << 24).contains(memoryMiB) else {
+      throw .badSetup(
+        "cores must be 1 to \(Self.coreRange.upperBound), and memory_mib 64 to \(1 << 24)")
     }
     var setup = self
     setup.pictures = try real(pictures)
