@@ -26,12 +26,13 @@ import Testing
   @Test func queryResultsHaveStableKeys() {
     var result = QueryResult(
       rank: 1, distance: 2, fileID: [UInt8](repeating: 1, count: 16), metadata: metadata(),
-      likeness: .veryAlike, similarity: 87)
+      likeness: .veryAlike, similarity: 87, frameNumber: 3)
     var answer = QueryAnswer(result: result, byCode: false)
     let common = ["type", "rank", "image_id", "site", "frame"]
     let rest = Array(idKeys.dropFirst()) + metadataKeys
     #expect(answer.line.keys == common + ["likeness", "similarity"] + rest)
     #expect(answer.line.string("likeness") == "very alike")
+    #expect(answer.line.integer("frame") == 3)
     answer.path = "out/x"
     #expect(answer.line.string("path") == "out/x")
     #expect(answer.safeName == "01-s087-010101010101-a.dcm")

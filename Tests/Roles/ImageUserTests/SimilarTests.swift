@@ -68,11 +68,12 @@ import Testing
     var shown: Set<UInt32> = []
     for index in 4..<10 {
       let found = try #require(try await fixture.cases(like: scan(index, patient: 1)).first)
-      #expect(
-        found.picture == (try PictureFile(set.file()).frame(Int(found.result.frame)).shown))
-      shown.insert(found.result.frame)
+      let number = found.result.frameNumber
+      try #require(number >= 1)
+      #expect(found.picture == (try PictureFile(set.file()).frame(Int(number) - 1).shown))
+      shown.insert(number)
     }
-    #expect(shown != [1])
+    #expect(shown != [2])
     await fixture.stop()
   }
 

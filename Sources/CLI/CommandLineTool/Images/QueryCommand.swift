@@ -51,7 +51,7 @@ struct QueryCommand: ClusterCommand {
         sfmedir query case.dcm --open
 
       JSON: a line {"type":"result"} for each result with rank, likeness and similarity (0 to 100; \
-      with --by-code: distance), image_id, series_id, study_id, patient_id, site, frame (from 0), \
+      with --by-code: distance), image_id, series_id, study_id, patient_id, site, frame (from 1), \
       slice (from 1), slices, modality, plane, patient, labels, file_name, format, width, height, \
       frames, file_bytes, dicom, group, with --region matched_box and matched_label, with --text \
       clauses and searched_literally, with --out path, and error if the original is missing; \

@@ -92,9 +92,9 @@ struct ResultRelay: Sendable {
       let result = QueryResult(
         distance: UInt32(candidate.distance), fileID: entry.fileID, site: entry.site,
         metadata: entry.metadata, likeness: candidate.likeness,
-        similarity: UInt32(candidate.percent), frame: candidate.frame, seriesID: entry.seriesID,
-        studyID: entry.studyID, patientID: entry.patientID, group: candidate.group,
-        part: candidate.part)
+        similarity: UInt32(candidate.percent), frameNumber: candidate.frame &+ 1,
+        seriesID: entry.seriesID, studyID: entry.studyID, patientID: entry.patientID,
+        group: candidate.group, part: candidate.part)
       var item = Item(number: number, result: result)
       if number < described.count, !candidate.file.isPartial, entry.problem.isEmpty {
         item.source = .catalogue

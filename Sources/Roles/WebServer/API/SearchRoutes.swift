@@ -137,7 +137,7 @@ struct SearchRoutes: Sendable {
     json.append(new: "rank", JSONValue(result.rank))
     json.append(new: "likeness", .string(result.likeness.term))
     json.append(new: "similarity", JSONValue(result.similarity))
-    json.append(new: "frame", JSONValue(UInt64(result.frame) + 1))
+    json.append(new: "frame", JSONValue(result.frameNumber))
     json.append(new: "slice", JSONValue(result.slice))
     result.addReasons(to: &json)
     return json
