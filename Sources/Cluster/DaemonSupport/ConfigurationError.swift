@@ -1,3 +1,5 @@
+import Base
+
 /// An error that says why a configuration file is refused.
 public enum ConfigurationError: Error, Equatable, Sendable, CustomStringConvertible {
   case unreadable(path: String, reason: String)
@@ -25,4 +27,8 @@ public enum ConfigurationError: Error, Equatable, Sendable, CustomStringConverti
   private static func place(_ path: String, _ line: Int?) -> String {
     line.map { "\(path):\($0)" } ?? path
   }
+}
+
+extension ConfigurationError: ExitStatusConvertible {
+  public var exitStatus: ExitStatus { .configuration }
 }

@@ -42,7 +42,6 @@ extension ExitStatus {
   /// Returns the exit status for an error that ends a program.
   public static func of(_ error: any Error) -> ExitStatus {
     switch error {
-    case is ConfigurationError: .configuration
     case is TLSError: .notPermitted
     case let error as any ExitStatusConvertible: error.exitStatus
     default:

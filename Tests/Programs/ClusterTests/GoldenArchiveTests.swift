@@ -68,6 +68,19 @@ import Testing
     #expect(checked.status == 0, "\(String(decoding: checked.errors, as: UTF8.self))")
   }
 
+  @Test func malformedInputGetsTheDocumentedExitCode() async throws {
+    let malformed = try folder.write("malformed.toml", text: "cluster = ")
+    for options in [["--kce", malformed], ["--master", malformed]] {
+      let outcome = try await run("restore", options)
+      #expect(outcome.status == 78, outcome.comment)
+    }
+    let ofSlave = try await run("check", [malformed])
+    #expect(ofSlave.status == 78, ofSlave.comment)
+    let scan = try folder.write("sheet.pdf", text: String(repeating: "x", count: 20_000))
+    let ofSheet = try await run("check", ["--key", scan])
+    #expect(ofSheet.status == 65, ofSheet.comment)
+  }
+
   /// The masters' state is an index of the archive, so it needs no migration.
   @Test func aMasterRefusesAStateOfAnotherVersionAndARestoreRebuildsIt() async throws {
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in

@@ -21,9 +21,8 @@ struct ArchiveOptions: ParsableArguments, Sendable {
     {"type":"remark"} with remark; then one {"type":"summary"} with files, lost_files, problems, \
     read_bytes, ends_at_milliseconds.
     Exit codes: 0 all is well; 1 something is lost, damaged or unproven; 65 the key is mistyped, \
-    or the archive has a later format; 66 there is no archive; 69 its daemon runs; 70 a \
-    configuration is wrong; 74 an output exists or cannot be written; 77 the key belongs to \
-    another archive.
+    or the archive has a later format; 66 there is no archive; 69 its daemon runs; 74 an output \
+    exists or cannot be written; 77 the key belongs to another archive; 78 a configuration is wrong.
     """
 
   @Argument(
@@ -50,7 +49,7 @@ struct ArchiveOptions: ParsableArguments, Sendable {
       sheets.append(
         path == "-"
           ? ("standard input", Self.typedSheet(output))
-          : (path, try Runtime.disk.read(path, maximumBytes: Self.sheetBytes)))
+          : (path, try Self.sheet(at: path)))
     }
     do { return try RecoveryKey(sheets: sheets) } catch {
       throw CommandFailure(
@@ -60,6 +59,15 @@ struct ArchiveOptions: ParsableArguments, Sendable {
   }
 
   private static let sheetBytes = 16 << 10
+
+  private static func sheet(at path: String) throws -> [UInt8] {
+    do throws(DiskError) { return try Runtime.disk.read(path, maximumBytes: sheetBytes) } catch {
+      guard error == DiskError.tooLarge(path: path, maximumBytes: sheetBytes) else { throw error }
+      throw CommandFailure(
+        .badInput, "\(path) is too large for a recovery sheet",
+        advice: "type the sheet's six numbered lines into a text file")
+    }
+  }
 
   /// Reads a recovery sheet from standard input. Stops after the key's last line, because another
   /// sheet may follow.
