@@ -23,7 +23,8 @@ struct StateSchema {
         throw DatabaseError(
           code: 0,
           description: "the state has format version \(found); this program reads version"
-            + " \(Self.version) only")
+            + " \(Self.version) only; stop all voters, and rebuild the state from the slaves with"
+            + " 'sfmedir restore --master'; see the runbook restore")
       }
     }
   }

@@ -116,7 +116,8 @@ extension JournalRecord {
     let version = try reader.byte()
     guard version == Self.version else {
       throw JournalDamage(
-        "a record of version \(version); this program reads version \(Self.version)")
+        "a record of version \(version); this program reads version \(Self.version);"
+          + " see the runbook restore")
     }
     let parts = try reader.byte()
     guard parts & ~Part.all == 0,

@@ -90,13 +90,16 @@ import Testing
       let state = try Database(path: cluster.state("mcs-1") + "/state.sqlite")
       try state.execute("UPDATE meta SET value = value - 1 WHERE key = 'format_version'")
       state.close()
-      let options = ["--config", cluster.directory.path("dev/config/mcs-1.toml")]
-      #expect(try await cluster.run(program: "sfmedir-mcs", options) == 74)
+      let refusal = try await cluster.follow(["sfmedir-mcs --config /etc/sfmedir/mcs.toml"])
+      #expect(refusal.status == 74, "\(refusal.text)")
+      #expect(refusal.text.contains("see the runbook restore"), "\(refusal.text)")
 
       try await cluster.restore(keyStore: false, masters: true)
       try await cluster.require(["sfmedir export after --all"])
       let after = try cluster.digests(ofExport: "after")
       #expect(try after == cluster.digests(ofExport: "before") && after.count == ids.count + 4)
+      // The rebuilt state accepts changes.
+      try await cluster.require(["sfmedir label 1 diagnosis=glioma"])
     }
   }
 

@@ -394,10 +394,8 @@ import Testing
     for version in [StateSchema.version - 1, StateSchema.version + 1] {
       try Database(path: path).setMeta("format_version", version)
       let error = #expect(throws: DatabaseError.self) { try StateMachine(path: path) }
-      #expect(
-        error?.description
-          == "the state has format version \(version); this program reads version"
-          + " \(StateSchema.version) only")
+      let versions = "version \(version); this program reads version \(StateSchema.version) only"
+      #expect(error?.description.contains(versions) == true)
     }
   }
 }
