@@ -70,6 +70,21 @@ import Testing
     await again.close()
   }
 
+  /// A slave's index needs no migration (docs/reference/compatibility.md).
+  @Test func aHintFileOfAnotherVersionIsReplaced() async throws {
+    let disk = try await makeStore()
+    var content = try #require(disk.content(hintPath(2)))
+    content[8] += 1
+    let checksum = Checksum.crc32c(Array(content[..<60]))
+    for place in 0..<4 { content[60 + place] = UInt8(truncatingIfNeeded: checksum >> (8 * place)) }
+    disk.setContent(hintPath(2), content)
+    let (store, report) = try open(disk, smallConfiguration(verifiesAtOpen: false))
+    #expect(report.hintedSegments == 3 && report.rebuiltHints == [2])
+    #expect(report.damagedHints == [] && report.damages == [])
+    try await check(store)
+    await store.close()
+  }
+
   @Test func everyFlipInAHintFileIsDetectedAndRepaired() async throws {
     let disk = try await makeStore()
     let good = disk.content(hintPath(2))!

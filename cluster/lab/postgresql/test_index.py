@@ -174,6 +174,28 @@ def test_the_index_follows_restores_of_the_database_and_of_the_masters(lab):
     wait_for("the list of the restored masters", lambda: listed(cluster) == set(stored))
 
 
+def test_an_index_of_another_version_is_filled_again_and_then_dropped(lab):
+    server = Server(lab)
+    cluster = lab.cluster(*SMALL, mu=server.settings)
+    stored = add(lab, cluster, 6)
+    assert_index(cluster, stored)
+    cluster.dev("down")
+    # The name of a schema ends with a digest of its version. Another version has other tables.
+    schema = server.sql("SELECT 'SCHEMA'")
+    other = schema[:-12] + "0" * 12
+    server.sql(f"ALTER schema {schema} RENAME TO {other}")
+    server.sql(f"ALTER TABLE {other}.state RENAME progress TO former_progress")
+    cluster.up()
+    assert_index(cluster, stored)
+    assert server.sql(f"SELECT count(*) FROM {schema}.objects") == str(len(stored))
+    erased = min(stored)
+    cluster.command("rm", "--erase", "--wait", erased)
+    cluster.command("admin", "acknowledge")
+    del stored[erased]
+    assert server.sql("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'sfmedir%'") == schema
+    assert_index(cluster, stored)
+
+
 def test_two_daemons_fill_one_index(lab):
     server = Server(lab)
     cluster, stored = lab.cluster(*SMALL, "--users", 2, mu=server.settings), {}
