@@ -6,7 +6,6 @@ enum AuditPolicy {
   /// recorded only if its permission is refused, or if its handler adds something to the entry.
   static let exempt: Set<String> = [
     HealthMethods.check.name,
-    HealthMethods.watch.name,
     DaemonMethods.daemonStatus.name,
     // Each closed alarm is an event.
     DaemonMethods.acknowledgeAlarms.name,

@@ -11,7 +11,6 @@ extension PermissionTable {
   public static let cluster = PermissionTable(
     [
       HealthMethods.check.name: Set(Role.allCases),
-      HealthMethods.watch.name: Set(Role.allCases),
       DaemonMethods.daemonStatus.name: [.admin, .operator],
       DaemonMethods.acknowledgeAlarms.name: [.admin, .operator],
       AuditJournalMethods.searchAudit.name: [.auditor],

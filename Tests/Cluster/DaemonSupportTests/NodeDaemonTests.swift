@@ -98,6 +98,25 @@ private struct CallRecorder: ServerInterceptor {
     channel.close()
   }
 
+  @Test func aShutdownReportsNotServingFirst() async throws {
+    let service = RecordingService()
+    let context = DaemonContext(logger: log.logger, group: group)
+    let node = try await Node.join(as: .slave, settings, context)
+    let running = try await RunningNode.start(node) { _, _ in service }
+    let channel = try channel(to: running.port)
+    service.isServed.withLock {
+      $0 = {
+        let options = CallOptions(timeout: .seconds(280))
+        let reply = try? await channel.unary(HealthMethods.check, HealthCheckRequest(), options)
+        return reply?.status == ServingStatus.notServing
+      }
+    }
+    await running.shutdown(graceMilliseconds: 1000)
+    let records = service.records.withLock { $0 }
+    #expect(records.contains("hand over, served"))
+    channel.close()
+  }
+
   @Test func aDaemonShowsItsMetrics() async throws {
     var settings = settings
     settings.metrics = Address(host: "127.0.0.1", port: 0)

@@ -28,7 +28,7 @@ import Testing
   /// The roles, and the methods that exactly these roles may call.
   private static let expected = """
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: \
-    Check Watch Join
+    Check Join
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Renew
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
     mo: PutObject Lookup ListRecords
@@ -107,7 +107,7 @@ import Testing
       try mayCall($0).contains(.coordinator)
     }
     let names = allowed.compactMap { $0.split(separator: "/").last }.sorted()
-    #expect(names == ["Check", "Join", "Renew", "Report", "Watch"])
+    #expect(names == ["Check", "Join", "Renew", "Report"])
     #expect(Role.coordinator.profile.keys.isEmpty && Role.participant.profile.keys.isEmpty)
   }
 

@@ -214,10 +214,7 @@ final class Thief: Sendable {
     )
     var replies: [UInt8] = []
     do {
-      // Some replies never end.
-      let isWatch = method.name == HealthMethods.watch.name
-      let call = try await channel(to: node).open(
-        method, CallOptions(timeout: isWatch ? .milliseconds(200) : .seconds(30)))
+      let call = try await channel(to: node).open(method, CallOptions(timeout: .seconds(30)))
       try await call.sendLast(request(fields.filter { request([$0: $1]) != nil }) ?? .init())
       while let part = try await call.receive() {
         if case .message(let reply) = part { replies += reply.encoded() }

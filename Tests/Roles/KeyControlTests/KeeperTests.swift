@@ -189,16 +189,4 @@ import Testing
     let other = try fixture.channel(.operator, "person")
     _ = try await other.unary(KeyControlMethods.listKeys, Empty(), options)
   }
-
-  /// Watchers of the health service get "not serving" over a connection that still works.
-  @Test func aShutdownReportsNotServingFirst() async throws {
-    let watching = try await fixture.channel(.operator, "person").open(
-      HealthMethods.watch, CallOptions(timeout: .seconds(280)))
-    try await watching.sendLast(HealthCheckRequest())
-    #expect(try await watching.receiveMessage()?.status == .serving)
-    let shutdown = Task { await fixture.daemon.shutdown(graceMilliseconds: 50_000) }
-    #expect(try await watching.receiveMessage()?.status == .notServing)
-    #expect(try await watching.receive() == nil, "the stream ends without an error")
-    await shutdown.value
-  }
 }

@@ -35,7 +35,7 @@ struct RPCCallCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin rpc call Consensus/ConsensusStatus --node mcs-1
         sfmedir admin rpc call RotateKeys --node kce --json-in '{"kind": "image"}'
-        sfmedir admin rpc call Health/Watch --node mu --timeout 60
+        sfmedir admin rpc call Health/Check --node mu
 
       JSON: a line {"type":"reply"} for each reply with message; then one {"type":"call"} with \
       replies, bulk_bytes.
