@@ -197,9 +197,10 @@ struct RepairBench: Sendable {
       try Runtime.disk.removeTree(cluster.folder.state(slave.name))
     }
     try Self.damage(cluster.folder.state(slaves[2].name) + "/segments")
+    let decision = SetSlaveConditionRequest(slave: slaves[3].name, condition: .draining)
     _ = try await master.call(
-      MasterCloudMethods.setSlaveCondition,
-      SetSlaveConditionRequest(slave: slaves[3].name, condition: .draining))
+      MasterCloudMethods.changeSlave,
+      ChangeSlaveRequest(change: .setCondition(decision)))
     _ = try await connection.channel(to: slaves[2].address, role: .slave).unary(
       SlaveCloudMethods.startScrub, Empty(), CallOptions(timeout: .seconds(30)))
   }

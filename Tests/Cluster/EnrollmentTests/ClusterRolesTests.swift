@@ -68,7 +68,7 @@ import Testing
     admin operator: DaemonStatus AcknowledgeAlarms
     operator: ReleaseNode
     officer: AnswerGrant
-    operator: ExplainObject ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
+    operator: ExplainObject ListEndangered ChangeSlave SetQuota
     operator: ListSites UpgradeCluster TransferLeadership ChangeVoters
     operator officer auditor: ListKeys
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken

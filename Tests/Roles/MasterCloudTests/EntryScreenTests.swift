@@ -137,8 +137,9 @@ import Testing
     let harness = try await MasterHarness(background: false)
     let person = try harness.channel(.operator, "alice")
     func declareLost(_ slave: String) async -> Reason? {
-      let request = SetSlaveConditionRequest(slave: slave, condition: .lost)
-      return await rpcError { try await person.ask(MasterCloudMethods.setSlaveCondition, request) }?
+      let decision = SetSlaveConditionRequest(slave: slave, condition: .lost)
+      let request = ChangeSlaveRequest(change: .setCondition(decision))
+      return await rpcError { try await person.ask(MasterCloudMethods.changeSlave, request) }?
         .reason
     }
     harness.master.follow(authority.bulletin(released: ["scs-3"]))

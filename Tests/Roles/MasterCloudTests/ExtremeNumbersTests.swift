@@ -51,8 +51,8 @@ import Testing
       await user.storm(
         MasterCloudMethods.listFiles, like: ListFilesRequest(), limit: Self.limit) > 10)
     await person.storm(MasterCloudMethods.setQuota, like: SetQuotaRequest(), limit: Self.limit)
-    await person.storm(
-      MasterCloudMethods.setSlaveCondition, like: SetSlaveConditionRequest(), limit: Self.limit)
+    let change = ChangeSlaveRequest(change: .setCondition(SetSlaveConditionRequest()))
+    await person.storm(MasterCloudMethods.changeSlave, like: change, limit: Self.limit)
     await person.storm(
       MasterCloudMethods.listEndangered, like: ListEndangeredRequest(), limit: Self.limit)
     await person.storm(

@@ -112,9 +112,10 @@ private let moves = [
     // Its old slave is gone, and a thief has deleted it on the new one.
     _ = try await harness.master.slaves.channel(to: free).unary(
       SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]), options)
+    let decision = SetSlaveConditionRequest(slave: old.slave, condition: .lost)
     try await harness.channel(.operator, "alice").ask(
-      MasterCloudMethods.setSlaveCondition,
-      SetSlaveConditionRequest(slave: old.slave, condition: .lost))
+      MasterCloudMethods.changeSlave,
+      ChangeSlaveRequest(change: .setCondition(decision)))
 
     try await harness.repairRound()
     let place = try #require(

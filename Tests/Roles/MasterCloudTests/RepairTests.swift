@@ -85,14 +85,15 @@ import Testing
     _ slave: String, _ condition: SlaveCondition, replacement: String = "",
     on harness: MasterHarness
   ) async throws(RPCError) {
-    let request = SetSlaveConditionRequest(
+    let decision = SetSlaveConditionRequest(
       slave: slave, condition: condition, replacement: replacement)
+    let request = ChangeSlaveRequest(change: .setCondition(decision))
     let channel: Channel
     do { channel = try harness.channel(.operator, "operator-1") } catch {
       throw RPCError(.internalError, "\(error)")
     }
     _ = try await channel.unary(
-      MasterCloudMethods.setSlaveCondition, request, CallOptions(timeout: .seconds(120)))
+      MasterCloudMethods.changeSlave, request, CallOptions(timeout: .seconds(120)))
   }
 
   static func endangered(

@@ -11,8 +11,27 @@ import Testing
   private func add(_ entry: SlaveEntry, to harness: MasterHarness) async -> RPCError? {
     await rpcError {
       try await harness.channel(.operator, "operator-1").unary(
-        MasterCloudMethods.addSlave, entry, CallOptions(timeout: .seconds(8)))
+        MasterCloudMethods.changeSlave, ChangeSlaveRequest(change: .add(entry)),
+        CallOptions(timeout: .seconds(8)))
     }
+  }
+
+  @Test func aRequestWithoutAChangeIsRefused() async throws {
+    let harness = try await MasterHarness(slaves: 3, background: false)
+    let channel = try harness.channel(.operator, "operator-1")
+    let error = await rpcError {
+      try await channel.unary(
+        MasterCloudMethods.changeSlave, ChangeSlaveRequest(), CallOptions(timeout: .seconds(60)))
+    }
+    #expect(error?.code == .invalidArgument)
+  }
+
+  @Test func theAuditNamesTheChangeAndTheSlave() {
+    let entry = SlaveEntry(node: "scs-4", address: "host:1")
+    #expect(RosterCalls.auditDetail(of: .add(entry)) == "add scs-4 at host:1")
+    let decision = SetSlaveConditionRequest(slave: "scs-4", condition: .lost)
+    #expect(RosterCalls.auditDetail(of: .setCondition(decision)) == "set condition lost for scs-4")
+    #expect(RosterCalls.auditDetail(of: .remove("scs-4")) == "remove scs-4")
   }
 
   @Test func aMasterNeedsNoListOfSlavesAfterItHasLed() async throws {

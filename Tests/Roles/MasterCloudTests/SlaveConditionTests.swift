@@ -94,11 +94,11 @@ extension RepairTests {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     _ = try await Self.put(4, on: harness)
     let channel = try harness.channel(.operator, "operator-1")
-    let request = RemoveSlaveRequest(slave: "scs-1")
+    let request = ChangeSlaveRequest(change: .remove("scs-1"))
     let options = CallOptions(timeout: .seconds(60))
     func remove() async -> RPCError? {
       await rpcError {
-        try await channel.unary(MasterCloudMethods.removeSlave, request, options)
+        try await channel.unary(MasterCloudMethods.changeSlave, request, options)
       }
     }
     #expect(await remove()?.reason == .slaveInUse)

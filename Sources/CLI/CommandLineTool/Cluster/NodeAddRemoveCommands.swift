@@ -63,7 +63,9 @@ struct NodeAddCommand: ClusterCommand {
       let master = try cluster.remote(.master)
       let entry = SlaveEntry(
         node: node, address: address, host: host ?? "", rack: rack ?? "", zone: zone ?? "")
-      _ = try await master.call(MasterCloudMethods.addSlave, entry, during: "adding \(node)")
+      _ = try await master.call(
+        MasterCloudMethods.changeSlave, ChangeSlaveRequest(change: .add(entry)),
+        during: "adding \(node)")
       let slave = try await master.slave(node)
       output.emit(ClusterReport.line(of: slave))
     } else {
@@ -105,7 +107,8 @@ struct NodeRemoveCommand: ClusterCommand {
     let master = try cluster.remote(.master)
     if try await findRole(cluster, master) == .scs {
       _ = try await master.call(
-        MasterCloudMethods.removeSlave, RemoveSlaveRequest(slave: node), during: "removing \(node)")
+        MasterCloudMethods.changeSlave, ChangeSlaveRequest(change: .remove(node)),
+        during: "removing \(node)")
       output.emit(["type": "slave", "node": .string(node)])
       output.print("an officer should run 'sfmedir admin member revoke \(node)'")
     } else {

@@ -181,9 +181,10 @@ struct NodeActivateCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
+    let decision = SetSlaveConditionRequest(slave: slave, condition: .active)
     _ = try await master.call(
-      MasterCloudMethods.setSlaveCondition,
-      SetSlaveConditionRequest(slave: slave, condition: .active), during: "activating \(slave)")
+      MasterCloudMethods.changeSlave,
+      ChangeSlaveRequest(change: .setCondition(decision)), during: "activating \(slave)")
     let state = try await master.slave(slave)
     output.emit(ClusterReport.line(of: state))
     output.print("\(slave) is active")
@@ -238,9 +239,11 @@ struct DrainOptions: ParsableArguments, Sendable {
     _ output: Output
   ) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
+    let decision = SetSlaveConditionRequest(
+      slave: slave, condition: condition, replacement: replacement ?? "")
     try await TrustCalls(master.cluster, output).takeOutOfService(
-      slave, by: MasterCloudMethods.setSlaveCondition,
-      SetSlaveConditionRequest(slave: slave, condition: condition, replacement: replacement ?? ""),
+      slave, by: MasterCloudMethods.changeSlave,
+      ChangeSlaveRequest(change: .setCondition(decision)),
       during: "changing the condition of \(slave)")
     var state = try await master.slave(slave)
     if wait {

@@ -90,9 +90,10 @@ struct Commissioning {
   private func giveUp(_ slave: String, _ cluster: ClusterConnection) async throws {
     _ = try await cluster.remote(.keyControl).call(
       TrustMethods.releaseNode, MemberRequest(name: slave))
+    let decision = SetSlaveConditionRequest(slave: slave, condition: .lost)
     // The release takes a second to reach the master. The next round tries again.
     let reply = try? await cluster.remote(.master).call(
-      MasterCloudMethods.setSlaveCondition, SetSlaveConditionRequest(slave: slave, condition: .lost)
+      MasterCloudMethods.changeSlave, ChangeSlaveRequest(change: .setCondition(decision))
     )
     guard reply != nil else { return }
     output.print("\(slave) is lost; the master rebuilds its shadows in the background")

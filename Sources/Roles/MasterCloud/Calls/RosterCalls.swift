@@ -17,18 +17,44 @@ struct RosterCalls: Sendable {
   let conditions = AdmissionGate(name: "conditions of slaves", places: 1, bytes: 1, queueLimit: 64)
 
   func register(on router: inout Router) {
-    router.unary(MasterCloudMethods.addSlave) { entry, context in
-      try await context.confirmCallerWaits()
+    router.unary(MasterCloudMethods.changeSlave) { request, context in
+      try await changeSlave(request, context)
+    }
+  }
+
+  private func changeSlave(
+    _ request: ChangeSlaveRequest, _ context: CallContext
+  ) async throws -> Empty {
+    guard let change = request.change else {
+      throw RPCError(.invalidArgument, "the request names no change of a slave")
+    }
+    context.audit(detail: Self.auditDetail(of: change))
+    try await context.confirmCallerWaits()
+    switch change {
+    case .add(let entry):
       try await add(entry, timeout: CallLimits.timeoutOfNewNode(context))
       return Empty()
+    case .setCondition(let decision):
+      return try await conditions.run(for: nil) { try await setSlaveCondition(decision) }
+    case .remove(let slave):
+      return try await removeSlave(slave)
     }
-    router.unary(MasterCloudMethods.setSlaveCondition) { request, context in
-      try await context.confirmCallerWaits()
-      return try await conditions.run(for: nil) { try await setSlaveCondition(request) }
-    }
-    router.unary(MasterCloudMethods.removeSlave) { request, context in
-      try await context.confirmCallerWaits()
-      return try await removeSlave(request.slave)
+  }
+
+  /// Describes a change for auditors, because all changes have the same method. The kind of the
+  /// change comes first, so that the caller's text cannot hide it.
+  static func auditDetail(of change: ChangeSlaveRequest.Change) -> String {
+    switch change {
+    case .add(let entry):
+      return "add \(entry.node) at \(entry.address)"
+    case .setCondition(let decision):
+      let names: [SlaveCondition: String] = [
+        .active: "active", .draining: "draining", .lost: "lost",
+      ]
+      let condition = names[decision.condition] ?? "unknown"
+      return "set condition \(condition) for \(decision.slave)"
+    case .remove(let slave):
+      return "remove \(slave)"
     }
   }
 
