@@ -12,7 +12,7 @@ if ! command -v protoc-c >/dev/null; then
   exit 1
 fi
 archive=(common rpc health daemon keys archive trust journal kce scs mcs mo mu pacs web reader raft
-  audit echo)
+  audit)
 learning=(federation participant)
 unpruned=$(mktemp -d)
 trap 'rm -r "$unpruned"' EXIT

@@ -4,9 +4,6 @@ enum PermissionRules {
   static let learningTable = "Sources/Learning/LearningPolicy/LearningPermissions.swift"
   static let learningSchemas: Set = ["Protos/federation.proto", "Protos/participant.proto"]
 
-  /// No daemon serves this one: benchmarks and tests use it.
-  private static let exemptServices: Set = ["Echo"]
-
   /// Methods without a line in the table. Nobody may call them.
   static func missingMethods(in schemas: [SourceFile], table: SourceFile) -> [Problem] {
     let entries = methods(in: table.tokens)
@@ -16,7 +13,7 @@ enum PermissionRules {
         let words = line.split { !($0.isLetter || $0.isNumber) }
         guard words.count > 1 else { return nil }
         if words[0] == "service", line.hasPrefix("service ") { service = String(words[1]) }
-        guard words[0] == "rpc", !exemptServices.contains(service) else { return nil }
+        guard words[0] == "rpc" else { return nil }
         let entry = "\(service)Methods.\(words[1].prefix(1).lowercased())\(words[1].dropFirst())"
         guard !entries.contains(entry) else { return nil }
         return schema.problem(index + 1, "nobody may call this: add \(entry) to \(table.path)")

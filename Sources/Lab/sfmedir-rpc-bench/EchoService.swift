@@ -2,6 +2,19 @@ import Logging
 import Messages
 import RPC
 
+/// The methods of the benchmark. No daemon serves them, so they have no schema. They borrow two
+/// messages of the archive that have a single field.
+enum EchoMethods {
+  /// Returns its request, whose `queryID` is the payload.
+  static let echoOnce = Method<KeptQuery, KeptQuery>(
+    "sfmedir.v1.Echo/EchoOnce", clientStreams: false, serverStreams: false,
+    idempotency: .noSideEffects)
+  /// Takes a header message, then the body as bulk. Returns both when the whole body has arrived.
+  static let echoBulk = Method<GetShadowHeader, GetShadowHeader>(
+    "sfmedir.v1.Echo/EchoBulk", clientStreams: true, serverStreams: true,
+    idempotency: .noSideEffects)
+}
+
 /// Returns what it receives.
 enum EchoService {
   static let maximumBulkBytes = 64 << 20

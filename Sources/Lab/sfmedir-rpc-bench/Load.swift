@@ -63,14 +63,14 @@ struct Load: AsyncParsableCommand {
   static func echo(_ body: [UInt8], _ channel: Channel) async throws(RPCError) {
     let options = CallOptions(timeout: .seconds(30))
     if body.count < bulkFromBytes {
-      let reply = try await channel.unary(EchoMethods.echoOnce, EchoMessage(payload: body), options)
-      guard reply.payload.count == body.count else {
+      let reply = try await channel.unary(EchoMethods.echoOnce, KeptQuery(queryID: body), options)
+      guard reply.queryID.count == body.count else {
         throw RPCError(.dataLoss, "the reply has the wrong size")
       }
       return
     }
     let call = try await channel.open(EchoMethods.echoBulk, options)
-    try await call.send(EchoBulkHeader(bodyBytes: UInt64(body.count)))
+    try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))
     try await call.send(bulk: body)
     try await call.finishSending()
     guard let answer = try await call.receiveMessage() else {

@@ -67,11 +67,11 @@ struct SoakCaller {
   private static func unary(
     _ body: [UInt8], _ channel: Channel, _ timeout: Duration
   ) async -> Result<[UInt8], RPCError> {
-    let message = EchoMessage(payload: body)
+    let message = KeptQuery(queryID: body)
     do throws(RPCError) {
       return .success(
         try await channel.unary(EchoMethods.echoOnce, message, CallOptions(timeout: timeout))
-          .payload)
+          .queryID)
     } catch {
       return .failure(error)
     }
@@ -84,7 +84,7 @@ struct SoakCaller {
   ) async -> Result<[UInt8], RPCError> {
     do throws(RPCError) {
       let call = try await channel.open(EchoMethods.echoBulk, CallOptions(timeout: timeout))
-      try await call.send(EchoBulkHeader(bodyBytes: UInt64(body.count)))
+      try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))
       if abandonsAfter == 0 { throw RPCError(.cancelled, "abandoned") }
       try await call.send(bulk: body)
       if abandonsAfter == 1 { throw RPCError(.cancelled, "abandoned") }

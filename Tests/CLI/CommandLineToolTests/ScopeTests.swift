@@ -11,7 +11,7 @@ import Testing
   private let examplesOfTraining = ["coordinator.toml", "participant.toml"]
 
   @Test func theArchiveHasFewMethods() {
-    expect(registeredMethods.count, "methods", atMost: 115)
+    expect(registeredMethods.count, "methods", atMost: 110)
   }
 
   @Test func theArchiveHasFewCommands() {

@@ -111,12 +111,10 @@ import Testing
     #expect(Role.coordinator.profile.keys.isEmpty && Role.participant.profile.keys.isEmpty)
   }
 
-  /// No daemon serves the service Echo.
   @Test func theTableOfPermissionsHasExactlyTheMethodsOfTheSchemas() {
     var names: Set<String> = []
     for index in 0..<sfm_registered_method_count {
       let entry = sfm_registered_method_at(index).pointee
-      if String(cString: entry.file) == "echo" { continue }
       names.insert(
         String(cString: entry.service.pointee.name) + "/" + String(cString: entry.method))
     }

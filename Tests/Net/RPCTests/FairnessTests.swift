@@ -66,7 +66,7 @@ private func onLoop<Result: Sendable>(
       for _ in 0..<100 { try transport.take(64 << 10) }
       let before = transport.takenBytes
       let small = try #require(connection.open("small", [], deadlineNanoseconds: Self.deadline))
-      let refusal = connection.send(EchoMessage(), on: small, ends: true)
+      let refusal = connection.send(Empty(), on: small, ends: true)
       #expect(refusal == nil)
       while !transport.sink.frames.contains(where: {
         $0.header.stream == small.id && $0.header.ends

@@ -195,7 +195,7 @@ final class FuzzConnections {
       let options = CallOptions(timeout: .seconds(30))
       do {
         switch shape % 4 {
-        case 0: _ = try await channel.unary(EchoMethods.echoOnce, EchoMessage(), options)
+        case 0: _ = try await channel.unary(EchoMethods.echoOnce, KeptQuery(), options)
         case 1:
           let call = try await channel.open(SlaveCloudMethods.putShadow, options)
           try await call.send(PutShadowHeader())
@@ -210,7 +210,7 @@ final class FuzzConnections {
           while try await call.receive() != nil {}
         default:
           let call = try await channel.open(EchoMethods.echoBulk, options)
-          try await call.send(EchoBulkHeader())
+          try await call.send(GetShadowHeader())
           _ = try await call.receive()
           call.cancel()
         }

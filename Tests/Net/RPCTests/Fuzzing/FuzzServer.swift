@@ -5,6 +5,16 @@ import Messages
 @testable import RPC
 @testable import Transport
 
+/// Methods of `FuzzServer` that return what they receive.
+enum EchoMethods {
+  static let echoOnce = Method<KeptQuery, KeptQuery>(
+    "sfmedir.v1.Echo/EchoOnce", clientStreams: false, serverStreams: false,
+    idempotency: .noSideEffects)
+  static let echoBulk = Method<GetShadowHeader, GetShadowHeader>(
+    "sfmedir.v1.Echo/EchoBulk", clientStreams: true, serverStreams: true,
+    idempotency: .noSideEffects)
+}
+
 /// A server without sockets, in simulated time, with a route of each shape. Its behaviour depends
 /// only on the input.
 final class FuzzServer {
