@@ -138,10 +138,10 @@ store_and_kill() {
   "$sfmedir" upload "$images" --json >"$log" 2>upload.errors &
   local upload=$!
   await_stored 25
-  "$sfmedir" dev kill --dir "$work/cluster" "$victim"
+  "$sfmedir" dev down --dir "$work/cluster" --kill "$victim"
   victim_moment=$moment
   await_stored 50
-  "$sfmedir" dev kill --dir "$work/cluster" "$master"
+  "$sfmedir" dev down --dir "$work/cluster" --kill "$master"
   master_moment=$moment
   wait "$upload" || status=$?
   cat upload.errors >&2
@@ -212,7 +212,7 @@ get_all() {
 bring_back() {
   step 'Restarting the master'
   local tries commit applied=
-  "$sfmedir" dev restart --dir "$work/cluster" "$master" >/dev/null
+  "$sfmedir" dev up --dir "$work/cluster" --restart "$master" >/dev/null
   commit=$(state | { grep '"leads":true' || true; } | number commit_index)
   [ -n "$commit" ] || fail 'no master leads'
   for ((tries = 0; tries < 100; tries++)); do
@@ -250,7 +250,7 @@ remove_one() {
   if "$sfmedir" ls --json | grep -q "$id"; then fail 'the removed file is still listed'; fi
   printf 'it can no longer be fetched or listed\n'
   # The audit and the erasure need all nodes.
-  "$sfmedir" dev restart --dir "$work/cluster" "$victim" >/dev/null
+  "$sfmedir" dev up --dir "$work/cluster" --restart "$victim" >/dev/null
   "$sfmedir" admin audit --id "$id"
   step 'Erasing it for good'
   "$sfmedir" rm --erase --receipt receipt.txt "$id" >/dev/null
@@ -263,7 +263,7 @@ destroy_and_restore() {
   local node sheet=cluster/secrets/recovery-sheet.txt
   "$sfmedir" export before --all >/dev/null
   for node in mcs-1 mcs-2 witness-1 kce-1; do
-    "$sfmedir" dev kill --dir "$work/cluster" "$node"
+    "$sfmedir" dev down --dir "$work/cluster" --kill "$node"
     rm -r "cluster/state/$node"
   done
   rm cluster/secrets/kce-1.seal

@@ -35,7 +35,7 @@ def finish_erasures(cluster, meanwhile=lambda: None):
     def listed():
         meanwhile()
         cluster.command("admin", "acknowledge", check=False)
-        return cluster.command("admin", "erasure", "list")
+        return cluster.command("admin", "erasure")
 
     wait_for("the end of all erasures",
              lambda: all(line["state"] == "finished" for line in listed()), seconds=300)

@@ -41,7 +41,7 @@ struct AdminCommand: AsyncParsableCommand {
         name: "Cluster",
         subcommands: [
           InitCommand.self, JoinCommand.self, AcknowledgeCommand.self, NodeCommand.self,
-          WhyCommand.self, EndangeredCommand.self,
+          WhyCommand.self,
           QuotaCommand.self,
           UpgradeCommand.self,
           SegmentsCommand.self,

@@ -115,7 +115,8 @@ import Testing
     #expect(try parse("dev up", DevUpCommand.self).repairSettings == DevRepair())
     #expect(try parse("dev up --no-repair", DevUpCommand.self).repairSettings.isOff == true)
     #expect(try parse("dev up --repair", DevUpCommand.self).repairSettings.isOff == false)
-    #expect(try parse("dev kill scs-3", DevKillCommand.self).node == "scs-3")
+    #expect(try parse("dev down --kill scs-3", DevDownCommand.self).kill == "scs-3")
+    #expect(try parse("dev up --restart scs-3 --wait 5", DevUpCommand.self).restart == "scs-3")
     #expect(try parse("dev down --wipe", DevDownCommand.self).wipe)
   }
 
@@ -165,13 +166,31 @@ import Testing
     "ls --modality CT,MR --age 60- --text a --label b",
     "rm --patient 4", "get 1.2 --out d", "undo a00112233445 --yes", "history --since 2h",
     "label a k=1 k=2 --frame 2 --box 0,0,4,4", "label --import a.csv",
-    "decision sign 5f0c91ab",
-    "erasure receipt 1798171200000 --receipt f", "grant add main:research north/mu-2",
+    "decision --sign 5f0c91ab",
+    "erasure 1798171200000 --receipt f", "grant add main:research north/mu-2",
     "grant withdraw research north", "keys rewrap --wait", "keys retire image 1", "login",
     "login anna.join", "logout", "emergency --reason stroke",
     "member add anna --role reader,uploader --out f",
     "rm --erase --wait --whole-site north",
   ]) func trustCommandsAreParsed(_ line: String) { #expect(exitCode(line) == nil) }
+
+  @Test func anArgumentSelectsWhatACommandDoes() throws {
+    #expect(try parse("decision", DecisionCommand.self).sign == nil)
+    #expect(try parse("erasure", ErasureCommand.self).number == nil)
+    #expect(try parse("erasure 17 --wait", ErasureCommand.self).number == 17)
+    #expect(try parse("why --lost", WhyCommand.self).id?.digits == nil)
+    #expect(try parse("grant withdraw main:research", GrantWithdrawCommand.self).receiver == nil)
+    #expect(try parse("node add scs-3", NodeAddCommand.self).address == nil)
+  }
+
+  /// A forgotten word must not select the other function of a command.
+  @Test(arguments: [
+    "decision 5f0c91ab", "decision --sign", "decision --sign 5f0c", "erasure --wait",
+    "why --verify", "why e00112233445 --lost", "grant withdraw research",
+    "node add scs-3 --role scs", "node add scs-3 --address h:1", "node add scs-3 --rack b",
+    "dev down scs-3", "dev down --kill", "dev down --kill scs-3 --wipe",
+    "dev up --restart scs-3 --slaves 6", "dev up --restart scs-3 --no-repair",
+  ]) func incompleteOrMixedFormsAreUsageErrors(_ line: String) { #expect(exitCode(line) == 64) }
 
   private func commands(
     below type: any ParsableCommand.Type
@@ -183,7 +202,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 72)
+    #expect(all.count == 65)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

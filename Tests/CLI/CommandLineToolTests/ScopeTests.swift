@@ -15,7 +15,7 @@ import Testing
   }
 
   @Test func theArchiveHasFewCommands() {
-    expect(commandCount(of: SFMedIR.self), "commands", atMost: 72)
+    expect(commandCount(of: SFMedIR.self), "commands", atMost: 65)
   }
 
   @Test func theArchiveHasFewSettings() throws {

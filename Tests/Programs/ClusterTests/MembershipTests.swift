@@ -26,7 +26,7 @@ extension InspectionTests {
       }
       try await cluster.require(adding + adding)
       // The first master starts again with a file that names no other voter.
-      let restart = ["dev", "restart", "--dir", cluster.directory.path("dev"), "mcs-1"]
+      let restart = ["dev", "up", "--dir", cluster.directory.path("dev"), "--restart", "mcs-1"]
       try await cluster.lines(of: restart)
       try await waitUntilClientsKnowMasters(cluster)
 

@@ -63,7 +63,7 @@ extension EndToEndTests {
       for node in ["mo-1", "mu-1"] {
         try cluster.configure(node, setting: "model", to: "'\(other)'")
         let restart = try await cluster.run([
-          "dev", "restart", "--dir", cluster.directory.path("dev"), node,
+          "dev", "up", "--dir", cluster.directory.path("dev"), "--restart", node,
         ])
         #expect(restart.status != 0)
         #expect(try cluster.log(node).contains("add it to 'code_spaces'"))

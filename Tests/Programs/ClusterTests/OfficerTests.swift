@@ -48,7 +48,7 @@ import Testing
       #expect(export.last?["withheld"]?.number == 1)
       #expect(try await admin.status("collection", "move", "research", id) == 77)
       #expect(try await cluster.get(id, like: paths[0]).isIdentical)
-      try await north.lines("grant", "decline", "main:research")
+      try await north.lines("grant", "withdraw", "main:research")
       try await cluster.eventually { try await north.ids("ls", "--all") == [] }
       try await north.lines("grant", "accept", "main:research")
       try await admin.lines("grant", "withdraw", "research", "north")
@@ -71,10 +71,10 @@ import Testing
         ["rm", "--erase", "--wait", "--whole-site", "north"],
       ] {
         for _ in 0..<2 { #expect(try await admin.run(command).status == 75) }
-        let decision = try #require(await north.lines("decision", "list").first)
+        let decision = try #require(await north.lines("decision").first)
         #expect(decision["signed_by"]?.texts == ["operator-1"])
         #expect(try await north.ids("ls", "--all").count == 3)
-        try await north.lines("decision", "sign", #require(decision["id"]?.text))
+        try await north.lines("decision", "--sign", #require(decision["id"]?.text))
         let outcome = try await admin.run(command)
         #expect(outcome.status == 0, "\(outcome.errors)")
       }

@@ -17,7 +17,9 @@ extension TestCluster {
 
   /// Kills those of the nodes that run.
   func halt(_ nodes: [String]) async throws {
-    for node in nodes { try await run(["dev", "kill", "--dir", directory.path("dev"), node]) }
+    for node in nodes {
+      try await run(["dev", "down", "--dir", directory.path("dev"), "--kill", node])
+    }
   }
 
   /// Destroys the machines of these nodes.

@@ -61,8 +61,8 @@ import Testing
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let files = try await upload(to: cluster, series: 1)
       for slave in ["scs-1", "scs-2"] { try await cluster.kill(slave) }
-      try await cluster.eventually { try await cluster.run(["endangered", "--lost"]).status == 1 }
-      let lost = try await cluster.run(["admin", "endangered", "--lost"]).lines
+      try await cluster.eventually { try await cluster.run(["why", "--lost"]).status == 1 }
+      let lost = try await cluster.run(["admin", "why", "--lost"]).lines
       #expect(lost.count == 2 && lost.last?["lost"]?.number == 30)
       let series = try #require(lost.first?["series_id"]?.text)
       #expect(try await cluster.require(["sfmedir ls \(series)"]).contains("ID-1"))
@@ -76,7 +76,7 @@ import Testing
         ("rm --undo \(series)", "1 series, 29 files restored"),
         ("admin collection add research", ""),
         ("admin collection move research \(series)", "1 series, 29 files moved"),
-        ("rm --erase --wait \(series)", "(30 files)"), ("admin erasure list", "30 files"),
+        ("rm --erase --wait \(series)", "(30 files)"), ("admin erasure", "30 files"),
       ]
       for (command, expected) in steps {
         let text = try await cluster.require(["sfmedir \(command)"])
@@ -113,7 +113,7 @@ import Testing
 extension TestCluster {
   func waitForErasures(_ state: String) async throws {
     try await eventually {
-      try await Set(admin.lines("erasure", "list").compactMap { $0["state"]?.text }) == [state]
+      try await Set(admin.lines("erasure").compactMap { $0["state"]?.text }) == [state]
     }
   }
 }

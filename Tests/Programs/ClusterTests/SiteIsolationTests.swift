@@ -110,12 +110,12 @@ import Testing
           }
         }
         // The second turn of the officer finds its decisions signed.
-        for id in try await north.lines("decision", "list").compactMap({ $0["id"]?.text }) {
-          try await north.lines("decision", "sign", id)
+        for id in try await north.lines("decision").compactMap({ $0["id"]?.text }) {
+          try await north.lines("decision", "--sign", id)
         }
       }
       try await cluster.eventually {
-        try await cluster.admin.lines("erasure", "list").allSatisfy {
+        try await cluster.admin.lines("erasure").allSatisfy {
           $0["state"]?.text != "deleting"
         }
       }
@@ -152,8 +152,8 @@ import Testing
       let leader = try await cluster.leader()
       let leaving = [leader == "mcs-1" ? "mcs-2" : "mcs-1", "witness-1"]
       for node in leaving { #expect(try await otto.status("node", "remove", node) == 75) }
-      for id in try await cluster.admin.lines("decision", "list").compactMap({ $0["id"]?.text }) {
-        try await cluster.admin.lines("decision", "sign", id)
+      for id in try await cluster.admin.lines("decision").compactMap({ $0["id"]?.text }) {
+        try await cluster.admin.lines("decision", "--sign", id)
       }
       // If the leadership has moved meanwhile, it must come back.
       try await otto.lines("node", "transfer", leader)

@@ -195,7 +195,7 @@ enum SafetyCheck {
       try await admin.lines("rm", "--erase", try #require(kept.first).value)
       try await cluster.acknowledgeUntilHealthy()
       try await cluster.waitForErasures("finished")
-      let next = try await admin.lines("erasure", "list")
+      let next = try await admin.lines("erasure")
       #expect(next.contains { $0["receipt"]?.text?.contains("2 shadows that no") == true })
 
       #expect(try Haystack(folder: cluster.directory.path("dev")).count(of: needles) == 2)

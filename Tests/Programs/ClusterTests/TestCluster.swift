@@ -209,11 +209,11 @@ final class TestCluster: Sendable {
   }
 
   func kill(_ node: String) async throws {
-    try await lines(of: ["dev", "kill", "--dir", directory.path("dev"), node])
+    try await lines(of: ["dev", "down", "--dir", directory.path("dev"), "--kill", node])
   }
 
   func restart(_ node: String) async throws {
-    try await lines(of: ["dev", "restart", "--dir", directory.path("dev"), node])
+    try await lines(of: ["dev", "up", "--dir", directory.path("dev"), "--restart", node])
   }
 
   func signal(_ node: String, _ number: Int32) throws {

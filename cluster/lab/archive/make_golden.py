@@ -179,7 +179,7 @@ def write_second_part(main, cluster):
     main.remove("erased-later.png", "--erase")
     wait_for("the checkpoint of the second erasure",
              lambda: any(line["state"] == "waiting"
-                         for line in cluster.command("admin", "erasure", "list")))
+                         for line in cluster.command("admin", "erasure")))
 
 
 def write_third_part(main, cluster, clock):

@@ -90,9 +90,9 @@ def test_each_daemon_survives_a_full_disk_without_loss(lab):
             if is_voter:
                 assert failed == [], "the other voters must take over"
                 # A voter exits, and its service manager starts it again and again.
-                cluster.dev("restart", node, "--wait", 5, check=False)
+                cluster.dev("up", "--restart", node, "--wait", 5, check=False)
         if is_voter:
-            cluster.dev("restart", node)
+            cluster.dev("up", "--restart", node)
         cluster.command("status", "--wait", 120)
         assert work.attempt(f"after-{node}") == []
         print(f"  {node} is full; failed: {', '.join(failed) or 'nothing'}")

@@ -18,7 +18,7 @@ def test_the_second_daemons_of_a_site_stand_in_for_the_first(lab):
     ids = sites.upload(slices)
     command("lists", "teaching", "--add", ids[0], "--note", "ring")
     for node in ("mo-1", "mu-1"):
-        sites.cluster.dev("kill", node)
+        sites.cluster.dev("down", "--kill", node)
 
     assert [sites.get(file) for file in ids] == [encoded(one) for one in slices]
     assert sites.lines("entry", "lists", "teaching")[0]["note"] == "ring"
@@ -38,7 +38,7 @@ def test_the_status_counts_lost_files_like_stored_ones(lab):
     sites = Sites(lab, "--no-web")
     sites.upload(tiny_series(30))
     for number in (1, 2, 3):
-        sites.cluster.dev("kill", f"scs-{number}")
+        sites.cluster.dev("down", "--kill", f"scs-{number}")
 
     def status():
         done = run(PROGRAMS / "sfmedir", "status", "--config", sites.cluster.config, check=False)

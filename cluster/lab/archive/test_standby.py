@@ -39,7 +39,7 @@ def test_a_standby_learns_a_missed_revocation_and_its_predecessor_follows_it(lab
     kill(pair.standby)
     cluster.attempt("admin", "member", "revoke", "thief", "--timeout", 3)
     wait_for("the revocation", lambda: pair.is_refused("revoked", "ls", config=thief))
-    cluster.dev("kill", "kce-1")
+    cluster.dev("down", "--kill", "kce-1")
     lab.daemon("sfmedir-kce", pair.config)
     assert pair.is_refused("revoked", "login", config=thief)
     assert pair.is_refused("promote", "admin", "collection", "add", "early")
@@ -47,7 +47,7 @@ def test_a_standby_learns_a_missed_revocation_and_its_predecessor_follows_it(lab
 
     run(PROGRAMS / "sfmedir-kce", "promote", "--config", pair.config)
     pair.person("anna", key_control=pair.address)
-    cluster.dev("restart", "kce-1")
+    cluster.dev("up", "--restart", "kce-1")
     first = ["--config", cluster.folder / "config/kce-1.toml"]
     done = run(PROGRAMS / "sfmedir-kce", "token", *first, "--role", "reader", "--node", "ben",
                "--out", lab.root / "ben", check=False)
@@ -67,7 +67,7 @@ def test_people_work_for_thirty_days_without_the_primary(lab, monkeypatch):
     cluster = Pair(lab).cluster
     first = noise_png(lab.root / "first.png")
     stored = cluster.command("upload", first)[0]["image_id"]
-    cluster.dev("kill", "kce-1")
+    cluster.dev("down", "--kill", "kce-1")
     for hours in 1, 13, 88, 9 * 24, 30 * 24:
         with shift.open("r+b") as file:
             file.write((3600 * hours).to_bytes(8, "little"))
@@ -79,7 +79,7 @@ def test_people_work_for_thirty_days_without_the_primary(lab, monkeypatch):
         cluster.command("get", stored, "-o", copy := lab.root / f"{hours}")
         assert copy.read_bytes() == first.read_bytes()
         cluster.command("upload", noise_png(lab.root / f"{hours}.png"))
-    cluster.dev("kill", "mu-1")
+    cluster.dev("down", "--kill", "mu-1")
     (cluster.folder / "state/mu-1/keys.sealed").unlink()
     lab.daemon("sfmedir-mu", cluster.folder / "config/mu-1.toml")
     cluster.command("get", stored, "-o", lab.root / "with-delivered-keys")
@@ -89,7 +89,7 @@ def test_a_standby_that_has_missed_a_key_is_not_promoted(lab):
     pair = Pair(lab)
     kill(pair.standby)
     pair.cluster.attempt("admin", "keys", "rotate", "image", "--timeout", 3)
-    pair.cluster.dev("kill", "kce-1")
+    pair.cluster.dev("down", "--kill", "kce-1")
     lab.daemon("sfmedir-kce", pair.config)
     pair.cluster.command("login")
     pair.cluster.command("upload", noise_png(lab.root / "new.png"))

@@ -14,9 +14,9 @@ from cluster.lab.harness import run
 
 @contextlib.contextmanager
 def dead(cluster, node):
-    cluster.dev("kill", node)
+    cluster.dev("down", "--kill", node)
     yield
-    cluster.dev("restart", node)
+    cluster.dev("up", "--restart", node)
 
 
 @contextlib.contextmanager

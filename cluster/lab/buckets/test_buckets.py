@@ -94,7 +94,7 @@ def test_slaves_without_disks_rebuild_themselves_from_the_bucket(lab, options, k
     assert len(before) == len(images) > 0 and originals.issuperset(before), "files differ"
     wait_until_uploaded(cluster)
     for line in slaves(cluster):
-        cluster.dev("kill", line["node"])
+        cluster.dev("down", "--kill", line["node"])
         shutil.rmtree(cluster.folder / "state" / line["node"])
     began = time.monotonic()
     cluster.up()
@@ -162,7 +162,7 @@ def test_the_buckets_of_one_server_have_what_is_committed(lab):
     assert pacs.commitment(one) == 0
     folder = sites.cluster.folder
     for slave in "scs-1", "scs-2", "scs-3":
-        sites.cluster.dev("kill", slave)
+        sites.cluster.dev("down", "--kill", slave)
         shutil.rmtree(folder / "state" / slave)
     lines = sites.cluster.sfmedir("restore", *folder.glob("config/scs-[12].toml"),
                                   "--key", sites.cluster.sheet, "--files", lab.folder())
@@ -273,7 +273,7 @@ def test_a_slave_extends_the_locks_of_shadows_and_journal(lab, kind):
     # The test may pass midnight.
     days = {time.strftime("%Y-%m-%d", time.gmtime(time.time() + 14 * 86_400 + later))
             for later in (0, 600)}
-    cluster.dev("restart", "scs-1")
+    cluster.dev("up", "--restart", "scs-1")
     wait_for("the longer locks", lambda: {server.end_of_lock(key) for key in keys} <= days)
 
 
@@ -323,7 +323,7 @@ def test_erased_bytes_can_be_restored_on_day_13_and_are_gone_on_day_15(lab, kind
         return lines[-1] if lines else {}
 
     def is_waiting():
-        return cluster.command("admin", "erasure", "list")[0]["state"] == "waiting"
+        return cluster.command("admin", "erasure")[0]["state"] == "waiting"
 
     cluster.command("rm", "--erase", image)
     wait_for("the deletion", is_waiting)
@@ -367,7 +367,7 @@ def test_kills_between_requests_lose_nothing(lab):
         def kill(path):
             if "scs-1" in path and next(counter) == step:
                 os.kill(pid, signal.SIGKILL)
-                killed.append(cluster.dev("restart", "scs-1", check=False))
+                killed.append(cluster.dev("up", "--restart", "scs-1", check=False))
 
         proxy.before_answer = kill
         work()
@@ -377,7 +377,7 @@ def test_kills_between_requests_lose_nothing(lab):
         wait_for("the restart of scs-1", lambda: killed or not was_killed)
         cluster.wait_until_working("erased")
         # Without scs-3, each image needs the shadow of scs-1.
-        cluster.dev("kill", "scs-3")
+        cluster.dev("down", "--kill", "scs-3")
         assert_all(lab, cluster, stored)
         cluster.up()
         cluster.wait_until_working("erased")

@@ -114,7 +114,7 @@ def test_an_unreadable_series_costs_only_its_own_attributes(lab):
     for day in (20260301, 20260303):
         client.get(f"studies?StudyDate={day}&includefield=00100021").raise_for_status()
     for number in (1, 2, 3):
-        sites.cluster.dev("kill", f"scs-{number}")
+        sites.cluster.dev("down", "--kill", f"scs-{number}")
     answer = client.get("studies?includefield=00100021").raise_for_status()
     assert [row["00100021"].get("Value") for row in answer.json()] == [["WEST"], None, ["WEST"]]
     assert "Unreadable objects: 1." in answer.headers["Warning"]

@@ -26,11 +26,11 @@ def test_a_broken_download_looks_broken_and_python_outlasts_a_restart(lab, trust
     for node in ("mu-1", "web-1"):
         assert client.get(study).content.count(b"Content-Type: application/dicom") == 80
         with client.stream("GET", study) as answer:
-            sites.cluster.dev("kill", node)
+            sites.cluster.dev("down", "--kill", node)
             with pytest.raises(httpx.TransportError):
                 answer.read()
         listing = in_background(db.cases)
-        sites.cluster.dev("restart", node)
+        sites.cluster.dev("up", "--restart", node)
         assert list(listing.result(COMMAND_SECONDS).files) == [80]
 
 

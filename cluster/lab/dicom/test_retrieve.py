@@ -136,9 +136,9 @@ def test_objects_that_cannot_be_read_count_as_failed(lab):
     query = naming(objects[0], "STUDY")
     assert counts(station.move(query)[0]) == (0, 3, 0, 0)
     for number in (1, 2, 3):
-        sites.cluster.dev("kill", f"scs-{number}")
+        sites.cluster.dev("down", "--kill", f"scs-{number}")
     assert counts(station.move(query)[0]) == (0xA702, 0, 3, 0)
-    sites.cluster.dev("kill", "mcs-1")
+    sites.cluster.dev("down", "--kill", "mcs-1")
     assert station.get(query)[0].Status >> 8 == 0xA7 and not station.received
 
 

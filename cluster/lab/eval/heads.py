@@ -77,7 +77,7 @@ def approve_head():
     obstacle = sfmedir("federation", "check", "heads", check=False)[0]["obstacle"]
     config = pathlib.Path("sfmedir-dev/config/mo-1.toml")
     config.write_text(re.search(r'approved_head = "\w+"', obstacle)[0] + "\n" + config.read_text())
-    sfmedir("dev", "restart", "mo-1")
+    sfmedir("dev", "up", "--restart", "mo-1")
 
 
 def add_site(site, lab):
@@ -149,7 +149,7 @@ def four_sites(train, test, lab):
     config = pathlib.Path("sfmedir-dev/config/mu-1.toml")
     head = pathlib.Path("head.safetensors").resolve()
     config.write_text(f'pooled_heads = ["{head}"]\n' + config.read_text())
-    sfmedir("dev", "restart", "mu-1")
+    sfmedir("dev", "up", "--restart", "mu-1")
     wait_for("the user's index",
              lambda: any(line.get("index_complete_milliseconds") for line in status()))
     measure("head of four sites", test, stored)

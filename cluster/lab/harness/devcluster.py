@@ -120,7 +120,7 @@ class DevCluster:
         """Restarts a daemon with these texts as settings."""
         file = self.folder / f"config/{node}.toml"
         file.write_text(_with_settings(file.read_text(), settings))
-        self.dev("restart", node)
+        self.dev("up", "--restart", node)
 
     def pid(self, node):
         return json.loads((self.folder / f"run/{node}.json").read_text())["pid"]

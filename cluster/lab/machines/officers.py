@@ -23,7 +23,7 @@ class Officers:
     def decide(self, command):
         """Runs a command that one officer alone must not be able to finish."""
         alone = self.run("eva", command, check=False)
-        signing = re.search(r"sfmedir admin decision sign \w+", alone.stderr)
+        signing = re.search(r"sfmedir admin decision --sign \w+", alone.stderr)
         if alone.returncode != 75 or not signing:
             raise Failure(f"'{command}' asked for no second signature: {alone.stderr}")
         self.run("omar", signing[0])

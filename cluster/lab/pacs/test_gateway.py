@@ -185,7 +185,7 @@ def test_the_spool_outlasts_an_outage_and_only_stored_objects_are_committed(hosp
     nodes = [node["node"] for node in plan["nodes"] if node["role"] in ("scs", "mcs")]
     try:
         for node in nodes:
-            cluster.dev("kill", node)
+            cluster.dev("down", "--kill", node)
         assert hospital.push(ids[:20]) == 20
         hospital.restart_gateway()
         assert hospital.push(ids[20:]) == SLICES - 20
@@ -194,7 +194,7 @@ def test_the_spool_outlasts_an_outage_and_only_stored_objects_are_committed(hosp
         hospital.restart_gateway()
     finally:
         for node in nodes:
-            cluster.dev("restart", node)
+            cluster.dev("up", "--restart", node)
     gateway.drain()
     assert hospital.instances(study) == SLICES
     assert hospital.commitment(ids) == (SLICES, 0)

@@ -36,8 +36,8 @@ def test_a_dropped_folder_is_stored_although_the_owner_restarts(new_hospital):
     press(page, "Store")
     expect(page.locator(".summary")).to_contain_text(re.compile(r"^\d{3} stored"))
     page.screenshot(path=hospital.options.out / "upload-1600.png")
-    hospital.cluster.dev("kill", "mo-1")
-    hospital.cluster.dev("restart", "mo-1")
+    hospital.cluster.dev("down", "--kill", "mo-1")
+    hospital.cluster.dev("up", "--restart", "mo-1")
     expect(page.get_by_role("button", name="Done")).to_be_visible(timeout=900_000)
     summary = page.locator(".summary").inner_text()
     print(f"  {summary}, in {time.monotonic() - began:.0f} s")
@@ -85,15 +85,15 @@ def test_searches_outlast_restarts_and_an_absent_daemon_is_reported(hospital):
         searches = in_background(hospital.db.search, [query] * 40, k=3)
         with page.expect_request("**/api/search?*"):
             page.locator("#chip-any_kind-true").click()
-        cluster.dev("kill", node)
-        cluster.dev("restart", node)
+        cluster.dev("down", "--kill", node)
+        cluster.dev("up", "--restart", node)
         expect(page.locator(".strip .card").first).to_be_visible()
         assert len(searches.result(COMMAND_SECONDS)) == 120
-    cluster.dev("kill", "mu-1")
+    cluster.dev("down", "--kill", "mu-1")
     page.get_by_role("link", name="Library").click()
     expect(page.locator("[role=alert]")).to_contain_text("does not answer")
     page.screenshot(path=hospital.options.out / "library-without-daemon-1600.png")
-    cluster.dev("restart", "mu-1")
+    cluster.dev("up", "--restart", "mu-1")
     press(page, "Try again")
     expect(page.locator(".card").first).to_be_visible()
 
@@ -106,7 +106,7 @@ def test_a_large_file_needs_little_memory_in_the_web_server(hospital):
     path = write_ct(
         hospital.folder / "large.dcm", 93, 0, side=512, NumberOfFrames=frames,
         PixelData=one * frames)
-    cluster.dev("restart", "web-1")
+    cluster.dev("up", "--restart", "web-1")
 
     def peak():
         return peak_mebibytes(cluster.pid("web-1"))

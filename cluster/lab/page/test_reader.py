@@ -74,7 +74,7 @@ def test_a_dropped_query_outlasts_the_loss_of_its_daemon(new_hospital):
     press(page, "Find similar cases")
     expect(page.locator(".strip .card").first).to_be_visible()
     settle(page)
-    hospital.cluster.dev("kill", "mu-1")
+    hospital.cluster.dev("down", "--kill", "mu-1")
     draw_box(page)
 
 

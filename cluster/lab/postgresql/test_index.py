@@ -128,7 +128,8 @@ def test_kills_leave_no_part_of_a_batch(lab):
     cluster, stored = lab.cluster(*SMALL, mu=server.settings), {}
     assert_index(cluster, stored)
     schema = server.sql("SELECT 'SCHEMA'")
-    for kill in (lambda: cluster.dev("kill", "mu-1"), lambda: (server.stop(), server.start())):
+    for kill in (lambda: cluster.dev("down", "--kill", "mu-1"),
+                 lambda: (server.stop(), server.start())):
         blocker = lab.start(*server.psql, "-d", "sfmedir", stdin=subprocess.PIPE, text=True)
         print(f"BEGIN; LOCK {schema}.parts IN SHARE MODE;", file=blocker.stdin, flush=True)
         wait_for("the lock", lambda: server.sql(

@@ -63,7 +63,7 @@ class Workload:
         chance = random.Random(f"kills {self._seed}")
         while not is_done.wait(chance.uniform(1, 3)):
             for node in chance.sample(VICTIMS, chance.choice([1, 1, 2, 3])):
-                self._cluster.dev("kill", node)
+                self._cluster.dev("down", "--kill", node)
                 self.counts["kills"] += 1
             self._cluster.up()
 

@@ -60,7 +60,7 @@ def test_uploads_and_queries_outlive_each_fault_of_the_server(lab, server):
     for fault in ("another model", "NaN", "another shape", "slow", "down"):
         server.behave(fault)
         if fault == "down":
-            cluster.dev("restart", "mu-1")
+            cluster.dev("up", "--restart", "mu-1")
         picture = noise_png(lab.folder() / "noise.png")
         upload, lines = timed(cluster.command, "upload", picture)
         query, found = timed(cluster.command, "query", picture)

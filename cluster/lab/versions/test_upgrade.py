@@ -48,7 +48,7 @@ def next_version():
         (NEXT / name).write_text(text)
     for command in (["Protos/generate.sh"], ["swift", "build", "--product", "sfmedir-mcs"]):
         run(*command, cwd=NEXT, stdout=None, seconds=3000)
-    # 'sfmedir dev restart' starts the daemon that lies beside it.
+    # 'sfmedir dev up --restart' starts the daemon that lies beside it.
     NEW.mkdir(exist_ok=True)
     for program in (OLD / "sfmedir", NEXT / ".build/debug/sfmedir-mcs"):
         shutil.copy2(program, NEW)
@@ -56,7 +56,7 @@ def next_version():
 
 def install(cluster, programs, nodes, refusal=None):
     for node in nodes:
-        DevCluster(programs, cluster.folder).dev("restart", node, refusal=refusal)
+        DevCluster(programs, cluster.folder).dev("up", "--restart", node, refusal=refusal)
         if not refusal:
             cluster.command("status", "--wait", 60)
 

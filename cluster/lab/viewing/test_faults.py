@@ -50,7 +50,7 @@ def test_the_cache_has_nothing_plain_and_follows_each_change(lab):
     assert frame(client, slices[0]).status_code == 404
     wait_for("an empty cache", lambda: not cached(sites))
     shutil.copytree(old, folder, dirs_exist_ok=True)
-    sites.cluster.dev("restart", "mu-1")
+    sites.cluster.dev("up", "--restart", "mu-1")
     assert frame(client, slices[0]).status_code == 404
     wait_for("the removal of the old copy", lambda: not cached(sites))
 
@@ -63,7 +63,7 @@ def test_full_disks_under_cache_and_index_cost_only_time(lab):
         folder.mkdir(exist_ok=True)
         run("mount", "-t", "tmpfs", "-o", "size=1g,mode=700", "none", folder)
         lab.callback(run, "umount", "--lazy", folder)
-    sites.cluster.dev("restart", "mu-1")
+    sites.cluster.dev("up", "--restart", "mu-1")
     client = http(*sites.home)
     early, late = series(), series()
     ids = sites.upload(early)
@@ -74,7 +74,7 @@ def test_full_disks_under_cache_and_index_cost_only_time(lab):
     ids += sites.upload(late)
     view(client, early + late)
     sites.cluster.command("rm", "--erase", "--wait", ids[0])
-    sites.cluster.dev("restart", "mu-1", "--wait", 10, check=False)
+    sites.cluster.dev("up", "--restart", "mu-1", "--wait", 10, check=False)
     assert frame(client, early[0]).status_code == 404
     view(client, early[1:] + late)
     assert len(sites.python.cases()) == 2 and sites.run("query", ids[-1])[0] == 0
@@ -118,7 +118,7 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     print(f"  the first list after the cut takes {seconds:.1f} s")
     assert lines[-1]["series"] == 2 and lines[-1]["omitted_images"] == len(unseen)
     assert set(pacs.send(sent)) == {0}
-    sites.cluster.dev("restart", "mu-1", "--wait", 10, check=False)
+    sites.cluster.dev("up", "--restart", "mu-1", "--wait", 10, check=False)
     wait_for("a list after the restart", lambda: sites.run("ls")[0] == 0)
 
     [query] = sites.write([unseen[1]])

@@ -79,7 +79,7 @@ class Wan:
             file = cluster.folder / name
             file.write_text(file.read_text().replace(f':{port}"', f':{relay}"'))
         for node in ("mcs-1", "mo-1", "mu-1"):
-            cluster.dev("restart", node)
+            cluster.dev("up", "--restart", node)
         cluster.wait_until_working()
 
     def calls(self, method=""):

@@ -56,7 +56,7 @@ package struct TrustCalls: Sendable {
   ) -> CommandFailure {
     var failure = CommandFailure(
       .temporary, "\(action): not done yet, decision \(id.hex) \(state)",
-      advice: "\(signers) 'sfmedir admin decision sign \(id.hex)'; then run this command again")
+      advice: "\(signers) 'sfmedir admin decision --sign \(id.hex)'; then run this command again")
     failure.reason = .signaturesNeeded
     return failure
   }
@@ -104,7 +104,7 @@ package struct TrustCalls: Sendable {
     guard let decision = open.first(where: { $0.id == id }) else {
       throw CommandFailure(
         .notFound, "there is no open decision \(id.hex)",
-        advice: "'sfmedir admin decision list' lists them", code: "NOT_FOUND")
+        advice: "'sfmedir admin decision' lists them", code: "NOT_FOUND")
     }
     return decision
   }

@@ -219,7 +219,7 @@ struct ClusterReport: Sendable {
       output.print(
         "repair: \(Units.count(repair.waitingShadows, "shadow")) wait for a "
           + "slave that has no shadow of"
-          + " their object; 'sfmedir admin endangered' lists them")
+          + " their object; 'sfmedir admin why' lists them")
     } else if repair.doneShadows > 0 {
       output.print(
         "repair: done, \(Units.count(repair.doneShadows, "shadow"))"
@@ -232,7 +232,7 @@ struct ClusterReport: Sendable {
       output.print(
         output.styled(
           "\(Units.count(repair.lostFiles, "file")) cannot be restored now;"
-            + " 'sfmedir admin endangered --lost' lists them", .red))
+            + " 'sfmedir admin why --lost' lists them", .red))
     }
   }
 

@@ -11,7 +11,7 @@ enum MemberRole: String, CaseIterable, ExpressibleByArgument { case scs, mcs, wi
 struct NodeAddCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
-    abstract: "Add a slave, a master or the witness to the running cluster.",
+    abstract: "Add a slave, a master or the witness, or put a slave back into service.",
     discussion: """
       Start the new node's daemon first. Prepare a master or the witness with 'sfmedir-mcs \
       --initialize --join' and a file that lists the present masters. No other node needs a new \
@@ -20,23 +20,28 @@ struct NodeAddCommand: ClusterCommand {
       A single master becomes one of two in two steps: add the witness, then the second master. \
       For a slave that was added before, the command changes address and failure domains.
 
+      With only a name, the command puts a slave that was drained or declared lost back into \
+      service. Shadows that were rebuilt elsewhere in the meantime are deleted from it.
+
       EXAMPLE
         sfmedir admin node add scs-6 --role scs --address scs-6.example:7431 --rack b
         sfmedir admin node add witness-1 --role witness --address witness-1.example:7410
         sfmedir admin node add mcs-2 --role mcs --address mcs-2.example:7410
+        sfmedir admin node add scs-3
 
       JSON: for a slave one line {"type":"slave"} with the keys of 'sfmedir status'; for a master \
       or the witness the lines about voters of 'sfmedir admin node list'.
 
-      Exit codes: 0; 69 the node cannot join, and nothing was changed.
+      Exit codes: 0; 66 with only a name: no such slave; 69 the node cannot join, and nothing was \
+      changed.
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The node's name, as in its token.") var node: String
-  @Option(help: "The node's role.") var role: MemberRole
+  @Option(help: "The node's role; a new node needs it.") var role: MemberRole?
   @Option(help: ArgumentHelp("The address at which others reach it.", valueName: "host:port"))
-  var address: String
+  var address: String?
   @Option(help: ArgumentHelp("A slave's machine (default: its own).", valueName: "name"))
   var host: String?
   @Option(help: ArgumentHelp("A slave's rack (default: its own).", valueName: "name"))
@@ -45,7 +50,10 @@ struct NodeAddCommand: ClusterCommand {
   var zone: String?
 
   func validate() throws {
-    guard Address(address) != nil else {
+    guard (role == nil) == (address == nil) else {
+      throw ValidationError("--role and --address must be given together")
+    }
+    if let address, Address(address) == nil {
       throw ValidationError("--address must be host:port, not '\(address)'")
     }
     let domains = [host, rack, zone].compactMap { $0 }
@@ -58,6 +66,7 @@ struct NodeAddCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
+    guard let role, let address else { return try await activate(node, output) }
     let cluster = try await connection.connect(output)
     if role == .scs {
       let master = try cluster.remote(.master)

@@ -28,7 +28,7 @@ struct NodeCommand: AsyncParsableCommand {
     subcommands: [
       NodeListCommand.self, NodeAddCommand.self, NodeRemoveCommand.self, NodeDrainCommand.self,
       NodeReplaceCommand.self,
-      NodeActivateCommand.self, NodeScrubCommand.self,
+      NodeScrubCommand.self,
       NodeTransferCommand.self,
     ],
     defaultSubcommand: NodeListCommand.self)
@@ -85,7 +85,7 @@ struct NodeDrainCommand: ClusterCommand {
     abstract: "Move all shadows off a slave while it keeps serving.",
     discussion: """
       The slave gets no new shadows. When it is empty, you may remove it and stop it. \
-      'sfmedir admin node activate' cancels the drain.
+      'sfmedir admin node add SLAVE' cancels the drain.
 
       EXAMPLE
         sfmedir admin node drain scs-3 --wait
@@ -162,24 +162,9 @@ struct NodeReplaceCommand: ClusterCommand {
   }
 }
 
-struct NodeActivateCommand: ClusterCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "activate",
-    abstract: "Reactivate a slave that was drained or declared lost.",
-    discussion: """
-      Shadows that were rebuilt elsewhere in the meantime are deleted from it.
-
-      EXAMPLE
-        sfmedir admin node activate scs-3
-
-      JSON: one line {"type":"slave"} as in 'sfmedir status'.
-      """)
-
-  @OptionGroup var connection: ConnectionOptions
-
-  @Argument(help: "The slave's node name.") var slave: String
-
-  func execute(_ output: Output) async throws -> ExitStatus {
+extension NodeAddCommand {
+  /// Puts a slave that was drained or declared lost back into service.
+  func activate(_ slave: String, _ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let decision = SetSlaveConditionRequest(slave: slave, condition: .active)
     _ = try await master.call(
@@ -302,7 +287,7 @@ struct DrainOptions: ParsableArguments, Sendable {
           "\(Units.count(state.placedShadows, "shadow")) of \(slave) cannot be moved"
             + (repair.lastProblem.isEmpty ? "" : ": \(repair.lastProblem)"),
           advice:
-            "'sfmedir admin endangered' lists the files; 'sfmedir admin why ID' shows what "
+            "'sfmedir admin why' lists the files; 'sfmedir admin why ID' shows what "
             + "one waits for"
         )
       }

@@ -8,32 +8,45 @@ import Terminal
 struct WhyCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "why",
-    abstract:
-      "Show where the shadows of stored files are, their state, and the next repair step.",
+    abstract: "List the objects that miss shadows, or explain the state of one.",
     discussion: """
-      Files of a series are stored together in objects. If the id covers several objects, the \
-      command shows the one that is most at risk.
+      Files of a series are stored together in objects. Without an id, the command lists all \
+      objects that miss shadows. 'sfmedir ls SERIES' shows the patient of a row.
+
+      With an id, it shows where the shadows are, their state, and the next repair step. If the id \
+      covers several objects, it shows the one that is most at risk.
 
       EXAMPLE
+        sfmedir admin why
+        sfmedir admin why --lost
         sfmedir admin why ef3a5c81d2e1 --verify
 
-      JSON: a line {"type":"shadow"} for each shadow with \(ExplainedShadow.keys); then one \
-      {"type":"object"} with id, object_id, site, files, objects, epoch, sealed_bytes, \
-      stored_at_milliseconds, shadows, good, losses_survived, missing, most_on_a_host, \
-      most_in_a_rack, most_in_a_zone, plan, last_problem, verified.
+      JSON: without an id, a line {"type":"object"} for each object with \
+      \(EndangeredObject.keys); then one {"type":"summary"} with series, and with images and lost, \
+      which count files. With an id, a line {"type":"shadow"} for each shadow with \
+      \(ExplainedShadow.keys); then one {"type":"object"} with id, object_id, site, files, \
+      objects, epoch, sealed_bytes, stored_at_milliseconds, shadows, good, losses_survived, \
+      missing, most_on_a_host, most_in_a_rack, most_in_a_zone, plan, last_problem, verified.
 
-      Exit codes: 0 all shadows are good; 1 some are not; 66 no such id.
+      Exit codes: 0 nothing is listed, or the id's shadows are all good; 1 otherwise; 66 no such id.
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Flag(help: "Read and verify all shadows now.") var verify = false
+  @Flag(help: "List only objects that cannot be restored now.") var lost = false
+  @Flag(help: "With an id: read and verify all shadows now.") var verify = false
 
-  @Argument(help: IDPrefix.help) var id: IDPrefix
+  @Argument(help: IDPrefix.help) var id: IDPrefix?
+
+  func validate() throws {
+    if verify, id == nil { throw ValidationError("--verify requires an id") }
+    if lost, id != nil { throw ValidationError("--lost excludes an id") }
+  }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
-    let id = try await IDCompletion(master)(id)
+    guard let prefix = self.id else { return try await listEndangered(master, output) }
+    let id = try await IDCompletion(master)(prefix)
     let request = ExplainObjectRequest(id: id, verify: verify)
     let reply = try await master.call(
       MasterCloudMethods.explainObject, request, during: "explaining \(id.hex)",
@@ -116,28 +129,8 @@ struct WhyCommand: ClusterCommand {
   }
 }
 
-struct EndangeredCommand: ClusterCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "endangered",
-    abstract: "List all objects that miss shadows.",
-    discussion: """
-      An object has files of one series. 'sfmedir ls SERIES' shows the series and its patient.
-
-      EXAMPLE
-        sfmedir admin endangered --lost
-
-      JSON: a line {"type":"object"} for each object with \(EndangeredObject.keys); then one \
-      {"type":"summary"} with series, and with images and lost, which count files.
-
-      Exit codes: 0 there are none; 1 there are some.
-      """)
-
-  @OptionGroup var connection: ConnectionOptions
-
-  @Flag(help: "List only objects that cannot be restored now.") var lost = false
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let master = try await connection.remote(.master, output)
+extension WhyCommand {
+  private func listEndangered(_ master: Remote, _ output: Output) async throws -> ExitStatus {
     var request = ListEndangeredRequest(lostOnly: lost)
     var objects: [EndangeredObject] = []
     while true {

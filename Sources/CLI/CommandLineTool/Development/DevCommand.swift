@@ -18,13 +18,12 @@ struct DevCommand: AsyncParsableCommand {
       EXAMPLE
         sfmedir dev up
         sfmedir upload scans/
-        sfmedir dev kill scs-3
+        sfmedir dev down --kill scs-3
         sfmedir query case.dcm
         sfmedir dev down
       """,
     subcommands: [
-      DevUpCommand.self, DevDownCommand.self, DevStatusCommand.self, DevKillCommand.self,
-      DevRestartCommand.self, PhantomCommand.self,
+      DevUpCommand.self, DevDownCommand.self, DevStatusCommand.self, PhantomCommand.self,
     ])
 }
 
@@ -58,9 +57,11 @@ struct DevUpCommand: ToolCommand {
 
       EXAMPLE
         sfmedir dev up --slaves 5
+        sfmedir dev up --restart scs-3
 
       JSON: a line {"type":"node"} for each daemon with node, role, pid, address, state, log; then \
-      one {"type":"cluster"} with dir, config, nodes, started, link (to the page; it logs in once).
+      one {"type":"cluster"} with dir, config, nodes, started, link (to the page; it logs in \
+      once). With --restart only the line of that daemon.
 
       Exit codes: 0 all daemons are healthy; 1 all reply, but some report a problem; 66 a program \
       or the model is missing; 69 a daemon does not reply.
@@ -131,7 +132,23 @@ struct DevUpCommand: ToolCommand {
   @Option(help: ArgumentHelp("Time limit for the daemons' start.", valueName: "seconds"))
   var wait = 60
 
+  @Option(
+    help: ArgumentHelp(
+      "Start only this daemon, with its present settings; stop it first if it runs.",
+      valueName: "node"))
+  var restart: String?
+
+  private var changesSettings: Bool {
+    let numbers: [Int?] = [slaves, owners, masters, users, threshold, shadows]
+    if numbers.contains(where: { $0 != nil }) || repairSettings != DevRepair() { return true }
+    if model != nil || encoder != nil { return true }
+    return pacs || training || noWeb
+  }
+
   func validate() throws {
+    if restart != nil, changesSettings {
+      throw ValidationError("--restart changes no settings; run 'sfmedir dev up' without it")
+    }
     for (name, value, range) in [
       ("--slaves", slaves, DevPlan.fewestSlaves...64), ("--owners", owners, 1...16),
       ("--users", users, 1...16), ("--masters", masters, 1...2), ("--wait", wait, 1...3600),
@@ -169,6 +186,7 @@ struct DevUpCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
+    if let restart { return try await restartNode(restart, output) }
     let folder = dev.folder
     try Runtime.disk.createDirectories(folder.path, mode: 0o755)
     let lock = try folder.lock()
@@ -211,18 +229,35 @@ struct DevUpCommand: ToolCommand {
     }
     return .success
   }
+
+  private func restartNode(_ name: String, _ output: Output) async throws -> ExitStatus {
+    let cluster = try dev.load(output)
+    let node = try cluster.node(name)
+    let lock = try cluster.folder.lock()
+    defer { lock.release() }
+    try cluster.processes.checkExecutables([node])
+    try cluster.stop([node])
+    _ = try cluster.processes.start(node)
+    let deadline = Runtime.clock.monotonicNanoseconds() + UInt64(wait) * 1_000_000_000
+    let rows = try await cluster.readiness().waitUntilReady(
+      [node], processes: cluster.processes, deadlineNanoseconds: deadline)
+    DevTable.show(rows, cluster, to: output)
+    return .success
+  }
 }
 
 struct DevDownCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "down",
-    abstract: "Stop all daemons of the cluster and keep their data.",
+    abstract: "Stop all daemons of the cluster and keep their data, or kill one daemon.",
     discussion: """
       EXAMPLE
         sfmedir dev down --wipe
+        sfmedir dev down --kill scs-3
 
       JSON: a line {"type":"node"} for each daemon with node, outcome (stopped, killed, was not \
-      running); then one {"type":"cluster"} with dir, wiped.
+      running); then one {"type":"cluster"} with dir, wiped. With --kill only the line of that \
+      daemon.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
@@ -230,7 +265,16 @@ struct DevDownCommand: ToolCommand {
 
   @Flag(help: "Remove the cluster with all its data.") var wipe = false
 
+  @Option(
+    help: ArgumentHelp("Kill only this daemon (SIGKILL), to simulate a crash.", valueName: "node"))
+  var kill: String?
+
+  func validate() throws {
+    if wipe, kill != nil { throw ValidationError("--kill excludes --wipe") }
+  }
+
   func execute(_ output: Output) async throws -> ExitStatus {
+    if let kill { return try killNode(kill, output) }
     let cluster = try dev.load(output)
     let lock = try cluster.folder.lock()
     defer { lock.release() }
@@ -250,6 +294,16 @@ struct DevDownCommand: ToolCommand {
     let stopped = outcomes.count { $0.outcome != .notRunning }
     let rest = wipe ? "; \(cluster.folder.path) removed" : ""
     output.print("\(Units.count(stopped, "daemon")) stopped\(rest)")
+    return .success
+  }
+
+  private func killNode(_ name: String, _ output: Output) throws -> ExitStatus {
+    let cluster = try dev.load(output)
+    let node = try cluster.node(name)
+    let killed = try cluster.processes.kill(node)
+    let outcome = killed ? "killed" : DevProcesses.StopOutcome.notRunning.rawValue
+    output.emit(["type": "node", "node": .string(node.name), "outcome": .string(outcome)])
+    output.print("\(node.name) \(outcome)")
     return .success
   }
 }
@@ -276,67 +330,5 @@ struct DevStatusCommand: ToolCommand {
     let rows = await DevTable.examine(cluster)
     DevTable.show(rows, cluster, to: output)
     return rows.allSatisfy { $0.1 == .ok } ? .success : .someFailed
-  }
-}
-
-struct DevKillCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "kill",
-    abstract: "Kill a daemon (SIGKILL) to simulate a crash.",
-    discussion: """
-      EXAMPLE
-        sfmedir dev kill scs-3
-
-      JSON: one line {"type":"node"} with node, outcome (killed, was not running).
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var dev: DevOptions
-
-  @Argument(help: "The node, for example scs-3.") var node: String
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let cluster = try dev.load(output)
-    let node = try cluster.node(self.node)
-    let killed = try cluster.processes.kill(node)
-    let outcome = killed ? "killed" : DevProcesses.StopOutcome.notRunning.rawValue
-    output.emit(["type": "node", "node": .string(node.name), "outcome": .string(outcome)])
-    output.print("\(node.name) \(outcome)")
-    return .success
-  }
-}
-
-struct DevRestartCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "restart",
-    abstract: "Stop a daemon, start it again, and wait until it is ready.",
-    discussion: """
-      EXAMPLE
-        sfmedir dev restart scs-3
-
-      JSON: one line {"type":"node"} with node, role, pid, address, state, log.
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var dev: DevOptions
-
-  @Argument(help: "The node, for example scs-3.") var node: String
-
-  @Option(help: ArgumentHelp("Time limit for its start.", valueName: "seconds"))
-  var wait = 60
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let cluster = try dev.load(output)
-    let node = try cluster.node(self.node)
-    let lock = try cluster.folder.lock()
-    defer { lock.release() }
-    try cluster.processes.checkExecutables([node])
-    try cluster.stop([node])
-    _ = try cluster.processes.start(node)
-    let deadline = Runtime.clock.monotonicNanoseconds() + UInt64(wait) * 1_000_000_000
-    let rows = try await cluster.readiness().waitUntilReady(
-      [node], processes: cluster.processes, deadlineNanoseconds: deadline)
-    DevTable.show(rows, cluster, to: output)
-    return .success
   }
 }

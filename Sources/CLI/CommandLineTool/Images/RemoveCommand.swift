@@ -23,7 +23,7 @@ struct RemoveCommand: ClusterCommand {
       not_found, failed, not_tried), one of image_id, series_id, study_id and patient_id, files, \
       remark, error, advice, code, reason; then one {"type":"summary"} with removed (files), \
       series, studies, patients, failed, not_tried, command_id. With --undo: restored instead of \
-      removed. With --erase: a line as in 'sfmedir admin erasure list' for each 1000 ids.
+      removed. With --erase: a line as in 'sfmedir admin erasure' for each 1000 ids.
 
       Exit codes: 0 all done; 1 some were not found or failed; 66 the only id was not found; 69 or \
       75 no owner or no leader replied to the first call; 75 signatures are missing.

@@ -6,19 +6,44 @@ import Messages
 import RPC
 import Terminal
 
-struct ErasureCommand: AsyncParsableCommand {
+struct ErasureCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "erasure",
-    abstract: "Follow erasures and fetch their receipts.",
+    abstract: "List the last erasures, or show the signed receipt of one.",
     discussion: """
-      'sfmedir rm --erase' orders one.
+      'sfmedir rm --erase' orders an erasure. Its first receipt names the day on which the slaves \
+      destroy the last byte. Fetch the completed one after that day.
+
+      Anybody can check a saved receipt: openssl pkeyutl -verify -rawin -digest sha256 -certin \
+      -inkey FILE.pem -sigfile FILE.sig -in FILE
 
       EXAMPLE
-        sfmedir admin erasure list
-        sfmedir admin erasure receipt 1798171200000 --receipt erased.txt
-      """,
-    subcommands: [ErasureListCommand.self, ErasureReceiptCommand.self],
-    defaultSubcommand: ErasureListCommand.self)
+        sfmedir admin erasure
+        sfmedir admin erasure 1798171200000 --receipt erased.txt
+
+      JSON: for each erasure a line {"type":"erasure"} with number, site, whole_site, ids, \
+      signed_by, state (hiding, purging, deleting, waiting, destroying, finished), erased, \
+      unknown_ids, awaited, receipt, due_at_milliseconds.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "The number of the erasure whose receipt you want.") var number: UInt64?
+  @OptionGroup var receipt: ReceiptOptions
+
+  var waitsForEvents: Bool { receipt.waits }
+
+  func validate() throws {
+    if receipt.waits, number == nil {
+      throw ValidationError("--wait and --receipt require the number of an erasure")
+    }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    guard let number else { return try await listErasures(calls, output) }
+    return try await receipt.show(number, calls, output)
+  }
 }
 
 extension Erasure {
@@ -70,7 +95,7 @@ struct ReceiptOptions: ParsableArguments, Sendable {
   func show(_ number: UInt64, isNew: Bool = false, _ calls: TrustCalls, _ output: Output)
     async throws -> ExitStatus
   {
-    let later = "'sfmedir admin erasure receipt \(number) --wait' fetches the receipt"
+    let later = "'sfmedir admin erasure \(number) --wait' fetches the receipt"
     var erasure = Erasure()
     try await calls.wait(
       advice:
@@ -82,7 +107,7 @@ struct ReceiptOptions: ParsableArguments, Sendable {
       guard let first = found.first, first.order?.number == number else {
         throw CommandFailure(
           .notFound, "there is no erasure \(number)",
-          advice: "'sfmedir admin erasure list' lists the last 100", code: "NOT_FOUND")
+          advice: "'sfmedir admin erasure' lists the last 100", code: "NOT_FOUND")
       }
       erasure = first
       let awaited = first.awaited.isEmpty ? "the receipt" : first.awaited.joined(separator: ", ")
@@ -114,23 +139,8 @@ struct ReceiptOptions: ParsableArguments, Sendable {
   }
 }
 
-struct ErasureListCommand: ClusterCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "list",
-    abstract: "List the last erasures.",
-    discussion: """
-      EXAMPLE
-        sfmedir admin erasure list
-
-      JSON: for each a line {"type":"erasure"} with number, site, whole_site, ids, signed_by, \
-      state (hiding, purging, deleting, waiting, destroying, finished), erased, unknown_ids, \
-      awaited, receipt, due_at_milliseconds.
-      """)
-
-  @OptionGroup var connection: ConnectionOptions
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.trustCalls(output)
+extension ErasureCommand {
+  private func listErasures(_ calls: TrustCalls, _ output: Output) async throws -> ExitStatus {
     let erasures = try await calls.list(
       TrustMethods.listErasures, ListErasuresRequest(), during: "listing the erasures")
     var table = Table([
@@ -154,34 +164,5 @@ struct ErasureListCommand: ClusterCommand {
     }
     if erasures.isEmpty { output.print("nothing was erased yet") } else { output.print(table) }
     return .success
-  }
-}
-
-struct ErasureReceiptCommand: ClusterCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "receipt",
-    abstract: "Show or save the signed receipt of an erasure.",
-    discussion: """
-      The first receipt names the day on which the slaves destroy the last byte. Fetch the \
-      completed one after that day.
-
-      Anybody can check a saved receipt: openssl pkeyutl -verify -rawin -digest sha256 -certin \
-      -inkey FILE.pem -sigfile FILE.sig -in FILE
-
-      EXAMPLE
-        sfmedir admin erasure receipt 1798171200000 --receipt erased.txt
-
-      JSON: one line with the keys of 'sfmedir admin erasure list'.
-      """)
-
-  @OptionGroup var connection: ConnectionOptions
-
-  @Argument(help: "The erasure's number.") var number: UInt64
-  @OptionGroup var receipt: ReceiptOptions
-
-  var waitsForEvents: Bool { receipt.waits }
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    try await receipt.show(number, connection.trustCalls(output), output)
   }
 }

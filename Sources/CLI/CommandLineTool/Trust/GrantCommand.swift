@@ -21,7 +21,7 @@ struct GrantCommand: AsyncParsableCommand {
       """,
     subcommands: [
       GrantListCommand.self, GrantAddCommand.self, GrantWithdrawCommand.self,
-      GrantAcceptCommand.self, GrantDeclineCommand.self,
+      GrantAcceptCommand.self,
     ],
     defaultSubcommand: GrantListCommand.self)
 }
@@ -60,7 +60,7 @@ struct GrantListCommand: ClusterCommand {
         table.add([
           collection, grant.receiver, grant.grantedBy,
           Units.time(milliseconds: grant.grantedAtMilliseconds),
-          grant.acceptedBy.isEmpty ? "not accepted, or declined" : grant.acceptedBy,
+          grant.acceptedBy.isEmpty ? "not accepted" : grant.acceptedBy,
         ])
       }
     }
@@ -107,13 +107,18 @@ struct GrantAddCommand: ClusterCommand {
 struct GrantWithdrawCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "withdraw",
-    abstract: "End a grant and rotate the collection's key.",
+    abstract: "End a grant that your site has given or accepted.",
     discussion: """
-      The masters refuse the other site at once, and it never gets the key of new files. Files \
-      that it has fetched stay with it.
+      With a receiver, the command ends your site's grant and rotates the collection's key. The \
+      masters refuse the other site at once, and it never gets the key of new files. Files that it \
+      has fetched stay with it.
+
+      Without a receiver, it withdraws your acceptance of another site's collection. Its files \
+      leave your results at once. You can accept it again while it is offered.
 
       EXAMPLE
         sfmedir admin grant withdraw research north
+        sfmedir admin grant withdraw south:teaching
 
       JSON: one line {"type":"grant"} with \(Grant.keys).
 
@@ -123,9 +128,18 @@ struct GrantWithdrawCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The collection: NAME or SITE:NAME.") var collection: String
-  @Argument(help: "A site, or one user's daemon as SITE/NAME.") var receiver: String
+  @Argument(help: "A site, or one user's daemon as SITE/NAME.") var receiver: String?
+
+  func validate() throws {
+    guard receiver != nil || collection.contains(":") else {
+      throw ValidationError("name the receiver, or another site's collection as SITE:NAME")
+    }
+  }
 
   func execute(_ output: Output) async throws -> ExitStatus {
+    guard let receiver else {
+      return try await GrantAcceptCommand.answer(collection, accepts: false, connection, output)
+    }
     let calls = try await connection.trustCalls(output)
     let request = GrantRequest(
       collection: collection, receiver: receiver)
@@ -178,28 +192,5 @@ struct GrantAcceptCommand: ClusterCommand {
     output.emit("grant", grant)
     output.print(printable("\(grant.collection) is \(accepts ? "open" : "closed") to your site"))
     return .success
-  }
-}
-
-struct GrantDeclineCommand: ClusterCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "decline",
-    abstract: "Stop using a collection of another site.",
-    discussion: """
-      Its files leave your results at once. You can accept it again while it is offered.
-
-      EXAMPLE
-        sfmedir admin grant decline main:research
-
-      JSON: one line {"type":"grant"} with \(Grant.keys).
-
-      Exit codes: 0; 75 a master has not confirmed it.
-      """)
-
-  @OptionGroup var connection: ConnectionOptions
-  @Argument(help: "The collection: SITE:NAME.") var collection: String
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    try await GrantAcceptCommand.answer(collection, accepts: false, connection, output)
   }
 }

@@ -46,7 +46,7 @@ enum KeyStories {
     await archive.setGranted(true)
     let leader = await MasterStories.masters(of: cluster).leader
     _ = Fault.cut([cluster.primary.host], from: [leader.host])
-    await cluster.desks["north"]?.expect("admin grant decline main:research", .temporary)
+    await cluster.desks["north"]?.expect("admin grant withdraw main:research", .temporary)
     let others = [cluster[.keyControl][1]] + cluster[.witness]
     _ = Fault.cut([cluster.primary.host], from: others.map(\.host))
     await cluster.desks["north"]?.expect("admin grant accept main:research", .temporary)

@@ -116,21 +116,21 @@ enum SlaveStories {
     trace.expect(drained.lines.last?.integer("placed_shadows") == 0)
     slaves[4].stop()
     await sfmedir.expect("admin node replace scs-5 --wait")
-    await sfmedir.expect("admin endangered")
+    await sfmedir.expect("admin why")
     for id in ids { await sfmedir.expect("admin why \(id) --verify") }
 
     // Each object has a shadow on each of the other four, so no slave can take a further one.
     slaves[0].stop()
     await sfmedir.expect("admin node replace scs-1")
-    let endangered = await sfmedir.expect("admin endangered", .someFailed).lines.last
+    let endangered = await sfmedir.expect("admin why", .someFailed).lines.last
     trace.expect(endangered?.integer("images") == 3 && endangered?.integer("lost") == 0)
-    await sfmedir.expect("admin endangered --lost")
+    await sfmedir.expect("admin why --lost")
     let shadows = await sfmedir.expect("admin why \(ids[0])", .someFailed)["shadow"]
     // Repair takes back a shadow that the drained slave still has in its trash.
     let faults = shadows.compactMap { $0.string("state") }.filter { $0 != "good" }
     trace.expect(faults == ["lost"] || faults == ["leaving"])
-    await sfmedir.expect("admin node activate scs-2")
-    await sfmedir.insist("admin endangered")
+    await sfmedir.expect("admin node add scs-2")
+    await sfmedir.insist("admin why")
     await sfmedir.expect("admin node remove scs-1")
     await sfmedir.expect("admin node remove scs-2", .unavailable)
     await sfmedir.expect("admin node drain scs-9", .notFound)

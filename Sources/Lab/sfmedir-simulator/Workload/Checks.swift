@@ -228,7 +228,7 @@ struct Checks {
   func erasuresFinish() async {
     for site in cluster.layout.sites {
       await eventually("the erasures of \(site)") {
-        let erasures = await cluster.desks[site]!.insist("admin erasure list")["erasure"]
+        let erasures = await cluster.desks[site]!.insist("admin erasure")["erasure"]
         guard let open = erasures.first(where: { $0.string("state") != "finished" }) else { return }
         if open.string("state") == "waiting" {
           await cluster.waitUntilHealthy()

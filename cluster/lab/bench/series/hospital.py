@@ -63,7 +63,7 @@ def _checkpoint(cluster):
     last = ask(cluster, "max(sequence) FROM blocks")
     _change(cluster, "REPLACE INTO meta VALUES ('unchecked_blocks', 1000000)")
     cluster.up()
-    cluster.dev("kill", "mu-1")
+    cluster.dev("down", "--kill", "mu-1")
     is_done = (f"count(*) FROM meta WHERE key = 'forgotten_through' AND value >= {last}"
                " AND NOT EXISTS (SELECT 1 FROM outbox)")
     wait_for("the checkpoint", lambda: ask(cluster, is_done), pause=2, seconds=LONG_SECONDS)
@@ -165,7 +165,7 @@ def library(run):
 def journal(run):
     with _filled(run) as (cluster, paths):
         cluster.up()
-        cluster.dev("kill", "mu-1")
+        cluster.dev("down", "--kill", "mu-1")
         _day(run, cluster, paths)
         restored = rebuild_master(cluster, seconds=LONG_SECONDS)
         run.report("restore_seconds", "seconds to restore the master", restored["seconds"],

@@ -205,7 +205,7 @@ def _repair(run, before):
             return sum(now.values()) - now[victim] >= sum(shadows.values())
 
         def lose():
-            cluster.dev("kill", victim)
+            cluster.dev("down", "--kill", victim)
             wait_for("the end of the repair", repaired, pause=8, seconds=900)
 
         return meter.by_role(lose, shadows[victim] * slices_of_shadow)

@@ -76,7 +76,7 @@ class Store:
             return not any(line["placed_shadows"] for line in slaves if line["node"] in lost)
 
         wait_for("the repair", is_done)
-        return self._cluster.command("endangered", check=False)[-1]["images"] == 0
+        return self._cluster.command("why", check=False)[-1]["images"] == 0
 
 
 def read_all(store, killed=(), silenced=(), retries=True):
