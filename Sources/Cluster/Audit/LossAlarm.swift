@@ -14,15 +14,19 @@ public final class LossAlarm: Sendable {
     self.audit = audit
   }
 
-  /// Raises the alarm if `count`, the number of items that are due for deletion, has grown by a
-  /// tenth of `total`. The growth is measured from the lowest count since the last alarm, or from 0
-  /// before the first. The required growth is at least 20 and at most 10,000.
+  /// Returns how many of `total` items must become due for deletion to raise the alarm: a tenth,
+  /// but at least 20 and at most 10,000.
+  public static func threshold(of total: UInt64) -> UInt64 { min(max(20, total / 10), 10_000) }
+
+  /// Raises the alarm if `count`, the number of items that are due for deletion, has grown by
+  /// ``threshold(of:)``. The growth is measured from the lowest count since the last alarm, or from
+  /// 0 before the first.
   ///
   /// - Parameter what: the rest of the alarm's text, which begins with "COUNT of TOTAL".
   public func check(_ count: UInt64, of total: UInt64, _ what: String) async throws {
     let isDue = reported.withLock { reported in
       reported = min(reported, count)
-      guard count >= reported + min(max(20, total / 10), 10_000) else { return false }
+      guard count >= reported + Self.threshold(of: total) else { return false }
       reported = count
       return true
     }

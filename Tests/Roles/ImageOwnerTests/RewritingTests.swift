@@ -63,6 +63,18 @@ import Testing
     #expect(fixture.master.requests(MasterCloudMethods.putObject).last?.commit?.effects == nil)
   }
 
+  /// The slaves of a single master would raise an alarm at 20 deleted shadows.
+  @Test(arguments: [(1, 3, 1), (1, 10, 10), (3, 10, 1)])
+  func aSingleMasterOffersNoMergeThatCouldRaiseAnAlarm(voters: Int, count: Int, objects: Int)
+    async throws
+  {
+    let stored = try await storeSingly(count)
+    let master = try await fixture.network.masterService()
+    master.follow(Bulletin(voters: (1...voters).map { "mcs-\($0)" }))
+    try await rewrite()
+    #expect(try await sizes(stored[0]).count == objects)
+  }
+
   @Test func anErasedFileIsLeftOutAndRemovalsCanStillBeUndone() async throws {
     let stored = try await fixture.store(all: files)
     let removal = try await fixture.remove(stored[5].fileID)

@@ -15,6 +15,7 @@ struct UploadCalls: Sendable {
   let uploads: UploadPipeline
   let uploadsInMemory: AdmissionGate
   let foreground: ForegroundGauge
+  let mergeLimit: MergeLimit
 
   func register(on router: inout Router) {
     router.streaming(MasterCloudMethods.putObject) { call in
@@ -27,8 +28,9 @@ struct UploadCalls: Sendable {
     router.unary(MasterCloudMethods.listRewrites) { request, context in
       try await log.readBarrier()
       let now = Runtime.clock.wallMilliseconds()
+      let limit = try await mergeLimit.objects()
       return try await queries.read(context) {
-        try $0.rewrites.list(request, of: context.identity.site, at: now)
+        try $0.rewrites.list(request, of: context.identity.site, at: now, mergingAtMost: limit)
       }
     }
     router.unary(MasterCloudMethods.hasFiles) { try await hasFiles($0, $1) }

@@ -373,7 +373,8 @@ public final class MasterService: Sendable {
     UploadCalls(
       undoDays: configuration.undoDays, log: log, queries: queries, survey: survey,
       progress: repair.progress, uploads: uploads, uploadsInMemory: uploadsInMemory,
-      foreground: foreground
+      foreground: foreground,
+      mergeLimit: MergeLimit(state: state, slaves: slaves, bulletin: bulletin)
     ).register(on: &router)
     ReadCalls(log: log, queries: queries, fetches: fetches, foreground: foreground).register(
       on: &router)

@@ -14,10 +14,11 @@ package struct RewriteCandidates: StateTable {
 
   /// Returns the site's objects that still contain files that are erased or whose removal can no
   /// longer be undone, and its series whose small objects can be merged. `now` is in milliseconds
-  /// since 1970.
-  package func list(_ request: ListRewritesRequest, of site: String, at now: UInt64) throws
-    -> ListRewritesReply
-  {
+  /// since 1970. The returned series have at most `limit` small objects in all; the scan passes
+  /// over the others.
+  package func list(
+    _ request: ListRewritesRequest, of site: String, at now: UInt64, mergingAtMost limit: UInt64
+  ) throws -> ListRewritesReply {
     let oldest = Self.oldestMerged(at: now)
     let quiet = now - min(now, request.quietMilliseconds)
     // A position in the future comes from a wrong date.
@@ -33,9 +34,9 @@ package struct RewriteCandidates: StateTable {
     ) { UInt64($0.integer(0)) }
     // A series that has got an object too recently is found again when the scan reaches that
     // object.
-    let series = try database.all(
+    let candidates = try database.all(
       """
-      SELECT series FROM objects INDEXED BY objects_by_series
+      SELECT series, sum(kept < ?5) FROM objects INDEXED BY objects_by_series
       WHERE site = ?1 AND series IN (SELECT series \(period))
       GROUP BY series HAVING max(stored_at) <= ?4 AND sum(kept < ?5) > 1
       """,
@@ -43,7 +44,13 @@ package struct RewriteCandidates: StateTable {
         .text(site), .number(start), .number(end ?? quiet), .number(quiet),
         .number(ObjectLimits.files / 2),
       ]
-    ) { $0.blob(0) }
+    ) { (id: $0.blob(0), objects: UInt64($0.integer(1))) }
+    var series: [[UInt8]] = []
+    var remaining = limit
+    for candidate in candidates where candidate.objects <= remaining {
+      series.append(candidate.id)
+      remaining -= candidate.objects
+    }
     return ListRewritesReply(
       objectIDs: try withGoneFiles(at: site, after: request.after), seriesIDs: series,
       scannedUntilMilliseconds: end ?? quiet, oldestMilliseconds: oldest, more: end != nil)
