@@ -23,7 +23,7 @@ public final class AlarmBoard: Sendable {
   /// The size of one slot. Actions are constants, and no daemon has enough of them to fill a slot.
   static let slotBytes = 32 << 10
   private static let headerBytes = 16
-  private static let shownMilliseconds: UInt64 = 30 * 86_400_000
+  private static let shownDays = 30
 
   private let folder: AuditFolder
   private let clock: any Clock
@@ -41,10 +41,15 @@ public final class AlarmBoard: Sendable {
 
   /// The open alarms, and the alarms that were acknowledged in the last 30 days. The latter are
   /// shown because an attacker may have acknowledged them.
-  public var shown: [RaisedAlarm] {
+  public var shown: [RaisedAlarm] { recent(days: Self.shownDays) }
+
+  /// Returns the open alarms, and the alarms that were acknowledged in the last `days` days. An
+  /// open alarm comes after the acknowledged one with the same action.
+  func recent(days: Int) -> [RaisedAlarm] {
     let now = clock.wallMilliseconds()
+    let period = UInt64(days) * 86_400_000
     return state.withLock { $0.alarms }.filter {
-      $0.isOpen || $0.acknowledgedAtMilliseconds.addingClamped(Self.shownMilliseconds) > now
+      $0.isOpen || $0.acknowledgedAtMilliseconds.addingClamped(period) > now
     }
   }
 

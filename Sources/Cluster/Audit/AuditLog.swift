@@ -89,6 +89,10 @@ public final class AuditLog: AuditTrail {
   /// is open at this daemon or another one. It is also true until the stored alarms have been read.
   public var holdsExpiry: Bool { alarms.holdsExpiry }
 
+  public func detail(ofAlarm action: String, withinDays days: Int) -> String? {
+    alarms.recent(days: days).last { $0.action == action }?.detail
+  }
+
   /// The reason why audit entries cannot be recorded now, or nil if they can.
   public var problem: String? { journal.status.problem }
 

@@ -7,10 +7,15 @@ import RPC
 public final class LossAlarm: Sendable {
   private let action: String
   private let audit: (any AuditTrail)?
-  private let reported = Locked<UInt64>(0)
+  private let undoDays: Int
+  /// The lowest count since the last alarm, or nil before the first check.
+  private let reported = Locked<UInt64?>(nil)
 
-  public init(_ action: String, audit: (any AuditTrail)?) {
+  /// Creates the alarm with the name `action`, for items that are kept for `undoDays` days before
+  /// they are deleted for good.
+  public init(_ action: String, undoDays: Int, audit: (any AuditTrail)?) {
     self.action = action
+    self.undoDays = undoDays
     self.audit = audit
   }
 
@@ -25,14 +30,21 @@ public final class LossAlarm: Sendable {
   /// - Parameter what: the rest of the alarm's text, which begins with "COUNT of TOTAL".
   public func check(_ count: UInt64, of total: UInt64, _ what: String) async throws {
     let isDue = reported.withLock { reported in
-      reported = min(reported, count)
-      guard count >= reported + Self.threshold(of: total) else { return false }
-      reported = count
-      return true
+      let lowest = min(reported ?? countBeforeStart(), count)
+      let hasGrown = count >= lowest + Self.threshold(of: total)
+      reported = hasGrown ? count : lowest
+      return hasGrown
     }
     guard isDue else { return }
     try await audit?.record(
       AuditEvent(
         action: action, detail: "\(count) of \(total) \(what)", isAlarm: true, isLoss: true))
+  }
+
+  /// Returns the count at the start of the last alarm's text, or 0 if its items have expired by
+  /// now. Nothing expires while the alarm is open, so its age counts from the acknowledgement.
+  private func countBeforeStart() -> UInt64 {
+    let detail = audit?.detail(ofAlarm: action, withinDays: undoDays) ?? ""
+    return UInt64(detail.prefix(while: \.isNumber)) ?? 0
   }
 }

@@ -56,7 +56,7 @@ public final class SlaveService: Sendable {
     segments = try ReopenableStore(
       directory: directory, disk: disk, configuration: configuration, logger: logger)
     marks = MasterMarks(in: segments.store)
-    massDeletion = LossAlarm("mass deletion", audit: audit)
+    massDeletion = LossAlarm("mass deletion", undoDays: settings.undoDays, audit: audit)
     clock = workers.clock
     reserveBytes = settings.reserveBytes
     var ofJournal = configuration

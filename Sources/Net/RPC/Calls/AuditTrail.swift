@@ -6,10 +6,14 @@ public protocol AuditTrail: Sendable {
   func record(_ event: AuditEvent) async throws
   /// Whether any daemon of the cluster has an open alarm about loss. Nothing may expire then.
   var holdsExpiry: Bool { get }
+  /// Returns the detail of this daemon's last alarm with this action, also from before a restart.
+  /// Returns nil if there is none, or if a person has acknowledged it more than `days` days ago.
+  func detail(ofAlarm action: String, withinDays days: Int) -> String?
 }
 
 extension AuditTrail {
   public var holdsExpiry: Bool { false }
+  public func detail(ofAlarm action: String, withinDays days: Int) -> String? { nil }
 }
 
 /// An event for the ``AuditTrail``.

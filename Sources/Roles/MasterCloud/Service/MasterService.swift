@@ -134,7 +134,7 @@ public final class MasterService: Sendable {
       undoDays: configuration.undoDays, state: state, log: log, keys: keys, audit: audit)
     upkeep = RecordUpkeep(configuration: configuration, state: state, log: log, keys: keys)
     erasures = OrderedErasure(upkeep: upkeep, audit: slaveAudit, journal: journal)
-    massRemoval = LossAlarm("mass removal", audit: audit)
+    massRemoval = LossAlarm("mass removal", undoDays: configuration.undoDays, audit: audit)
   }
 
   var poller: SlavePoller {
