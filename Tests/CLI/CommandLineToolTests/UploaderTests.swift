@@ -76,6 +76,24 @@ private final class FakeOwner: UploadTarget {
   }
 }
 
+/// An owner during whose call the person presses Ctrl-C.
+private struct InterruptedOwner: UploadTarget {
+  let answersCheck: Bool
+  let interrupt: @Sendable () async -> Void
+
+  func check(_ digests: [[UInt8]]) async throws -> [StoreReply] {
+    if answersCheck { return digests.map { _ in StoreReply() } }
+    await interrupt()
+    throw CancellationError()
+  }
+
+  func store(_ stream: UploadStream) async throws {
+    for (index, _) in stream.unanswered where stream.begins(index) { stream.sent(1, of: index) }
+    await interrupt()
+    throw CancellationError()
+  }
+}
+
 @Suite(.computes) struct UploaderTests {
   private let scratch: TemporaryDirectory
 
@@ -158,6 +176,20 @@ private final class FakeOwner: UploadTarget {
     let report = UploadReport(outcomes: outcomes, unreadable: [], seconds: 2)
     #expect(!report.allStored)
     #expect(report.summary == "10 files: 2 stored, 1 failed, 7 not tried; 4 B in 2.0 s (2 B/s)")
+  }
+
+  @Test(arguments: [false, true])
+  func filesInTransitDoNotFailAfterACancellation(answersCheck: Bool) async throws {
+    let items = try items(["a": "1", "b": "2"])
+    let (tasks, started) = AsyncStream<Task<[UploadOutcome], Never>>.makeStream()
+    let owner = InterruptedOwner(answersCheck: answersCheck) {
+      for await task in tasks { return task.cancel() }
+    }
+    let uploader = Uploader(target: owner, concurrency: 1, verdict: { _ in .store })
+    let upload = Task { await uploader.run(items) }
+    started.yield(upload)
+    let outcomes = await upload.value
+    #expect(statuses(outcomes) == ["not_tried", "not_tried"])
   }
 
   @Test func filesThatFailAlikeGetOneLine() async throws {

@@ -14,7 +14,7 @@ package struct UploadOutcome: Sendable {
     /// The file was found in a folder and skipped for its format, such as a program or a DICOMDIR.
     case notAnImage(String)
     case failed(CommandFailure)
-    /// The upload stopped before this file.
+    /// The upload stopped before this file, or was cancelled before the owner answered.
     case notTried
   }
 

@@ -38,7 +38,8 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   /// archive has an outcome for each file in it. `onOutcome` gets each outcome as soon as it is
   /// known.
   ///
-  /// Stops when the cluster becomes unavailable; the remaining files are not tried.
+  /// Stops when the cluster becomes unavailable or the task is cancelled. The remaining files count
+  /// as not tried, after a cancellation also those in transit.
   package func run(
     _ items: [UploadItem], onOutcome: @escaping @Sendable (UploadOutcome) -> Void = { _ in }
   ) async -> [UploadOutcome] {
@@ -126,6 +127,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
           && Instant.now < deadline
       }
     } catch {
+      if Task.isCancelled { return }
       ledger.stop()
       return ledger.finish(
         first.index, .failed(CommandFailure(error, during: "checking which files are stored")))
@@ -179,7 +181,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
         return (error as? RPCError).map(RetryRules.isTransient) == true && .now < end
       }
     } catch {
-      if !stream.unanswered.isEmpty { stream.giveUp(error) }
+      if !Task.isCancelled, !stream.unanswered.isEmpty { stream.giveUp(error) }
     }
   }
 
