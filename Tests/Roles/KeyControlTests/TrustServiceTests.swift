@@ -125,6 +125,9 @@ import Testing
     let older = try fixture.folder.read("state/key-store")
     try await decide(retire, request)
     #expect(try fixture.contents().secrets[old] == nil)
+    let repeated = try await eva.call(retire, request)
+    #expect(repeated.keys.map(\.id) == [old])
+    #expect(await eva.refusal(retire, KeysRequest(kind: .index, version: 9))?.reason == .noSuchKey)
     #expect(try fixture.folder.files(containing: KeyStoreFormat.magic) == ["state/key-store"])
     // The masters may be as old as a restored store, so the key must not be destroyed again.
     let ring = try await fixture.fetch(.imageUser, "mu-1")

@@ -169,8 +169,11 @@ package struct TrustCalls: Sendable {
   ///
   /// Throws a failure with `advice` if the text stays the same for `--timeout`, by default 10
   /// minutes. If the text says that an alarm holds back a purge, the default is one minute and the
-  /// advice is about the alarm, because only a person can close it.
-  package func wait(advice: String, _ step: () async throws -> String?) async throws {
+  /// advice is about the alarm, because only a person can close it. Either advice ends with
+  /// `lastStep`, which says how to wait again.
+  package func wait(
+    advice: String, lastStep: String? = nil, _ step: () async throws -> String?
+  ) async throws {
     let line = ProgressLine(output)
     defer { line.end() }
     var last = ""
@@ -182,8 +185,10 @@ package struct TrustCalls: Sendable {
       }
       let isHeld = state.contains(NodeReport.heldPurge)
       guard .now < since + .seconds(remote.timeouts.chosenSeconds ?? (isHeld ? 60 : 600)) else {
+        let steps: [String?] = [isHeld ? Self.adviceIfHeld : advice, lastStep]
         throw CommandFailure(
-          .temporary, "no progress: \(state)", advice: isHeld ? Self.adviceIfHeld : advice)
+          .temporary, "no progress: \(state)",
+          advice: steps.compactMap { $0 }.joined(separator: "; "))
       }
       line.show(state)
       try await Runtime.clock.sleep(for: Self.pause)

@@ -98,8 +98,8 @@ struct ReceiptOptions: ParsableArguments, Sendable {
     let later = "'sfmedir admin erasure \(number) --wait' fetches the receipt"
     var erasure = Erasure()
     try await calls.wait(
-      advice:
-        "the erasure continues. Start these nodes, or declare them lost and revoke them; \(later)"
+      advice: "the erasure continues. Start these nodes, or declare them lost and revoke them",
+      lastStep: later
     ) {
       let found = try await calls.list(
         TrustMethods.listErasures, ListErasuresRequest(number: number),

@@ -242,7 +242,8 @@ struct KeysRetireCommand: ClusterCommand {
     }
     if kind == .image { output.print("changes under this version can no longer be undone") }
     try await calls.wait(
-      advice: "the key is destroyed; these nodes purge their files when they can"
+      advice: "the key is destroyed; these nodes purge their files when they can",
+      lastStep: "repeat this command to wait for the purge"
     ) {
       let awaited = try await calls.progress().awaited
       return awaited.isEmpty ? nil : "waiting for \(awaited.joined(separator: ", "))"

@@ -99,9 +99,11 @@ enum SlaveStories {
     let outcome = await sfmedir.expect("admin keys retire image 1", .temporary)
     trace.expect("\(outcome)".contains("kept while an alarm about loss is open"))
     trace.expect(outcome.lines.last?.string("advice")?.contains("admin acknowledge") == true)
+    trace.expect(outcome.lines.last?.string("advice")?.contains("repeat this command") == true)
     await cluster.waitUntilHealthy()
     // This purge includes the one that was held.
     await Administrator(archive: archive).rotate("index", retires: true)
+    await sfmedir.insist("admin keys retire image 1")
     await Checks(archive: archive).allFilesOpen()
   }
 

@@ -103,15 +103,17 @@ extension KeyStoreContents {
     return key
   }
 
-  /// The versions that a request selects, except retired ones and those of other sites. The
-  /// keys of the whole cluster belong to the site that runs it.
-  func selected(by request: KeysRequest, of caller: Identity) throws(RPCError) -> [KnownKey] {
+  /// The versions that a request selects, except those of other sites and, by default, retired
+  /// ones. The keys of the whole cluster belong to the site that runs it.
+  func selected(
+    by request: KeysRequest, of caller: Identity, includingRetired: Bool = false
+  ) throws(RPCError) -> [KnownKey] {
     guard request.kind != .identity else {
       throw RPCError(
         .neverRotated,
         "an id secret is never rotated: stored patients, studies and files are named with it")
     }
-    var keys = liveKeys.filter {
+    var keys = (includingRetired ? state.keys : liveKeys).filter {
       $0.kind != .identity && [.unspecified, $0.kind].contains(request.kind)
     }
     keys.removeAll { ($0.name.collection?.site ?? Identity.mainSite) != caller.site }

@@ -108,16 +108,16 @@ extension KeyControlService {
   private func retire(_ request: KeysRequest, _ context: CallContext) async throws -> ChangedKeys {
     try checkNoKeyIsLost()
     let contents = store.contents
-    let all = try contents.selected(by: request, of: context.identity).filter {
-      $0.kind == request.kind && $0.version == request.version
-    }
+    let named = try contents.selected(by: request, of: context.identity, includingRetired: true)
+      .filter { $0.kind == request.kind && $0.version == request.version }
+    let all = named.filter { $0.state != .retired }
     // A collection that is younger than the rotation may have this version as its current one.
     let current = contents.currentKeys
     let keys = all.filter { current[$0.name] != $0 }
     let name = "\(request.kind.name)/\(request.version)"
-    guard !all.isEmpty else {
-      throw RPCError(.noSuchKey, "there is no key \(name), or it is retired")
-    }
+    guard !named.isEmpty else { throw RPCError(.noSuchKey, "there is no key \(name)") }
+    // A repeated call changes nothing. It succeeds, so that its caller can wait for the purge.
+    guard !all.isEmpty else { return ChangedKeys(keys: named) }
     guard !keys.isEmpty else {
       throw RPCError(.keyIsCurrent, "\(all[0].id) is the current version")
     }
