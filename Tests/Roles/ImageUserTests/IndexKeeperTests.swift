@@ -172,6 +172,24 @@ import Testing
     await fixture.stop()
   }
 
+  @Test func aTimeoutIsLoggedOnlyIfTheListingMakesNoProgress() async throws {
+    let fixture = try UserFixture()
+    let log = fixture.network.log
+    let slowLeader: IndexKeeper.Source = { _, _, take in
+      try await take(ObjectChanges(position: ChangePosition(index: 1, listedThrough: [1])))
+      throw RPCError(.deadlineExceeded, "too slow")
+    }
+    let keeper = IndexKeeper(
+      models: fixture.user.models, lists: .builtIn, keys: fixture.user.keys, site: "main",
+      path: nil, database: nil, sources: [slowLeader], alarms: RecordAlarms(audit: nil),
+      opener: nil, link: fixture.user.link, logger: log.logger)
+    let first = await keeper.caughtUp(timeout: .seconds(300))
+    #expect(first.problem.contains("catching up") && !log.contains("cannot follow"))
+    let second = await keeper.caughtUp(timeout: .seconds(300))
+    #expect(second.problem.contains("too slow") && log.contains("cannot follow"))
+    await fixture.stop()
+  }
+
   @Test func unreachableMastersAreReportedWithTheResults() async throws {
     let (fixture, _) = try await UserFixture.storing(3)
     #expect(try await fixture.search(TestImages.png(0)).summary.problem == "")

@@ -358,7 +358,7 @@ actor IndexKeeper {
       startAgainIfIncomplete()
     } catch {
       // The leader answers, but the listing takes longer than the time limit.
-      if wasAway, position != before {
+      if position != before, wasAway || (error as? RPCError)?.code == .deadlineExceeded {
         problem = Self.catchingUp
         return
       }
