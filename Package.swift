@@ -80,7 +80,7 @@ package.targets += layer(
   .target(name: "CArchive", linkerSettings: [library("archive")]),
   .target(name: "Base", dependencies: ["COpenSSL", "CSystem", logging], swiftSettings: fast),
   .target(name: "Secrets", dependencies: ["Base", crypto]),
-  .target(name: "Processes", dependencies: ["Base"]),
+  .target(name: "Processes", dependencies: ["Base", "CSystem"]),
   .target(name: "SQLite", dependencies: ["Base", "CSQLite"], swiftSettings: fast),
   .target(name: "PostgreSQL", dependencies: ["Base", "CPostgreSQL"]),
   .target(name: "CWords", exclude: ["english.txt", "german.txt", "other.txt"],

@@ -1,4 +1,5 @@
 import Base
+import CSystem
 import Glibc
 
 /// A program that this process has started without a shell.
@@ -96,6 +97,9 @@ package struct ChildProcess: Sendable {
       for word in words { free(word) }
     }
     streams(&actions)
+    // This process may have inherited files from a shell. A daemon would hold their locks.
+    let closing = sfm_spawn_close_from(&actions, 3)
+    guard closing == 0 else { throw Failure(program: program, code: closing) }
     // This process blocks some signals and ignores SIGPIPE: reset that for the new program.
     var signals = sigset_t()
     posix_spawnattr_setsigmask(&attributes, &signals)

@@ -249,6 +249,15 @@ import Testing
     #expect(waitpid(process.pid, nil, WNOHANG) == -1)
   }
 
+  @Test func openFilesAreNotInherited() throws {
+    // Like a file of the shell, this copy lacks the flag close-on-exec.
+    let descriptor = fcntl(STDERR_FILENO, F_DUPFD, 100)
+    try #require(descriptor >= 100)
+    defer { close(descriptor) }
+    let script = "test -L /proc/self/fd/2 && ! test -L /proc/self/fd/\(descriptor)"
+    #expect(try Spawn.run("/bin/sh", ["-c", script], log: log) == 0)
+  }
+
   @Test func blockedSignalsAreNotInherited() throws {
     var blocked = sigset_t()
     sigemptyset(&blocked)

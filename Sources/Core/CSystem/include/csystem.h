@@ -29,6 +29,10 @@ void sfm_flock_release(int descriptor);
 /// system does not support this.
 int sfm_rename_without_replacing(const char *from, const char *to);
 
+/// Adds the closing of all descriptors from `first` on to `actions`, which points to a
+/// posix_spawn_file_actions_t. Returns 0 or an errno.
+int sfm_spawn_close_from(void *actions, int first);
+
 /// Protects the memory of this process from others: no core files, no debugger of the same user,
 /// and default actions for fatal signals, because the Swift runtime's handler prints registers and
 /// memory. Returns 0 or an errno.
