@@ -22,9 +22,17 @@ struct Sentences {
     return start < count ? sentences + [start..<count] : sentences
   }
 
-  /// The sentences about findings, without their headings.
+  /// The sentences about findings, without their headings and without the items of denied lists.
   func stating() -> [Range<Int>] {
     let sentences = all()
+    let starts = Set(sentences.map(\.lowerBound))
+    let denied = DeniedLists(passage: passage, sentenceStarts: starts).words()
+    return aboutFindings(sentences).flatMap { sentence -> [Range<Int>] in
+      sentence.split(whereSeparator: { denied.contains($0) })
+    }
+  }
+
+  private func aboutFindings(_ sentences: [Range<Int>]) -> [Range<Int>] {
     let firstFindings = sentences.first { heading(at: $0.lowerBound)?.section == .headings }
     var skipped: Language.Section?
     return sentences.compactMap { sentence in

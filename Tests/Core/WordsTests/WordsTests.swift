@@ -48,6 +48,35 @@ import Testing
   }
 
   @Test(arguments: [
+    "No evidence of:\n- effusion\n- pneumothorax", "Negative for:\nEffusion\nPneumothorax",
+    "No CT evidence of:\r\n1. Effusion.\r\n2. Large pneumothorax.",
+    "No evidence of the following:\n\n• effusion\n\n• pneumothorax",
+    "The study is negative for:\n  a) effusion\n  b) mass or\n     pneumothorax",
+    "Lungs: no signs of:\n* effusion\n* pneumothorax", "Not seen:\n- mass\n- pneumothorax",
+    "No evidence of:\nmass,\neffusion or\npneumothorax of the apex.",
+    "Kein Nachweis von:\n- Erguss\n- Pneumothorax", "Kein Hinweis auf:\nErguss\nPneumothorax",
+    "Nicht nachweisbar sind:\n1) Erguss\n2) Pneumothorax",
+  ])
+  func omitsTheItemsOfADeniedList(report: String) {
+    #expect(!finds("pneumothorax", in: report) && finds("\"pneumothorax\"", in: report))
+  }
+
+  @Test(arguments: [
+    "No evidence of:\n- mass\nIMPRESSION:\n- Pneumothorax", "Not seen:\n- mass\nPneumothorax",
+    "No evidence of:\n- mass\n- Lungs: pneumothorax", "No evidence of:\n- mass\n\n- Pneumothorax",
+    "No evidence of:\n- mass, but a pneumothorax", "No evidence of:\n- mass. A pneumothorax.",
+    "- No evidence of:\n  - mass\n- Pneumothorax", "1. No evidence of:\n- mass\n2. Pneumothorax",
+    "No evidence of:\nMass\nSmall pneumothorax", "No evidence of:\nMass\nPneumothorax.",
+    "No evidence of:\nMass\nIMPRESSION\nPneumothorax", "No evidence of:\nMass\n\nPneumothorax",
+    "No change in:\n- pneumothorax", "Cannot be excluded:\n- pneumothorax",
+    "CT chest without:\n- pneumothorax", "Previously not seen:\n- pneumothorax",
+    "Kein Nachweis von:\n- Erguss\nBeurteilung:\n- Pneumothorax", "CT ohne KM:\n- Pneumothorax",
+  ])
+  func keepsFindingsThatAreNoItemsOfADeniedList(report: String) {
+    #expect(finds("pneumothorax", in: report) && !finds("no pneumothorax", in: report))
+  }
+
+  @Test(arguments: [
     ("mül", true), ("muell", true), ("MULLER, an", true), ("anna müller", true), ("ller", false),
     ("P-47", true),
     ("A20", true), ("müller berta", false), ("effus", true), ("pneumoth", false), ("thor", true),
