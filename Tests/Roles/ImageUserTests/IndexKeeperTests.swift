@@ -190,6 +190,18 @@ import Testing
     await fixture.stop()
   }
 
+  @Test func aSearchFailsIfTheInitialFillLeavesNothingToRank() async throws {
+    let fixture = try UserFixture()
+    fixture.master.sendChanges(inMessagesOf: 2)
+    fixture.master.alterChanges { Array($0.prefix(1)) }
+    // The masters cannot find the files of another code space.
+    let model = try TestImages.model(seed: 8, codeSpace: "new")
+    for index in 0..<6 { try await fixture.store(TestImages.png(index), model: model) }
+    let refusal = await refusalOf { _ = try await fixture.search(TestImages.png(3)) }
+    #expect(refusal?.reason == .catalogueBehind)
+    await fixture.stop()
+  }
+
   @Test func unreachableMastersAreReportedWithTheResults() async throws {
     let (fixture, _) = try await UserFixture.storing(3)
     #expect(try await fixture.search(TestImages.png(0)).summary.problem == "")

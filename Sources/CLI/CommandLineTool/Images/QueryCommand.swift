@@ -61,7 +61,8 @@ struct QueryCommand: ClusterCommand {
       index_problem, montage, seconds, and during an outage as_of_milliseconds. With --open only \
       one line {"type":"page"} with link, valid_seconds.
 
-      Exit codes: 0; 1 some originals are missing; 65 the query is no picture.
+      Exit codes: 0; 1 some originals are missing; 65 the query is no picture; 69 the index is \
+      still empty.
       """)
 
   @Argument(help: "A \(ImageFormat.list) file, a folder, an id or a series UID.")

@@ -119,6 +119,7 @@ extension ImageUser {
     ranking.summary.unreadablePictures = snapshot.unreadablePictures
     ranking.summary.problem = snapshot.problem
     func rank(_ ranking: Ranking, in index: CatalogueIndex) async throws -> Ranking {
+      try ranking.summary.requireRankedFiles(isComplete: snapshot.isComplete)
       let view = CatalogueView(index: index, access: access)
       return try await IndexSearch(query, header, condition, view, snapshot).completed(ranking)
     }
@@ -218,5 +219,15 @@ extension ImageUser {
       }
       return results
     }
+  }
+}
+
+extension QuerySummary {
+  /// Throws `CatalogueBehind` if an index that lacks changes has no file to rank. An empty answer
+  /// would claim that the archive has no such case.
+  fileprivate func requireRankedFiles(isComplete: Bool) throws(RPCError) {
+    guard rankedFiles == 0, storedFiles > 0, !isComplete || !problem.isEmpty else { return }
+    let cause = problem.isEmpty ? "it is being filled" : problem
+    throw RPCError(.catalogueBehind, "the index has no file to compare yet: \(cause)")
   }
 }
