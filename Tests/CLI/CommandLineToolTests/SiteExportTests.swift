@@ -79,6 +79,12 @@ import Testing
     #expect(try !scratch.text("out/labels.csv").contains("smoker"))
   }
 
+  @Test func theFirstFilesWithoutAPseudonymisedFormAreNamed() {
+    let ids = (0..<12).map { [UInt8](repeating: UInt8($0), count: 16) }
+    #expect(ExportManifest.names(ofLeftOut: [ids[1], ids[2]]) == "010101010101, 020202020202")
+    #expect(ExportManifest.names(ofLeftOut: ids).hasSuffix(", 090909090909 and 2 more"))
+  }
+
   @Test func aStudyWithoutACorrectedFileIsLeftOut() throws {
     let export = try exported(isFormer: true)
     #expect(export.items.isEmpty && export.uncorrected.isEmpty && export.missing.count == 1)

@@ -74,10 +74,12 @@ def test_planted_names_pass_no_door(sites, rita, lab, charset, codec, name, numb
     rita.seen.clear()
     cases = rita.read_everything(ids, folder)
     assert len(cases) >= len(clean) + len(pictures)
-    summary = sites.cluster.command("export", folder / "reader", *ids, "--pseudonymised")[-1]
+    *lines, summary = sites.cluster.command("export", folder / "reader", *ids, "--pseudonymised")
     with warnings.catch_warnings(action="ignore"):
         manifest = sites.python.export(ids, folder / "page", pseudonymised=True)
     assert summary["not_pseudonymised"] == manifest.attrs["left_out"] == len(ids) - len(cases)
+    left_out = sorted(line["image_id"] for line in lines if line["type"] == "not_pseudonymised")
+    assert left_out == manifest.attrs["left_out_ids"] == sorted(set(ids) - set(manifest["id"]))
     assert contents(folder / "reader") == contents(folder / "page")
     forms = written_forms(codec, name, number) | {b"20260301", b"2026-03-01"}
     answers = rita.seen + contents(folder)

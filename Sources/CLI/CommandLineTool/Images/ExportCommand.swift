@@ -29,8 +29,9 @@ struct ExportCommand: ClusterCommand {
       JSON: a line {"type":"image"} for each file with image_id, series_id, study_id, patient_id, \
       path, and for a missing one error, advice, code, reason; a line {"type":"leftover"} with \
       path for each other file; a line {"type":"uncorrected"} with study_id for each study whose \
-      corrected files are gone; then one {"type":"summary"} with exported, series, studies, \
-      patients, failed, withheld and not_pseudonymised (files left out), and with --all \
+      corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids for each \
+      file that --pseudonymised leaves out; then one {"type":"summary"} with exported, series, \
+      studies, patients, failed, withheld and not_pseudonymised (files left out), and with --all \
       omitted_list_entries.
 
       Exit codes: 0; 1 some files, labels or corrections are missing; 66 nothing matches.
@@ -202,7 +203,14 @@ struct ExportCommand: ClusterCommand {
       }
     }
     plan.notPseudonymised = wanted.count
-    let remark = ExportManifest.remark(leftOut: wanted.count)
+    let leftOut = named.files.map(\.file).filter { wanted.contains($0.fileID) }
+    for file in leftOut {
+      var line: JSONObject = ["type": "not_pseudonymised"]
+      CaseLine.add(ids: file.subjectIDs, to: &line)
+      output.emit(line)
+    }
+    let names = ExportManifest.names(ofLeftOut: leftOut.map(\.fileID))
+    let remark = "\(ExportManifest.remark(leftOut: wanted.count)): \(names)"
     guard !plan.files.isEmpty else {
       throw CommandFailure(
         .notFound, remark,

@@ -98,6 +98,14 @@ package struct ExportManifest {
       + " reports, or whose pixels may show text or a face"
   }
 
+  /// Returns the short ids of the first files that a pseudonymised export lacks, as a text for
+  /// people.
+  package static func names(ofLeftOut ids: [[UInt8]]) -> String {
+    let named = ids.prefix(10).map { String($0.hex.prefix(IDPrefix.shownDigits)) }
+    let more = ids.count > named.count ? " and \(ids.count - named.count) more" : ""
+    return named.joined(separator: ", ") + more
+  }
+
   /// Converts a text into a file name that is harmless on every system, or returns `fallback` for
   /// an empty text. A text that changes by more than its spaces gets a hash prefix, so that
   /// different texts keep different names.

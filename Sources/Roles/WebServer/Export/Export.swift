@@ -15,7 +15,7 @@ struct Export: Sendable {
     var response = HTTPResponse(
       type: "application/zip", .stream(sizeBytes: nil) { try await write(to: $0) })
     response.fields["Content-Disposition"] = "attachment; filename=\"\(plan.name).zip\""
-    if plan.isPseudonymised { response.fields["Left-Out-Files"] = "\(plan.leftOut)" }
+    if plan.isPseudonymised { response.fields["Left-Out-Files"] = "\(plan.leftOut.count)" }
     return response
   }
 

@@ -17,8 +17,8 @@ struct ExportPlan: Sendable {
   private(set) var entries: [CaseListEntry] = []
   private(set) var name = "cases"
   let isPseudonymised: Bool
-  /// The number of files that have no pseudonymised form.
-  private(set) var leftOut = 0
+  /// The ids of the chosen files that have no pseudonymised form.
+  private(set) var leftOut: [[UInt8]] = []
 
   /// The most files of an export, because the manifest and the ZIP directory stay in memory until
   /// the end.
@@ -63,14 +63,32 @@ struct ExportPlan: Sendable {
     entries = []
     cases = sizes.keys.sorted { $0.lexicographicallyPrecedes($1) }
     let found = try await pseudonymisedFiles(site)
+    leftOut = try await chosenFiles(besides: found, site)
     cases.removeAll { found[$0] == nil }
     for id in cases { namedFiles[id]?.formIntersection(found[id] ?? []) }
-    leftOut = max(0, Int(files) - found.values.reduce(0) { $0 + $1.count })
-    guard !cases.isEmpty || leftOut == 0 else {
+    guard !cases.isEmpty || leftOut.isEmpty else {
+      let names = ExportManifest.names(ofLeftOut: leftOut)
       throw Problem(
-        409, "Everything is \(ExportManifest.remark(leftOut: leftOut)).",
+        409, "Everything is \(ExportManifest.remark(leftOut: leftOut.count)): \(names).",
         advice: "Your administrator can admit such pictures by a rule.")
     }
+  }
+
+  /// Returns the ids of the chosen files that are not in `found`, which has ids by their series.
+  private func chosenFiles(besides found: [[UInt8]: [[UInt8]]], _ site: SiteClient) async throws
+    -> [[UInt8]]
+  {
+    var chosen = Set(namedFiles.values.joined())
+    for page in pages {
+      let partial = page.filter { id in
+        let count = UInt64(found[id]?.count ?? 0)
+        return wholeSeries.contains(id) && count < (sizes[id] ?? 0)
+      }
+      if partial.isEmpty { continue }
+      let reply = try await site.list(ListSeriesRequest(withFiles: true, ids: partial))
+      chosen.formUnion(reply.files.map(\.fileID))
+    }
+    return chosen.subtracting(found.values.joined()).sorted { $0.lexicographicallyPrecedes($1) }
   }
 
   /// Returns the ids of the chosen files that have a pseudonymised form, by their series.

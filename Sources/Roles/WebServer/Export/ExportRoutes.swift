@@ -30,7 +30,10 @@ struct ExportRoutes {
     let secret = context.web.downloads.withLock { $0.add(ticket) }
     return HTTPResponse(
       status: 201,
-      json: ["url": .string("/api/downloads/\(secret)"), "left_out": JSONValue(plan.leftOut)])
+      json: [
+        "url": .string("/api/downloads/\(secret)"), "left_out": JSONValue(plan.leftOut.count),
+        "left_out_ids": .array(plan.leftOut.map { .string($0.hex) }),
+      ])
   }
 
   static func download(_ request: HTTPRequest, at web: WebContext) async throws -> HTTPResponse {

@@ -100,12 +100,12 @@ export async function patiently(attempt, signal, seconds = 30) {
   }
 }
 
-// Returns the number of files that have no pseudonymised form.
+// Returns the ids of the files that have no pseudonymised form.
 export async function download(parameters, json) {
   const ticket = await request("POST", `downloads?${new URLSearchParams(parameters)}`, { json });
   const href = serverInUse() + ticket.url;
   Object.assign(document.createElement("a"), { href, download: "" }).click();
-  return ticket.left_out;
+  return ticket.left_out_ids;
 }
 
 // Yields the matching cases page by page.

@@ -9,6 +9,7 @@ import {
   copyLink,
   counted,
   day,
+  dialog,
   failed,
   field,
   fill,
@@ -116,6 +117,12 @@ export async function askToAdd(what, resolve) {
   });
 }
 
+function showLeftOut(ids) {
+  const list = h("textarea", { readOnly: true, rows: 12, cols: 36, value: ids.join("\n") });
+  const close = button("Close", () => node.close());
+  const node = dialog("Files that are left out", field("Ids", list), h("div.row", close));
+}
+
 // The parameters name the cases, or else `resolve(signal, report)` returns them.
 export function askToExport(what, parameters, resolve) {
   const option = (checked) => h("input", { type: "radio", name: "form", checked });
@@ -136,8 +143,10 @@ export function askToExport(what, parameters, resolve) {
     const json = resolve && { cases: (await resolve(signal, report)).map(({ id }) => id) };
     report("Preparing the file");
     const leftOut = await download({ ...parameters, pseudonymised: nameless.checked }, json);
-    const rest = leftOut ? ` ${counted(leftOut, "file")} cannot be pseudonymised: left out.` : "";
-    notify(`The download has begun.${rest}`, leftOut > 0);
+    if (leftOut.length === 0) return notify("The download has begun.");
+    const files = counted(leftOut.length, "file");
+    const show = button("Show ids", () => showLeftOut(leftOut));
+    notify(`The download has begun. ${files} cannot be pseudonymised: left out.`, true, show);
   });
 }
 

@@ -502,8 +502,8 @@ paths:
       responses:
         <<: *problems
         "201":
-          description: The path of the link, and the number of files without a pseudonymised form.
-          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}}}}}
+          description: The path of the link, and the number and the ids of the files without a pseudonymised form.
+          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts}}}}
   /api/cases/{id}/viewer:
     post:
       operationId: makeViewerLink
