@@ -187,6 +187,19 @@ import Testing
     await fixture.stop()
   }
 
+  @Test func boxesOnOblongPixelsHaveTheDisplayedScale() async throws {
+    let file = try scan(1, patient: 1, [DicomTag(0x0028, 0x0030, .ds): "2\\1"])
+    try await fixture.store(file, encoder: encoder)
+    let results = try await fixture.search(file) {
+      $0.region = PictureRegion(x: 8, y: 8, width: 32, height: 96)
+    }.results
+    let metadata = try #require(results.first?.metadata)
+    #expect(metadata.height == 64 && metadata.displayWidth == 64 && metadata.displayHeight == 128)
+    let box = try #require(results.first?.part?.box)
+    #expect(box.height > 64)
+    await fixture.stop()
+  }
+
   @Test func markedRegionDecidesTheRanking() async throws {
     func picture(_ index: Int, spotAt spot: Int? = nil) -> [UInt8] {
       var samples = Phantom.slice(seed: 31, index: 4 * index + 3, side: 128).image.reducedTo8Bits

@@ -62,7 +62,8 @@ extension CaseSheet {
     -> Region?
   {
     guard let box, let preview else { return nil }
-    func scaled(_ length: UInt32) -> Int { Int(length) * preview.width / max(1, Int(file.width)) }
+    let whole = max(1, Int(file.displayedSize.width))
+    func scaled(_ length: UInt32) -> Int { Int(length) * preview.width / whole }
     let x = min(scaled(box.x), preview.width - 1)
     let y = min(scaled(box.y), preview.height - 1)
     return Region(

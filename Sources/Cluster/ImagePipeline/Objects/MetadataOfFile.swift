@@ -25,6 +25,12 @@ extension FileMetadata {
   /// withdraw other DICOM instances. Only the file's own site knows this.
   public var isRejectionNote: Bool { noCase == Self.rejectionNote }
 
+  /// The size of the file's frames as they are displayed, with square pixels. Boxes are measured in
+  /// these pixels.
+  public var displayedSize: (width: UInt32, height: UInt32) {
+    displayWidth > 0 && displayHeight > 0 ? (displayWidth, displayHeight) : (width, height)
+  }
+
   /// The file's Study Instance UID, or else its label `study`, or else an empty text.
   public var study: String {
     [dicom?.studyUid, labels[Label.study]].compactMap { $0 }.first { !$0.isEmpty } ?? ""

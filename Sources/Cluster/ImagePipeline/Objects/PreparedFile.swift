@@ -152,6 +152,13 @@ public struct PreparedFile: Sendable {
     description.identity?.metadata?.width = size.0
     description.identity?.metadata?.height = size.1
     description.identity?.metadata?.noCase = exclusion ?? reading.failure?.description ?? noCase
+    guard let shown = reading.pictures.last?.size,
+      shown.width != Int(size.0) || shown.height != Int(size.1)
+    else { return }
+    description.shared.displayWidth = UInt32(shown.width)
+    description.shared.displayHeight = UInt32(shown.height)
+    description.identity?.metadata?.displayWidth = UInt32(shown.width)
+    description.identity?.metadata?.displayHeight = UInt32(shown.height)
   }
 
   private mutating func describeDicom(
@@ -240,6 +247,8 @@ public struct PreparedFile: Sendable {
       fileDigest: isSame ? original.fileDigest : sha256(bytes), dicom: form.dicom,
       pseudonymised: true, burntInText: original.burntInText, noCase: original.noCase,
       mayShowFace: original.mayShowFace, places: original.places)
+    description.shared.displayWidth = original.displayWidth
+    description.shared.displayHeight = original.displayHeight
     if isSame { return }
     description.remainder = form.remainder
     guard form.remainder.count > PlainDescription.maximumRemainderBytes else { return }

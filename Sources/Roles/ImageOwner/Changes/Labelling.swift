@@ -80,11 +80,12 @@ struct Labelling {
     guard changes.allSatisfy({ $0.frameNumber <= object.common.frames }) else {
       throw RPCError(.noSuchFrame, "the file has \(object.common.frames) frames")
     }
-    // Oblong pixels are displayed with a longer side than the stored one.
-    let side = max(object.common.width, object.common.height)
+    // Older metadata lack the displayed size, so only the longer side is a limit.
+    let shown = object.common.displayedSize
+    let side = max(shown.width, shown.height)
     guard isVerbatim || changes.compactMap(\.box).allSatisfy({ max($0.x, $0.y) < side }) else {
       throw PipelineError.unusableLabels(
-        "the box is outside the picture of \(object.common.width) x \(object.common.height) pixels")
+        "the box is outside the picture of \(shown.width) x \(shown.height) pixels")
     }
     let series = object.lineage.series
     // A concurrent correction would leave the label on a removed copy.

@@ -144,7 +144,8 @@ struct RegionRanking: Sendable {
 
 extension CatalogueFile {
   fileprivate var size: RegionQuery.Size {
-    (Int(entry.metadata?.width ?? 0), Int(entry.metadata?.height ?? 0))
+    let shown = (entry.metadata ?? FileMetadata()).displayedSize
+    return (Int(shown.width), Int(shown.height))
   }
 }
 

@@ -128,6 +128,8 @@ extension CaseSummary {
     let numbers: KeyValuePairs<String, UInt64> = [
       "width": UInt64(metadata.width), "height": UInt64(metadata.height), "files": series.files,
       "slices": series.slices, "bytes": series.bytes,
+      "display_width": UInt64(metadata.displayedSize.width),
+      "display_height": UInt64(metadata.displayedSize.height),
     ]
     for (key, number) in numbers { json.append(new: key, JSONValue(number)) }
     json.append(new: "own", .bool(site == ownSite))

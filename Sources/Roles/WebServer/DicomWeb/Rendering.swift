@@ -1,6 +1,7 @@
 import Base
 import DicomWeb
 import HTTP
+import ImagePipeline
 import Messages
 import RPC
 import SiteLibrary
@@ -79,8 +80,8 @@ struct Rendering {
     guard case let box = parts.compactMap({ UInt16($0).map(Double.init) }), parts.count == 2,
       box.count == 2, !box.contains(0)
     else { throw Problem(400, "'viewport' must be a width and a height, like 512,512.") }
-    let width = Double(metadata.width)
-    let height = Double(max(1, metadata.height))
+    let width = Double(metadata.displayedSize.width)
+    let height = Double(max(1, metadata.displayedSize.height))
     return UInt32(min(4096, max(16, min(box[0] / width, box[1] / height) * max(width, height))))
   }
 }

@@ -86,8 +86,8 @@ export function thumbnail(found, slice = sliceOf(found)) {
       const context = canvas.getContext("2d");
       context.drawImage(bitmap, 0, 0);
       Object.assign(context, { strokeStyle: "#f5b041", lineWidth: bitmap.width / 80 });
-      if (found.matched_box)
-        context.strokeRect(...found.matched_box.map((at) => (at * bitmap.width) / found.width));
+      const scale = bitmap.width / found.display_width;
+      if (found.matched_box) context.strokeRect(...found.matched_box.map((at) => at * scale));
       fill(node, canvas);
     } catch (error) {
       fill(node, h("span", { title: error.message }, "No preview"));

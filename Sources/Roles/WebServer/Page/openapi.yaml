@@ -703,6 +703,8 @@ components:
         format: {type: string}
         width: {type: integer}
         height: {type: integer}
+        display_width: {type: integer, description: "With square pixels, as in a box."}
+        display_height: {type: integer}
         files: {type: integer}
         slices: {type: integer, description: The frames that searches find.}
         bytes: {type: integer}
