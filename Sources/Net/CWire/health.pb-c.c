@@ -57,20 +57,18 @@ const ProtobufCMessageDescriptor grpc__health__v1__health_check_request__descrip
   (ProtobufCMessageInit) grpc__health__v1__health_check_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue grpc__health__v1__health_check_response__serving_status__enum_values_by_number[4] =
+static const ProtobufCEnumValue grpc__health__v1__health_check_response__serving_status__enum_values_by_number[3] =
 {
   { "UNKNOWN", "GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__UNKNOWN", 0 },
   { "SERVING", "GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING", 1 },
   { "NOT_SERVING", "GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING", 2 },
-  { "SERVICE_UNKNOWN", "GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVICE_UNKNOWN", 3 },
 };
 static const ProtobufCIntRange grpc__health__v1__health_check_response__serving_status__value_ranges[] = {
-{0, 0},{0, 4}
+{0, 0},{0, 3}
 };
-static const ProtobufCEnumValueIndex grpc__health__v1__health_check_response__serving_status__enum_values_by_name[4] =
+static const ProtobufCEnumValueIndex grpc__health__v1__health_check_response__serving_status__enum_values_by_name[3] =
 {
   { "NOT_SERVING", 2 },
-  { "SERVICE_UNKNOWN", 3 },
   { "SERVING", 1 },
   { "UNKNOWN", 0 },
 };
@@ -81,9 +79,9 @@ const ProtobufCEnumDescriptor grpc__health__v1__health_check_response__serving_s
   "ServingStatus",
   "Grpc__Health__V1__HealthCheckResponse__ServingStatus",
   "grpc.health.v1",
-  4,
+  3,
   grpc__health__v1__health_check_response__serving_status__enum_values_by_number,
-  4,
+  3,
   grpc__health__v1__health_check_response__serving_status__enum_values_by_name,
   1,
   grpc__health__v1__health_check_response__serving_status__value_ranges,
@@ -127,14 +125,12 @@ const ProtobufCMessageDescriptor grpc__health__v1__health_check_response__descri
   (ProtobufCMessageInit) grpc__health__v1__health_check_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor grpc__health__v1__health__method_descriptors[2] =
+static const ProtobufCMethodDescriptor grpc__health__v1__health__method_descriptors[1] =
 {
   { "Check", &grpc__health__v1__health_check_request__descriptor, &grpc__health__v1__health_check_response__descriptor },
-  { "Watch", &grpc__health__v1__health_check_request__descriptor, &grpc__health__v1__health_check_response__descriptor },
 };
 const unsigned grpc__health__v1__health__method_indices_by_name[] = {
-  0,        /* Check */
-  1         /* Watch */
+  0         /* Check */
 };
 const ProtobufCServiceDescriptor grpc__health__v1__health__descriptor =
 {
@@ -143,7 +139,7 @@ const ProtobufCServiceDescriptor grpc__health__v1__health__descriptor =
   "Health",
   "Grpc__Health__V1__Health",
   "grpc.health.v1",
-  2,
+  1,
   grpc__health__v1__health__method_descriptors,
   grpc__health__v1__health__method_indices_by_name
 };

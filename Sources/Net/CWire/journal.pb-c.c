@@ -974,7 +974,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__fact__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__fact__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__journal_block__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__journal_block__field_descriptors[9] =
 {
   {
     "previous",
@@ -1072,6 +1072,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__journal_block__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "format",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JournalBlock, format),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__journal_block__field_indices_by_name[] = {
   4,   /* field[4] = at_milliseconds */
@@ -1079,6 +1091,7 @@ static const unsigned sfmedir__v1__journal_block__field_indices_by_name[] = {
   3,   /* field[3] = continues */
   5,   /* field[5] = copies */
   6,   /* field[6] = facts */
+  8,   /* field[8] = format */
   1,   /* field[1] = kind */
   7,   /* field[7] = manifest */
   0,   /* field[0] = previous */
@@ -1086,7 +1099,7 @@ static const unsigned sfmedir__v1__journal_block__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__journal_block__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__journal_block__descriptor =
 {
@@ -1096,7 +1109,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__journal_block__descriptor =
   "Sfmedir__V1__JournalBlock",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__JournalBlock),
-  8,
+  9,
   sfmedir__v1__journal_block__field_descriptors,
   sfmedir__v1__journal_block__field_indices_by_name,
   1,  sfmedir__v1__journal_block__number_ranges,

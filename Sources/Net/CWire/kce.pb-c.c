@@ -864,7 +864,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_authority__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[21] =
+static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[22] =
 {
   {
     "cluster",
@@ -1118,6 +1118,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "format",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, format),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   8,   /* field[8] = alarms */
@@ -1127,6 +1139,7 @@ static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   18,   /* field[18] = code_spaces */
   7,   /* field[7] = decisions */
   10,   /* field[10] = erasures */
+  21,   /* field[21] = format */
   4,   /* field[4] = grants */
   19,   /* field[19] = holding */
   14,   /* field[14] = is_standby */
@@ -1145,7 +1158,7 @@ static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 21 }
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
 {
@@ -1155,7 +1168,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
   "Sfmedir__V1__KeyStoreState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__KeyStoreState),
-  21,
+  22,
   sfmedir__v1__key_store_state__field_descriptors,
   sfmedir__v1__key_store_state__field_indices_by_name,
   1,  sfmedir__v1__key_store_state__number_ranges,

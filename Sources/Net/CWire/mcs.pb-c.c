@@ -289,10 +289,10 @@ void   sfmedir__v1__set_slave_condition_request__init
   static const Sfmedir__V1__SetSlaveConditionRequest init_value = SFMEDIR__V1__SET_SLAVE_CONDITION_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__remove_slave_request__init
-                     (Sfmedir__V1__RemoveSlaveRequest         *message)
+void   sfmedir__v1__change_slave_request__init
+                     (Sfmedir__V1__ChangeSlaveRequest         *message)
 {
-  static const Sfmedir__V1__RemoveSlaveRequest init_value = SFMEDIR__V1__REMOVE_SLAVE_REQUEST__INIT;
+  static const Sfmedir__V1__ChangeSlaveRequest init_value = SFMEDIR__V1__CHANGE_SLAVE_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__set_quota_request__init
@@ -4363,42 +4363,68 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_slave_condition_request__descr
   (ProtobufCMessageInit) sfmedir__v1__set_slave_condition_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__remove_slave_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_slave_request__field_descriptors[3] =
 {
   {
-    "slave",
+    "add",
     1,
     PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ChangeSlaveRequest, change_case),
+    offsetof(Sfmedir__V1__ChangeSlaveRequest, add),
+    &sfmedir__v1__slave_entry__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "set_condition",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ChangeSlaveRequest, change_case),
+    offsetof(Sfmedir__V1__ChangeSlaveRequest, set_condition),
+    &sfmedir__v1__set_slave_condition_request__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "remove",
+    3,
+    PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RemoveSlaveRequest, slave),
+    offsetof(Sfmedir__V1__ChangeSlaveRequest, change_case),
+    offsetof(Sfmedir__V1__ChangeSlaveRequest, remove),
     NULL,
     &protobuf_c_empty_string,
-    0,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__remove_slave_request__field_indices_by_name[] = {
-  0,   /* field[0] = slave */
+static const unsigned sfmedir__v1__change_slave_request__field_indices_by_name[] = {
+  0,   /* field[0] = add */
+  2,   /* field[2] = remove */
+  1,   /* field[1] = set_condition */
 };
-static const ProtobufCIntRange sfmedir__v1__remove_slave_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__change_slave_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__remove_slave_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__change_slave_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RemoveSlaveRequest",
-  "RemoveSlaveRequest",
-  "Sfmedir__V1__RemoveSlaveRequest",
+  "sfmedir.v1.ChangeSlaveRequest",
+  "ChangeSlaveRequest",
+  "Sfmedir__V1__ChangeSlaveRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__RemoveSlaveRequest),
-  1,
-  sfmedir__v1__remove_slave_request__field_descriptors,
-  sfmedir__v1__remove_slave_request__field_indices_by_name,
-  1,  sfmedir__v1__remove_slave_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__remove_slave_request__init,
+  sizeof(Sfmedir__V1__ChangeSlaveRequest),
+  3,
+  sfmedir__v1__change_slave_request__field_descriptors,
+  sfmedir__v1__change_slave_request__field_indices_by_name,
+  1,  sfmedir__v1__change_slave_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_slave_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__set_quota_request__field_descriptors[4] =
@@ -4683,7 +4709,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__shadow_state__descriptor =
   sfmedir__v1__shadow_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[28] =
+static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[26] =
 {
   { "PutObject", &sfmedir__v1__put_object_header__descriptor, &sfmedir__v1__put_object_reply__descriptor },
   { "HasFiles", &sfmedir__v1__has_files_request__descriptor, &sfmedir__v1__has_files_reply__descriptor },
@@ -4706,16 +4732,14 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "ClusterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
   { "ExplainObject", &sfmedir__v1__explain_object_request__descriptor, &sfmedir__v1__explain_object_reply__descriptor },
   { "ListEndangered", &sfmedir__v1__list_endangered_request__descriptor, &sfmedir__v1__list_endangered_reply__descriptor },
-  { "SetSlaveCondition", &sfmedir__v1__set_slave_condition_request__descriptor, &sfmedir__v1__empty__descriptor },
-  { "AddSlave", &sfmedir__v1__slave_entry__descriptor, &sfmedir__v1__empty__descriptor },
-  { "RemoveSlave", &sfmedir__v1__remove_slave_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "ChangeSlave", &sfmedir__v1__change_slave_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "SetQuota", &sfmedir__v1__set_quota_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListMasters", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_masters_reply__descriptor },
   { "UpgradeCluster", &sfmedir__v1__empty__descriptor, &sfmedir__v1__upgrade_cluster_reply__descriptor },
   { "ListSites", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_sites_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
-  22,        /* AddSlave */
+  21,        /* ChangeSlave */
   13,        /* CheckExcluded */
   18,        /* ClusterStatus */
   8,        /* Commit */
@@ -4727,22 +4751,20 @@ const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
   1,        /* HasFiles */
   20,        /* ListEndangered */
   16,        /* ListFiles */
-  25,        /* ListMasters */
+  23,        /* ListMasters */
   11,        /* ListRecords */
   12,        /* ListRewrites */
-  27,        /* ListSites */
+  25,        /* ListSites */
   9,        /* Lookup */
   0,        /* PutObject */
   10,        /* ReadRows */
-  23,        /* RemoveSlave */
   7,        /* ReportResults */
   4,        /* SampleObjects */
   2,        /* SearchCodes */
   14,        /* SetCodes */
-  24,        /* SetQuota */
-  21,        /* SetSlaveCondition */
+  22,        /* SetQuota */
   5,        /* StreamChanges */
-  26         /* UpgradeCluster */
+  24         /* UpgradeCluster */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
 {
@@ -4751,7 +4773,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   "MasterCloud",
   "Sfmedir__V1__MasterCloud",
   "sfmedir.v1",
-  28,
+  26,
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };

@@ -720,7 +720,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_places__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_metadata__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_metadata__field_descriptors[21] =
 {
   {
     "file_name",
@@ -950,12 +950,38 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_metadata__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "display_width",
+    28,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileMetadata, display_width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "display_height",
+    29,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileMetadata, display_height),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_metadata__field_indices_by_name[] = {
   16,   /* field[16] = attached_bytes */
   11,   /* field[11] = burnt_in_text */
   15,   /* field[15] = damage */
   8,   /* field[8] = dicom */
+  20,   /* field[20] = display_height */
+  19,   /* field[19] = display_width */
   5,   /* field[5] = file_bytes */
   6,   /* field[6] = file_digest */
   0,   /* field[0] = file_name */
@@ -979,7 +1005,7 @@ static const ProtobufCIntRange sfmedir__v1__file_metadata__number_ranges[5 + 1] 
   { 16, 13 },
   { 20, 14 },
   { 24, 15 },
-  { 0, 19 }
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor =
 {
@@ -989,7 +1015,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor =
   "Sfmedir__V1__FileMetadata",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileMetadata),
-  19,
+  21,
   sfmedir__v1__file_metadata__field_descriptors,
   sfmedir__v1__file_metadata__field_indices_by_name,
   5,  sfmedir__v1__file_metadata__number_ranges,

@@ -1959,12 +1959,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "frame",
+    "frame_number",
     11,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QueryResult, frame),
+    offsetof(Sfmedir__V1__QueryResult, frame_number),
     NULL,
     NULL,
     0,             /* flags */
@@ -2072,7 +2072,7 @@ static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   5,   /* field[5] = file_bytes */
   2,   /* field[2] = file_id */
   6,   /* field[6] = file_status */
-  10,   /* field[10] = frame */
+  10,   /* field[10] = frame_number */
   17,   /* field[17] = group */
   8,   /* field[8] = likeness */
   4,   /* field[4] = metadata */

@@ -20,7 +20,6 @@
 #include "reader.pb-c.h"
 #include "raft.pb-c.h"
 #include "audit.pb-c.h"
-#include "echo.pb-c.h"
 
 static const sfm_registered_message messages[] = {
   {"common", &sfmedir__v1__empty__descriptor},
@@ -188,7 +187,7 @@ static const sfm_registered_message messages[] = {
   {"mcs", &sfmedir__v1__endangered_object__descriptor},
   {"mcs", &sfmedir__v1__list_endangered_reply__descriptor},
   {"mcs", &sfmedir__v1__set_slave_condition_request__descriptor},
-  {"mcs", &sfmedir__v1__remove_slave_request__descriptor},
+  {"mcs", &sfmedir__v1__change_slave_request__descriptor},
   {"mcs", &sfmedir__v1__set_quota_request__descriptor},
   {"mcs", &sfmedir__v1__site_usage__descriptor},
   {"mcs", &sfmedir__v1__list_sites_reply__descriptor},
@@ -331,8 +330,6 @@ static const sfm_registered_message messages[] = {
   {"audit", &sfmedir__v1__audit_filter__descriptor},
   {"audit", &sfmedir__v1__audit_matches__descriptor},
   {"audit", &sfmedir__v1__audit_segment_header__descriptor},
-  {"echo", &sfmedir__v1__echo_message__descriptor},
-  {"echo", &sfmedir__v1__echo_bulk_header__descriptor},
 };
 const size_t sfm_registered_message_count = sizeof messages / sizeof *messages;
 const sfm_registered_message *sfm_registered_message_at(size_t index) {
@@ -343,6 +340,7 @@ static const struct { const char *message, *name; size_t case_offset; } oneofs[]
   {"Sfmedir__V1__Fact", "value", offsetof(Sfmedir__V1__Fact, value_case)},
   {"Sfmedir__V1__ReadRowsRequest", "selection", offsetof(Sfmedir__V1__ReadRowsRequest, selection_case)},
   {"Sfmedir__V1__ListRecordsRequest", "selection", offsetof(Sfmedir__V1__ListRecordsRequest, selection_case)},
+  {"Sfmedir__V1__ChangeSlaveRequest", "change", offsetof(Sfmedir__V1__ChangeSlaveRequest, change_case)},
   {"Sfmedir__V1__SubjectTarget", "name", offsetof(Sfmedir__V1__SubjectTarget, name_case)},
   {"Sfmedir__V1__TrainingQuestion", "subject", offsetof(Sfmedir__V1__TrainingQuestion, subject_case)},
   {"Sfmedir__V1__ListedItem", "item", offsetof(Sfmedir__V1__ListedItem, item_case)},
@@ -366,7 +364,6 @@ const char *sfm_oneof_name(const ProtobufCMessageDescriptor *message,
 
 static const sfm_registered_method methods[] = {
   {"health", &grpc__health__v1__health__descriptor, "Check", 0, 0, 1},
-  {"health", &grpc__health__v1__health__descriptor, "Watch", 0, 1, 1},
   {"daemon", &sfmedir__v1__daemon__descriptor, "DaemonStatus", 0, 0, 1},
   {"daemon", &sfmedir__v1__daemon__descriptor, "AcknowledgeAlarms", 0, 0, 2},
   {"trust", &sfmedir__v1__trust__descriptor, "Report", 0, 0, 2},
@@ -425,9 +422,7 @@ static const sfm_registered_method methods[] = {
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ClusterStatus", 0, 0, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ExplainObject", 0, 0, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ListEndangered", 0, 0, 1},
-  {"mcs", &sfmedir__v1__master_cloud__descriptor, "SetSlaveCondition", 0, 0, 2},
-  {"mcs", &sfmedir__v1__master_cloud__descriptor, "AddSlave", 0, 0, 2},
-  {"mcs", &sfmedir__v1__master_cloud__descriptor, "RemoveSlave", 0, 0, 2},
+  {"mcs", &sfmedir__v1__master_cloud__descriptor, "ChangeSlave", 0, 0, 2},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "SetQuota", 0, 0, 2},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ListMasters", 0, 0, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "UpgradeCluster", 0, 0, 2},
@@ -478,8 +473,6 @@ static const sfm_registered_method methods[] = {
   {"raft", &sfmedir__v1__consensus__descriptor, "CheckJoin", 0, 0, 1},
   {"audit", &sfmedir__v1__audit_journal__descriptor, "SearchAudit", 0, 1, 1},
   {"audit", &sfmedir__v1__audit_journal__descriptor, "CopyAudit", 0, 1, 1},
-  {"echo", &sfmedir__v1__echo__descriptor, "EchoOnce", 0, 0, 1},
-  {"echo", &sfmedir__v1__echo__descriptor, "EchoBulk", 1, 1, 1},
 };
 const size_t sfm_registered_method_count = sizeof methods / sizeof *methods;
 const sfm_registered_method *sfm_registered_method_at(size_t index) {

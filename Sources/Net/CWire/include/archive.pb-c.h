@@ -172,7 +172,8 @@ struct  Sfmedir__V1__Label
 
 /*
  * The part of a row that masters can read. Both seals of the row authenticate it. Each field
- * applies only to the kinds of rows that its comment names.
+ * applies only to the kinds of rows that its comment names. A new field needs a new archive format,
+ * because a reader drops unknown fields before it verifies a seal.
  */
 struct  Sfmedir__V1__RowFacts
 {

@@ -188,7 +188,8 @@ struct  Sfmedir__V1__ShadowPlacement
 
 
 /*
- * How an object is split, and where its shadows are.
+ * How an object is split, and where its shadows are. Archive format 1 has only one scheme
+ * (docs/formats/shadow.md).
  */
 struct  Sfmedir__V1__SharingFact
 {
@@ -419,10 +420,14 @@ struct  Sfmedir__V1__JournalBlock
    */
   size_t n_manifest;
   ProtobufCBinaryData *manifest;
+  /*
+   * The number of the archive's format (docs/formats/README.md#later-formats). Format 1 omits it.
+   */
+  uint32_t format;
 };
 #define SFMEDIR__V1__JOURNAL_BLOCK__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__journal_block__descriptor) \
-    , {0,NULL}, SFMEDIR__V1__BLOCK_KIND__BLOCK_KIND_CHANGE, 0, 0, 0, 0, 0,NULL, 0,NULL }
+    , {0,NULL}, SFMEDIR__V1__BLOCK_KIND__BLOCK_KIND_CHANGE, 0, 0, 0, 0, 0,NULL, 0,NULL, 0 }
 
 
 /*

@@ -406,10 +406,14 @@ struct  Sfmedir__V1__KeyStoreState
    * can return such a change to a standby that has missed it.
    */
   uint64_t keys_serial;
+  /*
+   * The number of the archive's format (docs/formats/README.md#later-formats). Format 1 omits it.
+   */
+  uint32_t format;
 };
 #define SFMEDIR__V1__KEY_STORE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0, 0, 0,NULL, 0,NULL, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0, 0, 0,NULL, 0,NULL, 0, 0 }
 
 
 /* Sfmedir__V1__JoinRequest methods */

@@ -61,7 +61,7 @@ typedef struct Sfmedir__V1__ListEndangeredRequest Sfmedir__V1__ListEndangeredReq
 typedef struct Sfmedir__V1__EndangeredObject Sfmedir__V1__EndangeredObject;
 typedef struct Sfmedir__V1__ListEndangeredReply Sfmedir__V1__ListEndangeredReply;
 typedef struct Sfmedir__V1__SetSlaveConditionRequest Sfmedir__V1__SetSlaveConditionRequest;
-typedef struct Sfmedir__V1__RemoveSlaveRequest Sfmedir__V1__RemoveSlaveRequest;
+typedef struct Sfmedir__V1__ChangeSlaveRequest Sfmedir__V1__ChangeSlaveRequest;
 typedef struct Sfmedir__V1__SetQuotaRequest Sfmedir__V1__SetQuotaRequest;
 typedef struct Sfmedir__V1__SiteUsage Sfmedir__V1__SiteUsage;
 typedef struct Sfmedir__V1__ListSitesReply Sfmedir__V1__ListSitesReply;
@@ -1481,17 +1481,30 @@ struct  Sfmedir__V1__SetSlaveConditionRequest
     , (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string }
 
 
+typedef enum {
+  SFMEDIR__V1__CHANGE_SLAVE_REQUEST__CHANGE__NOT_SET = 0,
+  SFMEDIR__V1__CHANGE_SLAVE_REQUEST__CHANGE_ADD = 1,
+  SFMEDIR__V1__CHANGE_SLAVE_REQUEST__CHANGE_SET_CONDITION = 2,
+  SFMEDIR__V1__CHANGE_SLAVE_REQUEST__CHANGE_REMOVE = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__CHANGE_SLAVE_REQUEST__CHANGE__CASE)
+} Sfmedir__V1__ChangeSlaveRequest__ChangeCase;
+
 /*
- * The node name of a slave to remove.
+ * An operator's change of one slave.
  */
-struct  Sfmedir__V1__RemoveSlaveRequest
+struct  Sfmedir__V1__ChangeSlaveRequest
 {
   ProtobufCMessage base;
-  char *slave;
+  Sfmedir__V1__ChangeSlaveRequest__ChangeCase change_case;
+  union {
+    Sfmedir__V1__SetSlaveConditionRequest *set_condition;
+    Sfmedir__V1__SlaveEntry *add;
+    char *remove;
+  };
 };
-#define SFMEDIR__V1__REMOVE_SLAVE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_slave_request__descriptor) \
-    , (char *)protobuf_c_empty_string }
+#define SFMEDIR__V1__CHANGE_SLAVE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_slave_request__descriptor) \
+    , SFMEDIR__V1__CHANGE_SLAVE_REQUEST__CHANGE__NOT_SET, {0} }
 
 
 /*
@@ -1713,9 +1726,9 @@ void   sfmedir__v1__list_endangered_reply__init
 /* Sfmedir__V1__SetSlaveConditionRequest methods */
 void   sfmedir__v1__set_slave_condition_request__init
                      (Sfmedir__V1__SetSlaveConditionRequest         *message);
-/* Sfmedir__V1__RemoveSlaveRequest methods */
-void   sfmedir__v1__remove_slave_request__init
-                     (Sfmedir__V1__RemoveSlaveRequest         *message);
+/* Sfmedir__V1__ChangeSlaveRequest methods */
+void   sfmedir__v1__change_slave_request__init
+                     (Sfmedir__V1__ChangeSlaveRequest         *message);
 /* Sfmedir__V1__SetQuotaRequest methods */
 void   sfmedir__v1__set_quota_request__init
                      (Sfmedir__V1__SetQuotaRequest         *message);
@@ -1775,7 +1788,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_request__de
 extern const ProtobufCMessageDescriptor sfmedir__v1__endangered_object__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_slave_condition_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__remove_slave_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_slave_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_quota_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_usage__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_sites_reply__descriptor;

@@ -242,10 +242,16 @@ struct  Sfmedir__V1__FileMetadata
    * The file up to its pixels; only in its sealed description.
    */
   ProtobufCBinaryData header;
+  /*
+   * The size of a frame whose pixels were made square, as in a PictureRegion. Both are 0 if that
+   * size is `width` x `height`.
+   */
+  uint32_t display_width;
+  uint32_t display_height;
 };
 #define SFMEDIR__V1__FILE_METADATA__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_metadata__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0 }
 
 
 /*

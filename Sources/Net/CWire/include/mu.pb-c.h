@@ -652,9 +652,9 @@ struct  Sfmedir__V1__QueryResult
    */
   uint32_t similarity;
   /*
-   * The number of the similar frame in the file, counted from 0.
+   * The number of the similar frame in the file, counted from 1.
    */
-  uint32_t frame;
+  uint32_t frame_number;
   /*
    * The file's series, without `central`. Absent if the search was by codes.
    */

@@ -25,7 +25,6 @@ public struct ServingStatus: WireEnum {
   public static let unknown = ServingStatus(rawValue: 0)
   public static let serving = ServingStatus(rawValue: 1)
   public static let notServing = ServingStatus(rawValue: 2)
-  public static let serviceUnknown = ServingStatus(rawValue: 3)
 }
 
 public struct HealthCheckResponse: WireMessage, Equatable {
@@ -48,6 +47,4 @@ public struct HealthCheckResponse: WireMessage, Equatable {
 public enum HealthMethods {
   public static let check = Method<HealthCheckRequest, HealthCheckResponse>(
     "grpc.health.v1.Health/Check", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let watch = Method<HealthCheckRequest, HealthCheckResponse>(
-    "grpc.health.v1.Health/Watch", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
 }

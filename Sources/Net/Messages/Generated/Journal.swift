@@ -381,12 +381,13 @@ public struct JournalBlock: WireMessage, Equatable {
   public var copies: UInt32 = 0
   public var facts: [Fact] = []
   public var manifest: [[UInt8]] = []
+  public var format: UInt32 = 0
 
   public init() {}
   public init(
     previous: [UInt8] = [], kind: BlockKind = BlockKind(rawValue: 0), blocksBefore: UInt32 = 0,
     continues: Bool = false, atMilliseconds: UInt64 = 0, copies: UInt32 = 0, facts: [Fact] = [],
-    manifest: [[UInt8]] = []
+    manifest: [[UInt8]] = [], format: UInt32 = 0
   ) {
     self.previous = previous
     self.kind = kind
@@ -396,6 +397,7 @@ public struct JournalBlock: WireMessage, Equatable {
     self.copies = copies
     self.facts = facts
     self.manifest = manifest
+    self.format = format
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__JournalBlock>) { sfmedir__v1__journal_block__init(c) }
@@ -408,6 +410,7 @@ public struct JournalBlock: WireMessage, Equatable {
     try a.copy(&copies, &c.copies)
     try a.copy(&facts, &c.facts, &c.n_facts)
     try a.copy(&manifest, &c.manifest, &c.n_manifest)
+    try a.copy(&format, &c.format)
   }
 }
 

@@ -304,6 +304,7 @@ public struct KeyStoreState: WireMessage, Equatable {
   public var codeSpaces: [String] = []
   public var holding: [String] = []
   public var keysSerial: UInt64 = 0
+  public var format: UInt32 = 0
 
   public init() {}
   public init(
@@ -313,7 +314,7 @@ public struct KeyStoreState: WireMessage, Equatable {
     voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil,
     promotion: Promotion? = nil, primary: String = "", isStandby: Bool = false,
     releases: [Release] = [], officersNeeded: UInt32 = 0, certificateDays: UInt32 = 0,
-    codeSpaces: [String] = [], holding: [String] = [], keysSerial: UInt64 = 0
+    codeSpaces: [String] = [], holding: [String] = [], keysSerial: UInt64 = 0, format: UInt32 = 0
   ) {
     self.cluster = cluster
     self.rootSerial = rootSerial
@@ -336,6 +337,7 @@ public struct KeyStoreState: WireMessage, Equatable {
     self.codeSpaces = codeSpaces
     self.holding = holding
     self.keysSerial = keysSerial
+    self.format = format
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreState>) { sfmedir__v1__key_store_state__init(c) }
@@ -361,6 +363,7 @@ public struct KeyStoreState: WireMessage, Equatable {
     try a.copy(&codeSpaces, &c.code_spaces, &c.n_code_spaces)
     try a.copy(&holding, &c.holding, &c.n_holding)
     try a.copy(&keysSerial, &c.keys_serial)
+    try a.copy(&format, &c.format)
   }
 }
 

@@ -1369,19 +1369,45 @@ public struct SetSlaveConditionRequest: WireMessage, Equatable {
   }
 }
 
-public struct RemoveSlaveRequest: WireMessage, Equatable {
-  public var slave: String = ""
+public struct ChangeSlaveRequest: WireMessage, Equatable {
+  public enum Change: Equatable, Sendable {
+    case add(SlaveEntry)
+    case setCondition(SetSlaveConditionRequest)
+    case remove(String)
+  }
+
+  public var change: Change?
 
   public init() {}
   public init(
-    slave: String = ""
+    change: Change? = nil
   ) {
-    self.slave = slave
+    self.change = change
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveSlaveRequest>) { sfmedir__v1__remove_slave_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveSlaveRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&slave, &c.slave)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeSlaveRequest>) { sfmedir__v1__change_slave_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangeSlaveRequest, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch change {
+      case .add(let v):
+        c.change_case.rawValue = 1
+        c.add = v.wire(in: a)
+      case .setCondition(let v):
+        c.change_case.rawValue = 2
+        c.set_condition = v.wire(in: a)
+      case .remove(let v):
+        c.change_case.rawValue = 3
+        c.remove = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.change_case.rawValue {
+      case 1: change = .add(try .init(wire: c.add, in: a))
+      case 2: change = .setCondition(try .init(wire: c.set_condition, in: a))
+      case 3: change = .remove(try .init(wire: c.remove, in: a))
+      default: break
+      }
+    }
   }
 }
 
@@ -1508,12 +1534,8 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/ExplainObject", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let listEndangered = Method<ListEndangeredRequest, ListEndangeredReply>(
     "sfmedir.v1.MasterCloud/ListEndangered", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let setSlaveCondition = Method<SetSlaveConditionRequest, Empty>(
-    "sfmedir.v1.MasterCloud/SetSlaveCondition", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let addSlave = Method<SlaveEntry, Empty>(
-    "sfmedir.v1.MasterCloud/AddSlave", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let removeSlave = Method<RemoveSlaveRequest, Empty>(
-    "sfmedir.v1.MasterCloud/RemoveSlave", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let changeSlave = Method<ChangeSlaveRequest, Empty>(
+    "sfmedir.v1.MasterCloud/ChangeSlave", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let setQuota = Method<SetQuotaRequest, Empty>(
     "sfmedir.v1.MasterCloud/SetQuota", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listMasters = Method<Empty, ListMastersReply>(

@@ -164,6 +164,8 @@ public struct FileMetadata: WireMessage, Equatable {
   public var attachedBytes: UInt32 = 0
   public var header: [UInt8] = []
   public var places: SlicePlaces?
+  public var displayWidth: UInt32 = 0
+  public var displayHeight: UInt32 = 0
 
   public init() {}
   public init(
@@ -172,7 +174,7 @@ public struct FileMetadata: WireMessage, Equatable {
     dicom: DicomAttributes? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
     burntInText: Bool = false, noCase: String = "", frameSpacingMicrometres: UInt32 = 0,
     mayShowFace: Bool = false, damage: String = "", attachedBytes: UInt32 = 0, header: [UInt8] = [],
-    places: SlicePlaces? = nil
+    places: SlicePlaces? = nil, displayWidth: UInt32 = 0, displayHeight: UInt32 = 0
   ) {
     self.fileName = fileName
     self.format = format
@@ -193,6 +195,8 @@ public struct FileMetadata: WireMessage, Equatable {
     self.attachedBytes = attachedBytes
     self.header = header
     self.places = places
+    self.displayWidth = displayWidth
+    self.displayHeight = displayHeight
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileMetadata>) { sfmedir__v1__file_metadata__init(c) }
@@ -216,6 +220,8 @@ public struct FileMetadata: WireMessage, Equatable {
     try a.copy(&attachedBytes, &c.attached_bytes)
     try a.copy(&header, &c.header)
     try a.copy(&places, &c.places)
+    try a.copy(&displayWidth, &c.display_width)
+    try a.copy(&displayHeight, &c.display_height)
   }
 }
 

@@ -579,7 +579,7 @@ public struct QueryResult: WireMessage, Equatable {
   public var problem: String = ""
   public var likeness: Likeness = Likeness(rawValue: 0)
   public var similarity: UInt32 = 0
-  public var frame: UInt32 = 0
+  public var frameNumber: UInt32 = 0
   public var series: SeriesEntry?
   public var slice: UInt64 = 0
   public var preview: Preview?
@@ -594,7 +594,7 @@ public struct QueryResult: WireMessage, Equatable {
     rank: UInt32 = 0, distance: UInt32 = 0, fileID: [UInt8] = [], site: String = "",
     metadata: FileMetadata? = nil, fileBytes: UInt64 = 0, fileStatus: UInt32 = 0,
     problem: String = "", likeness: Likeness = Likeness(rawValue: 0), similarity: UInt32 = 0,
-    frame: UInt32 = 0, series: SeriesEntry? = nil, slice: UInt64 = 0, preview: Preview? = nil,
+    frameNumber: UInt32 = 0, series: SeriesEntry? = nil, slice: UInt64 = 0, preview: Preview? = nil,
     seriesID: [UInt8] = [], studyID: [UInt8] = [], patientID: [UInt8] = [], group: String = "",
     part: Label? = nil
   ) {
@@ -608,7 +608,7 @@ public struct QueryResult: WireMessage, Equatable {
     self.problem = problem
     self.likeness = likeness
     self.similarity = similarity
-    self.frame = frame
+    self.frameNumber = frameNumber
     self.series = series
     self.slice = slice
     self.preview = preview
@@ -631,7 +631,7 @@ public struct QueryResult: WireMessage, Equatable {
     try a.copy(&problem, &c.problem)
     try a.copy(&likeness, &c.likeness)
     try a.copy(&similarity, &c.similarity)
-    try a.copy(&frame, &c.frame)
+    try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&series, &c.series)
     try a.copy(&slice, &c.slice)
     try a.copy(&preview, &c.preview)

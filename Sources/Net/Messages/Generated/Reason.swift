@@ -301,7 +301,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case keyIsCurrent = "KeyIsCurrent"
   /// the last new authority is not in use yet
   case successionPending = "SuccessionPending"
-  /// the site has no such key, or it is retired
+  /// the site has no such key
   case noSuchKey = "NoSuchKey"
   /// the site has no such collection
   case noSuchCollection = "NoSuchCollection"

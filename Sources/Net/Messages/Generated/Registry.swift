@@ -168,7 +168,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   EndangeredObject.self,
   ListEndangeredReply.self,
   SetSlaveConditionRequest.self,
-  RemoveSlaveRequest.self,
+  ChangeSlaveRequest.self,
   SetQuotaRequest.self,
   SiteUsage.self,
   ListSitesReply.self,
@@ -311,14 +311,11 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   AuditFilter.self,
   AuditMatches.self,
   AuditSegmentHeader.self,
-  EchoMessage.self,
-  EchoBulkHeader.self,
 ]
 
 /// All methods of the schemas.
 public let registeredMethods: [any AnyMethod] = [
   HealthMethods.check,
-  HealthMethods.watch,
   DaemonMethods.daemonStatus,
   DaemonMethods.acknowledgeAlarms,
   TrustMethods.report,
@@ -377,9 +374,7 @@ public let registeredMethods: [any AnyMethod] = [
   MasterCloudMethods.clusterStatus,
   MasterCloudMethods.explainObject,
   MasterCloudMethods.listEndangered,
-  MasterCloudMethods.setSlaveCondition,
-  MasterCloudMethods.addSlave,
-  MasterCloudMethods.removeSlave,
+  MasterCloudMethods.changeSlave,
   MasterCloudMethods.setQuota,
   MasterCloudMethods.listMasters,
   MasterCloudMethods.upgradeCluster,
@@ -430,6 +425,4 @@ public let registeredMethods: [any AnyMethod] = [
   ConsensusMethods.checkJoin,
   AuditJournalMethods.searchAudit,
   AuditJournalMethods.copyAudit,
-  EchoMethods.echoOnce,
-  EchoMethods.echoBulk,
 ]
