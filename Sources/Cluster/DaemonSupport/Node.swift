@@ -82,7 +82,7 @@ public final class Node: Sendable {
     }
     page.time(
       "sfmedir_certificate_expires_timestamp_seconds", "When this node's certificate expires.",
-      milliseconds: certificates.identity.expiresAtMilliseconds)
+      milliseconds: certificates.identity.expiresAt.milliseconds)
   }
 
   /// Shuts the daemon down because of an error; see ``DaemonContext/fail(_:)``.

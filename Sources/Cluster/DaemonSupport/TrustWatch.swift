@@ -126,7 +126,7 @@ actor TrustWatch {
   /// Applies a new bulletin. Revocations come first, so that no failure of a later step delays
   /// them.
   private func apply(_ new: Bulletin) async throws {
-    let now = node.workers.clock.wallMilliseconds()
+    let now = node.workers.clock.wallTime()
     lostRevocations = bulletin.revocations(missingIn: new, at: now)
     comparedSequence = new.sequence
     guard !new.isBehind(bulletin) else {

@@ -5,9 +5,11 @@ import RPC
 extension Bulletin {
   /// Returns the revocations of this bulletin that `later` lacks although they have not expired. If
   /// there are any, the KCE that sent `later` has an older copy of the key store.
-  public func revocations(missingIn later: Bulletin, at now: UInt64) -> [Revocation] {
+  public func revocations(missingIn later: Bulletin, at now: Timestamp) -> [Revocation] {
     let listed = Set(later.revocations.map(\.keyDigest))
-    return revocations.filter { $0.untilMilliseconds > now && !listed.contains($0.keyDigest) }
+    return revocations.filter {
+      $0.untilMilliseconds > now.milliseconds && !listed.contains($0.keyDigest)
+    }
   }
 
   /// Merges a newly received bulletin of the KCE with this stored one, and returns the bulletin to
@@ -15,8 +17,8 @@ extension Bulletin {
   /// forgets one early.
   ///
   /// If `later` is outdated (``isBehind(_:)``), this bulletin is kept, with only the sequence
-  /// number of `later`. `now` is in milliseconds since 1970.
-  public func followed(by later: Bulletin, at now: UInt64) -> Bulletin {
+  /// number of `later`.
+  public func followed(by later: Bulletin, at now: Timestamp) -> Bulletin {
     if later.isBehind(self) {
       var kept = self
       kept.sequence = later.sequence

@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 import RPC
 
@@ -11,10 +12,10 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
 /// An X.509 certificate.
 public final class Certificate: Sendable {
   nonisolated(unsafe) private let pointer: OpaquePointer
-  /// The start of the certificate's validity, in milliseconds since 1970.
-  public let startsAtMilliseconds: UInt64
-  /// The end of the certificate's validity, in milliseconds since 1970.
-  public let expiresAtMilliseconds: UInt64
+  /// The start of the certificate's validity.
+  public let startsAt: Timestamp
+  /// The end of the certificate's validity.
+  public let expiresAt: Timestamp
   public let publicKey: PublicKey
 
   /// The size of a buffer for an identity's URI and its zero byte.
@@ -33,8 +34,8 @@ public final class Certificate: Sendable {
     self.pointer = pointer
     publicKey = PublicKey(owning: key)
     // X.509 also has dates before 1970. They become 0.
-    startsAtMilliseconds = UInt64(max(0, starts)) * 1000
-    expiresAtMilliseconds = UInt64(max(0, ends)) * 1000
+    startsAt = Timestamp(milliseconds: UInt64(max(0, starts)) * 1000)
+    expiresAt = Timestamp(milliseconds: UInt64(max(0, ends)) * 1000)
   }
 
   deinit { sfm_certificate_free(pointer) }
@@ -58,12 +59,12 @@ public final class Certificate: Sendable {
   /// The authority may sign leaf certificates and its successor only. Each name has at most 64
   /// characters (RFC 5280).
   public static func authority(
-    _ key: SigningKey, organization: String, name: String, from startMilliseconds: UInt64,
-    to endMilliseconds: UInt64
+    _ key: SigningKey, organization: String, name: String, from start: Timestamp,
+    to end: Timestamp
   ) throws(CertificateError) -> Certificate {
     let made = sfm_certificate_new_authority(
-      key.publicKey.key.pointer, organization, name, Int64(startMilliseconds / 1000),
-      Int64(endMilliseconds / 1000))
+      key.publicKey.key.pointer, organization, name, Int64(start.milliseconds / 1000),
+      Int64(end.milliseconds / 1000))
     guard let certificate = Certificate(owning: made) else { throw CertificateError(name: name) }
     return certificate
   }
@@ -71,11 +72,11 @@ public final class Certificate: Sendable {
   /// Issues a leaf certificate for TLS clients and servers, signed with the authority's `key`.
   public func issue(
     to publicKey: PublicKey, name: String, uri: String, signedWith key: SigningKey,
-    from startMilliseconds: UInt64, to endMilliseconds: UInt64
+    from start: Timestamp, to end: Timestamp
   ) throws(CertificateError) -> Certificate {
     let made = sfm_certificate_new_leaf(
       pointer, key.publicKey.key.pointer, publicKey.key.pointer, name, uri,
-      Int64(startMilliseconds / 1000), Int64(endMilliseconds / 1000))
+      Int64(start.milliseconds / 1000), Int64(end.milliseconds / 1000))
     guard let certificate = Certificate(owning: made) else { throw CertificateError(name: name) }
     return certificate
   }
@@ -103,17 +104,15 @@ public final class Certificate: Sendable {
   public var identity: Identity? { uri.flatMap(Identity.init(uri:)) }
 
   /// Whether the certificate is valid at the given time.
-  ///
-  /// - Parameter now: milliseconds since 1970.
-  public func isValid(at now: UInt64) -> Bool {
-    startsAtMilliseconds <= now && now < expiresAtMilliseconds
+  public func isValid(at now: Timestamp) -> Bool {
+    startsAt <= now && now < expiresAt
   }
 
-  /// Whether the certificate needs a renewal at `now`, in milliseconds since 1970: it is not valid,
-  /// or at most a third of its lifetime is left.
-  public func isDue(at now: UInt64) -> Bool {
+  /// Whether the certificate needs a renewal at `now`: it is not valid, or at most a third of its
+  /// lifetime is left.
+  public func isDue(at now: Timestamp) -> Bool {
     !isValid(at: now)
-      || expiresAtMilliseconds - now <= (expiresAtMilliseconds - startsAtMilliseconds) / 3
+      || expiresAt.duration(since: now) <= expiresAt.duration(since: startsAt) / 3
   }
 
   public var isAuthority: Bool { sfm_certificate_is_authority(pointer) == 1 }

@@ -100,10 +100,10 @@ public final class CertificateKeeper: Sendable {
   }
 
   private func install(_ identity: NodeIdentity, _ message: Logger.Message) throws {
-    let now = clock.wallMilliseconds()
+    let now = clock.wallTime()
     try identity.checkValidity(at: now)
     let plan = RenewalPlan(
-      of: identity, random: random(), earliest: now + Self.shortestPauseMilliseconds)
+      of: identity, random: random(), earliest: now + .milliseconds(Self.shortestPauseMilliseconds))
     let previous = try state.withLock { state in
       let previous = state.identity.credentials
       let credentials = identity.credentials.following(state.bulletin)
@@ -119,7 +119,7 @@ public final class CertificateKeeper: Sendable {
       message,
       metadata: [
         "subject": "\(identity.identity)",
-        "not_after": "\(timeText(milliseconds: identity.expiresAtMilliseconds))",
+        "not_after": "\(timeText(identity.expiresAt))",
         "certificate": change(\.certificatePEM), "key": change(\.privateKeyPEM),
         "authority": change(\.authorityPEM),
       ])
@@ -128,12 +128,12 @@ public final class CertificateKeeper: Sendable {
   /// Renews the certificate whenever it is due, until the workers stop.
   public func start(after delay: Duration = .zero) {
     workers.start(Worker("certificate", every: Self.longestWait, after: delay)) { [self] in
-      .after(await renewIfDue(at: clock.wallMilliseconds()))
+      .after(await renewIfDue(at: clock.wallTime()))
     }
   }
 
   /// Renews the certificate if it is due. Returns how long to wait until the next check.
-  private func renewIfDue(at now: UInt64) async -> Duration {
+  private func renewIfDue(at now: Timestamp) async -> Duration {
     if state.withLock({ $0.plan.isDue(at: now) }) {
       do {
         // A renewal reads and writes the identity's files around its call.
@@ -143,16 +143,16 @@ public final class CertificateKeeper: Sendable {
         if Task.isCancelled { return .zero }
         let (left, wait) = state.withLock { state in
           state.plan.failed(at: now, random: random())
-          let end = state.identity.expiresAtMilliseconds
-          return (end - min(end, now), state.plan.milliseconds(from: now))
+          let end = state.identity.expiresAt
+          return (end.duration(since: now), state.plan.milliseconds(from: now))
         }
         // In the last day of the certificate an operator must act.
         logger.log(
-          level: left > Self.dayMilliseconds ? .warning : .error,
+          level: left > .milliseconds(Self.dayMilliseconds) ? .warning : .error,
           "certificate renewal failed; it will be retried",
           metadata: [
             "subject": "\(identity.identity)", "reason": "\(error)",
-            "not_after": "\(timeText(milliseconds: identity.expiresAtMilliseconds))",
+            "not_after": "\(timeText(identity.expiresAt))",
             "retry_seconds": "\(wait / 1000)",
           ])
       }

@@ -19,8 +19,7 @@ extension NodeIdentity {
   public init(identity: Identity, credentials: Credentials, certificate: Certificate) {
     self.init(
       identity: identity, credentials: credentials,
-      startsAtMilliseconds: certificate.startsAtMilliseconds,
-      expiresAtMilliseconds: certificate.expiresAtMilliseconds)
+      startsAt: certificate.startsAt, expiresAt: certificate.expiresAt)
   }
 }
 
@@ -28,3 +27,6 @@ extension NodeIdentity {
 public func timeText(milliseconds: UInt64) -> String {
   Date(timeIntervalSince1970: Double(milliseconds / 1000)).ISO8601Format()
 }
+
+/// Formats a time as "2026-01-31T23:59:59Z".
+public func timeText(_ time: Timestamp) -> String { timeText(milliseconds: time.milliseconds) }

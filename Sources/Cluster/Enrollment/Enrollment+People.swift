@@ -35,20 +35,20 @@ extension Enrollment {
   }
 
   /// Stores the certificate with which an officer may read files for an hour in an emergency.
-  /// Returns the time at which it expires, in milliseconds since 1970.
-  public func keep(_ reply: EmergencyReply) throws -> UInt64 {
+  /// Returns the time at which it expires.
+  public func keep(_ reply: EmergencyReply) throws -> Timestamp {
     guard let certificate = Certificate(der: reply.certificate) else {
       throw EnrollmentError.malformedReply("its certificate cannot be read")
     }
     try Runtime.disk.write(Array(certificate.pem.utf8), to: emergencyPath)
-    return certificate.expiresAtMilliseconds
+    return certificate.expiresAt
   }
 
   /// The certificate and key with which an officer may read files for an hour in an emergency, or
   /// nil if the person has no such certificate that is valid now.
   public var emergencyIdentity: NodeIdentity? {
     guard let certificate = try? store.certificate(at: emergencyPath),
-      certificate.isValid(at: clock.wallMilliseconds())
+      certificate.isValid(at: clock.wallTime())
     else { return nil }
     return try? store.checked(certificate, stored().key).nodeIdentity
   }
@@ -57,7 +57,7 @@ extension Enrollment {
   /// nothing within 30 seconds of the last attempt, unless `isUrgent`. Commands must work without
   /// the KCE, so failures are ignored.
   public func refreshBulletin(isUrgent: Bool = false) async {
-    let now = clock.wallMilliseconds()
+    let now = clock.wallTime()
     guard
       isUrgent || !store.isRecent("reported", milliseconds: Self.bulletinAgeMilliseconds, at: now),
       let stored = try? stored()

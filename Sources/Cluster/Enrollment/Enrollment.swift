@@ -59,7 +59,7 @@ public struct Enrollment: CertificateSource {
       }
       return try await join(joinFile)
     }
-    let now = clock.wallMilliseconds()
+    let now = clock.wallTime()
     guard stored.certificate.isValid(at: now) else {
       guard let session = store.session else {
         return try await renew(stored, timeout: Self.callTimeout)
@@ -128,7 +128,7 @@ public struct Enrollment: CertificateSource {
     store.session?.end()
     let stored = try store.save(
       reply, key: key, keyPEM: passphrase.map(key.pem(encryptedWith:)) ?? key.pem,
-      at: clock.wallMilliseconds())
+      at: clock.wallTime())
     if let passphrase { try store.session?.begin(passphrase: passphrase) }
     logger.notice("joined the cluster", metadata: ["identity": "\(file.identity)"])
     return stored.nodeIdentity
@@ -145,7 +145,7 @@ public struct Enrollment: CertificateSource {
     do {
       // Show the certificate if possible, because callers without one share few connections.
       let tls: TLSContext =
-        try stored.certificate.isValid(at: Runtime.clock.wallMilliseconds())
+        try stored.certificate.isValid(at: Runtime.clock.wallTime())
         ? .client(credentials) : .stranger(authorityPEM: credentials.authorityPEM)
       reply = try await keyControl.call(KeyControlMethods.renew, request, tls, timeout)
     } catch {
@@ -154,7 +154,7 @@ public struct Enrollment: CertificateSource {
     // If someone stored another identity during the call, use that one.
     let now = try self.stored()
     guard now.certificate.pem == stored.certificate.pem else { return now.nodeIdentity }
-    return try store.save(reply, key: stored.key, at: clock.wallMilliseconds()).nodeIdentity
+    return try store.save(reply, key: stored.key, at: clock.wallTime()).nodeIdentity
   }
 }
 

@@ -65,7 +65,7 @@ struct IdentityStore: Sendable {
   /// Throws if the certificate is not valid at `now`, because the member could not use it.
   ///
   /// - Parameter keyPEM: the content of the key file if the key is new.
-  func save(_ reply: JoinReply, key: SigningKey, keyPEM: String? = nil, at now: UInt64)
+  func save(_ reply: JoinReply, key: SigningKey, keyPEM: String? = nil, at now: Timestamp)
     throws(EnrollmentError) -> StoredIdentity
   {
     guard let own = Certificate(der: reply.certificate), let bulletin = reply.bulletin,
@@ -93,15 +93,16 @@ struct IdentityStore: Sendable {
   }
 
   /// Whether ``record(_:at:)`` was called for this event less than `milliseconds` ago.
-  func isRecent(_ event: String, milliseconds: UInt64, at now: UInt64) -> Bool {
-    guard let time = (try? read("\(directory)/\(event)")).flatMap({ UInt64($0) }), time <= now
+  func isRecent(_ event: String, milliseconds: UInt64, at now: Timestamp) -> Bool {
+    guard let time = (try? read("\(directory)/\(event)")).flatMap({ UInt64($0) }),
+      time <= now.milliseconds
     else { return false }
-    return now - time < milliseconds
+    return now.milliseconds - time < milliseconds
   }
 
   /// Stores the time of an event in a file. Ignores errors: without the file, the next start just
   /// calls the KCE again.
-  func record(_ event: String, at now: UInt64) {
+  func record(_ event: String, at now: Timestamp) {
     try? Runtime.disk.write(Array("\(now)".utf8), to: "\(directory)/\(event)")
   }
 
@@ -131,7 +132,7 @@ struct IdentityStore: Sendable {
     guard
       own.isSigned(by: authority)
         || bulletin.authorityCertificates.contains(where: own.isSigned(by:))
-        || own.expiresAtMilliseconds < Runtime.clock.wallMilliseconds()
+        || own.expiresAt < Runtime.clock.wallTime()
     else {
       throw .unreadableIdentity(path: certificatePath, reason: "the authority did not sign it")
     }
@@ -141,8 +142,7 @@ struct IdentityStore: Sendable {
       key: key, certificate: own,
       nodeIdentity: NodeIdentity(
         identity: identity, credentials: credentials.following(bulletin),
-        startsAtMilliseconds: own.startsAtMilliseconds,
-        expiresAtMilliseconds: own.expiresAtMilliseconds))
+        startsAt: own.startsAt, expiresAt: own.expiresAt))
   }
 
   private func read(_ path: String) throws(EnrollmentError) -> String {

@@ -1,24 +1,23 @@
+import Base
 import RPC
 
 /// A member's name and roles, with its TLS credentials and their validity period.
 public struct NodeIdentity: Sendable {
   public let identity: Identity
   public let credentials: Credentials
-  /// The start of the certificate's validity, in milliseconds since 1970.
-  public let startsAtMilliseconds: UInt64
-  /// The end of the certificate's validity, in milliseconds since 1970.
-  public let expiresAtMilliseconds: UInt64
+  /// The start of the certificate's validity.
+  public let startsAt: Timestamp
+  /// The end of the certificate's validity.
+  public let expiresAt: Timestamp
 
-  /// Whether the certificate is valid at a time in milliseconds since 1970.
-  func isValid(at now: UInt64) -> Bool {
-    startsAtMilliseconds <= now && now < expiresAtMilliseconds
+  /// Whether the certificate is valid at the given time.
+  func isValid(at now: Timestamp) -> Bool {
+    startsAt <= now && now < expiresAt
   }
 
-  func checkValidity(at now: UInt64) throws(EnrollmentError) {
+  func checkValidity(at now: Timestamp) throws(EnrollmentError) {
     guard isValid(at: now) else {
-      throw .outOfTime(
-        identity: identity, from: timeText(milliseconds: startsAtMilliseconds),
-        to: timeText(milliseconds: expiresAtMilliseconds))
+      throw .outOfTime(identity: identity, from: timeText(startsAt), to: timeText(expiresAt))
     }
   }
 }

@@ -1,3 +1,4 @@
+import Base
 import Enrollment
 import Keys
 import Logging
@@ -8,7 +9,7 @@ import Similarity
 /// Reports the status of an owner's or user's daemon.
 public struct NodeStatus: Sendable {
   private let identity: Identity
-  private let certificateExpiresAtMilliseconds: @Sendable () -> UInt64
+  private let certificateExpiresAt: @Sendable () -> Timestamp
   private let models: ModelSet
   private let keys: KeySource
   private let master: ServiceClient
@@ -18,14 +19,14 @@ public struct NodeStatus: Sendable {
 
   /// Creates the reporter of a daemon's status.
   ///
-  /// - Parameter certificateExpiresAtMilliseconds: a function that returns the end of the node's
+  /// - Parameter certificateExpiresAt: a function that returns the end of the node's
   ///   certificate. It is called for each status, because renewals change the time.
   public init(
-    identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
+    identity: Identity, certificateExpiresAt: @escaping @Sendable () -> Timestamp,
     models: ModelSet, keys: KeySource, master: ServiceClient
   ) {
     self.identity = identity
-    self.certificateExpiresAtMilliseconds = certificateExpiresAtMilliseconds
+    self.certificateExpiresAt = certificateExpiresAt
     self.models = models
     self.keys = keys
     self.master = master
@@ -53,7 +54,7 @@ public struct NodeStatus: Sendable {
       node: identity.node, role: identity.role.rawValue, modelVersion: model.version,
       imageKeyVersion: ring.highestVersion(.image),
       indexKeyVersion: ring.current(.index)?.version ?? 0,
-      certificateExpiresMilliseconds: certificateExpiresAtMilliseconds(),
+      certificateExpiresMilliseconds: certificateExpiresAt().milliseconds,
       codeSpace: model.codeSpace)
     if let encoder = models.encoder {
       reply.encoderName = encoder.name

@@ -55,7 +55,7 @@ public final class ImageOwner: Sendable {
   private let listing: FileListing
 
   public init(
-    identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
+    identity: Identity, certificateExpiresAt: @escaping @Sendable () -> Timestamp,
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
@@ -90,7 +90,7 @@ public final class ImageOwner: Sendable {
       name: "deflated files", places: min(limits.workers, 4) + 1, bytes: 1,
       queueLimit: limits.filesInWork)
     status = NodeStatus(
-      identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
+      identity: identity, certificateExpiresAt: certificateExpiresAt,
       models: models, keys: keys, master: master)
     listing = FileListing(
       masters: MasterReads(leader: master, any: anyMaster, link: link), keys: keys)

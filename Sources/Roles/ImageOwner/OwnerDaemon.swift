@@ -41,9 +41,8 @@ extension NodeDaemon {
       await readers.prepare(4, with: models.model)
       let owner = ImageOwner(
         identity: node.identity,
-        certificateExpiresAtMilliseconds: {
-          node.certificates.identity.expiresAtMilliseconds
-        }, models: models, readers: readers, keys: keys, master: leader,
+        certificateExpiresAt: { node.certificates.identity.expiresAt },
+        models: models, readers: readers, keys: keys, master: leader,
         anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
         headApproval: headApproval, audit: node.audit, logger: node.logger)
       owner.register(on: &router)

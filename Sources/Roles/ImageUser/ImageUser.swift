@@ -72,7 +72,7 @@ public final class ImageUser: Sendable {
   /// - Parameter indexPath: the folder that keeps the sealed index over restarts. If it is nil, the
   ///   index is only in memory.
   init(
-    identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
+    identity: Identity, certificateExpiresAt: @escaping @Sendable () -> Timestamp,
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil, queries: KeptQueries, cache folder: CacheFolder,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
@@ -120,7 +120,7 @@ public final class ImageUser: Sendable {
     settings = SettingRows(settingRows, alarms: alarms)
     interceptors = [SiteGate(identity), damage]
     status = NodeStatus(
-      identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
+      identity: identity, certificateExpiresAt: certificateExpiresAt,
       models: models, keys: keys, master: master)
     listing = FileListing(masters: reads, keys: keys)
     let sources = Self.sources(leader: master, any: anyMaster)

@@ -64,9 +64,8 @@ extension NodeDaemon {
       }
       let user = ImageUser(
         identity: node.identity,
-        certificateExpiresAtMilliseconds: {
-          node.certificates.identity.expiresAtMilliseconds
-        }, models: models, readers: readers, keys: keys, master: leader,
+        certificateExpiresAt: { node.certificates.identity.expiresAt },
+        models: models, readers: readers, keys: keys, master: leader,
         anyMaster: anyMaster, queries: queries, cache: cache, limits: limits,
         indexPath: settings.stateDirectory + "/index", database: database,
         wordLists: wordLists,

@@ -124,7 +124,7 @@ extension KeyControlConfiguration {
   /// Opens the key store, and lists its keys and certificate authorities without their values.
   /// `shares` has the paths of officers' shares; without any, the configured seal key is used.
   public func keys(shares: [String]) throws -> [KeySummary] {
-    try openStore(shares: shares).contents.summary(at: Runtime.clock.wallMilliseconds())
+    try openStore(shares: shares).contents.summary(at: Runtime.clock.wallTime())
   }
 
   /// Makes a recovery key, and writes its sheet, or one for each share.
@@ -202,7 +202,7 @@ extension KeyControlConfiguration {
       ? nil : try newRecoveryKey(split: split, sheet: sheet)
     if isUnattended, let next = sealKeyFiles?.next { try key.write(to: next) }
     try asDaemon {
-      try store.reseal(with: key, recoveryKey: recoveryKey, at: Runtime.clock.wallMilliseconds())
+      try store.reseal(with: key, recoveryKey: recoveryKey, at: Runtime.clock.wallTime())
     }
     guard let files = sealKeyFiles else { return isPrimary }
     if isUnattended {
@@ -270,7 +270,7 @@ extension KeyControlConfiguration {
     guard !contents.state.isStandby else { throw StandbyGate.refusal }
     if !replaces { try contents.checkIsFree(request.name) }
     guard !Runtime.disk.exists(path) else { throw KeyStoreError.file(.exists(path: path)) }
-    let authority = try contents.firstTrustedAuthority(at: Runtime.clock.wallMilliseconds())
+    let authority = try contents.firstTrustedAuthority(at: Runtime.clock.wallTime())
     let created = try asDaemon { try tokens.create(request, origin: .sealKey(replaces: replaces)) }
     let file = JoinFile(
       identity: created.identity, token: created.secret, authorityPEM: authority.pem,

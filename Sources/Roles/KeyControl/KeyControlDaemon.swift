@@ -120,7 +120,7 @@ private struct OwnCertificate: CertificateSource {
 
   func load() throws -> NodeIdentity {
     try store.contents.ownIdentity(
-      node: configuration.common.node, configuration.policy, at: clock.wallMilliseconds())
+      node: configuration.common.node, configuration.policy, at: clock.wallTime())
   }
 
   func renew() async throws -> NodeIdentity { try load() }
@@ -128,8 +128,8 @@ private struct OwnCertificate: CertificateSource {
   /// Makes a new authority if the present one has expired. After a long downtime the first
   /// certificate needs that.
   func replaceExpiredAuthority() async throws {
-    let now = clock.wallMilliseconds()
-    guard try store.contents.authority(at: now).certificate.expiresAtMilliseconds <= now else {
+    let now = clock.wallTime()
+    guard try store.contents.authority(at: now).certificate.expiresAt <= now else {
       return
     }
     try await store.change { try $0.maintain(configuration.policy, at: now, steady: 0) }

@@ -192,7 +192,7 @@ import Testing
   }
 
   @Test func clustersAreHealthyIfAllPartsAre() {
-    var report = ClusterReport(cluster: "c", operatorExpiresMilliseconds: 1)
+    var report = ClusterReport(cluster: "c", operatorExpiresAt: Timestamp(milliseconds: 1))
     report.daemons = [.init(role: .master, address: "h:1")]
     #expect(!report.isHealthy)
     report.state = ClusterStatusReply(slaves: [SlaveHealth(reachable: true, freeBytes: 1)])

@@ -1,3 +1,4 @@
+import Base
 import ImagePipeline
 import Messages
 import RPC
@@ -7,7 +8,7 @@ import Testing
 @testable import CommandLineTool
 
 @Suite(.computes) struct StatusReportTests {
-  private var report = ClusterReport(cluster: "c", operatorExpiresMilliseconds: 1)
+  private var report = ClusterReport(cluster: "c", operatorExpiresAt: Timestamp(milliseconds: 1))
   private var answers: ClusterAnswers { ClusterAnswers(report: report) }
 
   init() {

@@ -94,7 +94,8 @@ final class FormatFuzz {
 
   private static func trust() throws -> [Format] {
     let key = SigningKey()
-    let authority = try Certificate.authority(key, organization: "a", name: "b", from: 0, to: 9000)
+    let authority = try Certificate.authority(
+      key, organization: "a", name: "b", from: .earliest, to: Timestamp(milliseconds: 9000))
     // After the first signature: otherwise OpenSSL puts its generator into the memory for secrets,
     // which the leak checker does not search.
     let secret = SecretBytes(Array(0..<32))

@@ -87,14 +87,15 @@ import Testing
   }
 
   @Test func aDateThatX509CannotExpressIsAnError() throws {
-    let year10000: UInt64 = 253_402_300_800_000
+    let year10000 = Timestamp(milliseconds: 253_402_300_800_000)
     #expect(throws: CertificateError(name: "far")) {
       try Certificate.authority(
-        SigningKey(), organization: "test", name: "far", from: 0, to: year10000)
+        SigningKey(), organization: "test", name: "far", from: .earliest, to: year10000)
     }
     let last = try Certificate.authority(
-      SigningKey(), organization: "test", name: "near", from: 0, to: year10000 - 1)
-    #expect(last.expiresAtMilliseconds == year10000 - 1000)
-    #expect(last.startsAtMilliseconds == 0)
+      SigningKey(), organization: "test", name: "near", from: .earliest,
+      to: year10000 - .milliseconds(1))
+    #expect(year10000.duration(since: last.expiresAt) == .seconds(1))
+    #expect(last.startsAt == .earliest)
   }
 }

@@ -23,7 +23,7 @@ struct SiteOwner {
     network = try TestNetwork()
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
-      certificateExpiresAtMilliseconds: { 42 }, models: .init(try TestImages.model()),
+      certificateExpiresAt: { Timestamp(milliseconds: 42) }, models: .init(try TestImages.model()),
       readers: network.readers(workers: 1), keys: network.keySource(TestImages.keys()),
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],

@@ -52,7 +52,7 @@ import Testing
   @Test func aRootOfALaterFormatIsRefusedButAnEarlierTimeIsRestored() async throws {
     var later = keyStore
     later.state.format = 2
-    later.advanceRoot(at: 0)
+    later.advanceRoot(at: .earliest)
     try await add(later.root())
     try await expectRefusal()
     try await expectAllFiles(["--before", "\(Self.arrival)"], "later roots have format 2")

@@ -40,7 +40,8 @@ struct OwnerFixture: Sendable {
     change(&limits)
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, node),
-      certificateExpiresAtMilliseconds: { 42 }, models: try models ?? ModelSet(TestImages.model()),
+      certificateExpiresAt: { Timestamp(milliseconds: 42) },
+      models: try models ?? ModelSet(TestImages.model()),
       readers: network.readers(workers: limits.workers), keys: network.keySource(keys),
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, node)],
@@ -69,7 +70,7 @@ struct OwnerFixture: Sendable {
   /// The same owner after a restart with other models. It serves no calls.
   func restarted(with model: HashModel, encoder: EncoderModel? = nil) -> ImageOwner {
     ImageOwner(
-      identity: owner.identity, certificateExpiresAtMilliseconds: { 42 },
+      identity: owner.identity, certificateExpiresAt: { Timestamp(milliseconds: 42) },
       models: ModelSet(model, encoder: encoder), readers: owner.readers, keys: owner.keys,
       master: owner.master, limits: owner.limits, logger: owner.logger)
   }

@@ -19,7 +19,8 @@ import Testing
     var limits = ImageOwnerLimits()
     limits.quietTime = .zero
     let owner = ImageOwner(
-      identity: try network.identity(.imageOwner, "mo-1"), certificateExpiresAtMilliseconds: { 42 },
+      identity: try network.identity(.imageOwner, "mo-1"),
+      certificateExpiresAt: { Timestamp(milliseconds: 42) },
       models: fixture.user.models, readers: fixture.user.readers,
       keys: network.keySource(TestImages.keys()),
       master: ServiceClient(

@@ -51,7 +51,8 @@ final class UserFixture: Sendable {
     let source = self.network.keySource(keys)
     let user = ImageUser(
       identity: try self.network.identity(.imageUser, node),
-      certificateExpiresAtMilliseconds: { 42 }, models: try models ?? ModelSet(TestImages.model()),
+      certificateExpiresAt: { Timestamp(milliseconds: 42) },
+      models: try models ?? ModelSet(TestImages.model()),
       readers: self.network.readers(workers: limits.workers), keys: source,
       master: ServiceClient(
         over: [try self.network.masterChannel(as: .imageUser, node)],

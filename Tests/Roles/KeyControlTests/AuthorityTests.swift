@@ -13,8 +13,8 @@ import Testing
 
   init() throws {
     identity = try #require(Identity(cluster: "test", role: .slave, node: "scs-1"))
-    authority = try KeyStoreContents(cluster: "test", at: SystemClock().wallMilliseconds())
-      .authority(at: 0)
+    authority = try KeyStoreContents(cluster: "test", at: SystemClock().wallTime())
+      .authority(at: .earliest)
   }
 
   /// Prints a certificate with the openssl program, with single spaces.
@@ -36,7 +36,7 @@ import Testing
       text.contains("Key Usage: critical Digital Signature, Certificate Sign X509v3"), "\(text)")
     #expect(certificate.isAuthority)
     #expect(certificate.isSigned(by: certificate))
-    let lifetime = certificate.expiresAtMilliseconds - certificate.startsAtMilliseconds
+    let lifetime = certificate.expiresAt.milliseconds - certificate.startsAt.milliseconds
     #expect((3650...3651).contains(Double(lifetime) / 86_400_000))
   }
 
@@ -45,8 +45,8 @@ import Testing
     let clock = ManualClock()
     let leaf = try authority.issue(identity, key.publicKey, days: 30, clock: clock)
     let now = clock.wallMilliseconds() / 1000 * 1000
-    #expect(leaf.startsAtMilliseconds == now - 300_000)
-    #expect(leaf.expiresAtMilliseconds == now + 30 * 86_400_000)
+    #expect(leaf.startsAt.milliseconds == now - 300_000)
+    #expect(leaf.expiresAt.milliseconds == now + 30 * 86_400_000)
     #expect(leaf.belongs(to: key.publicKey))
     #expect(leaf.uri == identity.uri)
     #expect(!leaf.isAuthority)
@@ -91,7 +91,7 @@ import Testing
   @Test func noLeafExpiresAfterTheAuthority() throws {
     let leaf = try authority.issue(identity, SigningKey().publicKey, days: 9000)
     let issuer = authority.certificate
-    #expect(leaf.expiresAtMilliseconds == issuer.expiresAtMilliseconds)
+    #expect(leaf.expiresAt == issuer.expiresAt)
   }
 
   /// Makes a request with the openssl program, which can make requests that no node makes.

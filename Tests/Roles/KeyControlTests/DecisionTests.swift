@@ -21,7 +21,7 @@ import Testing
     let verdict = try rules.contents.decide(
       Proposal(statement: statement, site: site), by: rules.identity("eva"), rules.policy,
       at: rules.now
-    ) { contents, _ in try contents.addKey(.index, at: 0) }
+    ) { contents, _ in try contents.addKey(.index, at: .earliest) }
     let open: Decision? = if case .pending(let decision) = verdict { decision } else { nil }
     #expect((rules.contents.state.keys == before) == (open != nil))
     return open
@@ -75,7 +75,7 @@ import Testing
   @Test func signaturesExpireAfterADay() throws {
     let decision = try propose()
     try sign(decision, "eva", "max")
-    rules.now += TrustPolicy.day
+    rules.now += .milliseconds(TrustPolicy.day)
     #expect(errorOf { try sign(decision, "north/ida") }?.reason == .noSuchDecision)
     #expect(try propose()?.signers == "")
   }

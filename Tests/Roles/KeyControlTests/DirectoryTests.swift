@@ -66,7 +66,7 @@ import Testing
     let known = Bulletin(voters: ["new"], rootSerial: 8, promotion: Promotion(term: 5))
     let lagging = Bulletin(rootSerial: 7, promotion: known.promotion, isOfStandby: true)
     for old in [Bulletin(rootSerial: 9), lagging] {
-      #expect(known.followed(by: old, at: 0) == known)
+      #expect(known.followed(by: old, at: .earliest) == known)
     }
   }
 

@@ -68,7 +68,7 @@ final class Fixture: Sendable {
   func contents() throws -> KeyStoreContents { try configuration.openStore().contents }
 
   func authority() throws -> CertificateAuthority {
-    try contents().authority(at: clock.wallMilliseconds())
+    try contents().authority(at: clock.wallTime())
   }
 
   /// Counts the audit entries whose text "ACTION OUTCOME CALLER DETAIL" has all these parts.
@@ -208,14 +208,14 @@ extension CertificateAuthority {
   func issue(
     _ identity: Identity, _ key: PublicKey, days: UInt64, clock: ManualClock = ManualClock()
   ) throws -> Certificate {
-    try issue(identity, key, lifetime: days * TrustPolicy.day, at: clock.wallMilliseconds())
+    try issue(identity, key, lifetime: days * TrustPolicy.day, at: clock.wallTime())
   }
 }
 
 extension KeyStore {
   @discardableResult
   func rotate(_ name: KeyName) async throws -> UInt32 {
-    try await change { try $0.addKey(name, at: 1).version }
+    try await change { try $0.addKey(name, at: Timestamp(milliseconds: 1)).version }
   }
 }
 

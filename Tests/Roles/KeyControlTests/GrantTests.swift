@@ -101,7 +101,7 @@ import Testing
   @Test func rotationsCannotBlockAWithdrawal() {
     #expect(grant("trial", to: "south") == nil)
     let name = KeyName.image(CollectionName(site: "north", name: "trial"))
-    for _ in 0..<20 { _ = try? rules.contents.addKey(name, at: 0) }
+    for _ in 0..<20 { _ = try? rules.contents.addKey(name, at: .earliest) }
     #expect(withdraw("trial", from: "south") == nil)
   }
 }

@@ -51,7 +51,7 @@ import Testing
       #expect(permissions(of: folder.path("state/identity/\(name).pem")) == 0o600)
     }
     let end = fixture.clock.wallMilliseconds() + 7 * TrustPolicy.day
-    #expect(joined.expiresAtMilliseconds == end / 1000 * 1000)
+    #expect(joined.expiresAt.milliseconds == end / 1000 * 1000)
     #expect(try fixture.audited("Join OK", "sfmedir://hospital/main/mcs/mcs-1, serial") == 1)
 
     // A later start does not need the KCE.
@@ -250,7 +250,7 @@ import Testing
   /// All clocks were a day ahead when the node joined.
   @Test func aCertificateThatIsNotValidYetIsReplaced() async throws {
     let rules = try Rules()
-    rules.now += TrustPolicy.day
+    rules.now += .milliseconds(TrustPolicy.day)
     try rules.admit(.master, "mcs-1")
     let other = try await Fixture(rules)
     try folder.install(other.member("mcs-1"))

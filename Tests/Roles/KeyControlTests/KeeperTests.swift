@@ -79,7 +79,7 @@ import Testing
     let renewed = keeper.identity
     #expect(renewed.credentials.certificatePEM != joined.credentials.certificatePEM)
     #expect(renewed.credentials.privateKeyPEM == joined.credentials.privateKeyPEM)
-    #expect(renewed.expiresAtMilliseconds > joined.expiresAtMilliseconds)
+    #expect(renewed.expiresAt > joined.expiresAt)
     #expect(
       try folder.read("state/identity/certificate.pem")
         == Array(renewed.credentials.certificatePEM.utf8))

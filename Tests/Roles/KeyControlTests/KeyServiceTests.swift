@@ -161,7 +161,7 @@ import Testing
     let last = UInt32(KeyStoreContents.maximumLiveVersions)
     let rules = try Rules(["mo-1": .imageOwner, "alice": .officer])
     for name in [KeyName.images, .index] {
-      for _ in 2..<last { try rules.contents.addKey(name, at: 1) }
+      for _ in 2..<last { try rules.contents.addKey(name, at: Timestamp(milliseconds: 1)) }
     }
     let fixture = try await Fixture(rules)
     for kind in [KeyKind.image, .index] { #expect(try await rotate(fixture, kind) == last) }
@@ -238,9 +238,9 @@ import Testing
     let authority = try fixture.authority()
     let key = SigningKey()
     let identity = try Fixture.identity(.imageUser, "mu-1")
-    let now = SystemClock().wallMilliseconds()
+    let now = SystemClock().wallTime()
     let leaf = try authority.issue(
-      identity, key.publicKey, lifetime: 3_600_000, at: now - 7_200_000)
+      identity, key.publicKey, lifetime: 3_600_000, at: now - .seconds(7200))
     let credentials = Credentials(
       certificatePEM: leaf.pem, privateKeyPEM: key.pem, authorityPEM: authority.certificate.pem)
     let channel = fixture.channel(try TLSContext.client(credentials))

@@ -16,10 +16,12 @@ import Testing
   @Test func thereIsNoNewCertificateBeforeTheLastThird() throws {
     for (role, hours) in [(Role.master, 168 as UInt64), (.reader, 12)] {
       let first = try rules.admit(role, role.rawValue)
-      #expect(first.expiresAtMilliseconds == rules.now / 1000 * 1000 + hours * TrustPolicy.hour)
-      rules.now += (hours * 2 / 3 - 1) * TrustPolicy.hour
+      let start: UInt64 = rules.now.milliseconds / 1000 * 1000
+      #expect(first.expiresAt.milliseconds == start + hours * TrustPolicy.hour)
+      let hoursBeforeDue: UInt64 = hours * 2 / 3 - 1
+      rules.now += .milliseconds(hoursBeforeDue * TrustPolicy.hour)
       #expect(try rules.renew(role.rawValue).der == first.der)
-      rules.now += TrustPolicy.hour
+      rules.now += .milliseconds(TrustPolicy.hour)
       let second = try rules.renew(role.rawValue)
       #expect(
         rules.contents.member(named: role.rawValue)?.serials == [first.serial, second.serial])
@@ -38,7 +40,7 @@ import Testing
 
   @Test func aRevokedKeyIsNotRenewedAfterItsRevocationHasLapsed() throws {
     try rules.revoke("scs-1")
-    rules.now += 40 * TrustPolicy.day
+    rules.now += .milliseconds(40 * TrustPolicy.day)
     try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
     #expect(rules.contents.state.revocations.isEmpty)
     #expect(errorOf { try rules.renew("scs-1") }?.reason == .revoked)
@@ -54,8 +56,8 @@ import Testing
     for _ in 0..<3 {
       let certificate = try emergency("eva")
       #expect(certificate.identity?.roles == [.reader, .officer])
-      #expect(certificate.isValid(at: rules.now + TrustPolicy.hour - 1000))
-      #expect(!certificate.isValid(at: rules.now + TrustPolicy.hour))
+      #expect(certificate.isValid(at: rules.now + .seconds(3599)))
+      #expect(!certificate.isValid(at: rules.now + .seconds(3600)))
     }
     #expect(errorOf { try emergency("eva") } != nil)
     #expect(Set(rules.contents.state.alarms.map(\.atMilliseconds)).count == 3)

@@ -45,7 +45,8 @@ import Testing
     #expect(rules.contents.adoptStates(of: retired.state.keys) == [])
     #expect(rules.contents.secrets[first] == older.secrets[first])
     #expect(
-      try rules.contents.signedInventory(at: 0).revision > retired.signedInventory(at: 0).revision)
+      try rules.contents.signedInventory(at: .earliest).revision
+        > retired.signedInventory(at: .earliest).revision)
 
     // A copy from between the retirement and the revival lacks the key.
     var between = retired
@@ -68,6 +69,7 @@ import Testing
     #expect(earlier.revived.map(\.id) == [first] && contents.secrets == older.secrets)
     #expect(contents.adoptStates(of: rules.contents.state.keys) == [])
     #expect(
-      try contents.signedInventory(at: 0).revision > rules.contents.signedInventory(at: 0).revision)
+      try contents.signedInventory(at: .earliest).revision
+        > rules.contents.signedInventory(at: .earliest).revision)
   }
 }

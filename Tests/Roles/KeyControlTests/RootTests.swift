@@ -60,7 +60,7 @@ import Testing
     try rules.admit(.officer, "thief")
     rules.contents.state.grants = [Grant(collection: "main:research", site: "thieves")]
     rules.contents.state.erasures = [Erasure(order: ErasureOrder(number: 7))]
-    rules.contents.advanceRoot(at: 2 * rules.now)
+    rules.contents.advanceRoot(at: Timestamp(milliseconds: 2 * rules.now.milliseconds))
     store.merge(try restored(), isLater: true)
 
     let folder = try TemporaryDirectory()
@@ -75,7 +75,8 @@ import Testing
     #expect(contents.state.rootSerial > rules.contents.state.rootSerial)
     // The member may have renewed its certificate after the root.
     try contents.revoke("mo-1", by: "test", at: rules.now)
-    #expect(contents.state.revocations[1].untilMilliseconds > rules.now + 365 * TrustPolicy.day)
+    let inAYear = rules.now + .milliseconds(365 * TrustPolicy.day)
+    #expect(contents.state.revocations[1].untilMilliseconds > inAYear.milliseconds)
     configuration.common.cluster = "clinic"
     #expect(throws: KeyStoreError.self) { try store.install(as: configuration) }
   }

@@ -11,14 +11,14 @@ import Testing
 /// The rules of a key control entity in simulated time, and the private keys of its members.
 final class Rules {
   var contents: KeyStoreContents
-  var now: UInt64
+  var now: Timestamp
   let policy = TrustPolicy()
   let recoveryKey = RecoveryKey()
   /// What each name got when it last joined.
   private(set) var credentials: [String: Credentials] = [:]
 
   init(daysAgo: UInt64 = 0, _ members: KeyValuePairs<String, Role> = [:]) throws {
-    now = SystemClock().wallMilliseconds() - daysAgo * TrustPolicy.day
+    now = SystemClock().wallTime() - .milliseconds(daysAgo * TrustPolicy.day)
     contents = try KeyStoreContents(cluster: Fixture.cluster, at: now)
     contents.use(recoveryKey, at: now)
     for (name, role) in members { try admit(role, name) }
@@ -26,7 +26,7 @@ final class Rules {
 
   /// Changes nothing if `body` throws, like the key store.
   @discardableResult
-  func change<Value>(_ body: (inout KeyStoreContents, UInt64) throws -> Value) throws -> Value {
+  func change<Value>(_ body: (inout KeyStoreContents, Timestamp) throws -> Value) throws -> Value {
     var changed = contents
     let value = try body(&changed, now)
     contents = changed
@@ -59,7 +59,7 @@ final class Rules {
   func revoke(_ name: String) throws { try change { try $0.revoke(name, by: "test", at: $1) } }
 
   /// Nil if the change was made.
-  func refusal(_ body: (inout KeyStoreContents, UInt64) throws -> Any) -> RPCError? {
+  func refusal(_ body: (inout KeyStoreContents, Timestamp) throws -> Any) -> RPCError? {
     errorOf { try change(body) }
   }
 }

@@ -22,14 +22,14 @@ import Testing
       let new = try rules.contents.renew(key, rules.policy, at: rules.now)
       // Peers still have the bulletin of the step before.
       let issuer = try #require(trusted.first { new.isSigned(by: $0) })
-      try #require(new.isValid(at: rules.now) && issuer.isValid(at: new.expiresAtMilliseconds))
+      try #require(new.isValid(at: rules.now) && issuer.isValid(at: new.expiresAt))
       try #require(new.serial.count < 20 || (new.serial.count == 20 && new.serial[0] < 0x80))
       serials.insert(new.serial)
       issued += 1
       return new
     }
     for step in 1...25 * 366 / 2 {
-      rules.now += 2 * TrustPolicy.day
+      rules.now += .milliseconds(2 * TrustPolicy.day)
       try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
       for (place, old) in nodes.enumerated() {
         try #require(old.isValid(at: rules.now))
@@ -52,10 +52,11 @@ import Testing
 
   @Test func aMemberThatKnowsOnlyThePredecessorRenews() async throws {
     let rules = try Rules(daysAgo: 60, ["mcs-1": .master])
-    try rules.change { try $0.addAuthority(usedFrom: $1 + TrustPolicy.day, at: $1) }
+    try rules.change { try $0.addAuthority(usedFrom: $1 + .milliseconds(TrustPolicy.day), at: $1) }
     #expect(
       rules.refusal { try $0.addAuthority(usedFrom: $1, at: $1) }?.reason == .successionPending)
-    try rules.contents.maintain(rules.policy, at: rules.now + 59 * TrustPolicy.day, steady: .max)
+    try rules.contents.maintain(
+      rules.policy, at: rules.now + .milliseconds(59 * TrustPolicy.day), steady: .max)
     #expect(rules.contents.secrets[KeyID(.authority, 1)] == nil)
     let fixture = try await Fixture(rules)
     let folder = try TemporaryDirectory()
@@ -70,12 +71,14 @@ import Testing
     let rules = try Rules(["mcs-1": .master, "thief": .reader])
     try rules.revoke("thief")
     if duringSuccession {
-      try rules.change { try $0.addAuthority(usedFrom: $1 + TrustPolicy.day, at: $1) }
+      try rules.change {
+        try $0.addAuthority(usedFrom: $1 + .milliseconds(TrustPolicy.day), at: $1)
+      }
     }
     let today = rules.now
     let before = rules.contents
     for steady in [0, 6 * TrustPolicy.day] {
-      rules.now = (year - 1970) * 365 * TrustPolicy.day + steady
+      rules.now = Timestamp(milliseconds: (year - 1970) * 365 * TrustPolicy.day + steady)
       try rules.contents.maintain(rules.policy, at: rules.now, steady: steady)
       _ = try rules.renew("mcs-1")
     }
@@ -83,10 +86,12 @@ import Testing
     #expect(rules.contents.authorityVersion(at: today) == 1)
     #expect(rules.contents.state.revocations == before.state.revocations)
     var rotated = rules.contents
-    try rotated.addAuthority(usedFrom: today + 3 * TrustPolicy.day, at: today + TrustPolicy.day)
+    try rotated.addAuthority(
+      usedFrom: today + .milliseconds(3 * TrustPolicy.day),
+      at: today + .milliseconds(TrustPolicy.day))
     for _ in 0..<24 {
       #expect(try rules.renew("mcs-1").isValid(at: rules.now))
-      rules.now += 180 * TrustPolicy.day
+      rules.now += .milliseconds(180 * TrustPolicy.day)
       try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
     }
     #expect(rules.contents.trustedAuthorities.count == 1)
@@ -110,7 +115,7 @@ import Testing
     var outdated = renewed.credentials
     outdated.authorityPEM = expired.certificate.pem
     #expect(try await fixture.channel(.client(outdated)).refusal(TrustMethods.report) != nil)
-    let foreign = try Rules(daysAgo: 30 * 365).contents.authority(at: 0).certificate.pem
+    let foreign = try Rules(daysAgo: 30 * 365).contents.authority(at: .earliest).certificate.pem
     let stranger = try fixture.channel(.stranger(authorityPEM: foreign))
     #expect(await stranger.refusal(KeyControlMethods.renew)?.isAnswer == false)
   }

@@ -15,8 +15,8 @@ public final class TestAuthority: Sendable {
   public init(cluster: String = "test") throws {
     self.cluster = cluster
     certificate = try Certificate.authority(
-      key, organization: cluster, name: "test authority", from: milliseconds(fromNow: -3600),
-      to: milliseconds(fromNow: 86_400))
+      key, organization: cluster, name: "test authority", from: time(fromNow: -3600),
+      to: time(fromNow: 86_400))
     certificatePEM = certificate.pem
   }
 
@@ -60,7 +60,7 @@ public final class TestAuthority: Sendable {
     let leafKey = SigningKey()
     let leaf = try certificate.issue(
       to: leafKey.publicKey, name: identity.name, uri: identity.uri, signedWith: key,
-      from: milliseconds(fromNow: validFrom), to: milliseconds(fromNow: validTo))
+      from: time(fromNow: validFrom), to: time(fromNow: validTo))
     return Credentials(
       certificatePEM: leaf.pem, privateKeyPEM: leafKey.pem, authorityPEM: certificatePEM)
   }
@@ -71,9 +71,8 @@ extension Credentials {
   public var keyDigest: [UInt8] { SigningKey(pem: privateKeyPEM)?.publicKey.digest ?? [] }
 }
 
-/// Milliseconds since 1970.
-private func milliseconds(fromNow seconds: Double) -> UInt64 {
-  UInt64(Double(SystemClock().wallMilliseconds()) + seconds * 1000)
+private func time(fromNow seconds: Double) -> Timestamp {
+  SystemClock().wallTime() + .seconds(seconds)
 }
 
 public struct TestAuthorityError: Error, Equatable, Sendable, CustomStringConvertible {

@@ -32,7 +32,7 @@ package final class ClusterConnection: Sendable {
   deinit { close() }
 
   package var person: Identity { certificates.identity.identity }
-  package var certificateExpiresMilliseconds: UInt64 { certificates.identity.expiresAtMilliseconds }
+  package var certificateExpiresAt: Timestamp { certificates.identity.expiresAt }
 
   /// Connects to the cluster as a person. Loads the person's certificate and key, or first joins
   /// the cluster with the token in `join_file`.

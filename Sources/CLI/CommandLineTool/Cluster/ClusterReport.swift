@@ -8,7 +8,7 @@ import Terminal
 /// The state of all daemons, as they report it.
 struct ClusterReport: Sendable {
   var cluster: String
-  var operatorExpiresMilliseconds: UInt64
+  var operatorExpiresAt: Timestamp
   /// The site of the person who asks.
   var site = Identity.mainSite
   var daemons: [DaemonReport] = []
@@ -128,7 +128,7 @@ struct ClusterReport: Sendable {
       }
     }
     output.print(
-      "your certificate is valid until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
+      "your certificate is valid until \(Units.time(milliseconds: operatorExpiresAt.milliseconds))")
     SafetyReport(report: self).print(to: output)
     for daemon in daemons + slaves where !daemon.problem.isEmpty {
       let problem = daemon.problem.trimmingPrefix("\(daemon.address): ")
@@ -266,7 +266,7 @@ struct ClusterReport: Sendable {
     line["cluster"] = .string(cluster)
     line["node"] = nil
     line["slaves"] = nil
-    line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresMilliseconds)
+    line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresAt.milliseconds)
     ClusterAnswers(report: self).add(to: &line)
     line["delayed_erasures"] = .array(
       SafetyReport(report: self).delayedErasures.map { JSONValue($0) })

@@ -53,7 +53,7 @@ enum ClusterSurvey {
       ? timeout : answers.masters.contains(where: \.isReachable) ? .seconds(2) : graceAfterCut
     var report = ClusterReport(
       cluster: cluster.configuration.cluster,
-      operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds, site: cluster.person.site
+      operatorExpiresAt: cluster.certificateExpiresAt, site: cluster.person.site
     )
     if let (daemons, keys) = answers.keyControl {
       report.daemons = daemons

@@ -225,7 +225,7 @@ struct EmergencyCommand: ClusterCommand {
     let reply = try await calls.call(
       TrustMethods.takeEmergencyAccess, EmergencyRequest(reason: reason),
       during: "taking emergency access")
-    let end = try calls.cluster.enrollment.keep(reply)
+    let end = try calls.cluster.enrollment.keep(reply).milliseconds
     output.emit(["type": "emergency", "expires_at_milliseconds": JSONValue(end)])
     output.print(
       "you may search and open files until \(Units.time(milliseconds: end)); every "

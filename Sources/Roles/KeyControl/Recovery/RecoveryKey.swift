@@ -103,7 +103,7 @@ package struct RecoveryKey: Sendable {
   }
 
   private static func heading(_ cluster: String, _ share: String) -> String {
-    let day = timeText(milliseconds: Runtime.clock.wallMilliseconds()).prefix(10)
+    let day = timeText(Runtime.clock.wallTime()).prefix(10)
     return """
       SFMedIR recovery sheet
 

@@ -65,7 +65,7 @@ package struct RestoredKeyStore: Sendable {
       && revoked.insert(revocation.keyDigest).inserted
     {
       contents.add(
-        revocation, by: "restored from a later root", at: Runtime.clock.wallMilliseconds())
+        revocation, by: "restored from a later root", at: Runtime.clock.wallTime())
     }
     let own = contents.state.erasures.compactMap(\.order?.number)
     undoneErasures.formUnion(
@@ -115,7 +115,7 @@ package struct RestoredKeyStore: Sendable {
     where Role(rawValue: entry.role)?.servesOneSite == false
       || Identity.site(of: entry.node) == Identity.mainSite
     {
-      try contents.revoke(entry.node, by: "a restore", at: Runtime.clock.wallMilliseconds())
+      try contents.revoke(entry.node, by: "a restore", at: Runtime.clock.wallTime())
     }
     contents.state.primary = ""
   }
@@ -124,13 +124,13 @@ package struct RestoredKeyStore: Sendable {
   /// authority, new versions of the keys and a new recovery key, whose sheet it writes to `sheet`.
   /// The thief keeps the keys of the files that are stored already.
   package mutating func rekey(sheet: String) throws {
-    let now = Runtime.clock.wallMilliseconds()
+    let now = Runtime.clock.wallTime()
     let old = contents.state
     contents.state = KeyStoreState(
       cluster: old.cluster, rootSerial: old.rootSerial, keys: old.keys, grants: old.grants,
       erasures: old.erasures, purge: old.purge)
     contents.secrets = contents.secrets.filter { $0.key.name != .authority }
-    try contents.addAuthority(usedFrom: 0, at: now)
+    try contents.addAuthority(usedFrom: .earliest, at: now)
     let authority = try contents.authority(at: now).key
     for (place, erasure) in old.erasures.enumerated() {
       contents.state.erasures[place].order?.signature = authority.signature(
@@ -164,11 +164,11 @@ package struct RestoredKeyStore: Sendable {
     defer { lock.release() }
     try configuration.makeSealKeyIfMissing()
     var contents = contents
-    let now = Runtime.clock.wallMilliseconds()
+    let now = Runtime.clock.wallTime()
     // A root does not record renewals, and a later revocation must outlast renewed certificates.
     for (place, member) in contents.state.members.enumerated() where member.isActive {
       contents.state.members[place].expiresAtMilliseconds = max(
-        member.expiresAtMilliseconds, now + configuration.policy.nodeLifetime)
+        member.expiresAtMilliseconds, now.milliseconds + configuration.policy.nodeLifetime)
     }
     try contents.promote(configuration.common.node, at: now)
     let bytes = KeyStoreFormat.seal(

@@ -8,15 +8,15 @@ import RPC
 extension KeyStoreContents {
   static let rootKey = KeyID(.root, 1)
 
-  mutating func use(_ key: RecoveryKey, at now: UInt64) {
+  mutating func use(_ key: RecoveryKey, at now: Timestamp) {
     secrets[Self.rootKey] = key.rootKey.secret
     advanceRoot(at: now)
   }
 
   /// Gives the root a new serial number. The number starts from the date, which keeps the order of
   /// roots even if an older copy of the store has made one.
-  mutating func advanceRoot(at now: UInt64) {
-    state.rootSerial = min(max(now, state.rootSerial + 1), BlockName.sequenceLimit - 1)
+  mutating func advanceRoot(at now: Timestamp) {
+    state.rootSerial = min(max(now.milliseconds, state.rootSerial + 1), BlockName.sequenceLimit - 1)
   }
 
   /// Whether the change since `old` must reach the slaves in a new root. Renewed certificates and

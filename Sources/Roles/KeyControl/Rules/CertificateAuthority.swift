@@ -16,15 +16,15 @@ struct CertificateAuthority: Sendable {
   let endorsement: Certificate?
   let key: SigningKey
 
-  /// Issues a certificate. All times are in milliseconds.
-  func issue(_ identity: Identity, _ publicKey: PublicKey, lifetime: UInt64, at now: UInt64)
+  /// Issues a certificate. `lifetime` is in milliseconds.
+  func issue(_ identity: Identity, _ publicKey: PublicKey, lifetime: UInt64, at now: Timestamp)
     throws(CertificateError) -> Certificate
   {
     try certificate.issue(
       to: publicKey, name: identity.name, uri: identity.uri, signedWith: key,
-      from: now - min(now, Self.backdatedMilliseconds),
+      from: now - .milliseconds(Self.backdatedMilliseconds),
       // A certificate that outlived its authority would become invalid before its own date.
-      to: min(now + lifetime, certificate.expiresAtMilliseconds))
+      to: min(now + .milliseconds(lifetime), certificate.expiresAt))
   }
 }
 
@@ -43,32 +43,32 @@ extension KeyStoreContents {
   }
 
   /// The trusted authorities whose certificates have begun. Others come from a wrong date.
-  private func authorities(begunAt now: UInt64) -> [(stored: StoredAuthority, version: UInt32)] {
+  private func authorities(begunAt now: Timestamp) -> [(stored: StoredAuthority, version: UInt32)] {
     zip(state.authorities, UInt32(1)...).filter { stored, version in
       secrets[KeyID(.authority, version)] != nil
-        && (Certificate(der: stored.certificate)?.startsAtMilliseconds ?? 0) <= now
+        && (Certificate(der: stored.certificate)?.startsAt ?? .earliest) <= now
     }.map { (stored: $0, version: $1) }
   }
 
   /// The version of the authority in use.
-  func authorityVersion(at now: UInt64) -> UInt32 {
-    let used = authorities(begunAt: now).last { $0.stored.usedFromMilliseconds <= now }
-    return (used ?? authorities(begunAt: .max).first)?.version ?? 0
+  func authorityVersion(at now: Timestamp) -> UInt32 {
+    let used = authorities(begunAt: now).last { $0.stored.usedFromMilliseconds <= now.milliseconds }
+    return (used ?? authorities(begunAt: .latest).first)?.version ?? 0
   }
 
-  private func isSuccessionPending(at now: UInt64) -> Bool {
+  private func isSuccessionPending(at now: Timestamp) -> Bool {
     (authorities(begunAt: now).last?.version ?? 0) > authorityVersion(at: now)
   }
 
   /// The authority that a new member trusts first: the oldest valid one, because it also accepts a
   /// server of its successor.
-  func firstTrustedAuthority(at now: UInt64) throws(RPCError) -> Certificate {
+  func firstTrustedAuthority(at now: Timestamp) throws(RPCError) -> Certificate {
     let trusted = trustedAuthorities.compactMap { Certificate(der: $0) }
     if let valid = trusted.first(where: { $0.isValid(at: now) }) { return valid }
     return try authority(at: now).certificate
   }
 
-  func authority(at now: UInt64) throws(RPCError) -> CertificateAuthority {
+  func authority(at now: Timestamp) throws(RPCError) -> CertificateAuthority {
     let version = authorityVersion(at: now)
     guard let key = secrets[KeyID(.authority, version)].flatMap(SigningKey.init(secret:)),
       let certificate = Certificate(der: state.authorities[Int(version) - 1].certificate),
@@ -87,7 +87,7 @@ extension KeyStoreContents {
   }
 
   @discardableResult
-  mutating func addAuthority(usedFrom: UInt64, at now: UInt64) throws -> KnownKey {
+  mutating func addAuthority(usedFrom: Timestamp, at now: Timestamp) throws -> KnownKey {
     guard !isSuccessionPending(at: now) else {
       throw RPCError(.successionPending, "the last new authority is not in use yet")
     }
@@ -96,9 +96,10 @@ extension KeyStoreContents {
     // Each part of a name has at most 64 characters (RFC 5280), so the cluster is a separate part.
     let certificate = try Certificate.authority(
       key, organization: state.cluster, name: "SFMedIR authority \(id.version)",
-      from: now - min(now, CertificateAuthority.backdatedMilliseconds),
-      to: now + Self.authorityLifetime)
-    var stored = StoredAuthority(certificate: certificate.der, usedFromMilliseconds: usedFrom)
+      from: now - .milliseconds(CertificateAuthority.backdatedMilliseconds),
+      to: now + .milliseconds(Self.authorityLifetime))
+    var stored = StoredAuthority(
+      certificate: certificate.der, usedFromMilliseconds: usedFrom.milliseconds)
     if !state.authorities.isEmpty {
       let predecessor = try authority(at: now)
       stored.endorsement = try predecessor.certificate.endorse(
@@ -115,28 +116,30 @@ extension KeyStoreContents {
   ///
   /// - Parameter steady: The time since the date last jumped. Authorities and revocations stay
   ///   until all certificates from before the jump have expired, because the date may be wrong.
-  mutating func maintain(_ policy: TrustPolicy, at now: UInt64, steady: UInt64) throws {
+  mutating func maintain(_ policy: TrustPolicy, at now: Timestamp, steady: UInt64) throws {
     let version = authorityVersion(at: now)
-    let end = try authority(at: now).certificate.expiresAtMilliseconds
-    if !isSuccessionPending(at: now), now + Self.overlap >= end {
+    let end = try authority(at: now).certificate.expiresAt
+    if !isSuccessionPending(at: now), now + .milliseconds(Self.overlap) >= end {
       // All members must trust the new authority before it is used.
-      try addAuthority(usedFrom: max(now, min(end, now + 30 * TrustPolicy.day)), at: now)
+      let trustedAt = now + .milliseconds(30 * TrustPolicy.day)
+      try addAuthority(usedFrom: max(now, min(end, trustedAt)), at: now)
     }
+    let latestExpiry = now + .milliseconds(2 * TrustPolicy.day)
     state.decisions.removeAll {
-      !(now + 1...now + 2 * TrustPolicy.day).contains($0.expiresAtMilliseconds)
+      let expiry = Timestamp(milliseconds: $0.expiresAtMilliseconds)
+      return expiry <= now || expiry > latestExpiry
     }
     expireReleases(at: now)
     guard steady > policy.nodeLifetime else { return }
-    if now > state.authorities[Int(version) - 1].usedFromMilliseconds + policy.nodeLifetime
-      + TrustPolicy.day
-    {
+    let usedFrom = Timestamp(milliseconds: state.authorities[Int(version) - 1].usedFromMilliseconds)
+    if now > usedFrom + .milliseconds(policy.nodeLifetime + TrustPolicy.day) {
       for former in 1..<version { secrets[KeyID(.authority, former)] = nil }
     }
-    state.revocations.removeAll { $0.untilMilliseconds <= now }
+    state.revocations.removeAll { $0.untilMilliseconds <= now.milliseconds }
   }
 
   /// Makes credentials for the KCE's own server. Their key never leaves this process.
-  func ownIdentity(node: String, _ policy: TrustPolicy, at now: UInt64) throws -> NodeIdentity {
+  func ownIdentity(node: String, _ policy: TrustPolicy, at now: Timestamp) throws -> NodeIdentity {
     guard let identity = Identity(cluster: state.cluster, role: .keyControl, node: node) else {
       throw EnrollmentError.invalidName(node)
     }

@@ -50,16 +50,16 @@ extension KeyStoreContents {
   /// Carries a proposal out if it has its signatures, which are used up then. Otherwise opens a
   /// decision for it.
   mutating func decide<Value>(
-    _ proposal: Proposal, by caller: Identity, _ policy: TrustPolicy, at now: UInt64,
+    _ proposal: Proposal, by caller: Identity, _ policy: TrustPolicy, at now: Timestamp,
     _ act: (inout KeyStoreContents, Decision) throws -> Value
   ) throws -> Verdict<Value> {
     let requester = state.members[try place(ofMember: caller.node)]
-    state.decisions.removeAll { $0.expiresAtMilliseconds <= now }
+    state.decisions.removeAll { $0.expiresAtMilliseconds <= now.milliseconds }
     var decision =
       state.decisions.first { $0.statement == proposal.statement }
       ?? Decision(
         id: Runtime.entropy.bytes(4), statement: proposal.statement, requestedBy: requester.name,
-        expiresAtMilliseconds: now + TrustPolicy.day)
+        expiresAtMilliseconds: now.milliseconds + TrustPolicy.day)
     state.decisions.removeAll { $0.statement == proposal.statement }
     let officers = officers
     decision.signatures.removeAll { signature in
@@ -84,13 +84,13 @@ extension KeyStoreContents {
     return .pending(decision)
   }
 
-  mutating func sign(_ request: SignDecisionRequest, by caller: Identity, at now: UInt64) throws
+  mutating func sign(_ request: SignDecisionRequest, by caller: Identity, at now: Timestamp) throws
     -> Decision
   {
     let member = try officer(caller)
     guard
       let place = state.decisions.firstIndex(where: {
-        $0.id == request.id && $0.expiresAtMilliseconds > now
+        $0.id == request.id && $0.expiresAtMilliseconds > now.milliseconds
       })
     else {
       throw RPCError(.noSuchDecision, "there is no such open decision")

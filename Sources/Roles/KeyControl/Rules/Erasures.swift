@@ -16,7 +16,7 @@ extension KeyStoreContents {
 
   /// Numbers, signs and stores an erasure order. If it erases a whole site, that site loses its
   /// keys and its owners at once.
-  mutating func order(_ request: ErasureOrder, _ decision: Decision, at now: UInt64) throws
+  mutating func order(_ request: ErasureOrder, _ decision: Decision, at now: Timestamp) throws
     -> ErasureOrder
   {
     guard ofSite(request.site).count(where: { $0.stage != .finished }) < Self.maximumOpenErasures
@@ -26,8 +26,8 @@ extension KeyStoreContents {
     }
     var order = request
     // The time keeps numbers unique even if an older copy of the store is restored.
-    order.number = max(now, (state.erasures.last?.order?.number ?? 0) + 1)
-    order.orderedAtMilliseconds = now
+    order.number = max(now.milliseconds, (state.erasures.last?.order?.number ?? 0) + 1)
+    order.orderedAtMilliseconds = now.milliseconds
     order.signers = decision.signers
     order.signature = try authority(at: now).key.signature(for: order.signedBytes)
     if order.wholeSite {
@@ -55,12 +55,13 @@ extension KeyStoreContents {
     return order
   }
 
-  mutating func startPurge(through logIndex: UInt64, at now: UInt64) {
-    state.purge = PurgeRound(number: max(now, (state.purge?.number ?? 0) + 1), logIndex: logIndex)
+  mutating func startPurge(through logIndex: UInt64, at now: Timestamp) {
+    state.purge = PurgeRound(
+      number: max(now.milliseconds, (state.purge?.number ?? 0) + 1), logIndex: logIndex)
   }
 
   /// Takes the progress of an erasure from the leader.
-  mutating func follow(_ leader: LeaderReport, at now: UInt64) {
+  mutating func follow(_ leader: LeaderReport, at now: Timestamp) {
     // Restored masters have a shorter log.
     if let purge = state.purge, purge.logIndex > leader.appliedIndex {
       state.purge?.logIndex = leader.appliedIndex
@@ -113,14 +114,14 @@ extension KeyStoreContents {
   }
 
   /// Signs receipts for the erasures whose purge all nodes have confirmed, and returns them.
-  mutating func signReceipts(_ reports: NodeReports, at now: UInt64) throws -> [Erasure] {
+  mutating func signReceipts(_ reports: NodeReports, at now: Timestamp) throws -> [Erasure] {
     var signed: [Erasure] = []
     for (place, var erasure) in state.erasures.enumerated()
     where erasure.awaitsPurge && reports.awaited(for: erasure, self).isEmpty {
       if erasure.stage == .purging {
         // One day is for the rewrites and the slaves' purge.
         erasure.dueAtMilliseconds =
-          now + UInt64((erasure.outcome?.undoDays ?? 0) + 1) * TrustPolicy.day
+          now.milliseconds + UInt64((erasure.outcome?.undoDays ?? 0) + 1) * TrustPolicy.day
       }
       erasure.stage.rawValue += 1
       let text = ReceiptText(erasure: erasure, contents: self, reports: reports).text(at: now)

@@ -31,7 +31,7 @@ extension KeyStoreContents {
     return collection
   }
 
-  mutating func addCollection(_ text: String, by caller: Identity, at now: UInt64) throws
+  mutating func addCollection(_ text: String, by caller: Identity, at now: Timestamp) throws
     -> KnownKey
   {
     let collection = try collection(text, of: caller)
@@ -48,7 +48,7 @@ extension KeyStoreContents {
     return try addKey(.image(collection), at: now)
   }
 
-  mutating func addGrant(_ request: GrantRequest, by caller: Identity, at now: UInt64) throws
+  mutating func addGrant(_ request: GrantRequest, by caller: Identity, at now: Timestamp) throws
     -> Grant
   {
     let collection = try collection(request.collection, of: caller)
@@ -68,7 +68,7 @@ extension KeyStoreContents {
     }
     grant.collection = "\(collection)"
     grant.grantedBy = caller.node
-    grant.grantedAtMilliseconds = now
+    grant.grantedAtMilliseconds = now.milliseconds
     if let present = state.grants.first(where: {
       ($0.collection, $0.site, $0.node) == (grant.collection, grant.site, grant.node)
     }) {
@@ -102,7 +102,7 @@ extension KeyStoreContents {
 
   /// Accepts an offered collection for the caller's site, or takes the acceptance back. The offer
   /// stays.
-  mutating func answerGrant(_ request: AnswerGrantRequest, by caller: Identity, at now: UInt64)
+  mutating func answerGrant(_ request: AnswerGrantRequest, by caller: Identity, at now: Timestamp)
     throws -> Grant
   {
     let places = state.grants.indices.filter {
@@ -120,8 +120,8 @@ extension KeyStoreContents {
 
   /// Ends a grant and rotates the key, so that new files stay closed. Naming a site also ends the
   /// grants to its single nodes.
-  mutating func withdrawGrant(_ request: GrantRequest, by caller: Identity, at now: UInt64) throws
-    -> Grant
+  mutating func withdrawGrant(_ request: GrantRequest, by caller: Identity, at now: Timestamp)
+    throws -> Grant
   {
     let collection = try collection(request.collection, of: caller)
     func isMeant(_ grant: Grant) -> Bool {

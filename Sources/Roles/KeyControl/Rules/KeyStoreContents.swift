@@ -17,9 +17,9 @@ struct KeyStoreContents: Equatable, Sendable {
 
 extension KeyStoreContents {
   /// A new cluster: an authority and the keys that belong to no site.
-  init(cluster: String, at now: UInt64) throws {
+  init(cluster: String, at now: Timestamp) throws {
     state = KeyStoreState(cluster: cluster)
-    try addAuthority(usedFrom: 0, at: now)
+    try addAuthority(usedFrom: .earliest, at: now)
     for name in [KeyName.threshold, .index] { try addKey(name, at: now) }
   }
 }

@@ -26,7 +26,7 @@ extension KeyStoreContents {
 
   func currentKey(_ name: KeyName) -> KnownKey? { currentKeys[name] }
 
-  func signedInventory(at now: UInt64) throws -> SignedInventory {
+  func signedInventory(at now: Timestamp) throws -> SignedInventory {
     let bytes = inventory.encoded()
     return SignedInventory(
       inventory: bytes,
@@ -51,7 +51,7 @@ extension KeyStoreContents {
   }
 
   /// All keys and authorities, ordered by kind, scope and version.
-  func summary(at now: UInt64) -> [KeySummary] {
+  func summary(at now: Timestamp) -> [KeySummary] {
     let current = currentKeys
     let keys = state.keys.sorted {
       ($0.kind.rawValue, $0.scope, $0.version) < ($1.kind.rawValue, $1.scope, $1.version)
@@ -61,7 +61,7 @@ extension KeyStoreContents {
         kind: .authority, version: version,
         fingerprint: Array(sha256(stored.certificate).prefix(KeyRing.fingerprintBytes)),
         state: secrets[KeyID(.authority, version)] == nil ? .retired : .open,
-        createdAtMilliseconds: (Certificate(der: stored.certificate)?.startsAtMilliseconds ?? 0)
+        createdAtMilliseconds: (Certificate(der: stored.certificate)?.startsAt.milliseconds ?? 0)
           + CertificateAuthority.backdatedMilliseconds)
       return KeySummary(key: key, current: version == authorityVersion(at: now))
     }
@@ -72,7 +72,7 @@ extension KeyStoreContents {
   ///
   /// - Parameter isUrgent: use the room that is kept for the withdrawal of grants.
   @discardableResult
-  mutating func addKey(_ name: KeyName, isUrgent: Bool = false, at now: UInt64) throws(RPCError)
+  mutating func addKey(_ name: KeyName, isUrgent: Bool = false, at now: Timestamp) throws(RPCError)
     -> KnownKey
   {
     let versions = state.keys.filter { $0.name == name }
@@ -97,7 +97,7 @@ extension KeyStoreContents {
     let id = KeyID(name, (versions.map(\.version).max() ?? 0) + 1)
     let secret = SecretBytes(randomCount: KeyRing.keyBytes, entropy: Runtime.entropy)
     var key = KnownKey(id, fingerprint: KeyRing.fingerprint(of: secret))
-    key.createdAtMilliseconds = now
+    key.createdAtMilliseconds = now.milliseconds
     state.keys.append(key)
     secrets[id] = secret
     return key
@@ -127,7 +127,7 @@ extension KeyStoreContents {
     return keys
   }
 
-  mutating func rotate(_ keys: [KnownKey], at now: UInt64) throws -> [KnownKey] {
+  mutating func rotate(_ keys: [KnownKey], at now: Timestamp) throws -> [KnownKey] {
     let current = currentKeys
     return try keys.filter { current[$0.name] == $0 }.map { try addKey($0.name, at: now) }
   }
@@ -157,7 +157,7 @@ extension KeyStoreContents {
   ///
   /// - Parameter leader: a fresh report. Masters refuse new records under a closed version, so a
   ///   count of 0 stays 0.
-  mutating func retire(_ keys: [KnownKey], leader: LeaderReport, at now: UInt64) throws
+  mutating func retire(_ keys: [KnownKey], leader: LeaderReport, at now: Timestamp) throws
     -> [KnownKey]
   {
     for key in keys {

@@ -15,7 +15,7 @@ extension KeyStoreContents {
   var isReplicated: Bool { !state.primary.isEmpty }
 
   /// Makes this copy of the key store the primary one. A restore does so too.
-  mutating func promote(_ node: String, at now: UInt64) throws {
+  mutating func promote(_ node: String, at now: Timestamp) throws {
     state.isStandby = false
     // Drop open decisions, because a root does not record which of them were used.
     state.decisions = []
@@ -52,12 +52,12 @@ extension KeyStoreContents {
   /// Records a node as the primary, and registers it as a member if it is none. The first key
   /// control entity has never joined. It needs an entry so that members can find it, and so that
   /// officers can revoke it after a promotion.
-  mutating func register(primary node: String, at now: UInt64) {
+  mutating func register(primary node: String, at now: Timestamp) {
     state.primary = node
     guard member(named: node) == nil else { return }
     state.members.append(
       MemberRecord(
         name: node, roles: Role.keyControl.rawValue,
-        keyDigest: sha256(Array("\(node) \(now)".utf8)), joinedAtMilliseconds: now))
+        keyDigest: sha256(Array("\(node) \(now)".utf8)), joinedAtMilliseconds: now.milliseconds))
   }
 }

@@ -12,7 +12,7 @@ struct ReceiptText {
   private var outcome: ErasureOutcome { erasure.outcome ?? ErasureOutcome() }
   private var isFinished: Bool { erasure.stage == .finished }
 
-  func text(at now: UInt64) -> String {
+  func text(at now: Timestamp) -> String {
     let day = timeText(milliseconds: erasure.dueAtMilliseconds).prefix(10)
     var lines = [
       "SFMedIR erasure receipt \(order.number)", "",
@@ -20,7 +20,7 @@ struct ReceiptText {
       "Site:       \(order.site)",
       "Signed by:  \(erasure.decision?.signers ?? "")",
       "Ordered:    \(timeText(milliseconds: order.orderedAtMilliseconds))",
-      (isFinished ? "Finished:   " : "Purged:     ") + timeText(milliseconds: now),
+      (isFinished ? "Finished:   " : "Purged:     ") + timeText(now),
     ]
     func add(_ title: String, _ items: [String]) {
       if !items.isEmpty { lines += ["", title] + items.map { "  " + $0 } }

@@ -93,7 +93,8 @@ extension KeyStoreContents {
   /// Registers a key and issues its first certificate. For the first daemons of a site it also
   /// creates the site's keys.
   mutating func admit(
-    _ identity: Identity, _ key: PublicKey, addedBy: String, _ policy: TrustPolicy, at now: UInt64
+    _ identity: Identity, _ key: PublicKey, addedBy: String, _ policy: TrustPolicy,
+    at now: Timestamp
   ) throws -> Certificate {
     try register(identity, key, addedBy: addedBy, at: now)
     for name in identity.siteKeys where currentKey(name)?.state != .open {
@@ -103,7 +104,7 @@ extension KeyStoreContents {
   }
 
   private mutating func register(
-    _ identity: Identity, _ key: PublicKey, addedBy: String, at now: UInt64
+    _ identity: Identity, _ key: PublicKey, addedBy: String, at now: Timestamp
   ) throws {
     try checkMayJoin(identity)
     let digest = key.digest
@@ -113,7 +114,7 @@ extension KeyStoreContents {
     if isFull(identity.site) {
       state.members.removeAll {
         !$0.isActive && $0.site == identity.site
-          && $0.expiresAtMilliseconds + Self.revocationMargin < now
+          && $0.expiresAtMilliseconds + Self.revocationMargin < now.milliseconds
       }
     }
     guard !isFull(identity.site) else {
@@ -126,7 +127,7 @@ extension KeyStoreContents {
     state.members.append(
       MemberRecord(
         name: identity.node, roles: identity.roleNames, keyDigest: digest,
-        joinedAtMilliseconds: now, addedBy: addedBy))
+        joinedAtMilliseconds: now.milliseconds, addedBy: addedBy))
   }
 
   private func isFull(_ site: String) -> Bool {
@@ -139,7 +140,7 @@ extension KeyStoreContents {
   }
 
   private mutating func issue(
-    _ identity: Identity, _ key: PublicKey, to place: Int, _ policy: TrustPolicy, at now: UInt64
+    _ identity: Identity, _ key: PublicKey, to place: Int, _ policy: TrustPolicy, at now: Timestamp
   ) throws -> Certificate {
     let certificate = try authority(at: now).issue(
       identity, key, lifetime: policy.lifetime(of: identity.role), at: now)
@@ -152,13 +153,14 @@ extension KeyStoreContents {
     var member = state.members[place]
     member.serials = (member.serials + [certificate.serial]).suffix(Self.keptSerials)
     member.expiresAtMilliseconds = max(
-      member.expiresAtMilliseconds, certificate.expiresAtMilliseconds)
+      member.expiresAtMilliseconds, certificate.expiresAt.milliseconds)
     state.members[place] = member
   }
 
   /// Issues a certificate for a registered key. Before the last third of the present one's life it
   /// returns that one, so that a member can retry after a lost reply.
-  mutating func renew(_ key: PublicKey, _ policy: TrustPolicy, at now: UInt64) throws -> Certificate
+  mutating func renew(_ key: PublicKey, _ policy: TrustPolicy, at now: Timestamp) throws
+    -> Certificate
   {
     let digest = key.digest
     guard let place = state.members.firstIndex(where: { $0.keyDigest == digest }) else {
@@ -180,20 +182,21 @@ extension KeyStoreContents {
   }
 
   @discardableResult
-  mutating func revoke(_ name: String, by: String, at now: UInt64) throws -> MemberRecord {
+  mutating func revoke(_ name: String, by: String, at now: Timestamp) throws -> MemberRecord {
     let place = try place(ofMember: name)
     let member = state.members[place]
     // Another key control entity may have renewed the certificate.
     let unseen = isReplicated ? UInt64(state.certificateDays) * TrustPolicy.day : 0
     var revocation = Revocation(
       keyDigest: member.keyDigest,
-      untilMilliseconds: max(now + unseen, member.expiresAtMilliseconds) + Self.revocationMargin)
+      untilMilliseconds: max(now.milliseconds + unseen, member.expiresAtMilliseconds)
+        + Self.revocationMargin)
     revocation.signature = try authority(at: now).key.signature(for: revocation.signedBytes)
     add(revocation, by: by, at: now)
     return state.members[place]
   }
 
-  mutating func add(_ revocation: Revocation, by: String, at now: UInt64) {
+  mutating func add(_ revocation: Revocation, by: String, at now: Timestamp) {
     state.revocations.append(revocation)
     guard
       let place = state.members.firstIndex(where: {
@@ -203,15 +206,15 @@ extension KeyStoreContents {
     let member = state.members[place]
     state.decisions.removeAll { member.answers(to: $0.requestedBy) }
     state.voters.removeAll { $0 == member.name }
-    state.members[place].revokedAtMilliseconds = now
+    state.members[place].revokedAtMilliseconds = now.milliseconds
     state.members[place].revokedBy = by
     state.members[place].certificate = []
   }
 
   /// Issues a certificate with the role reader for one hour, and raises an alarm.
-  mutating func takeEmergencyAccess(_ caller: Identity, reason: String, at now: UInt64) throws -> (
-    Certificate, Alarm
-  ) {
+  mutating func takeEmergencyAccess(_ caller: Identity, reason: String, at now: Timestamp) throws
+    -> (Certificate, Alarm)
+  {
     let member = try officer(caller)
     guard (1...200).contains(reason.utf8.count), !reason.allSatisfy(\.isWhitespace) else {
       throw RPCError(.invalidArgument, "an emergency access needs a reason of at most 200 bytes")
@@ -224,8 +227,9 @@ extension KeyStoreContents {
     // Otherwise an officer could push an alarm out of the bulletin before a daemon has it.
     guard
       state.alarms.count(where: {
-        !$0.isAppointment && $0.person == identity.uri && $0.atMilliseconds + TrustPolicy.hour > now
-          && $0.atMilliseconds < now + TrustPolicy.hour
+        !$0.isAppointment && $0.person == identity.uri
+          && $0.atMilliseconds + TrustPolicy.hour > now.milliseconds
+          && $0.atMilliseconds < now.milliseconds + TrustPolicy.hour
       }) < 3
     else {
       throw RPCError(
@@ -239,7 +243,7 @@ extension KeyStoreContents {
 
   /// Raises an alarm if a member whom the seal key has just admitted is a further officer. Revoked
   /// officers count too, because a thief may have replaced them.
-  mutating func noteAppointment(of identity: Identity, _ policy: TrustPolicy, at now: UInt64)
+  mutating func noteAppointment(of identity: Identity, _ policy: TrustPolicy, at now: Timestamp)
     -> Alarm?
   {
     let officers = state.members.count { $0.roleSet.contains(.officer) }
@@ -248,18 +252,18 @@ extension KeyStoreContents {
     return publish(Alarm(person: identity.uri, reason: reason, isAppointment: true), at: now)
   }
 
-  private mutating func publish(_ alarm: Alarm, at now: UInt64) -> Alarm {
+  private mutating func publish(_ alarm: Alarm, at now: Timestamp) -> Alarm {
     var alarm = alarm
-    alarm.atMilliseconds = max(now, (state.alarms.last?.atMilliseconds ?? 0) + 1)
+    alarm.atMilliseconds = max(now.milliseconds, (state.alarms.last?.atMilliseconds ?? 0) + 1)
     state.alarms = (state.alarms + [alarm]).suffix(Self.keptAlarms)
     return alarm
   }
 
   /// Takes back what an older copy of the register lacks: revocations and the caller's own entry.
   /// The authority has signed both.
-  mutating func restore(from report: NodeReport, of caller: Identity, at now: UInt64) throws {
+  mutating func restore(from report: NodeReport, of caller: Identity, at now: Timestamp) throws {
     for revocation in report.lostRevocations.prefix(100)
-    where revocation.untilMilliseconds > now && !isRevoked(revocation.keyDigest)
+    where revocation.untilMilliseconds > now.milliseconds && !isRevoked(revocation.keyDigest)
       && hasSigned(revocation.signedBytes, signature: revocation.signature)
     {
       add(revocation, by: "restored from \(caller.node)", at: now)
@@ -267,7 +271,8 @@ extension KeyStoreContents {
     // The certificate of an emergency access must not make its role permanent.
     guard member(named: caller.node) == nil, let certificate = Certificate(der: report.certificate),
       certificate.identity == caller, certificate.isValid(at: now),
-      certificate.expiresAtMilliseconds - certificate.startsAtMilliseconds > 2 * TrustPolicy.hour,
+      certificate.expiresAt.duration(since: certificate.startsAt)
+        > .milliseconds(2 * TrustPolicy.hour),
       trustedAuthorities.compactMap({ Certificate(der: $0) }).contains(
         where: certificate.isSigned(by:))
     else { return }

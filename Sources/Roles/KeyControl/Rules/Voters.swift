@@ -1,3 +1,4 @@
+import Base
 import Messages
 import RPC
 
@@ -27,22 +28,24 @@ extension KeyStoreContents {
   }
 
   /// Revokes the released voters that have left the log, and returns their names.
-  mutating func revokeFormerVoters(of leader: LeaderReport, at now: UInt64) throws -> [String] {
+  mutating func revokeFormerVoters(of leader: LeaderReport, at now: Timestamp) throws -> [String] {
     let gone = state.releases.map(\.node).filter { canVote($0) && !leader.voters.contains($0) }
     for name in gone { try revoke(name, by: "removed from the masters' log", at: now) }
     return gone
   }
 
-  mutating func release(_ node: String, at now: UInt64) {
+  mutating func release(_ node: String, at now: Timestamp) {
     state.releases.removeAll { $0.node == node }
-    state.releases = (state.releases + [Release(node: node, atMilliseconds: now)]).suffix(1000)
+    state.releases = (state.releases + [Release(node: node, atMilliseconds: now.milliseconds)])
+      .suffix(1000)
   }
 
   /// Drops the releases that have expired. A release lasts a day, but a voter's lasts until it is
   /// revoked.
-  mutating func expireReleases(at now: UInt64) {
+  mutating func expireReleases(at now: Timestamp) {
     state.releases = state.releases.filter {
-      max(now, $0.atMilliseconds) - min(now, $0.atMilliseconds) < TrustPolicy.day
+      let time = Timestamp(milliseconds: $0.atMilliseconds)
+      return max(now, time).duration(since: min(now, time)) < .milliseconds(TrustPolicy.day)
         || canVote($0.node)
     }
   }

@@ -95,7 +95,9 @@ extension KeyControlService {
     if request.kind == .authority {
       return try await decide(Proposal(statement: "start the succession of the authority"), context)
       { contents, _, now in
-        ChangedKeys(keys: [try contents.addAuthority(usedFrom: now + TrustPolicy.day, at: now)])
+        ChangedKeys(keys: [
+          try contents.addAuthority(usedFrom: now + .milliseconds(TrustPolicy.day), at: now)
+        ])
       }
     }
     let keys = try await change(context) {

@@ -21,7 +21,8 @@ extension KeyControlService {
     }
     router.streaming(TrustMethods.listDecisions) { [self] call in
       _ = try await call.receiveMessage()
-      for decision in store.contents.state.decisions where decision.expiresAtMilliseconds > now {
+      for decision in store.contents.state.decisions
+      where decision.expiresAtMilliseconds > now.milliseconds {
         try await call.send(decision)
       }
     }
@@ -107,7 +108,7 @@ extension KeyControlService {
     }
   }
 
-  private func prepareForStandby(_ contents: inout KeyStoreContents, at now: UInt64) throws {
+  private func prepareForStandby(_ contents: inout KeyStoreContents, at now: Timestamp) throws {
     let own = configuration.common
     contents.register(primary: own.node, at: now)
     let place = try contents.place(ofMember: own.node)
@@ -160,7 +161,7 @@ extension KeyControlService {
       }
       return CreateTokenReply(
         token: created.flatMap { $0.secret.withBytes { $0 } },
-        expiresAtMilliseconds: created[0].expiresAtMilliseconds,
+        expiresAtMilliseconds: created[0].expiresAt.milliseconds,
         authority: try store.contents.firstTrustedAuthority(at: now).der)
     }
   }
@@ -178,7 +179,7 @@ extension KeyControlService {
     {
       context.audit(detail: "the join files of \(identity.node)")
       return MemberRecord(
-        name: identity.node, roles: identity.roleNames, revokedAtMilliseconds: now,
+        name: identity.node, roles: identity.roleNames, revokedAtMilliseconds: now.milliseconds,
         revokedBy: caller.node)
     }
     // A caller repeats an unconfirmed revocation. It must not succeed while a join file has the

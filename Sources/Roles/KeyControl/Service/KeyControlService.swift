@@ -67,7 +67,7 @@ final class KeyControlService: Sendable {
     registerReportMethods(on: &router)
   }
 
-  var now: UInt64 { clock.wallMilliseconds() }
+  var now: Timestamp { clock.wallTime() }
   var policy: TrustPolicy { configuration.inheriting(from: store.contents.state).policy }
   var tokens: JoinTokens { configuration.tokens }
   var bulletin: Bulletin { published.withLock { $0.bulletin } }
@@ -83,7 +83,7 @@ final class KeyControlService: Sendable {
   /// Changes the store durably and publishes the result.
   func change<Value: Sendable>(
     _ context: CallContext?,
-    _ body: @escaping @Sendable (inout KeyStoreContents, _ now: UInt64) throws -> Value
+    _ body: @escaping @Sendable (inout KeyStoreContents, _ now: Timestamp) throws -> Value
   ) async throws -> Value {
     // A delayed request must not undo the later changes of the same person.
     if let role = context?.caller?.role, Role.people.contains(role) {
@@ -103,7 +103,7 @@ final class KeyControlService: Sendable {
   /// signatures are missing.
   func decide<Value: Sendable>(
     _ proposal: Proposal, _ context: CallContext,
-    _ act: @escaping @Sendable (inout KeyStoreContents, Decision, _ now: UInt64) throws -> Value
+    _ act: @escaping @Sendable (inout KeyStoreContents, Decision, _ now: Timestamp) throws -> Value
   ) async throws -> Value {
     context.audit(detail: proposal.statement.shortened(toBytes: 300))
     let verdict = try await change(context) { [policy] contents, now in
@@ -141,7 +141,7 @@ final class KeyControlService: Sendable {
       new.participants = contents.participantKeys(reusing: old.participants)
       // A standby has odd numbers, so a node that moves to the primary always notices that.
       func next(after last: UInt64) -> UInt64 {
-        let number = max(now, last + 1)
+        let number = max(now.milliseconds, last + 1)
         return number.isMultiple(of: 2) == state.isStandby ? number + 1 : number
       }
       if state.keys != published.keys || state.grants != published.grants
@@ -173,7 +173,7 @@ final class KeyControlService: Sendable {
     let before = bulletin.authorities
     let date = SteadyDate(folder: configuration.common.stateDirectory)
     try await change(nil) { [self] contents, now in
-      try contents.maintain(policy, at: now, steady: date.observe(now))
+      try contents.maintain(policy, at: now, steady: date.observe(now.milliseconds))
       configuration.record(in: &contents.state)
     }
     guard bulletin.authorities != before else { return }

@@ -81,7 +81,7 @@ struct JoinTokens: Sendable {
   struct Created: Sendable {
     let identity: Identity
     let secret: SecretBytes
-    let expiresAtMilliseconds: UInt64
+    let expiresAt: Timestamp
   }
 
   /// Who has made a token.
@@ -152,7 +152,7 @@ struct JoinTokens: Sendable {
     let identity = try check(request)
     let secret = SecretBytes(randomCount: JoinFile.tokenBytes, entropy: entropy)
     let digest = secret.withBytes { sha256($0) }
-    let expires = clock.wallMilliseconds() + request.lifetimeSeconds * 1000
+    let expires = clock.wallTime() + .seconds(request.lifetimeSeconds)
     let text = """
       \(Self.header)
       role = \(identity.roleNames)
@@ -174,7 +174,7 @@ struct JoinTokens: Sendable {
     } catch let error as DiskError {
       throw JoinTokenError.file(error)
     }
-    return Created(identity: identity, secret: secret, expiresAtMilliseconds: expires)
+    return Created(identity: identity, secret: secret, expiresAt: expires)
   }
 
   /// Returns what the token is for. Does not use the token.
@@ -185,8 +185,8 @@ struct JoinTokens: Sendable {
     let digest = sha256(secret)
     let record = try load(path(digest))
     guard constantTimeEqual(record.digest, digest) else { throw .unknown }
-    let now = clock.wallMilliseconds()
-    guard now < record.expiresAtMilliseconds else { throw .expired(record.identity) }
+    let now = clock.wallTime()
+    guard now < record.expiresAt else { throw .expired(record.identity) }
     guard !record.endsTooLate(at: now) else { throw .endsTooLate(record.identity) }
     return record
   }
@@ -240,11 +240,11 @@ struct JoinTokens: Sendable {
   @discardableResult
   func sweep(clock: any Clock = Runtime.clock) throws(DiskError) -> Int {
     var left = 0
-    let now = clock.wallMilliseconds()
+    let now = clock.wallTime()
     for name in try names() where name.hasSuffix(".token") {
       let path = "\(directory)/\(name)"
       if let record = try? load(path),
-        record.expiresAtMilliseconds <= now || record.endsTooLate(at: now)
+        record.expiresAt <= now || record.endsTooLate(at: now)
       {
         try? Runtime.disk.remove(path)
       } else {
@@ -270,12 +270,12 @@ struct JoinTokens: Sendable {
   struct Record {
     let origin: Origin
     let identity: Identity
-    let expiresAtMilliseconds: UInt64
+    let expiresAt: Timestamp
     let digest: [UInt8]
 
     /// Whether the token was made while the clock was ahead, and would be valid for too long.
-    func endsTooLate(at now: UInt64) -> Bool {
-      expiresAtMilliseconds > now + JoinTokens.maximumLifetimeSeconds * 1000
+    func endsTooLate(at now: Timestamp) -> Bool {
+      expiresAt > now + .seconds(JoinTokens.maximumLifetimeSeconds)
     }
   }
 
@@ -303,6 +303,7 @@ struct JoinTokens: Sendable {
       let digest = value(4, "digest").flatMap({ [UInt8](hex: $0) }), digest.count == 32
     else { throw .unreadable(path) }
     return Record(
-      origin: origin, identity: identity, expiresAtMilliseconds: expires, digest: digest)
+      origin: origin, identity: identity, expiresAt: Timestamp(milliseconds: expires),
+      digest: digest)
   }
 }

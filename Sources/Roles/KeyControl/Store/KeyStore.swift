@@ -26,8 +26,8 @@ final class KeyStore: Sendable {
     at path: String, cluster: String, sealKey: SealKey, recoveryKey: RecoveryKey = RecoveryKey(),
     clock: any Clock = Runtime.clock
   ) throws {
-    var contents = try KeyStoreContents(cluster: cluster, at: clock.wallMilliseconds())
-    contents.use(recoveryKey, at: clock.wallMilliseconds())
+    var contents = try KeyStoreContents(cluster: cluster, at: clock.wallTime())
+    contents.use(recoveryKey, at: clock.wallTime())
     try writeNewFile(
       KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: Runtime.entropy), to: path)
   }
@@ -59,7 +59,7 @@ final class KeyStore: Sendable {
     let value = try body(&changed)
     guard changed != before else { return value }
     if !changed.state.isStandby, changed.needsRoot(after: before) {
-      changed.advanceRoot(at: Runtime.clock.wallMilliseconds())
+      changed.advanceRoot(at: Runtime.clock.wallTime())
       if changed.changesAccess(after: before) {
         changed.state.keysSerial = changed.state.rootSerial
       }
@@ -73,7 +73,7 @@ final class KeyStore: Sendable {
   }
 
   /// Seals the file with another key. This object must not be used afterwards.
-  func reseal(with new: SealKey, recoveryKey: RecoveryKey? = nil, at now: UInt64)
+  func reseal(with new: SealKey, recoveryKey: RecoveryKey? = nil, at now: Timestamp)
     throws(KeyStoreError)
   {
     var contents = contents

@@ -92,7 +92,7 @@ enum KeyStoreFormat {
     where secrets[key.id].map(KeyRing.fingerprint(of:)) != key.fingerprint {
       throw .malformed(path: path, reason: "the value of \(key.id) is missing")
     }
-    guard (try? contents.authority(at: 0)) != nil else {
+    guard (try? contents.authority(at: .earliest)) != nil else {
       throw .malformed(path: path, reason: "the authority cannot be read")
     }
     return contents
