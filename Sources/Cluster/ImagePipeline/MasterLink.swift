@@ -38,7 +38,7 @@ public final class MasterLink: Sendable {
   ) {
     var firstFailure: Instant?
     var timeout = Self.probeTimeout
-    var since = Runtime.clock.wallMilliseconds()
+    var since = Runtime.clock.wallTime()
 
     workers.start(Worker("link", every: interval)) { [self] in
       var failure: RPCError?
@@ -54,7 +54,7 @@ public final class MasterLink: Sendable {
       timeout = Self.probeTimeout
       guard let failure, [.unavailable, .deadlineExceeded].contains(failure.code) else {
         firstFailure = nil
-        since = Runtime.clock.wallMilliseconds()
+        since = Runtime.clock.wallTime()
 
         note(nil)
         return failure == nil ? .idle : .after(.seconds(1))
@@ -65,7 +65,7 @@ public final class MasterLink: Sendable {
         note(
           RPCError(
             .mastersUnreachable,
-            "no leading master has answered since \(timeText(milliseconds: since)): "
+            "no leading master has answered since \(timeText(since)): "
               + failure.message.shortened(toBytes: 200)))
       }
       return .after(.milliseconds(100))
@@ -110,10 +110,10 @@ public final class MasterLink: Sendable {
   }
 
   /// Returns the warning for a person that an answer shows the state before an outage of the
-  /// masters. `milliseconds` is the time of that state, since 1970.
-  public static func warning(asOf milliseconds: UInt64) -> String {
+  /// masters. `time` is the time of that state.
+  public static func warning(asOf time: Timestamp) -> String {
     "the masters do not answer, so this has only your site's own cases, as they were at "
-      + timeText(milliseconds: milliseconds)
+      + timeText(time)
   }
 }
 

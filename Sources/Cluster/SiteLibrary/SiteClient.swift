@@ -9,10 +9,9 @@ package struct SiteClient: Sendable {
   private let channels: (owner: Channel, user: Channel)
   package let person: Identity
   private let purpose: String?
-  /// The time as of which this client's lists of series are valid, in milliseconds since 1970, if
-  /// one was answered from outdated data during an outage of the masters. It is 0 if all lists were
-  /// current.
-  package let asOfMilliseconds = Locked<UInt64>(0)
+  /// The time as of which this client's lists of series are valid, if one was answered from
+  /// outdated data during an outage of the masters. It is nil if all lists were current.
+  package let asOf = Locked<Timestamp?>(nil)
 
   /// How long calls are retried: long enough for a restart of a daemon, or an election.
   private static let patience = Duration.seconds(15)
@@ -94,7 +93,7 @@ package struct SiteClient: Sendable {
         all.listed = reply.listed
         // A viewer must not take a part of a series for the whole.
         if reply.omittedFiles > 0 { throw reply.outage }
-        asOfMilliseconds.withLock { $0 = max($0, reply.asOfMilliseconds) }
+        noteOutage(asOf: Timestamp(nonzero: reply.asOfMilliseconds))
         guard all.items.count <= Self.maximumItems else {
           throw TooWide(
             description: "The request covers more than \(Self.maximumItems) series or files.")
@@ -104,11 +103,18 @@ package struct SiteClient: Sendable {
     }
   }
 
+  /// Records that an answer has shown the state at `time`, before an outage of the masters. Does
+  /// nothing for nil, which stands for a current answer.
+  package func noteOutage(asOf time: Timestamp?) {
+    guard let time else { return }
+    asOf.withLock { $0 = max($0 ?? time, time) }
+  }
+
   /// Throws if a listing through this client has shown the state before an outage of the masters,
   /// and so may lack a case.
   package func requireCurrent() throws(RPCError) {
-    if case let time = asOfMilliseconds.withLock({ $0 }), time > 0 {
-      throw ListSeriesReply(asOfMilliseconds: time).outage
+    if let time = asOf.withLock({ $0 }) {
+      throw ListSeriesReply(asOfMilliseconds: time.milliseconds).outage
     }
   }
 

@@ -54,7 +54,8 @@ extension ImageUser {
         try await call.send(
           GetFileHeader(
             fileID: fetched.file.fileID, site: opened.view.record.site, metadata: metadata,
-            fileBytes: UInt64(opened.content.byteCount), asOfMilliseconds: access.asOfMilliseconds))
+            fileBytes: UInt64(opened.content.byteCount),
+            asOfMilliseconds: access.asOf?.milliseconds ?? 0))
         try await opened.content.forEachPiece { try await call.send(bulk: $0) }
       }
     }

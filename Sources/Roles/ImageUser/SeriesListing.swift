@@ -56,7 +56,7 @@ struct SeriesListing {
     listing.reply.listed = SubjectCounts(
       patients: UInt64(listing.patients.count), studies: UInt64(listing.studies.count),
       series: UInt64(listing.numbers.count), files: listing.files)
-    listing.reply.asOfMilliseconds = access.asOfMilliseconds
+    listing.reply.asOfMilliseconds = access.asOf?.milliseconds ?? 0
     listing.reply.omittedFiles = listing.omittedFiles
     try await call.send(listing.reply)
   }

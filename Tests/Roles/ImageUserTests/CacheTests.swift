@@ -215,7 +215,8 @@ extension UserFixture {
     try await first.remove(ids[2])
     #expect(try await first.series().count == 3)
     let time = Runtime.clock.wallMilliseconds() - hours * 3_600_000
-    await LastContact(path: first.folder.path("index.time")).note(time, at: ChangePosition())
+    await LastContact(path: first.folder.path("index.time")).note(
+      Timestamp(milliseconds: time), at: ChangePosition())
     first.master.fail(
       MasterCloudMethods.streamChanges,
       with: Array(repeating: RPCError(.unavailable, "cut"), count: 100))

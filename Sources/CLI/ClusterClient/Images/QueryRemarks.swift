@@ -65,8 +65,8 @@ package enum QueryRemarks {
           + "descriptors cannot be decrypted"
       )
     }
-    if summary.asOfMilliseconds > 0 {
-      lines.append(MasterLink.warning(asOf: summary.asOfMilliseconds))
+    if let time = Timestamp(nonzero: summary.asOfMilliseconds) {
+      lines.append(MasterLink.warning(asOf: time))
     }
     if !summary.problem.isEmpty {
       lines.append("recently stored files may be missing: \(printable(summary.problem))")

@@ -80,9 +80,9 @@ struct GetCommand: ClusterCommand {
     return try await write(files, from: user, output)
   }
 
-  private static func warn(asOf milliseconds: UInt64, _ output: Output) {
-    output.remark(MasterLink.warning(asOf: milliseconds))
-    output.emit(["type": "outage", "as_of_milliseconds": JSONValue(milliseconds)])
+  private static func warn(asOf time: Timestamp, _ output: Output) {
+    output.remark(MasterLink.warning(asOf: time))
+    output.emit(["type": "outage", "as_of_milliseconds": JSONValue(time.milliseconds)])
   }
 
   private func files(of targets: [Targets.Named], at user: Remote, _ output: Output) async throws
@@ -92,7 +92,7 @@ struct GetCommand: ClusterCommand {
     func accept(_ old: ListSeriesReply) throws {
       if old.omittedFiles > 0 { throw old.outage }
       outage = old.outage
-      Self.warn(asOf: old.asOfMilliseconds, output)
+      Self.warn(asOf: Timestamp(milliseconds: old.asOfMilliseconds), output)
     }
     var files: [FileEntry] = []
     for named in targets {
@@ -119,8 +119,8 @@ struct GetCommand: ClusterCommand {
       let request = GetFileRequest(fileID: id, maximumAgeMilliseconds: age.milliseconds)
       let header = try await user.download(
         request, to: path == "-" ? .standardOutput : .file(path, replacing: force))
-      if header.asOfMilliseconds > 0 {
-        Self.warn(asOf: header.asOfMilliseconds, output)
+      if let time = Timestamp(nonzero: header.asOfMilliseconds) {
+        Self.warn(asOf: time, output)
       }
       output.emit(
         Self.line(of: FileEntry(fileID: id, site: header.site, metadata: header.metadata), at: path)

@@ -73,8 +73,8 @@ struct ListCommand: ClusterCommand {
     var bytes: UInt64 = 0
     var hasMore = false
     /// The time of the listed state if the masters do not answer, as in `ListSeriesReply`;
-    /// otherwise 0.
-    var asOfMilliseconds: UInt64 = 0
+    /// otherwise nil.
+    var asOf: Timestamp?
     var omittedFiles: UInt64 = 0
   }
 
@@ -95,13 +95,13 @@ struct ListCommand: ClusterCommand {
       "type": "summary", "images": JSONValue(counts.files), "bytes": JSONValue(listed.bytes),
     ]
     counts.add(to: &summary)
-    if listed.asOfMilliseconds > 0 {
-      summary["as_of_milliseconds"] = JSONValue(listed.asOfMilliseconds)
+    if let time = listed.asOf {
+      summary["as_of_milliseconds"] = JSONValue(time.milliseconds)
       summary["omitted_images"] = JSONValue(listed.omittedFiles)
       let omitted =
         "; \(Units.count(listed.omittedFiles, "file")) outside the cache cannot be listed"
       output.remark(
-        MasterLink.warning(asOf: listed.asOfMilliseconds) + (listed.omittedFiles > 0 ? omitted : "")
+        MasterLink.warning(asOf: time) + (listed.omittedFiles > 0 ? omitted : "")
       )
     }
     output.emit(summary)
@@ -122,8 +122,8 @@ struct ListCommand: ClusterCommand {
     if listed.hasMore { output.remark("there are more series; add filters, or --all") }
     let status = Self.reportProblems(of: listed.unreadable, output)
     if !removed, let unknown = named.first(where: { !listed.subjects.contains($0) }) {
-      if listed.asOfMilliseconds > 0 {
-        throw ListSeriesReply(asOfMilliseconds: listed.asOfMilliseconds).outage
+      if let time = listed.asOf {
+        throw ListSeriesReply(asOfMilliseconds: time.milliseconds).outage
       }
       throw CommandFailure.unknown(unknown.hex)
     }
@@ -163,7 +163,7 @@ struct ListCommand: ClusterCommand {
       }
     }
     listed.hasMore = hasMore
-    listed.asOfMilliseconds = old.asOfMilliseconds
+    listed.asOf = Timestamp(nonzero: old.asOfMilliseconds)
     listed.omittedFiles = old.omittedFiles
     return listed
   }

@@ -43,7 +43,7 @@ actor IndexKeeper {
   private var storedFiles: UInt64 = 0
   /// Whether the initial fill is complete.
   private var isComplete = false
-  private var completedAtMilliseconds: UInt64 = 0
+  private var completedAt: Timestamp?
   private var problem = ""
   /// Calls that wait for all changes from before the call.
   private var waiting: [AsyncStream<Void>.Continuation] = []
@@ -108,7 +108,8 @@ actor IndexKeeper {
   /// Returns the index as it is, or nil unless it had all changes at some time within the last day.
   func ofLastDay() -> IndexSnapshot? {
     let snapshot = snapshot
-    let age = Int128(Runtime.clock.wallMilliseconds()) - Int128(snapshot.asOfMilliseconds)
+    guard let asOf = snapshot.asOf else { return nil }
+    let age = Int128(Runtime.clock.wallMilliseconds()) - Int128(asOf.milliseconds)
     return snapshot.isComplete && abs(age) <= ImageUserLimits.outageMilliseconds ? snapshot : nil
   }
 
@@ -145,7 +146,7 @@ actor IndexKeeper {
       unreadablePictures: latest.counts.unreadablePictures,
       filesToRecode: searched.counts.toRecode, filesToEmbed: searched.counts.toEmbed,
       problem: problem.isEmpty && previous != nil ? Self.catchingUp : problem,
-      asOfMilliseconds: contact.milliseconds(at: position))
+      asOf: contact.time(at: position))
   }
 
   /// Whether the catalogue knows of a withholding that the rows of a fetched record lack.
@@ -187,9 +188,8 @@ actor IndexKeeper {
     reply.storedFiles = searchableFiles
     reply.filesToRecode = UInt64(snapshot.filesToRecode)
     reply.filesToEmbed = UInt64(snapshot.filesToEmbed)
-    reply.indexCompleteMilliseconds =
-      completedAtMilliseconds == 0 && isComplete && !problem.isEmpty
-      ? snapshot.asOfMilliseconds : completedAtMilliseconds
+    let time = completedAt == nil && isComplete && !problem.isEmpty ? snapshot.asOf : completedAt
+    reply.indexCompleteMilliseconds = time?.milliseconds ?? 0
     reply.indexProblem = problem
   }
 
@@ -353,8 +353,9 @@ actor IndexKeeper {
       if !problem.isEmpty { logger.notice("the index follows the masters again") }
       problem = ""
       guard isComplete else { return }
-      completedAtMilliseconds = Runtime.clock.wallMilliseconds()
-      await contact.note(completedAtMilliseconds, at: position)
+      let time = Runtime.clock.wallTime()
+      completedAt = time
+      await contact.note(time, at: position)
       startAgainIfIncomplete()
     } catch {
       // The leader answers, but the listing takes longer than the time limit.
@@ -436,7 +437,7 @@ actor IndexKeeper {
   private func apply(_ message: ObjectChanges) async throws {
     let ring = await keys.ring(opening: message.changes.compactMap(\.record))
     if database != nil {
-      if message.startsAgain { completedAtMilliseconds = 0 }
+      if message.startsAgain { completedAt = nil }
       guard let progress = try await latest.index.apply(message, keys: ring, watch: watch(message))
       else {
         wasOvertaken = true
@@ -448,7 +449,7 @@ actor IndexKeeper {
       if isComplete { previous = latest }
       latest = Filling(index: CatalogueIndex(for: models, lists: lists, savedIn: saved?.folder))
       isComplete = false
-      completedAtMilliseconds = 0
+      completedAt = nil
     }
     let index = latest.index
     let next = message.position ?? ChangePosition()

@@ -1,3 +1,4 @@
+import Base
 import Catalogue
 
 /// The state of the index for one search.
@@ -13,6 +14,6 @@ struct IndexSnapshot: Sendable {
   var filesToEmbed: Int
   /// The reason why the last update failed, or empty if it succeeded.
   var problem = ""
-  /// The time at which the index last had all changes, or 0 if that is unknown.
-  var asOfMilliseconds: UInt64 = 0
+  /// The time at which the index last had all changes, or nil if that is unknown.
+  var asOf: Timestamp?
 }

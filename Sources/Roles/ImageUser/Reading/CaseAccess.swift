@@ -25,7 +25,7 @@ struct CaseAccess: Sendable {
   let maximumAgeMilliseconds: UInt64
   var use: Use
   private let start = Instant.now
-  private let asOf = Locked<UInt64>(0)
+  private let indexTime = Locked<Timestamp?>(nil)
 
   /// The cache's revision before the call has read any record.
   let firstRevision: UInt64
@@ -52,30 +52,28 @@ struct CaseAccess: Sendable {
     return user.watch.covers(use != .exact && user.watch.isListening ? oldest : max(start, oldest))
   }
 
-  /// The time of the index if the call goes on without the masters, and otherwise 0.
-  var asOfMilliseconds: UInt64 { asOf.withLock { $0 } }
-  var isOffline: Bool { asOfMilliseconds > 0 }
+  /// The time of the index if the call goes on without the masters, and otherwise nil.
+  var asOf: Timestamp? { indexTime.withLock { $0 } }
+  var isOffline: Bool { asOf != nil }
 
   /// Throws if the call has gone on without the masters, because a stored case may then seem to be
   /// missing.
   func requireOnline() throws(RPCError) {
-    if isOffline { throw ListSeriesReply(asOfMilliseconds: asOfMilliseconds).outage }
+    if let asOf { throw ListSeriesReply(asOfMilliseconds: asOf.milliseconds).outage }
   }
 
   /// Returns the index during an outage. From then on the call sees only its own site. Throws
   /// `MastersUnreachable` if the index is too old.
   func offlineIndex() async throws -> IndexSnapshot {
-    guard let snapshot = await user.index.ofLastDay() else {
+    guard let snapshot = await user.index.ofLastDay(), let time = snapshot.asOf else {
       let cause = user.link.outage?.message ?? "no leading master answers"
       throw RPCError(.mastersUnreachable, "\(cause); this daemon has no index of the last 24 hours")
     }
     let age = maximumAgeMilliseconds
-    guard
-      age == 0 || snapshot.asOfMilliseconds.addingClamped(age) >= Runtime.clock.wallMilliseconds()
-    else {
-      throw ListSeriesReply(asOfMilliseconds: snapshot.asOfMilliseconds).outage
+    guard age == 0 || time + .milliseconds(age) >= Runtime.clock.wallTime() else {
+      throw ListSeriesReply(asOfMilliseconds: time.milliseconds).outage
     }
-    asOf.withLock { $0 = snapshot.asOfMilliseconds }
+    indexTime.withLock { $0 = time }
     return snapshot
   }
 

@@ -13,10 +13,10 @@ public actor KeptQueries {
     let id: String
     /// A hash of the name of the person or gateway.
     let keeper: String
-    let keptAtMilliseconds: UInt64
+    let keptAt: Timestamp
     var sizeBytes = 0
 
-    var name: String { "\(id).\(keeper).\(keptAtMilliseconds)" }
+    var name: String { "\(id).\(keeper).\(keptAt)" }
   }
 
   static let lifeMilliseconds: UInt64 = 28 * 86_400_000
@@ -47,7 +47,7 @@ public actor KeptQueries {
       let parts = name.split(separator: ".").map(String.init)
       guard parts.count == 3, let time = UInt64(parts[2]) else { continue }
       let entry = Entry(
-        id: parts[0], keeper: parts[1], keptAtMilliseconds: time,
+        id: parts[0], keeper: parts[1], keptAt: Timestamp(milliseconds: time),
         sizeBytes: max(try folder.sizeBytes(of: name), Self.leastBytes))
       // A crash can leave two copies.
       if let other = found.updateValue(entry, forKey: entry.id) { try folder.remove(other.name) }
@@ -62,7 +62,7 @@ public actor KeptQueries {
     let id = Array(try folder.keyedHash(of: named).prefix(Self.idBytes))
     let entry = Entry(
       id: id.hex, keeper: Self.keeper(caller),
-      keptAtMilliseconds: clock.wallMilliseconds(), sizeBytes: max(file.count, Self.leastBytes))
+      keptAt: clock.wallTime(), sizeBytes: max(file.count, Self.leastBytes))
     try folder.write(file, as: entry.name)
     if let old = entries.updateValue(entry, forKey: entry.id), old.name != entry.name {
       try folder.remove(old.name)
@@ -106,7 +106,7 @@ public actor KeptQueries {
   }
 
   private func isExpired(_ entry: Entry) -> Bool {
-    entry.keptAtMilliseconds.addingClamped(Self.lifeMilliseconds) <= clock.wallMilliseconds()
+    entry.keptAt + .milliseconds(Self.lifeMilliseconds) <= clock.wallTime()
   }
 
   /// Evicts the oldest file of the caller with the most bytes, until all files fit the quota.
@@ -115,7 +115,7 @@ public actor KeptQueries {
       let shares = Dictionary(grouping: entries.values.filter { $0.id != id }, by: \.keeper).values
         .map { (entries: $0, bytes: $0.reduce(0) { $0 + $1.sizeBytes }) }
       let largest = shares.max { $0.bytes < $1.bytes }?.entries
-      guard let oldest = largest?.min(by: { $0.keptAtMilliseconds < $1.keptAtMilliseconds }) else {
+      guard let oldest = largest?.min(by: { $0.keptAt < $1.keptAt }) else {
         return
       }
       try remove(oldest)

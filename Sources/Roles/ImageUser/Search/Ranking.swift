@@ -110,7 +110,7 @@ extension ImageUser {
     var condition = try Condition(filter)
     if !header.anyKind, let dicom = query.metadata.dicom { condition.prefer(regionOf: dicom) }
     let snapshot = try await searchedIndex(access)
-    ranking.summary.asOfMilliseconds = access.asOfMilliseconds
+    ranking.summary.asOfMilliseconds = access.asOf?.milliseconds ?? 0
     ranking.summary.ownKind = kind
     if !header.robust { ranking.summary.filesToEmbed = UInt64(snapshot.filesToEmbed) }
     ranking.summary.storedFiles = max(snapshot.storedFiles, UInt64(snapshot.files))

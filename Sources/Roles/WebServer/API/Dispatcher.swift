@@ -221,8 +221,8 @@ struct Dispatcher {
       context.web.visitors.refuse(context.request, of: context.login.person, problem.detail)
       throw problem
     }
-    if case let time = context.site.asOfMilliseconds.withLock({ $0 }), time > 0 {
-      response.fields["As-Of"] = timeText(milliseconds: time)
+    if let time = context.site.asOf.withLock({ $0 }) {
+      response.fields["As-Of"] = timeText(time)
       response.fields.merge(["Warning": "299 sfmedir \"\(MasterLink.warning(asOf: time))\""]) {
         "\($0), \($1)"
       }

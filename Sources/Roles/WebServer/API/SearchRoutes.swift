@@ -107,7 +107,7 @@ struct SearchRoutes: Sendable {
     }
     let metadata = summary.query ?? FileMetadata()
     let kind = summary.ownKind ?? SeriesFilter()
-    context.site.asOfMilliseconds.withLock { [summary] in $0 = max($0, summary.asOfMilliseconds) }
+    context.site.noteOutage(asOf: Timestamp(nonzero: summary.asOfMilliseconds))
     var remarks = summary.remarks.map(\.key)
     if summary.filesToEmbed > 0 { remarks.append("roughly_compared") }
     if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.filesToRecode > 0
