@@ -187,12 +187,12 @@ public final class AuditLog: AuditTrail {
   }
 
   private func expire() async throws {
-    let now = clock.wallMilliseconds()
+    let now = clock.wallTime()
     let date = SteadyDate(folder: journal.folder.path, disk: journal.folder.disk)
     // A daemon with a wrong date cannot call others, so operators notice it within a week.
-    guard await blocking({ date.observe(now) }) >= 7 * 86_400_000 else { return }
+    guard await blocking({ date.observe(now.milliseconds) }) >= 7 * 86_400_000 else { return }
     try await journal.expire(
-      beforeMilliseconds: now - min(now, UInt64(settings.retentionDays) * 86_400_000),
+      before: now - .seconds(UInt64(settings.retentionDays) * 86_400),
       at: now, keeping: export?.cursor.segment ?? .max)
   }
 }

@@ -1,3 +1,4 @@
+import Base
 import Messages
 
 /// Checks the hash chain of an audit journal, and finds the places at which it was changed.
@@ -26,8 +27,8 @@ public struct ChainVerifier: Sendable {
 
   public private(set) var tip = ChainTip.empty
   public private(set) var entries = 0
-  /// The time of the oldest audit entry, in milliseconds since 1970.
-  public private(set) var sinceMilliseconds: UInt64 = 0
+  /// The time of the oldest audit entry, or nil if there is none or it cannot be read.
+  public private(set) var since: Timestamp?
   /// The tip of the last verification, or nil once the chain has reached that tip.
   private var remembered: ChainTip?
   private var found: [Finding] = []
@@ -89,7 +90,7 @@ public struct ChainVerifier: Sendable {
       found.append(finding(.rewritten))
     }
     if let entry { acceptExplanation(entry) }
-    if entries == 0 { sinceMilliseconds = entry?.timeMilliseconds ?? 0 }
+    if entries == 0 { since = Timestamp(nonzero: entry?.timeMilliseconds ?? 0) }
     tip = record.tip
     entries += 1
     place.offset = record.range.upperBound

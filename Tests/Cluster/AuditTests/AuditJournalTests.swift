@@ -114,7 +114,7 @@ import Testing
     clock.advance(seconds: 10)
     try await write(4) {
       try await $0.expire(
-        beforeMilliseconds: clock.wallMilliseconds(), keeping: kept)
+        before: clock.wallTime(), keeping: kept)
     }
     #expect(try folder.entries().first?.sequence == first && folder.verified().findings == [])
   }
@@ -123,8 +123,9 @@ import Testing
   func entriesFromTheFutureExpireWithTheirSuccessors(successors: Int, first: UInt64) async throws {
     let now = clock.wallMilliseconds()
     try await write(4, clock: ManualClock(wallMilliseconds: 2 * now))
+    let later = Timestamp(milliseconds: now + 1)
     try await write(successors) {
-      try await $0.expire(beforeMilliseconds: now + 1, at: now + 1, keeping: 3)
+      try await $0.expire(before: later, at: later, keeping: 3)
     }
     #expect(try folder.entries().first?.sequence == first)
   }

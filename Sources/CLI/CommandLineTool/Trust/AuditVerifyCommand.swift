@@ -111,14 +111,14 @@ struct AuditVerifyCommand: ClusterCommand {
     }
     output.emit([
       "type": "journal", "node": .string(node), "entries": JSONValue(verifier.entries),
-      "since_milliseconds": JSONValue(verifier.sinceMilliseconds),
+      "since_milliseconds": JSONValue(verifier.since?.milliseconds ?? 0),
       "tip_sequence": JSONValue(verifier.tip.sequence),
       "tip_hash": .string(verifier.tip.hash.hex), "intact": JSONValue(findings.isEmpty),
     ])
     output.print(
       "\(node): \(findings.isEmpty ? "intact" : output.styled("CHANGED", .red)), "
         + "\(Units.count(verifier.entries, "entry", "entries")) since "
-        + Units.time(milliseconds: verifier.sinceMilliseconds))
+        + Units.time(milliseconds: verifier.since?.milliseconds ?? 0))
     return findings.isEmpty
   }
 }
