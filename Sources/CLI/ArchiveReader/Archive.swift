@@ -14,9 +14,9 @@ import Terminal
 package final class Archive {
   package let keyStore: RestoredKeyStore
   package let findings: Findings
-  /// The time, in milliseconds since 1970, at which the last restored change arrived at the slaves.
+  /// The time at which the last restored change arrived at the slaves.
   /// `buildState()` sets it.
-  package private(set) var endMilliseconds: UInt64 = 0
+  package private(set) var endsAt: Timestamp?
   let keys: KeyRing
   let index: RecordIndex
   let workFolder: String
@@ -27,13 +27,13 @@ package final class Archive {
   private let lock: any DiskLock
 
   /// Opens the archive on the given slaves: locks the work folder, indexes the slaves' journals,
-  /// and opens the root with the recovery key. If `before` is given (milliseconds since 1970),
-  /// later roots and blocks are ignored.
+  /// and opens the root with the recovery key. If `before` is given, later roots and blocks are
+  /// ignored.
   ///
   /// The work folder keeps intermediate results that a second run can reuse. It gets only data that
   /// masters may know. Problems in the archive are reported to `findings`.
   package init(
-    _ sources: [SlaveSource], key: RecoveryKey, before: UInt64?, workFolder: String,
+    _ sources: [SlaveSource], key: RecoveryKey, before: Timestamp?, workFolder: String,
     findings: Findings
   ) throws {
     let isNew = !Runtime.disk.exists(workFolder)
@@ -66,7 +66,7 @@ package final class Archive {
   /// at ``statePath``, and returns it. Reads no shadows.
   package func buildState() throws -> StateMachine {
     let end = try reader.end(keys: keys)
-    endMilliseconds = end.arrival
+    endsAt = Timestamp(nonzero: end.arrival.milliseconds)
     try prepareFolder(for: end)
     let staged = try StagedFacts(path: stateFolder + "/facts.sqlite")
     defer { staged.close() }

@@ -12,15 +12,14 @@ struct JournalReader {
   /// The end of the journal: the last block that the restore uses.
   struct End {
     var origin: StateBuilder.Origin
-    var arrival: UInt64
+    var arrival: Timestamp
     /// The patients' objections in the blocks after this end.
     var objections: [Fact]
   }
 
   let index: RecordIndex
-  /// The time limit of the restore, in milliseconds since 1970. Only blocks and roots that arrived
-  /// before it are used.
-  let before: UInt64?
+  /// The time limit of the restore. Only blocks and roots that arrived before it are used.
+  let before: Timestamp?
   let findings: Findings
 
   /// How far ahead of the last block a skipped generation may be to count as used. Slaves accept
@@ -100,7 +99,8 @@ struct JournalReader {
         code: "NOT_FOUND")
     }
     return CommandFailure(
-      .notFound, "the slaves have no \(what) from before \(Units.time(milliseconds: before))",
+      .notFound,
+      "the slaves have no \(what) from before \(Units.time(milliseconds: before.milliseconds))",
       advice: "they keep replaced ones for their undo_days; choose a later time", code: "NOT_FOUND")
   }
 
@@ -167,7 +167,7 @@ struct JournalReader {
       last: last.name, generation: used + 1, highestSequence: skipped.highestSequence,
       copies: block.copies)
     return End(
-      origin: origin, arrival: last.arrival ?? block.atMilliseconds,
+      origin: origin, arrival: last.arrival ?? Timestamp(milliseconds: block.atMilliseconds),
       objections: Array(skipped.objections.values))
   }
 

@@ -216,18 +216,21 @@ struct BlockCopies {
   }
 
   /// The median of the times at which the block arrived at the slaves, or nil if too few have it.
-  var arrival: UInt64? {
+  var arrival: Timestamp? {
     let dates = bySlave.compactMap { $0.compactMap { $0.parts[0]?.date }.min() }.sorted()
-    return dates.count < witnesses ? nil : dates[max(witnesses - 1, (dates.count - 1) / 2)]
+    guard dates.count >= witnesses else { return nil }
+    return Timestamp(milliseconds: dates[max(witnesses - 1, (dates.count - 1) / 2)])
   }
 
-  func hasArrived(before time: UInt64?) -> Bool { time.map { arrival ?? .max < $0 } ?? true }
+  func hasArrived(before time: Timestamp?) -> Bool {
+    time.map { (arrival ?? .latest) < $0 } ?? true
+  }
 
   /// Returns whether most slaves were told to delete the block, before `time` if that is given.
-  func isDeleted(before time: UInt64?) -> Bool {
+  func isDeleted(before time: Timestamp?) -> Bool {
     func isMarked(_ copy: RecordIndex.Copy) -> Bool {
       guard let marker = copy.deletion else { return false }
-      return time.map { marker.date ?? 0 < $0 } ?? true
+      return time.map { marker.date ?? 0 < $0.milliseconds } ?? true
     }
     let slaves = bySlave
     return 2 * slaves.count { $0.allSatisfy(isMarked) } > slaves.count

@@ -1,3 +1,4 @@
+import Base
 import Messages
 import Terminal
 import TestScheduling
@@ -7,7 +8,7 @@ import Testing
 
 @Suite(.computes) struct HistoryTests {
   /// 2026-03-01 12:00:00 UTC
-  private let now: UInt64 = 1_772_366_400_000
+  private let now = Timestamp(milliseconds: 1_772_366_400_000)
 
   @Test(arguments: [
     ("2h", "2026-03-01 10:00:00Z"), ("1d", "2026-02-28 12:00:00Z"),
@@ -15,12 +16,13 @@ import Testing
     ("2026-02-03", "2026-02-03 00:00:00Z"), ("2026-02-03 04:05:06Z", "2026-02-03 04:05:06Z"),
     ("2026-02-03T04:05", "2026-02-03 04:05:00Z"), ("4000000000d", "1970-01-01 00:00:00Z"),
   ]) func timesAreRead(text: String, time: String) {
-    #expect(ChangeOptions.milliseconds(text, now: now).map(Units.time) == time)
+    let parsed = ChangeOptions.time(text, now: now)?.milliseconds
+    #expect(parsed.map(Units.time) == time)
   }
 
   @Test(arguments: ["", "2", "h", "24:00", "2026-02-30", "2026-02-03 4", "2026-02-03T04:05+01:00"])
   func unclearTimesAreRefused(text: String) {
-    #expect(ChangeOptions.milliseconds(text, now: now) == nil)
+    #expect(ChangeOptions.time(text, now: now) == nil)
   }
 
   @Test func changesAreGroupedByCommandAndShortened() {

@@ -122,11 +122,11 @@ extension Archive {
       "type": "summary", "files": JSONValue(findings.files),
       "lost_files": JSONValue(findings.lostFiles),
       "problems": JSONValue(findings.problems), "read_bytes": JSONValue(readBytes),
-      "ends_at_milliseconds": JSONValue(endMilliseconds),
+      "ends_at_milliseconds": JSONValue(endsAt?.milliseconds ?? 0),
     ])
-    if endMilliseconds > 0 {
+    if let end = endsAt?.milliseconds {
       output.print(
-        "cluster '\(keyStore.cluster)', last change at \(Units.time(milliseconds: endMilliseconds))"
+        "cluster '\(keyStore.cluster)', last change at \(Units.time(milliseconds: end))"
       )
     }
     for line in results { output.print(printable(line)) }

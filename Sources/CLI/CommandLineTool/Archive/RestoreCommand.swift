@@ -66,11 +66,10 @@ struct RestoreCommand: ToolCommand {
 
   private static let workName = ".restore"
 
-  private var time: UInt64? {
-    before.flatMap {
-      ($0.count >= 12 ? UInt64($0) : nil)
-        ?? ChangeOptions.milliseconds($0, now: Runtime.clock.wallMilliseconds())
-    }
+  private var time: Timestamp? {
+    guard let before else { return nil }
+    if before.count >= 12, let number = UInt64(before) { return Timestamp(milliseconds: number) }
+    return ChangeOptions.time(before, now: Runtime.clock.wallTime())
   }
 
   func validate() throws {

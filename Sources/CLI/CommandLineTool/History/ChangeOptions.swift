@@ -21,25 +21,26 @@ struct ChangeOptions: ParsableArguments, Sendable {
     // An unset variable in a script must not select everything.
     guard person != "" else { throw ValidationError("--person is empty") }
     guard let since else { return ChangeSelection(person: person ?? "") }
-    let now = Runtime.clock.wallMilliseconds()
-    guard let start = Self.milliseconds(since, now: now) else {
+    let now = Runtime.clock.wallTime()
+    guard let start = Self.time(since, now: now) else {
       throw ValidationError(
         "--since must be like 2h, 14:05, 2026-03-01 or '2026-03-01 14:05', not '\(since)'")
     }
     guard start <= now else { throw ValidationError("--since is in the future; times are in UTC") }
-    return ChangeSelection(sinceMilliseconds: start, person: person ?? "")
+    return ChangeSelection(sinceMilliseconds: start.milliseconds, person: person ?? "")
   }
 
-  /// Parses a time such as 2h, 14:05 or 2026-03-01 to milliseconds since 1970, or returns nil. The
-  /// result is at least 1, because 0 selects no time.
-  static func milliseconds(_ text: String, now: UInt64) -> UInt64? {
+  /// Parses a time such as 2h, 14:05 or 2026-03-01, or returns nil. The result is later than the
+  /// start of 1970, because 0 in a request selects no time.
+  static func time(_ text: String, now: Timestamp) -> Timestamp? {
     let digits = text.prefix(while: \.isNumber)
     if let count = UInt32(digits), let unit = unitSeconds[String(text.dropFirst(digits.count))] {
-      return UInt64(max(1, Int(now) - Int(count) * unit * 1000))
+      let start = now - Duration.seconds(Int(count) * unit)
+      return max(Timestamp(milliseconds: 1), start)
     }
     var parts = text.dropLast(text.hasSuffix("Z") ? 1 : 0).split { $0 == " " || $0 == "T" }
     guard let first = parts.first else { return nil }
-    var day = Int(now / 86_400_000)
+    var day = Int(now.milliseconds / 86_400_000)
     if !first.contains(":") {
       guard [8, 10].contains(first.count), let date = CalendarDay(String(first)) else { return nil }
       day = date.number
@@ -52,6 +53,6 @@ struct ChangeOptions: ParsableArguments, Sendable {
       guard let number = UInt8(field), number < limit else { return nil }
       seconds = seconds * limit + Int(number)
     }
-    return UInt64(max(1, seconds * 1000))
+    return Timestamp(milliseconds: UInt64(max(1, seconds * 1000)))
   }
 }
