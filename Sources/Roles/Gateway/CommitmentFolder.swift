@@ -6,12 +6,14 @@ import Dicom
 struct CommitmentFolder: Sendable {
   /// The parts of a request's file name.
   struct Entry: Hashable {
-    /// The time of the request, in milliseconds since 1970.
-    var arrival = Runtime.clock.wallMilliseconds()
+    /// The time of the request.
+    var arrival = Runtime.clock.wallTime()
     let title: String
     var salt = Runtime.entropy.bytes(8).hex
 
-    var ageSeconds: UInt64 { (max(Runtime.clock.wallMilliseconds(), arrival) - arrival) / 1000 }
+    var ageSeconds: UInt64 {
+      Runtime.clock.wallTime().duration(since: arrival).wholeNanoseconds / 1_000_000_000
+    }
     fileprivate var name: String { "\(arrival)_\(Array(title.utf8).hex)_\(salt)_request" }
   }
 
@@ -49,7 +51,9 @@ struct CommitmentFolder: Sendable {
         disk.read("\(folder)/\(name)", maximumBytes: 2 * Commitments.maximumRequestBytes)[...],
         transferSyntax: Self.syntax)
       return (
-        Entry(arrival: arrival, title: String(decoding: title, as: UTF8.self), salt: parts[2]),
+        Entry(
+          arrival: Timestamp(milliseconds: arrival), title: String(decoding: title, as: UTF8.self),
+          salt: parts[2]),
         request ?? DataSet()
       )
     }

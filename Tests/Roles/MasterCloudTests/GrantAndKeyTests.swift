@@ -93,7 +93,7 @@ import Testing
     #expect(await usage() == [2 + blocks])
     try await harness.master.upkeep.rewrapThresholds()
     #expect(await usage() == [blocks])
-    try await harness.master.journal.checkpointIfDue(at: SystemClock().wallMilliseconds())
+    try await harness.master.journal.checkpointIfDue(at: SystemClock().wallTime())
     #expect(await usage() == [0])
     let again = try await harness.restart(keys: .unchanging(.master(thresholds: 2...2))) {
       $0.undoDays = 14

@@ -36,7 +36,7 @@ import Testing
   private func checkpoint() async throws {
     repeat {
       try await sample.apply(.continueCheckpoint(nextStep())).check()
-    } while try await sample.state.read({ try $0.checkpoints.areDue(at: 0) })
+    } while try await sample.state.read({ try $0.checkpoints.areDue(at: .earliest) })
   }
 
   /// All that must outlast a restore, as sorted lines.
@@ -256,7 +256,7 @@ import Testing
     let day: UInt64 = 86_400_000
     try await sample.apply(.setQuota(SetQuota(site: "main", maximumFiles: 9)), at: 100 * day)
     let due = try await sample.state.read { state in
-      try [106, 107, 1].map { try state.checkpoints.areDue(at: $0 * day) }
+      try [106, 107, 1].map { try state.checkpoints.areDue(at: Timestamp(milliseconds: $0 * day)) }
     }
     #expect(due == [false, true, true])
   }

@@ -96,7 +96,7 @@ struct JournalKeeper: Sendable {
   }
 
   /// Writes a checkpoint if one is due. Only the leader can.
-  func checkpointIfDue(at now: UInt64) async throws {
+  func checkpointIfDue(at now: Timestamp) async throws {
     while try await state.read({ try $0.checkpoints.areDue(at: now) }) {
       try await continueCheckpoint()
     }

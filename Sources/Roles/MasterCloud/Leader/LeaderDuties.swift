@@ -59,7 +59,7 @@ struct LeaderDuties: Sendable {
     startWhileSound("erasure") { try await erasures.carryOut() }
     startWhileSound("expiry") { try await expiry.run() }
     startWhileSound("checkpoint") {
-      try await journal.checkpointIfDue(at: workers.clock.wallMilliseconds())
+      try await journal.checkpointIfDue(at: workers.clock.wallTime())
     }
     let retries = Backoff(first: .seconds(1), longest: .seconds(5))
     workers.start(Worker("newcomers", every: .seconds(1), backoff: retries)) {

@@ -26,7 +26,7 @@ final class SlaveDirectory: Sendable {
 
   private struct Health: Sendable {
     var reachable = false
-    var lastSeenMilliseconds: UInt64 = 0
+    var lastSeen: Timestamp?
     /// Since when the slave has not answered, on the monotonic clock; nil while it answers.
     var silentSinceNanoseconds: UInt64?
     /// How often the slave came back or reopened its segments. Its shadows may differ after that.
@@ -34,7 +34,7 @@ final class SlaveDirectory: Sendable {
     var status: SlaveStatusReply?
     /// When the call for `status` began, on the monotonic clock.
     var askedAtNanoseconds: UInt64 = 0
-    var lastAuditMilliseconds: UInt64 = 0
+    var lastAudit: Timestamp?
     /// The value of `arrivals` at the start of the last complete audit.
     var auditedArrivals: UInt64?
     /// Consecutive status calls that timed out.
@@ -221,10 +221,10 @@ final class SlaveDirectory: Sendable {
   }
 
   func setAudited(_ node: String, arrivals: UInt64, unknownShadows: UInt64) {
-    let now = clock.wallMilliseconds()
+    let now = clock.wallTime()
     state.withLock { state in
       state.unknownShadows[node] = unknownShadows
-      state.health[node]?.lastAuditMilliseconds = now
+      state.health[node]?.lastAudit = now
       state.health[node]?.auditedArrivals = arrivals
     }
   }
@@ -310,7 +310,7 @@ final class SlaveDirectory: Sendable {
         health.silentSinceNanoseconds = nil
         health.unansweredSinceNanoseconds = nil
         health.misses = 0
-        health.lastSeenMilliseconds = clock.wallMilliseconds()
+        health.lastSeen = clock.wallTime()
         health.message = Self.problem(in: status)
         if !wasReachable || health.status?.instance != status.instance { health.arrivals += 1 }
         health.status = status
@@ -439,7 +439,8 @@ final class SlaveDirectory: Sendable {
       let location = slave.address.location
       var summary = SlaveHealth(
         node: node, address: slave.address.address.description, reachable: known.reachable,
-        lastSeenMilliseconds: known.lastSeenMilliseconds, corruptShadows: bad.losses(on: node),
+        lastSeenMilliseconds: known.lastSeen?.milliseconds ?? 0,
+        corruptShadows: bad.losses(on: node),
         message: known.message.isEmpty && known.failedWrites > 0 && known.goodWrites == 0
           ? "the last write failed: \(known.writeFailure)" : known.message,
         condition: decision.condition, replacement: decision.replacement, host: location.host,
@@ -447,7 +448,7 @@ final class SlaveDirectory: Sendable {
         placedShadows: UInt64(counts[node]?.placed ?? 0),
         unknownShadows: state.unknownShadows[node] ?? 0, givenUp: availability[node] == .lost,
         garbageShadows: UInt64(counts[node]?.garbage ?? 0),
-        lastAuditMilliseconds: known.lastAuditMilliseconds,
+        lastAuditMilliseconds: known.lastAudit?.milliseconds ?? 0,
         awaitsAudit: known.auditedArrivals != known.arrivals)
       if let status = known.status {
         summary.update(status)

@@ -17,14 +17,13 @@ package struct Checkpoints: StateTable {
   private static let maximumChanges: Int64 = 20_000
   private static let week: UInt64 = 7 * 86_400_000
 
-  /// Returns whether a checkpoint of the journal is running or should begin. `now` is in
-  /// milliseconds since 1970.
-  package func areDue(at now: UInt64) throws -> Bool {
+  /// Returns whether a checkpoint of the journal is running or should begin.
+  package func areDue(at now: Timestamp) throws -> Bool {
     if try database.meta("checkpoint_kind") > 0 { return true }
     let changes = try database.meta("unchecked_blocks")
-    let since = UInt64(try database.meta("unchecked_since"))
+    let since = Timestamp(milliseconds: UInt64(try database.meta("unchecked_since")))
     // A time in the future comes from a wrong clock, and must not delay the checkpoint.
-    let isOld = max(now, since) - min(now, since) >= Self.week
+    let isOld = max(now, since).duration(since: min(now, since)) >= .milliseconds(Self.week)
     if changes >= Self.maximumChanges || changes > 0 && isOld { return true }
     return try rewrappedKeys().contains { try blockTable.count(underKey: $0) > 0 }
   }
