@@ -94,7 +94,7 @@ import Testing
     }
     func come(_ cookie: String, changes: JSONObject = [:]) async throws -> String {
       let token = try site.provider.token(
-        nonce: value("nonce"), at: site.web.logins.now, changes: changes)
+        nonce: value("nonce"), at: site.web.logins.now.milliseconds, changes: changes)
       site.provider.idToken.withLock { $0 = token }
       let line = "GET /auth/callback?code=1&state=\(try value("state"))"
       return await site.ask(line, ["cookie": cookie]).fields["Location"] ?? ""
@@ -137,7 +137,8 @@ import Testing
 
   private func verified(_ token: String) throws -> IDToken {
     try IDToken(
-      token, keys: [provider.jwk], provider: FakeProvider.settings, nonce: "n", at: 1_000_000)
+      token, keys: [provider.jwk], provider: FakeProvider.settings, nonce: "n",
+      at: Timestamp(milliseconds: 1_000_000))
   }
 
   @Test(

@@ -26,7 +26,7 @@ import Testing
     let nonce = try #require(parts.first { $0.hasPrefix("nonce") })
     #expect(parts.contains("prompt=login"))
     let token = try site.provider.token(
-      nonce: String(nonce.suffix(64)), at: site.web.logins.now, changes: claims)
+      nonce: String(nonce.suffix(64)), at: site.web.logins.now.milliseconds, changes: claims)
     site.provider.idToken.withLock { $0 = token }
     let answer = await site.ask("GET /auth/callback?code=1&\(state)", ["cookie": start.cookie])
     return answer.fields["Location"] ?? ""
@@ -58,7 +58,7 @@ import Testing
   }
 
   @Test func theNextPersonAtAComputerDoesNotGetTheFormerLogin() async throws {
-    let former: JSONObject = ["auth_time": JSONValue(site.web.logins.now / 1000)]
+    let former: JSONObject = ["auth_time": JSONValue(site.web.logins.now.milliseconds / 1000)]
     let answer = await site.ask("DELETE /api/session", try await site.logIn(by: come(former)))
     #expect(answer.fields["Location"] == "https://login.example/out?client_id=sfmedir")
     site.clock.advance(seconds: 120)

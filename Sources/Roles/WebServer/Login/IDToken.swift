@@ -16,11 +16,10 @@ struct IDToken {
   /// Verifies the signature and the claims of a token. Throws UNAUTHENTICATED if they are not
   /// valid.
   ///
-  /// - Parameters:
-  ///   - keys: the provider's JWKs.
-  ///   - now: milliseconds since 1970.
+  /// - Parameter keys: the provider's JWKs.
   init(
-    _ token: String, keys: [JSONObject], provider: IdentityProvider, nonce: String, at now: UInt64
+    _ token: String, keys: [JSONObject], provider: IdentityProvider, nonce: String,
+    at now: Timestamp
   )
     throws(RPCError)
   {
@@ -45,7 +44,7 @@ struct IDToken {
     let party = claims.string("azp") ?? (audience.count == 1 ? audience[0] : "")
     try require(
       audience.contains(provider.clientID) && party == provider.clientID, "has another audience")
-    let seconds = Double(now) / 1000
+    let seconds = Double(now.milliseconds) / 1000
     try require(seconds < Self.number(claims["exp"]) + Self.clockSkewSeconds, "has expired")
     try require(seconds > Self.number(claims["nbf"]) - Self.clockSkewSeconds, "is not valid yet")
     try require(claims.string("nonce") == nonce, "belongs to another login")
@@ -56,10 +55,10 @@ struct IDToken {
   }
 
   /// Throws if the provider has used a login from before this time, such as the former person's.
-  func requireLogin(since milliseconds: UInt64) throws(RPCError) {
+  func requireLogin(since start: Timestamp) throws(RPCError) {
     // The provider Glewlwyd states the time 0, which counts as no time.
     guard let time = claims["auth_time"], Self.number(time) > 0,
-      Self.number(time) + Self.clockSkewSeconds < Double(milliseconds) / 1000
+      Self.number(time) + Self.clockSkewSeconds < Double(start.milliseconds) / 1000
     else { return }
     throw RPCError(.unauthenticated, "the provider has not asked who the person is (auth_time)")
   }

@@ -31,7 +31,8 @@ struct LoginCalls {
     else { throw RPCError(.invalidArgument, "this search is too long for a link") }
     let link = WebLogin(
       kind: .link, person: person.uri, title: person.name, name: view,
-      endsAt: min(key.expiresAtMilliseconds, web.logins.now + Logins.sessionMilliseconds),
+      endsAt: min(
+        key.expiresAtMilliseconds, web.logins.now.milliseconds + Logins.sessionMilliseconds),
       keyDigest: key.digest, purpose: call.context.purpose ?? "")
     try await call.send(
       LoginLink(
@@ -76,7 +77,7 @@ struct LoginCalls {
           + " and roles among reader, researcher and uploader")
     }
     context.audit(detail: "\(name): \(holder.roleNames), \(account.days) days")
-    let end = web.logins.now + UInt64(account.days) * 86_400_000
+    let end = web.logins.now.milliseconds + UInt64(account.days) * 86_400_000
     let (token, secret) = try await web.siteLogins.issue(
       WebLogin(
         kind: .token, person: holder.uri,

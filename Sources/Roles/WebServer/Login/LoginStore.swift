@@ -26,7 +26,7 @@ final class LoginStore: Sendable {
     written = Locked(state)
   }
 
-  var now: UInt64 { clock.wallMilliseconds() }
+  var now: Timestamp { clock.wallTime() }
   var provider: IdentityProvider? { logins.withLock { $0.provider } }
   var all: [WebLogin] { logins.withLock { $0.all(at: now) } }
 
@@ -46,14 +46,15 @@ final class LoginStore: Sendable {
   /// Whether the login has neither ended nor lost a role. Its idle time does not count.
   func lasts(_ login: WebLogin) -> Bool {
     var login = login
-    login.usedAt = now
+    login.usedAt = now.milliseconds
     return logins.withLock {
       $0.isValid(login, at: now) && $0.limited(login, at: now)?.person == login.person
     }
   }
 
   /// Changes the logins, and returns when the change is on stable storage.
-  func change<Value>(_ body: (inout Logins, _ now: UInt64) throws -> Value) async throws -> Value {
+  func change<Value>(_ body: (inout Logins, _ now: Timestamp) throws -> Value) async throws -> Value
+  {
     let value = try logins.withLock { try body(&$0, now) }
     try await save()
     return value

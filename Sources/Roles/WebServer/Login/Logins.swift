@@ -2,7 +2,7 @@ import Base
 import Messages
 import RPC
 
-/// The links, sessions and tokens of a server. All times are milliseconds since 1970.
+/// The links, sessions and tokens of a server.
 ///
 /// Only the digests of their secrets are kept, so neither a copy of the file nor the time of a
 /// lookup reveals one.
@@ -57,7 +57,7 @@ struct Logins {
   ///
   /// - Parameter revokedKeys: the keys of revoked certificates.
   /// - Returns: the changes that the settings need.
-  mutating func adopt(_ settings: [SiteSetting], revokedKeys: Set<[UInt8]>, at now: UInt64)
+  mutating func adopt(_ settings: [SiteSetting], revokedKeys: Set<[UInt8]>, at now: Timestamp)
     -> [SiteSetting]
   {
     let cached = entries
@@ -74,7 +74,7 @@ struct Logins {
       if setting.id == SiteSetting.providerID { admitted = state.provider }
       guard var login = state.logins.first else { continue }
       let isRevoked = revocations[login.digest] != nil || revokedKeys.contains(login.keyDigest)
-      if login.endsAt <= now
+      if login.endsAt <= now.milliseconds
         || login.kind == .token && (isRevoked || limited(login, at: now) == nil)
       {
         changes.append(SiteSetting(id: setting.id))
@@ -104,12 +104,12 @@ struct Logins {
       .compactMap {
         lastLogins[$0]
       }
-      .filter { $0.createdAt > published[$0.name] ?? 0 && now < $0.endsAt }
+      .filter { $0.createdAt > published[$0.name] ?? 0 && now.milliseconds < $0.endsAt }
     return changes + news.map(SiteSetting.init(login:))
   }
 
   /// Takes a link or a session from the settings, and returns the change that its setting needs.
-  private mutating func adopt(shared: WebLogin, isRevoked: Bool, own: WebLogin?, at now: UInt64)
+  private mutating func adopt(shared: WebLogin, isRevoked: Bool, own: WebLogin?, at now: Timestamp)
     -> [SiteSetting]
   {
     var login = shared
@@ -117,7 +117,7 @@ struct Logins {
     // A write for each request would be too many, so the stored time of use may lag by this much.
     let lag = idleMilliseconds / 4
     let life = login.kind == .link ? Self.linkMilliseconds : idleMilliseconds + lag
-    guard !isRevoked, now < login.usedAt.addingClamped(life) else {
+    guard !isRevoked, now.milliseconds < login.usedAt.addingClamped(life) else {
       return [SiteSetting(id: SiteSetting(login: login).id)]
     }
     entries[login.digest] = login
@@ -127,7 +127,7 @@ struct Logins {
   /// Limits all credentials of a person to the roles of this login, and ends those without any.
   ///
   /// - Parameter person: nil if the provider gives the person no role.
-  mutating func noteLogin(of node: String, as person: Identity?, at now: UInt64) {
+  mutating func noteLogin(of node: String, as person: Identity?, at now: Timestamp) {
     let holder = Identity.person(named: node)
     // A refused person may still have a session at another server.
     guard
@@ -137,30 +137,31 @@ struct Logins {
     // A token that has ended must not return.
     removeWithoutRights(of: holder, at: now)
     // Another server's clock may be ahead.
-    let time = max(now, (lastLogins[holder]?.createdAt ?? 0).addingClamped(1))
+    let time = max(now.milliseconds, (lastLogins[holder]?.createdAt ?? 0).addingClamped(1))
     lastLogins[holder] = WebLogin(
       kind: .lastLogin, digest: sha256(Array(holder.utf8)), person: person?.uri ?? "", name: holder,
-      createdAt: time, endsAt: now + Self.absenceMilliseconds)
+      createdAt: time, endsAt: now.milliseconds + Self.absenceMilliseconds)
     removeWithoutRights(of: holder, at: now)
   }
 
-  private mutating func removeWithoutRights(of holder: String, at now: UInt64) {
+  private mutating func removeWithoutRights(of holder: String, at now: Timestamp) {
     let ended = entries.filter { $1.holder == holder && limited($1, at: now) == nil }
     remove { ended[$0.digest] != nil }
   }
 
   /// Returns the login with the roles that its person still has, or nil if there are none or the
   /// person has not logged in for too long.
-  func limited(_ login: WebLogin, at now: UInt64) -> WebLogin? {
+  func limited(_ login: WebLogin, at now: Timestamp) -> WebLogin? {
     if login.isService || login.kind == .link { return login }
     guard let own = login.identity else { return nil }
     guard let last = lastLogins[Identity.person(named: own.node)] else {
       // The record of the last login has expired, or has not arrived yet.
-      return now < login.createdAt.addingClamped(Self.sessionMilliseconds) ? login : nil
+      return now.milliseconds < login.createdAt.addingClamped(Self.sessionMilliseconds)
+        ? login : nil
     }
-    if last.person == login.person { return now < last.endsAt ? login : nil }
+    if last.person == login.person { return now.milliseconds < last.endsAt ? login : nil }
     let roles = last.identity?.tokenRoles.intersection(own.roles) ?? []
-    guard now < last.endsAt,
+    guard now.milliseconds < last.endsAt,
       let person = Identity(cluster: own.cluster, roles: roles, node: own.node)
     else { return nil }
     var limited = login
@@ -178,7 +179,7 @@ struct Logins {
 
   /// Adds a login with a new secret, and returns the secret. If the person has too many links or
   /// sessions, the one that was unused for the longest time ends.
-  mutating func add(_ login: WebLogin, at now: UInt64) throws(Problem) -> String {
+  mutating func add(_ login: WebLogin, at now: Timestamp) throws(Problem) -> String {
     removeEnded(at: now)
     let own = entries.values.filter {
       $0.kind == login.kind && $0.parent.isEmpty == login.parent.isEmpty
@@ -196,8 +197,8 @@ struct Logins {
     let secret = (login.kind == .token ? Self.tokenPrefix : "") + Runtime.entropy.bytes(32).hex
     var login = login
     login.digest = sha256(Array(secret.utf8))
-    login.createdAt = now
-    login.usedAt = now
+    login.createdAt = now.milliseconds
+    login.usedAt = now.milliseconds
     login.isShared = false
     entries[login.digest] = login
     return secret
@@ -209,7 +210,8 @@ struct Logins {
   /// Returns the valid login of this kind that has the secret, or nil. A link is used up by this.
   ///
   /// - Parameter prolongs: whether this counts as a use.
-  mutating func find(_ kind: LoginKind, secret: String, at now: UInt64, prolongs: Bool) -> WebLogin?
+  mutating func find(_ kind: LoginKind, secret: String, at now: Timestamp, prolongs: Bool)
+    -> WebLogin?
   {
     let digest = sha256(Array(secret.utf8))
     guard let login = entries[digest], login.kind == kind, isValid(login, at: now) else {
@@ -218,12 +220,12 @@ struct Logins {
     if kind == .link {
       remove { $0.digest == digest }
     } else if prolongs {
-      for used in [digest, login.parent] { entries[used]?.usedAt = now }
+      for used in [digest, login.parent] { entries[used]?.usedAt = now.milliseconds }
     }
     return limited(login, at: now)
   }
 
-  func all(at now: UInt64) -> [WebLogin] {
+  func all(at now: Timestamp) -> [WebLogin] {
     entries.values.filter { isValid($0, at: now) }.compactMap { limited($0, at: now) }
   }
 
@@ -244,22 +246,24 @@ struct Logins {
     return ended.count
   }
 
-  mutating func removeEnded(at now: UInt64) {
+  mutating func removeEnded(at now: Timestamp) {
     entries = entries.filter { isValid($0.value, at: now) }
-    revocations = revocations.filter { now < $1.endsAt }
-    lastLogins = lastLogins.filter { now < $1.endsAt }
+    revocations = revocations.filter { now.milliseconds < $1.endsAt }
+    lastLogins = lastLogins.filter { now.milliseconds < $1.endsAt }
   }
 
-  func isValid(_ login: WebLogin, at now: UInt64) -> Bool {
-    guard entries[login.digest] != nil, now < login.endsAt, limited(login, at: now) != nil else {
+  func isValid(_ login: WebLogin, at now: Timestamp) -> Bool {
+    guard entries[login.digest] != nil, now.milliseconds < login.endsAt,
+      limited(login, at: now) != nil
+    else {
       return false
     }
     guard login.parent.isEmpty || entries[login.parent].map({ isValid($0, at: now) }) == true else {
       return false
     }
     switch login.kind {
-    case .link: return now < login.createdAt.addingClamped(Self.linkMilliseconds)
-    case .session: return now < login.usedAt.addingClamped(idleMilliseconds)
+    case .link: return now.milliseconds < login.createdAt.addingClamped(Self.linkMilliseconds)
+    case .session: return now.milliseconds < login.usedAt.addingClamped(idleMilliseconds)
     default: return true
     }
   }

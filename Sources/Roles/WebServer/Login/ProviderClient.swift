@@ -81,9 +81,11 @@ final class ProviderClient: Sendable {
     return url + (url.contains("?") ? "&" : "?") + formText([("client_id", provider.clientID)])
   }
 
-  func newAttempt() -> String { "\(clock.wallMilliseconds())-\(Runtime.entropy.bytes(32).hex)" }
+  func newAttempt() -> String { "\(clock.wallTime())-\(Runtime.entropy.bytes(32).hex)" }
 
-  private func start(of attempt: String) -> UInt64 { UInt64(attempt.prefix { $0 != "-" }) ?? 0 }
+  private func start(of attempt: String) -> Timestamp {
+    Timestamp(milliseconds: UInt64(attempt.prefix { $0 != "-" }) ?? 0)
+  }
 
   /// Runs at most two exchanges of one address at a time.
   func inLine<Value>(of peer: String, _ body: () async throws -> Value) async throws -> Value {
@@ -99,7 +101,7 @@ final class ProviderClient: Sendable {
 
   func isState(_ state: String, of attempt: String) -> Bool {
     constantTimeEqual(Array(state.utf8), Array(derived("state", attempt).utf8))
-      && clock.wallMilliseconds() < start(of: attempt) + 1000 * Self.attemptSeconds
+      && clock.wallTime() < start(of: attempt) + .seconds(Self.attemptSeconds)
   }
 
   /// Exchanges the code that the browser has brought back for a verified ID token.
@@ -124,7 +126,7 @@ final class ProviderClient: Sendable {
       at: endpoints.token, form: formText(form), authorization: authorization)
     var token = try IDToken(
       answer.string("id_token") ?? "", keys: await object(at: endpoints.keys).objects("keys") ?? [],
-      provider: provider, nonce: derived("nonce", attempt), at: clock.wallMilliseconds())
+      provider: provider, nonce: derived("nonce", attempt), at: clock.wallTime())
     try token.requireLogin(since: start(of: attempt))
     guard token.needsUserInfo(for: provider), let url = endpoints.userInfo,
       let access = answer.string("access_token"),

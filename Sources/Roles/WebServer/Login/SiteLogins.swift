@@ -109,7 +109,7 @@ final class SiteLogins: Sendable {
     }
     var token = wanted
     token.digest = sha256(Array(secret.utf8))
-    token.createdAt = cache.now
+    token.createdAt = cache.now.milliseconds
     token.usedAt = token.createdAt
     do {
       try await SiteClient.retrying {
@@ -127,7 +127,7 @@ final class SiteLogins: Sendable {
   func end(person name: String) async throws -> Int {
     let revocation = WebLogin(
       kind: .revocation, digest: Runtime.entropy.bytes(32), name: name.shortened(toBytes: 200),
-      endsAt: cache.now + Logins.sessionMilliseconds)
+      endsAt: cache.now.milliseconds + Logins.sessionMilliseconds)
     return try await end(committing: [SiteSetting(login: revocation)]) { $0.isOf(name: name) }
   }
 

@@ -37,7 +37,7 @@ struct TokenRoutes {
     token.kind = .token
     token.person = holder.uri
     token.name = name
-    token.endsAt = logins.now + days * 86_400_000
+    token.endsAt = logins.now.milliseconds + days * 86_400_000
     token.purpose = "token \(name)"
     try await LoginRoutes(web: context.web).record(
       "made a web token", token, detail: "\(name), \(days) days")
