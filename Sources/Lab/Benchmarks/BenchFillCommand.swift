@@ -113,7 +113,7 @@ private struct SyntheticState: StateTable {
       record, in: series, epoch: model.epoch, threshold: model.encryptedThreshold)
     let table = rowTable(of: record.site)
     for row in rows where try table.present(row.name) == nil {
-      try table.write(row, at: record.storedAtMilliseconds)
+      try table.write(row, at: Timestamp(milliseconds: record.storedAtMilliseconds))
     }
     let ids: [DatabaseValue] = [.blob(record.objectID), .blob(model.record.objectID)]
     try database.query(

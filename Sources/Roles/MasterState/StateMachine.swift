@@ -181,7 +181,7 @@ package struct StateMachine: StateTable {
   /// Carries out a command. Throws an `RPCError` to refuse it; no object or row may have changed by
   /// then.
   private func perform(_ command: LogCommand) throws -> Applied {
-    let time = command.proposedAtMilliseconds
+    let time = Timestamp(milliseconds: command.proposedAtMilliseconds)
     var outcome = LogOutcome()
     switch command.command {
     case .beginUpload(let begin): outcome = try uploadTable.apply(begin, at: time)

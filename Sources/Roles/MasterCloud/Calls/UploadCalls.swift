@@ -27,7 +27,7 @@ struct UploadCalls: Sendable {
     }
     router.unary(MasterCloudMethods.listRewrites) { request, context in
       try await log.readBarrier()
-      let now = Runtime.clock.wallMilliseconds()
+      let now = Runtime.clock.wallTime()
       let limit = try await mergeLimit.objects()
       return try await queries.read(context) {
         try $0.rewrites.list(request, of: context.identity.site, at: now, mergingAtMost: limit)
@@ -110,7 +110,7 @@ struct UploadCalls: Sendable {
   private func firstReply(to draft: CommitUpload, _ context: CallContext) async throws
     -> PutObjectReply?
   {
-    let now = Runtime.clock.wallMilliseconds()
+    let now = Runtime.clock.wallTime()
     let first = try await queries.read(context) { try $0.uploadTable.check(draft, at: now) }
     guard let first else { return nil }
     var reply = PutObjectReply(commit: first)

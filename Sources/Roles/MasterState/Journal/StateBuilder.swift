@@ -236,7 +236,7 @@ package struct StateBuilder: StateTable {
     guard let row = fact.row, Identity.isName(key.scope), row.name == RowName(key.rowKind, key.id),
       row.version == key.number, try row.version > rows.version(of: row.name)
     else { return false }
-    try rows.write(row, at: fact.writtenAtMilliseconds)
+    try rows.write(row, at: Timestamp(milliseconds: fact.writtenAtMilliseconds))
     try database.query(
       "UPDATE rows SET number = ?1 WHERE number = (SELECT max(number) FROM rows) AND number < ?1",
       [.integer(position)])

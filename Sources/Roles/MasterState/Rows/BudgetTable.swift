@@ -13,7 +13,7 @@ struct BudgetTable: StateTable {
 
   /// Returns the caller's sums including this commit. Throws `TooManyRemovals` if they exceed the
   /// commit's budget of removals.
-  func sums(with commit: RowCommit, at time: UInt64) throws -> CommitReply {
+  func sums(with commit: RowCommit, at time: Timestamp) throws -> CommitReply {
     guard let effects = commit.effects, effects != ChangeEffects() else { return CommitReply() }
     let earlier: CommitReply? = try database.message(
       "SELECT sums FROM budgets WHERE site = ? AND caller = ? AND since > ? AND since <= ?",
@@ -30,10 +30,11 @@ struct BudgetTable: StateTable {
         "this would remove or replace \(sums.removedFiles) files in 24 hours, and removals_per_day"
           + " is \(commit.removalBudget)")
     }
-    return CommitReply(sums: sums, sumsSinceMilliseconds: earlier?.sumsSinceMilliseconds ?? time)
+    return CommitReply(
+      sums: sums, sumsSinceMilliseconds: earlier?.sumsSinceMilliseconds ?? time.milliseconds)
   }
 
-  func keep(_ reply: CommitReply, of caller: [UInt8], at time: UInt64) throws {
+  func keep(_ reply: CommitReply, of caller: [UInt8], at time: Timestamp) throws {
     if reply.sums == nil { return }
     try database.query(
       "DELETE FROM budgets WHERE since <= ? OR since > ?",
@@ -45,11 +46,11 @@ struct BudgetTable: StateTable {
 
   /// Returns the time 24 hours later. Sums that begin after it come from a wrong date, and must not
   /// block their caller until then.
-  private static func periodAfter(_ time: UInt64) -> DatabaseValue {
-    .number(time.addingClamped(UInt64(periodMilliseconds)))
+  private static func periodAfter(_ time: Timestamp) -> DatabaseValue {
+    .number(time.milliseconds.addingClamped(UInt64(periodMilliseconds)))
   }
 
-  private static func periodBefore(_ time: UInt64) -> DatabaseValue {
-    .integer(Int64(clamping: time) - periodMilliseconds)
+  private static func periodBefore(_ time: Timestamp) -> DatabaseValue {
+    .integer(Int64(clamping: time.milliseconds) - periodMilliseconds)
   }
 }

@@ -12,7 +12,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
   private let site: String
   private let commit: RowCommit
   private let record: ObjectRecord?
-  private let time: UInt64
+  private let time: Timestamp
   /// The rows of the commit, without the skipped ones.
   private var written: [RowName: SealedRow] = [:]
   /// The files that the commit removes or restores.
@@ -31,7 +31,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
   /// - Parameter commit: has passed ``RowRules``.
   init(
     _ commit: RowCommit, of site: String, storing record: ObjectRecord? = nil,
-    overridesErasure: Bool = false, at time: UInt64, in database: Database
+    overridesErasure: Bool = false, at time: Timestamp, in database: Database
   ) throws {
     self.database = database
     self.site = site
@@ -52,7 +52,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     reply = try budgets.sums(with: commit, at: time)
   }
 
-  func date(_ record: inout ObjectRecord) { record.storedAtMilliseconds = time }
+  func date(_ record: inout ObjectRecord) { record.storedAtMilliseconds = time.milliseconds }
 
   func apply() throws -> Applied {
     var changed: Set<[UInt8]> = []

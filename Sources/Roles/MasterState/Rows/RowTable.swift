@@ -75,9 +75,8 @@ package struct RowTable: StateTable {
 
   // MARK: Changes
 
-  /// Stores a row as its present version, and keeps the replaced version as history. `time` is in
-  /// milliseconds since 1970.
-  package func write(_ row: SealedRow, at time: UInt64) throws {
+  /// Stores a row as its present version, and keeps the replaced version as history.
+  package func write(_ row: SealedRow, at time: Timestamp) throws {
     let old = try present(row.name)
     if var old {
       try keyTable.count(Set(old.keys(at: site)), of: site, by: -1)
@@ -87,13 +86,16 @@ package struct RowTable: StateTable {
         """
         UPDATE rows SET replaced_at = ?, replaced_after = \(RunningTime.now), body = ?
         WHERE site = ? AND kind = ? AND id = ? AND version = ?
-        """, [.number(max(1, time)), .blob(old.encoded())] + key(row.name) + [.number(old.version)])
+        """,
+        [.number(max(1, time.milliseconds)), .blob(old.encoded())] + key(row.name)
+          + [.number(old.version)])
     }
     try database.query(
       "INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?, 0)",
       key(row.name) + [
         .number(row.version), .blob(row.stated.parent), .blob(row.command),
-        .number(UInt32(bigEndian: row.sealed, at: 1) ?? 0), .number(time), .blob(row.encoded()),
+        .number(UInt32(bigEndian: row.sealed, at: 1) ?? 0), .number(time.milliseconds),
+        .blob(row.encoded()),
       ])
     try keyTable.count(Set(row.keys(at: site)), of: site, by: 1)
     if row.stated.withheld != (old?.stated.withheld ?? false) {

@@ -1,3 +1,4 @@
+import Base
 import Messages
 import SQLite
 
@@ -197,7 +198,7 @@ package struct FileTable: StateTable {
   }
 
   /// Removes a visible file, or restores a removed one.
-  func toggle(_ copy: Copy, at time: UInt64) throws {
+  func toggle(_ copy: Copy, at time: Timestamp) throws {
     let object = "(SELECT number FROM objects WHERE object_id = ?)"
     let key: [DatabaseValue] = [.blob(copy.objectID), .number(copy.file.number)]
     guard copy.file.isVisible else {
@@ -205,7 +206,7 @@ package struct FileTable: StateTable {
     }
     try database.query(
       "INSERT OR REPLACE INTO removals VALUES (\(object), ?, ?, \(RunningTime.now), 0, 0)",
-      key + [.number(max(1, time))])
+      key + [.number(max(1, time.milliseconds))])
   }
 
   /// Deletes the salts and the pictures of these files. Without its salt a file cannot be

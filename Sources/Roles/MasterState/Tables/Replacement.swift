@@ -21,7 +21,7 @@ struct Replacement: StateTable, CheckedUpload {
   private struct Origin {
     let entry: ObjectEntry
     let file: ObjectFile
-    let storedAt: UInt64
+    let storedAt: Timestamp
   }
 
   private static let changed = RPCError(.rowChanged, "the replaced objects have changed")
@@ -29,12 +29,12 @@ struct Replacement: StateTable, CheckedUpload {
   var series: [UInt8] { old[0].series }
   private var rows: RowTable { rowTable(of: record.site) }
   private var present: SealedRow { versions[versions.count - 1] }
-  private var storedAt: UInt64 { origins.map(\.storedAt).min() ?? 0 }
+  private var storedAt: Timestamp { origins.map(\.storedAt).min() ?? .earliest }
 
   /// Checks an upload that replaces objects, and throws the refusal if it does not apply.
   ///
   /// - Parameter upload: has passed ``RecordRules``.
-  init(_ upload: CommitUpload, at time: UInt64, in database: Database) throws {
+  init(_ upload: CommitUpload, at time: Timestamp, in database: Database) throws {
     self.database = database
     record = upload.record ?? ObjectRecord()
     versions = upload.commit?.rows ?? []
@@ -71,7 +71,8 @@ struct Replacement: StateTable, CheckedUpload {
       for file in try fileTable.files(of: entry) where file.isKept {
         let delay = stored.fileDelays.dropFirst(Int(file.number)).first ?? 0
         kept[file.fileID] = Origin(
-          entry: entry, file: file, storedAt: entry.storedAtMilliseconds + UInt64(delay))
+          entry: entry, file: file,
+          storedAt: Timestamp(milliseconds: entry.storedAtMilliseconds + UInt64(delay)))
       }
     }
     for file in record.files {
@@ -84,7 +85,7 @@ struct Replacement: StateTable, CheckedUpload {
     try require(removed == present.stated.removed, "keep the removals")
   }
 
-  private func checkNeed(_ records: [ObjectRecord], at time: UInt64) throws {
+  private func checkNeed(_ records: [ObjectRecord], at time: Timestamp) throws {
     // No quota counts the upload. Another version of zstd may need a few more bytes.
     let bytes = records.reduce(0) { $0 + $1.sealedBytes }
     try require(record.sealedBytes <= bytes + bytes / 8, "not grow")
@@ -101,9 +102,9 @@ struct Replacement: StateTable, CheckedUpload {
   }
 
   func date(_ record: inout ObjectRecord) {
-    let first = storedAt
+    let first = storedAt.milliseconds
     record.storedAtMilliseconds = first
-    record.fileDelays = origins.map { UInt32(clamping: $0.storedAt - first) }
+    record.fileDelays = origins.map { UInt32(clamping: $0.storedAt.milliseconds - first) }
   }
 
   func apply() throws -> Applied {

@@ -1,3 +1,4 @@
+import Base
 import Messages
 import SQLite
 
@@ -10,20 +11,21 @@ package struct RewriteCandidates: StateTable {
   /// whole archive.
   private static let mergeMilliseconds: UInt64 = 3 * 86_400_000
 
-  static func oldestMerged(at now: UInt64) -> UInt64 { now - min(now, mergeMilliseconds) }
+  static func oldestMerged(at now: Timestamp) -> Timestamp {
+    now - .milliseconds(mergeMilliseconds)
+  }
 
   /// Returns the site's objects that still contain files that are erased or whose removal can no
-  /// longer be undone, and its series whose small objects can be merged. `now` is in milliseconds
-  /// since 1970. The returned series have at most `limit` small objects in all; the scan passes
-  /// over the others.
+  /// longer be undone, and its series whose small objects can be merged. The returned series have
+  /// at most `limit` small objects in all; the scan passes over the others.
   package func list(
-    _ request: ListRewritesRequest, of site: String, at now: UInt64, mergingAtMost limit: UInt64
+    _ request: ListRewritesRequest, of site: String, at now: Timestamp, mergingAtMost limit: UInt64
   ) throws -> ListRewritesReply {
-    let oldest = Self.oldestMerged(at: now)
-    let quiet = now - min(now, request.quietMilliseconds)
+    let oldest = Self.oldestMerged(at: now).milliseconds
+    let quiet = (now - .milliseconds(request.quietMilliseconds)).milliseconds
     // A position in the future comes from a wrong date.
     let start =
-      request.scannedUntilMilliseconds > now
+      request.scannedUntilMilliseconds > now.milliseconds
       ? oldest : max(oldest, request.scannedUntilMilliseconds)
     let period =
       "FROM objects INDEXED BY objects_by_time"

@@ -24,7 +24,7 @@ package struct UploadTable: StateTable {
   /// Checks the log command that completes an upload against the masters' state, without changing
   /// anything. Returns the original reply if the same request has stored the object already, and
   /// nil if the upload would be accepted now. Otherwise throws the reason for the refusal.
-  package func check(_ upload: CommitUpload, at time: UInt64) throws -> CommitReply? {
+  package func check(_ upload: CommitUpload, at time: Timestamp) throws -> CommitReply? {
     if let reply = try firstReply(to: upload) { return reply }
     _ = try checked(upload, at: time)
     return nil
@@ -37,7 +37,7 @@ package struct UploadTable: StateTable {
       [.blob(record.objectID), .blob(commit.requestID(at: record.site))])
   }
 
-  private func checked(_ upload: CommitUpload, at time: UInt64) throws -> any CheckedUpload {
+  private func checked(_ upload: CommitUpload, at time: Timestamp) throws -> any CheckedUpload {
     let record = upload.record ?? ObjectRecord()
     if let entry = try objectTable.entry(record.objectID), entry.site != record.site {
       throw RPCError(.idTaken, "another site's object has this id")
@@ -48,7 +48,7 @@ package struct UploadTable: StateTable {
       overridesErasure: upload.overridesErasure, at: time, in: database)
   }
 
-  func apply(_ begin: BeginUpload, at time: UInt64) throws -> LogOutcome {
+  func apply(_ begin: BeginUpload, at time: Timestamp) throws -> LogOutcome {
     if try objectTable.epoch(of: begin.objectID) != nil { return LogOutcome(existed: true) }
     let last = try lastEpoch(of: begin.objectID)
     guard begin.epoch > last else {
@@ -66,7 +66,7 @@ package struct UploadTable: StateTable {
     try database.query(
       "INSERT INTO uploads VALUES (?, ?, ?, ?, ?, ?)",
       [
-        .blob(begin.objectID), .integer(Int64(begin.epoch)), .integer(Int64(time)),
+        .blob(begin.objectID), .integer(Int64(begin.epoch)), .integer(Int64(time.milliseconds)),
         .text(begin.site), .integer(Int64(clamping: begin.sealedBytes)),
         .integer(Int64(max(1, begin.fileCount))),
       ])
@@ -76,7 +76,7 @@ package struct UploadTable: StateTable {
     return LogOutcome()
   }
 
-  func apply(_ upload: CommitUpload, at time: UInt64) throws -> Applied {
+  func apply(_ upload: CommitUpload, at time: Timestamp) throws -> Applied {
     var record = upload.record ?? ObjectRecord()
     let id = record.objectID
     if let reply = try firstReply(to: upload) {
