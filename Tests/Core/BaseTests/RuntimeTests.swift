@@ -49,6 +49,16 @@ import Testing
     #expect(Instant.now - start >= .milliseconds(20))
   }
 
+  @Test func anInstantComesFromTheClockThatIsAsked() {
+    let clock = ManualClock()
+    let start = clock.now
+    clock.advance(by: .microseconds(2500))
+    let elapsed: Duration = clock.now - start
+    #expect(elapsed == Duration.microseconds(2500))
+    #expect(elapsed.wholeMilliseconds == 2)
+    #expect(clock.now == Instant(nanoseconds: clock.monotonicNanoseconds()))
+  }
+
   @Test func tasksAndJobsInheritTheRuntime() async throws {
     let time: @Sendable () -> UInt64 = { Runtime.clock.wallMilliseconds() }
     let times = try await Runtime(clock: ManualClock(wallMilliseconds: 7)).run {

@@ -48,6 +48,8 @@ public final class ManualClock: Clock {
     advance(nanoseconds: duration.wholeNanoseconds)
   }
 
+  public func advance(by duration: Duration) { advance(nanoseconds: duration.wholeNanoseconds) }
+
   public func advance(seconds: UInt64) { advance(nanoseconds: seconds * 1_000_000_000) }
 
   /// Lets time pass until the condition is true. Time stands still while a worker is busy.

@@ -1,10 +1,9 @@
-/// A time of the runtime's monotonic clock.
-public struct Instant: Sendable, Comparable {
+/// A time of a monotonic clock. Only times of the same clock can be compared.
+public struct Instant: Sendable, Comparable, Hashable {
   private let sinceStart: Duration
 
-  public static var now: Instant {
-    Instant(sinceStart: .nanoseconds(Runtime.clock.monotonicNanoseconds()))
-  }
+  /// The present time of the runtime's clock. Code that has its own clock reads ``Clock/now``.
+  public static var now: Instant { Runtime.clock.now }
 
   public static func < (left: Instant, right: Instant) -> Bool {
     left.sinceStart < right.sinceStart
@@ -23,4 +22,14 @@ public struct Instant: Sendable, Comparable {
   }
 
   public func duration(to later: Instant) -> Duration { later - self }
+}
+
+extension Instant {
+  /// Creates the time at which ``Clock/monotonicNanoseconds()`` returns this number.
+  public init(nanoseconds: UInt64) { self.init(sinceStart: .nanoseconds(nanoseconds)) }
+}
+
+extension Clock {
+  /// The present monotonic time of this clock.
+  public var now: Instant { Instant(nanoseconds: monotonicNanoseconds()) }
 }

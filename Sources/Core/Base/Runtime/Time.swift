@@ -50,4 +50,7 @@ extension Duration {
     guard seconds >= 0, attoseconds >= 0 else { return 0 }
     return UInt64(min(seconds, 3_000_000_000)) * 1_000_000_000 + UInt64(attoseconds / 1_000_000_000)
   }
+
+  /// The duration in whole milliseconds, limited to the range from 0 to about a century.
+  public var wholeMilliseconds: UInt64 { wholeNanoseconds / 1_000_000 }
 }
