@@ -76,11 +76,11 @@ extension AuditLog: CallAuditor {
 
   private func takeCall(_ context: CallContext) -> Bool {
     guard let caller = context.caller else { return true }
-    return budgets.withLock { $0.takeCall(of: caller, at: clock.monotonicNanoseconds()) }
+    return budgets.withLock { $0.takeCall(of: caller, at: clock.now) }
   }
 
   private func takeRefusal(_ context: CallContext) -> Bool {
-    budgets.withLock { $0.takeRefusal(of: .init(context), at: clock.monotonicNanoseconds()) }
+    budgets.withLock { $0.takeRefusal(of: .init(context), at: clock.now) }
   }
 
   private func makeEntry(

@@ -175,7 +175,7 @@ public final class AuditLog: AuditTrail {
   }
 
   private func summarizeRefusals() async {
-    for (caller, count) in budgets.withLock({ $0.summarize(at: clock.monotonicNanoseconds()) }) {
+    for (caller, count) in budgets.withLock({ $0.summarize(at: clock.now) }) {
       var entry = AuditEntry(.counted, "\(count) more calls were refused")
       entry.caller = caller.name
       if case .member(let identity) = caller {

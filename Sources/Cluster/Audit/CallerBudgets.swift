@@ -35,7 +35,7 @@ struct CallerBudgets {
   init(callsPerSecond: Int) { self.callsPerSecond = callsPerSecond }
 
   /// Charges one call to the caller's budget. Returns false if the budget is used up.
-  mutating func takeCall(of caller: Identity, at now: UInt64) -> Bool {
+  mutating func takeCall(of caller: Identity, at now: Instant) -> Bool {
     let rate = callsPerSecond * (caller.role.isPerson ? 1 : 10)
     let full = TokenBucket(capacity: rate * Self.burstSeconds, perSecond: Double(rate), at: now)
     while let debt = debts[caller] {
@@ -50,7 +50,7 @@ struct CallerBudgets {
 
   /// Charges one refusal to the caller's budget. Returns false if the budget is used up; the
   /// refusal then gets no entry of its own, and is only counted.
-  mutating func takeRefusal(of caller: Caller, at now: UInt64) -> Bool {
+  mutating func takeRefusal(of caller: Caller, at now: Instant) -> Bool {
     var caller = caller
     var full = TokenBucket(capacity: Self.refusalsOfMember, perSecond: 10, at: now)
     if case .anonymous = caller {
@@ -65,7 +65,7 @@ struct CallerBudgets {
   }
 
   /// Returns the refusals that were counted since the last call, and forgets idle callers.
-  mutating func summarize(at now: UInt64) -> [Caller: Int] {
+  mutating func summarize(at now: Instant) -> [Caller: Int] {
     func inUse(_ bucket: TokenBucket) -> TokenBucket? {
       var bucket = bucket
       bucket.refill(at: now)

@@ -134,7 +134,7 @@ final class FederationService: Sendable {
     _ event: Campaign.Event, in id: [UInt8], _ context: CallContext
   ) async throws -> Empty {
     let name = context.identity.node
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     let full = TokenBucket(capacity: Self.consentBurst, perSecond: 1, at: now)
     guard consents.withLock({ $0[name, default: full].take(at: now) }) else {
       throw RPCError(.resourceExhausted, "\(name) changes its consent too often; try again later")

@@ -83,7 +83,7 @@ final class GatewayContext: Sendable {
   /// - Returns: whether it was logged.
   @discardableResult
   func warn(_ message: Logger.Message, _ metadata: Logger.Metadata) -> Bool {
-    let now = Runtime.clock.monotonicNanoseconds()
+    let now = Instant.now
     let isAllowed = warnings.withLock {
       $0["\(message)", default: TokenBucket(capacity: 10, perSecond: 0.1, at: now)].take(at: now)
     }

@@ -22,7 +22,7 @@ import Testing
 
     #expect(await first.revoke(token, session) == 204)
     try await first.web.siteLogins.sync([SiteSetting(provider: nil)])
-    second.clock.advance(seconds: SiteLogins.maximumAgeSeconds)
+    second.clock.advance(by: SiteLogins.maximumAge)
     #expect(await second.ask("GET /api/cases", token.bearer).status == 401)
     #expect(second.web.logins.provider == nil)
     for server in [first, second] { await server.stop() }
@@ -49,7 +49,7 @@ import Testing
     site.daemons.state.withLock { $0.refusesSettings = true }
     #expect(await site.ask("GET /api/cases", token.bearer).status == 200)
     #expect(await site.token(session).status == 503)
-    site.clock.advance(seconds: SiteLogins.maximumAgeSeconds)
+    site.clock.advance(by: SiteLogins.maximumAge)
     #expect(await site.ask("GET /api/cases", token.bearer).status == 503)
     try site.restart()
     #expect(await site.ask("GET /api/cases", token.bearer).status == 503)

@@ -30,9 +30,9 @@ final class FailureLimiter: Sendable {
   }
 
   private func withBucket<Result>(
-    of network: String, _ body: (inout TokenBucket, UInt64) -> Result
+    of network: String, _ body: (inout TokenBucket, Instant) -> Result
   ) -> Result {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     return buckets.withLock { buckets in
       var key = network
       if buckets[key] == nil, buckets.count >= Self.maximumNetworks {

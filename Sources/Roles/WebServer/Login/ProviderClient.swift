@@ -32,7 +32,7 @@ final class ProviderClient: Sendable {
   private let fetch: Fetch
   private let secret = SecretBytes(randomCount: 32, entropy: Runtime.entropy)
   private let known = Locked<Endpoints?>(nil)
-  private let warnings = Locked(TokenBucket(capacity: 10, perSecond: 0.1, at: 0))
+  private let warnings: Locked<TokenBucket>
   /// Limits the calls to the provider, because anyone can make this server call it.
   private let gate = AdmissionGate(
     name: "calls to the provider", places: 16, bytes: 1, queueLimit: 512)
@@ -43,11 +43,12 @@ final class ProviderClient: Sendable {
   init(callbackURL: String, clock: any Clock, fetch: @escaping Fetch) {
     self.callbackURL = callbackURL
     self.clock = clock
+    warnings = Locked(TokenBucket(capacity: 10, perSecond: 0.1, at: clock.now))
     self.fetch = fetch
   }
 
   /// Whether a failure may be logged. Strangers can cause them at any rate.
-  func mayWarn() -> Bool { warnings.withLock { $0.take(at: clock.monotonicNanoseconds()) } }
+  func mayWarn() -> Bool { warnings.withLock { $0.take(at: clock.now) } }
 
   /// Throws `ProviderFailed` unless the provider describes itself.
   func check(_ provider: IdentityProvider) async throws {

@@ -9,16 +9,16 @@ import SiteLibrary
 final class SiteLogins: Sendable {
   static let refreshInterval = Duration.seconds(5)
   /// The greatest age of a cache that admits tokens. Another server may have revoked a token since.
-  static let maximumAgeSeconds: UInt64 = 15
+  static let maximumAge = Duration.seconds(15)
 
   private let cache: LoginStore
   private let site: SiteChannels
   private let clock: any Clock
   /// Allows one call at a time, so that an old answer never replaces a newer one.
   private let gate = AdmissionGate(name: "settings", places: 1, bytes: 1, queueLimit: 256)
-  /// The time until which the cache admits tokens, in nanoseconds of the monotonic clock.
-  private let freshUntil = Locked<UInt64>(0)
-  private let lastsThroughOutageUntil = Locked<UInt64>(0)
+  /// The time until which the cache admits tokens, or nil before its first refresh.
+  private let freshUntil = Locked<Instant?>(nil)
+  private let lastsThroughOutageUntil = Locked<Instant?>(nil)
   /// Limits the calls that requests with unknown tokens cause.
   private let lookups: Locked<TokenBucket>
 
@@ -28,16 +28,19 @@ final class SiteLogins: Sendable {
     self.cache = cache
     self.site = site
     self.clock = clock
-    lookups = Locked(TokenBucket(capacity: 4, perSecond: 1, at: clock.monotonicNanoseconds()))
+    lookups = Locked(TokenBucket(capacity: 4, perSecond: 1, at: clock.now))
   }
 
-  private var isFresh: Bool { clock.monotonicNanoseconds() < freshUntil.withLock { $0 } }
+  private var isFresh: Bool {
+    guard let end = freshUntil.withLock({ $0 }) else { return false }
+    return clock.now < end
+  }
 
   /// Returns the valid token with this secret, or nil. Throws 503 if the cache is too old and
   /// cannot be refreshed.
   func token(secret: String) async throws(Problem) -> WebLogin? {
     if isFresh, let token = cache.find(.token, secret: secret) { return token }
-    if lookups.withLock({ $0.take(at: clock.monotonicNanoseconds()) }) { try? await sync() }
+    if lookups.withLock({ $0.take(at: clock.now) }) { try? await sync() }
     guard isFresh else {
       throw Problem(
         503, "The token cannot be checked, because a server of SFMedIR does not answer.",
@@ -58,7 +61,7 @@ final class SiteLogins: Sendable {
     let before = freshUntil.withLock { $0 }
     // If strangers use up the lookups, wait for one of theirs, which serves this visitor too.
     for _ in 0..<15 where cache.sharesSessions && freshUntil.withLock({ $0 }) == before {
-      if lookups.withLock({ $0.take(at: clock.monotonicNanoseconds()) }) {
+      if lookups.withLock({ $0.take(at: clock.now) }) {
         try? await sync()
         return
       }
@@ -134,17 +137,18 @@ final class SiteLogins: Sendable {
   /// Commits the changes, and refreshes the cache. Returns the further changes that the settings
   /// need.
   private func exchange(_ changes: [SiteSetting]) async throws -> [SiteSetting] {
-    let start = clock.monotonicNanoseconds()
-    let end = start + Self.maximumAgeSeconds * 1_000_000_000
+    let start = clock.now
+    let end = start + Self.maximumAge
     do {
       let ended = cache.adopt(try await site.syncSettings(changes))
       freshUntil.withLock { $0 = end }
-      lastsThroughOutageUntil.withLock { $0 = start + MasterLink.longestOutage.wholeNanoseconds }
+      lastsThroughOutageUntil.withLock { $0 = start + MasterLink.longestOutage }
       return ended
     } catch let error as RPCError where error.reason == .mastersUnreachable {
       // Viewers need their tokens for the cached cases (docs/design/security.md#the-cache).
       let last = lastsThroughOutageUntil.withLock { $0 }
-      freshUntil.withLock { $0 = min(end, last) }
+      let until = last.map { min(end, $0) }
+      freshUntil.withLock { $0 = until }
       throw error
     }
   }
