@@ -94,17 +94,18 @@ extension RepairTests {
     configuration.shareWhenBusy = 0.25
     let pace = RepairPace(configuration, foreground: ForegroundGauge(), clock: clock)
     // At 1000 bytes per second, 500 bytes take half a second. A write during that time extends it.
-    pace.record(500, at: 1_000_000_000)
-    #expect(pace.nextWriteAt.withLock { $0 } == 1_500_000_000)
-    pace.record(1000, at: 1_200_000_000)
-    #expect(pace.nextWriteAt.withLock { $0 } == 2_500_000_000)
-    pace.record(1000, at: 9_000_000_000)
-    #expect(pace.nextWriteAt.withLock { $0 } == 10_000_000_000)
+    func time(_ milliseconds: UInt64) -> Instant { Instant(nanoseconds: milliseconds * 1_000_000) }
+    pace.record(500, at: time(1000))
+    #expect(pace.nextWriteAt.withLock { $0 } == time(1500))
+    pace.record(1000, at: time(1200))
+    #expect(pace.nextWriteAt.withLock { $0 } == time(2500))
+    pace.record(1000, at: time(9000))
+    #expect(pace.nextWriteAt.withLock { $0 } == time(10_000))
     // Work has a quarter of the time.
-    #expect(pace.rest(after: 1_000_000_000) == 3_000_000_000)
+    #expect(pace.rest(after: .seconds(1)) == Duration.seconds(3))
     configuration.shareWhenBusy = 1
-    #expect(
-      RepairPace(configuration, foreground: ForegroundGauge(), clock: clock).rest(after: 5) == 0)
+    let unlimited = RepairPace(configuration, foreground: ForegroundGauge(), clock: clock)
+    #expect(unlimited.rest(after: .seconds(5)) == Duration.zero)
     let gauge = ForegroundGauge()
     #expect(!gauge.now.isBusy)
     try await gauge.run {

@@ -37,12 +37,13 @@ actor ClusterRepair {
   private var surveyed: Situation?
   /// The monotonic time before which only a change in `unusable` starts a new survey, because a
   /// survey of many objects is slow.
-  private var surveyIsFreshUntil: UInt64 = 0
-  private var nextSurvey: UInt64 = 0
+  private var surveyIsFreshUntil: Instant?
+  /// When a survey is due even if the situation stays the same; nil for never.
+  private var nextSurvey: Instant?
   private var logged: (objects: Int, lost: Int)?
-  private var nextBalance: UInt64 = 0
-  private var audits: [String: (arrivals: UInt64, at: UInt64)] = [:]
-  private var listedBad: [String: (count: UInt64, at: UInt64)] = [:]
+  private var nextBalance: Instant?
+  private var audits: [String: (arrivals: UInt64, at: Instant)] = [:]
+  private var listedBad: [String: (count: UInt64, at: Instant)] = [:]
 
   private static let pause = Duration.seconds(1)
   private static let balanceBatch = 64
@@ -68,6 +69,7 @@ actor ClusterRepair {
     self.clock = clock
     self.logger = logger
     progress = mover.progress
+    nextSurvey = clock.now
   }
 
   /// Repairs, drains, balances and audits until the workers stop.
@@ -106,18 +108,19 @@ actor ClusterRepair {
   func round(isForced: Bool = false) async throws {
     do {
       let situation = situation
-      let began = clock.monotonicNanoseconds()
-      if isForced || isStale(surveyed) || began >= nextSurvey {
+      let began = clock.now
+      let isDue = nextSurvey.map { began >= $0 } ?? false
+      if isForced || isStale(surveyed) || isDue {
         var findings = try await survey.run()
         // Rebuilding a shadow that has only moved would cost more, and may be impossible.
         if try await adoption.adopt(for: findings.items.filter(\.hasLosses).map(\.id)) {
           findings = try await survey.run()
         }
         surveyed = situation
-        let ended = clock.monotonicNanoseconds()
-        let rest = min(20 * (ended - began), RepairPace.longestRest.wholeNanoseconds)
-        let pause = max(configuration.retryAfter.wholeNanoseconds, rest)
-        surveyIsFreshUntil = ended + max(Self.pause.wholeNanoseconds, rest)
+        let ended = clock.now
+        let rest = min(began.duration(to: ended) * 20, RepairPace.longestRest)
+        let pause = max(configuration.retryAfter, rest)
+        surveyIsFreshUntil = ended + max(Self.pause, rest)
         log(findings)
         let (isDone, left) = await repair(findings.items)
         // Survey again later if anything may change without an event: a failed repair may succeed,
@@ -126,12 +129,16 @@ actor ClusterRepair {
         let isFinal =
           left == 0 && findings.lostObjects == 0 && situation.unusable.isEmpty
           && situation.away.isEmpty && bad.all.isEmpty
-        nextSurvey = !isDone ? 0 : isFinal ? .max : clock.monotonicNanoseconds() + pause
-        if isDone { progress.endPass() }
+        if isDone {
+          nextSurvey = isFinal ? nil : clock.now + pause
+          progress.endPass()
+        } else {
+          nextSurvey = ended
+        }
       }
       if progress.status.pendingShadows == 0 { try await balanceIfDue() }
     } catch {
-      nextSurvey = 0
+      nextSurvey = clock.now
       throw error
     }
   }
@@ -150,7 +157,8 @@ actor ClusterRepair {
     guard let surveyed else { return true }
     let now = situation
     if now.unusable != surveyed.unusable { return true }
-    return now != surveyed && clock.monotonicNanoseconds() >= surveyIsFreshUntil
+    guard let surveyIsFreshUntil else { return now != surveyed }
+    return now != surveyed && clock.now >= surveyIsFreshUntil
   }
 
   private func log(_ findings: RepairSurvey.Findings) {
@@ -226,14 +234,14 @@ actor ClusterRepair {
   /// Gets the slave's list of unreadable shadows. Audits the slave if it came back or if the last
   /// audit is too old.
   func inspect(_ slave: String) async {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     do {
       try await listBad(slave, now)
       let arrivals = slaves.arrivals(of: slave)
       let last = audits[slave]
       guard
         last == nil || last!.arrivals != arrivals
-          || now - min(now, last!.at) >= configuration.auditInterval.wholeNanoseconds
+          || now - min(now, last!.at) >= configuration.auditInterval
       else { return }
       // There is no room for the findings of another audit until repair makes some.
       guard !bad.isFull(for: slave) else { return }
@@ -246,14 +254,14 @@ actor ClusterRepair {
     }
   }
 
-  private func listBad(_ slave: String, _ now: UInt64) async throws {
+  private func listBad(_ slave: String, _ now: Instant) async throws {
     let count = slaves.ownBadShadows(of: slave)
     guard count > 0 else {
       listedBad[slave] = nil
       return
     }
     if let last = listedBad[slave], last.count == count,
-      now - min(now, last.at) < configuration.retryAfter.wholeNanoseconds
+      now - min(now, last.at) < configuration.retryAfter
     {
       return
     }
@@ -263,16 +271,17 @@ actor ClusterRepair {
   // MARK: Balance
 
   private func balanceIfDue() async throws {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     let snapshots = slaves.snapshots()
-    guard now >= nextBalance, let step = placement.balanceStep(on: snapshots) else { return }
-    nextBalance = now + configuration.retryAfter.wholeNanoseconds
+    if let nextBalance, now < nextBalance { return }
+    guard let step = placement.balanceStep(on: snapshots) else { return }
+    nextBalance = now + configuration.retryAfter
     // Wait for the sweep: shadows that moved still count as stored on their old slave.
     guard try await state.garbage(on: step.source, limit: 1).isEmpty else { return }
     let chosen = try await chooseShadows(for: step, snapshots)
     guard !chosen.isEmpty else {
       // None of these shadows may go to the target: wait longer before the next search.
-      nextBalance = now + 60 * configuration.retryAfter.wholeNanoseconds
+      nextBalance = now + configuration.retryAfter * 60
       return
     }
     logger.info(

@@ -27,8 +27,8 @@ final class RepairPace: Sendable {
   private let configuration: RepairConfiguration
   private let foreground: ForegroundGauge
   private let clock: any Clock
-  /// When the next write may begin at the configured rate.
-  let nextWriteAt = Locked<UInt64>(0)
+  /// When the next write may begin at the configured rate; nil before the first write.
+  let nextWriteAt = Locked<Instant?>(nil)
 
   /// The longest pause of repair. Pauses grow with the time of the work before them, which a
   /// suspended machine inflates.
@@ -50,34 +50,33 @@ final class RepairPace: Sendable {
   ///   - rests: False for urgent work.
   ///   - body: Returns its result and the number of bytes written.
   func work<Value>(rests: Bool = true, _ body: () async -> (Value, bytes: UInt64)) async -> Value {
-    await sleep(until: nextWriteAt.withLock { $0 })
+    if let time = nextWriteAt.withLock({ $0 }) { await sleep(until: time) }
     let before = foreground.now
-    let began = clock.monotonicNanoseconds()
+    let began = clock.now
     let (value, bytes) = await body()
-    let ended = clock.monotonicNanoseconds()
+    let ended = clock.now
     record(bytes, at: ended)
     let after = foreground.now
     let isBusy = before.isBusy || after.isBusy || after.begun != before.begun
-    if rests, isBusy { await sleep(until: ended + rest(after: ended - min(ended, began))) }
+    if rests, isBusy { await sleep(until: ended + rest(after: ended - began)) }
     return value
   }
 
   /// Records written bytes, which delays the next write according to the configured rate.
-  func record(_ bytes: UInt64, at now: UInt64) {
+  func record(_ bytes: UInt64, at now: Instant) {
     guard configuration.bytesPerSecond > 0 else { return }
     let cost = UInt64(min(Double(bytes) * 1e9 / Double(configuration.bytesPerSecond), 3600e9))
-    nextWriteAt.withLock { $0 = max($0, now) + cost }
+    nextWriteAt.withLock { $0 = max($0 ?? now, now) + Duration.nanoseconds(cost) }
   }
 
-  /// Returns the pause that keeps work of this duration at its share of the time. Both are in
-  /// nanoseconds.
-  func rest(after worked: UInt64) -> UInt64 {
-    let rest = Double(worked) * (1 / configuration.shareWhenBusy - 1)
-    return UInt64(min(rest, Double(Self.longestRest.wholeNanoseconds)))
+  /// Returns the pause that keeps work of this duration at its share of the time.
+  func rest(after worked: Duration) -> Duration {
+    let rest = Double(worked.wholeNanoseconds) * (1 / configuration.shareWhenBusy - 1)
+    return .nanoseconds(UInt64(min(rest, Double(Self.longestRest.wholeNanoseconds))))
   }
 
-  private func sleep(until time: UInt64) async {
-    let now = clock.monotonicNanoseconds()
-    if time > now { try? await Runtime.clock.sleep(for: .nanoseconds(Int64(time - now))) }
+  private func sleep(until time: Instant) async {
+    let now = clock.now
+    if time > now { try? await Runtime.clock.sleep(for: time - now) }
   }
 }

@@ -7,7 +7,7 @@ final class RepairProgress: Sendable {
   private struct State {
     var status = RepairStatus()
     /// Writes of the last minute.
-    var writes: [(at: UInt64, bytes: UInt64)] = []
+    var writes: [(at: Instant, bytes: UInt64)] = []
     var problems: [ObjectID: String] = [:]
     /// Whether the last pass left work, so that the next one continues its counts.
     var hasUnfinishedWork = false
@@ -15,7 +15,7 @@ final class RepairProgress: Sendable {
 
   private let state = Locked(State())
   private let clock: any Clock
-  private static let window: UInt64 = 60_000_000_000
+  private static let window = Duration.seconds(60)
   private static let maximumProblems = 10_000
 
   init(clock: any Clock = Runtime.clock) { self.clock = clock }
@@ -57,7 +57,7 @@ final class RepairProgress: Sendable {
   }
 
   func wrote(bytes: Int, rebuilt: Bool) {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     state.withLock { state in
       state.status.doneShadows += 1
       state.status.doneBytes += UInt64(bytes)
@@ -98,15 +98,15 @@ final class RepairProgress: Sendable {
   func problem(of id: ObjectID) -> String? { state.withLock { $0.problems[id] } }
 
   var status: RepairStatus {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     return state.withLock { state in
-      state.writes.removeAll { now - min(now, $0.at) > Self.window }
+      state.writes.removeAll { $0.at + Self.window < now }
       var status = state.status
       if let first = state.writes.first, state.writes.count > 1 {
-        let span = max(now - min(now, first.at), 1_000_000)
+        let span = max(first.at.duration(to: now), Duration.milliseconds(1))
         // The first write only marks the start of the span.
         let bytes = state.writes.dropFirst().reduce(0) { $0 + $1.bytes }
-        status.bytesPerSecond = UInt64(Double(bytes) * 1e9 / Double(span))
+        status.bytesPerSecond = UInt64(Double(bytes) * 1e9 / Double(span.wholeNanoseconds))
       }
       if status.pendingShadows > 0, status.bytesPerSecond > 0 {
         status.secondsLeft = max(1, status.pendingBytes / status.bytesPerSecond)

@@ -153,7 +153,7 @@ private struct Listing {
   let slave: String
   let slaves: SlaveDirectory
   let page: Int
-  private let deadlineNanoseconds: UInt64
+  private let deadline: Instant
   private var after: [UInt8] = []
   /// Names of the last page that were not returned yet.
   private var names: ArraySlice<[UInt8]> = []
@@ -168,7 +168,7 @@ private struct Listing {
     self.slave = slave
     self.slaves = slaves
     self.page = page
-    deadlineNanoseconds = clock.monotonicNanoseconds() + timeout.wholeNanoseconds
+    deadline = clock.now + timeout
   }
 
   /// Returns the next names up to `last`, or nil if there are none.
@@ -180,7 +180,7 @@ private struct Listing {
   }
 
   private mutating func read() async throws {
-    guard clock.monotonicNanoseconds() < deadlineNanoseconds else {
+    guard clock.now < deadline else {
       throw RPCError(.deadlineExceeded, "\(slave) did not list its shadows in time")
     }
     let request = ListShadowsRequest(after: after, limit: UInt32(page), bad: isOfBadOnes)

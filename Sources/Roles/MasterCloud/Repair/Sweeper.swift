@@ -18,7 +18,7 @@ struct Sweeper: Sendable {
   let logger: Logger
 
   private static let batch = 200
-  private static let timeLimitNanoseconds: UInt64 = 30_000_000_000
+  private static let timeLimit = Duration.seconds(30)
 
   /// Aborts abandoned uploads and moves and deletes garbage. The next sweep retries what fails.
   func sweep() async throws {
@@ -44,9 +44,9 @@ struct Sweeper: Sendable {
 
   private func collect(on node: String) async throws {
     let clock = Runtime.clock
-    let end = clock.monotonicNanoseconds() + Self.timeLimitNanoseconds
+    let end = clock.now + Self.timeLimit
     // The next sweep continues.
-    while clock.monotonicNanoseconds() < end {
+    while clock.now < end {
       let names = try await state.garbage(on: node, limit: Self.batch)
       if names.isEmpty { return }
       let request = ShadowNames(names: names)

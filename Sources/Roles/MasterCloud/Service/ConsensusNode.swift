@@ -27,7 +27,7 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   ) async throws {
     self.directory = directory
     let id = NodeID(node)
-    let begin = Runtime.clock.monotonicNanoseconds()
+    let begin = Instant.now
     let (journal, stored) = try await blocking { () throws -> (JournalBox, StoredLog) in
       try ConsensusFolder.finishSetTerm(in: directory)
       let (journal, stored) = try Journal.open(
@@ -39,7 +39,7 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
       "log opened",
       metadata: [
         "entries": "\(stored.entries.count)", "base": "\(stored.base.position.index)",
-        "after_milliseconds": "\((Runtime.clock.monotonicNanoseconds() - begin) / 1_000_000)",
+        "after_milliseconds": "\((Instant.now - begin).wholeMilliseconds)",
       ])
     // Delete the files of a snapshot transfer that a crash interrupted.
     for name in ConsensusFolder.transferFiles {

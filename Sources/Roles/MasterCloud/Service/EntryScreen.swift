@@ -23,7 +23,7 @@ final class EntryScreen: Sendable {
   private let applied: @Sendable () async throws -> RunningTime
   private let running = Locked(RunningTimeLimit())
   private let dateAlarmMinute = Locked<UInt64?>(nil)
-  private let refusal = Locked<(text: String, atMilliseconds: UInt64)?>(nil)
+  private let refusal = Locked<(text: String, at: Instant)?>(nil)
 
   init(
     keys: KeySource, bulletin: Locked<Bulletin?>, undoDays: Int, audit: (any AuditTrail)?,
@@ -41,10 +41,8 @@ final class EntryScreen: Sendable {
   /// The reason why an entry was refused within the last hour, or empty if none was.
   var alarm: String {
     let last = refusal.withLock { $0 }
-    return last.flatMap {
-      clock.monotonicNanoseconds() / 1_000_000 < $0.atMilliseconds + Self.hour ? $0.text : nil
-    }
-      ?? ""
+    guard let last, clock.now < last.at + Duration.seconds(3600) else { return "" }
+    return last.text
   }
 
   /// Returns the MAC of a log entry: the version of K_rEK, and an HMAC under that key. The witness
@@ -72,7 +70,7 @@ final class EntryScreen: Sendable {
       guard let fault = try await fault(of: entry, at: index, from: sender) else { continue }
       let text = "\(sender.node) sent entry \(index), which \(fault); see the runbook voter-stolen"
       if alarm.isEmpty {
-        refusal.withLock { $0 = (text, clock.monotonicNanoseconds() / 1_000_000) }
+        refusal.withLock { $0 = (text, clock.now) }
         try? await audit?.record(
           AuditEvent(action: "forged entry", detail: text, isAlarm: true, isLoss: true))
       }

@@ -299,9 +299,9 @@ public final class MasterService: Sendable {
     voter.start()
     // An installed snapshot fills its own index. The later steps only retry after a failure.
     workers.start(Worker("search index", every: .seconds(5))) { [self] in
-      let begin = workers.clock.monotonicNanoseconds()
+      let begin = workers.clock.now
       guard await !state.canSearch, try await state.fillIndex() else { return .idle }
-      let milliseconds = (workers.clock.monotonicNanoseconds() - begin) / 1_000_000
+      let milliseconds = (workers.clock.now - begin).wholeMilliseconds
       logger.notice("search index ready", metadata: ["after_milliseconds": "\(milliseconds)"])
       return .idle
     }

@@ -68,10 +68,10 @@ final class RestoreGuard: Sendable {
   func compare() async throws(RPCError) {
     // Masters that never had an object must not take the place of an archive, whatever their names.
     let isEmpty = (try? await state.mark())?.changeIndex == 0
-    let (answers, ageMilliseconds) = slaves.marks(withVoidOnes: isEmpty)
+    let (answers, age) = slaves.marks(withVoidOnes: isEmpty)
     // Read the marks before the barrier. If a new leader has sent slaves a newer mark, the barrier
     // fails because this master no longer leads.
-    try await log.readBarrier(noOlderThan: ageMilliseconds)
+    try await log.readBarrier(noOlderThan: age.wholeMilliseconds)
     do {
       // A new leader passes here before its first call. It must know the slaves that its
       // predecessor added, or their shadows would count as lost.

@@ -27,13 +27,13 @@ final class SlaveDirectory: Sendable {
   private struct Health: Sendable {
     var reachable = false
     var lastSeen: Timestamp?
-    /// Since when the slave has not answered, on the monotonic clock; nil while it answers.
-    var silentSinceNanoseconds: UInt64?
+    /// Since when the slave has not answered; nil while it answers.
+    var silentSince: Instant?
     /// How often the slave came back or reopened its segments. Its shadows may differ after that.
     var arrivals: UInt64 = 0
     var status: SlaveStatusReply?
-    /// When the call for `status` began, on the monotonic clock.
-    var askedAtNanoseconds: UInt64 = 0
+    /// When the call for `status` began.
+    var askedAt: Instant?
     var lastAudit: Timestamp?
     /// The value of `arrivals` at the start of the last complete audit.
     var auditedArrivals: UInt64?
@@ -45,21 +45,24 @@ final class SlaveDirectory: Sendable {
     var failedWrites = 0
     /// Successful writes since the last failure.
     var goodWrites = 0
-    /// The slave gets no new shadows before this time on the monotonic clock.
-    var restsUntilNanoseconds: UInt64 = 0
+    /// The slave gets no new shadows before this time.
+    var restsUntil: Instant?
     /// Why the last write failed.
     var writeFailure = ""
-    /// Reads prefer other slaves before this time on the monotonic clock.
-    var lateUntilNanoseconds: UInt64 = 0
+    /// Reads prefer other slaves before this time.
+    var lateUntil: Instant?
 
-    /// When the oldest status call without an answer began, on the monotonic clock.
-    var unansweredSinceNanoseconds: UInt64?
+    /// When the oldest status call without an answer began.
+    var unansweredSince: Instant?
 
     /// Whether a status call has had no answer for a second. Uploads and reads avoid such a slave
     /// long before it counts as unreachable.
-    func isOverdue(at now: UInt64) -> Bool {
-      unansweredSinceNanoseconds.map { $0 + 1_000_000_000 < now } ?? false
+    func isOverdue(at now: Instant) -> Bool {
+      unansweredSince.map { $0 + Duration.seconds(1) < now } ?? false
     }
+
+    func isResting(at now: Instant) -> Bool { restsUntil.map { now < $0 } ?? false }
+    func isLate(at now: Instant) -> Bool { lateUntil.map { now < $0 } ?? false }
 
     var mark: MasterMark { status.flatMap { $0.markIsVoid ? nil : $0.mark } ?? MasterMark() }
   }
@@ -70,8 +73,8 @@ final class SlaveDirectory: Sendable {
     /// The health of each slave. Invariant: it has the same keys as `slaves`.
     var health: [String: Health] = [:]
     var unknownShadows: [String: UInt64] = [:]
-    /// When the last poll of all slaves ended.
-    var lastPollNanoseconds: UInt64 = 0
+    /// When the last poll of all slaves ended; before the first poll, when the clock started.
+    var lastPoll = Instant(nanoseconds: 0)
   }
 
   private let configured: [SlaveAddress]
@@ -113,7 +116,7 @@ final class SlaveDirectory: Sendable {
   /// Takes over the slaves and the operators' decisions from the replicated state.
   func set(_ roster: SlaveRoster) {
     let members = roster.members(with: configured)
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     state.withLock { state in
       // A concurrent task may have read a later state.
       guard roster.index >= state.roster.index else { return }
@@ -126,7 +129,7 @@ final class SlaveDirectory: Sendable {
       for (node, address) in members {
         state.slaves[node] = Slave(
           address: address, channel: state.slaves[node]?.channel ?? connect(to: address))
-        state.health[node] = state.health[node] ?? Health(silentSinceNanoseconds: now)
+        state.health[node] = state.health[node] ?? Health(silentSince: now)
       }
       assert(
         state.health.count == state.slaves.count,
@@ -168,7 +171,7 @@ final class SlaveDirectory: Sendable {
 
   /// The availability of all members and of `others`.
   func availability(of others: some Sequence<String> = []) -> [String: SlaveAvailability] {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     return state.withLock { state in
       var result: [String: SlaveAvailability] = [:]
       for node in others { result[node] = .lost }
@@ -177,8 +180,8 @@ final class SlaveDirectory: Sendable {
         result[node] =
           if decision.condition == .lost {
             .lost
-          } else if let since = health.silentSinceNanoseconds, !health.reachable {
-            now - min(now, since) >= repairAfter.wholeNanoseconds ? .lost : .away
+          } else if let since = health.silentSince, !health.reachable {
+            now - min(now, since) >= repairAfter ? .lost : .away
           } else {
             decision.condition == .draining ? .leaving : .good
           }
@@ -190,7 +193,7 @@ final class SlaveDirectory: Sendable {
   /// All slaves as ``PlacementPolicy`` sees them: the members and those about which an operator
   /// decided.
   func snapshots() -> [SlaveSnapshot] {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     return state.withLock { state in
       Set(state.slaves.keys).union(state.roster.decisions.keys).map {
         snapshot(of: $0, in: state, at: now)
@@ -198,14 +201,14 @@ final class SlaveDirectory: Sendable {
     }
   }
 
-  private func snapshot(of node: String, in state: State, at now: UInt64) -> SlaveSnapshot {
+  private func snapshot(of node: String, in state: State, at now: Instant) -> SlaveSnapshot {
     let health = state.health[node] ?? Health()
     let status = health.status ?? SlaveStatusReply()
     return SlaveSnapshot(
       node: node, location: state.slaves[node]?.address.location ?? SlaveLocation(host: node),
       decision: state.roster.decisions[node] ?? SlaveDecision(), isReachable: health.reachable,
       isReadOnly: status.readOnly,
-      isResting: now < health.restsUntilNanoseconds || health.isOverdue(at: now),
+      isResting: health.isResting(at: now) || health.isOverdue(at: now),
       freeBytes: status.freeBytes, reserveBytes: status.reserveBytes,
       storedBytes: status.storedBytes, shadows: status.shadows, lostShadows: bad.losses(on: node))
   }
@@ -250,13 +253,13 @@ final class SlaveDirectory: Sendable {
   // MARK: Marks of the masters' state
 
   /// The marks that reachable slaves store, and the maximum age of their replies.
-  func marks(withVoidOnes: Bool = false) -> (marks: [MasterMark], ageMilliseconds: UInt64) {
-    let now = clock.monotonicNanoseconds()
+  func marks(withVoidOnes: Bool = false) -> (marks: [MasterMark], age: Duration) {
+    let now = clock.now
     return state.withLock { state in
       let marks = state.health.values.filter(\.reachable).map { health in
         health.status?.mark.flatMap { withVoidOnes && $0.changeIndex > 0 ? $0 : nil } ?? health.mark
       }
-      return (marks, (now - min(now, state.lastPollNanoseconds)) / 1_000_000)
+      return (marks, now - min(now, state.lastPoll))
     }
   }
 
@@ -283,15 +286,15 @@ final class SlaveDirectory: Sendable {
     await withTaskGroup(of: Void.self) { group in
       for (node, slave) in slaves { group.addTask { await self.poll(node, slave, timeout) } }
     }
-    let now = clock.monotonicNanoseconds()
-    state.withLock { $0.lastPollNanoseconds = now }
+    let now = clock.now
+    state.withLock { $0.lastPoll = now }
   }
 
   private func poll(_ node: String, _ slave: Slave, _ timeout: Duration) async {
-    let askedAt = clock.monotonicNanoseconds()
+    let askedAt = clock.now
     state.withLock { state in
-      guard state.health[node]?.unansweredSinceNanoseconds == nil else { return }
-      state.health[node]?.unansweredSinceNanoseconds = askedAt
+      guard state.health[node]?.unansweredSince == nil else { return }
+      state.health[node]?.unansweredSince = askedAt
     }
     do {
       var status = try await slave.channel.unary(
@@ -307,14 +310,14 @@ final class SlaveDirectory: Sendable {
         guard var health = state.health[node] else { return true }
         let wasReachable = health.reachable
         health.reachable = true
-        health.silentSinceNanoseconds = nil
-        health.unansweredSinceNanoseconds = nil
+        health.silentSince = nil
+        health.unansweredSince = nil
         health.misses = 0
         health.lastSeen = clock.wallTime()
         health.message = Self.problem(in: status)
         if !wasReachable || health.status?.instance != status.instance { health.arrivals += 1 }
         health.status = status
-        health.askedAtNanoseconds = askedAt
+        health.askedAt = askedAt
         state.health[node] = health
         return wasReachable
       }
@@ -337,7 +340,7 @@ final class SlaveDirectory: Sendable {
 
   /// Records a failed call that tells something about the slave, not only about that call.
   func reportFailure(of node: String, _ error: RPCError) {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     let isNew = state.withLock { state in
       guard var health = state.health[node] else { return false }
       defer { state.health[node] = health }
@@ -348,7 +351,7 @@ final class SlaveDirectory: Sendable {
       }
       let wasReachable = health.reachable
       health.reachable = false
-      health.silentSinceNanoseconds = health.silentSinceNanoseconds ?? now
+      health.silentSince = health.silentSince ?? now
       return wasReachable
     }
     if isNew {
@@ -361,14 +364,14 @@ final class SlaveDirectory: Sendable {
 
   /// How long reads avoid a late slave. It is longer than the three status calls that it takes to
   /// declare a silent slave unreachable.
-  private static let lateNanoseconds: UInt64 = 20_000_000_000
+  private static let lateDuration = Duration.seconds(20)
 
   /// Records that these slaves were overtaken by slaves that a read asked later. Reads then prefer
   /// other slaves for a while.
   func reportLate(_ nodes: [String]) {
     for node in nodes {
-      let until = clock.monotonicNanoseconds() + Self.lateNanoseconds
-      state.withLock { $0.health[node]?.lateUntilNanoseconds = until }
+      let until = clock.now + Self.lateDuration
+      state.withLock { $0.health[node]?.lateUntil = until }
     }
   }
 
@@ -377,15 +380,15 @@ final class SlaveDirectory: Sendable {
   }
 
   func isLate(_ node: String) -> Bool {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     return state.withLock { state in
-      state.health[node].map { now < $0.lateUntilNanoseconds || $0.isOverdue(at: now) } ?? false
+      state.health[node].map { $0.isLate(at: now) || $0.isOverdue(at: now) } ?? false
     }
   }
 
   // MARK: Writes of shadows
 
-  private static let firstRestNanoseconds: UInt64 = 1_000_000_000
+  private static let firstRest = Duration.seconds(1)
   /// How often the pause after a failed write doubles. The longest pause is 2^6 s, about a minute.
   private static let maximumRestDoublings = 6
   private static let goodWritesToRecover = 20
@@ -395,7 +398,7 @@ final class SlaveDirectory: Sendable {
   /// A slave that answers status calls may still refuse some or all shadows. After each failure it
   /// gets no shadows for a while, and this rest doubles until many writes in a row succeed.
   func reportWrite(to node: String, failure: String?) {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     let isNew = state.withLock { state in
       guard var health = state.health[node] else { return false }
       defer { state.health[node] = health }
@@ -405,9 +408,9 @@ final class SlaveDirectory: Sendable {
         return false
       }
       // Concurrent writes that fail together count as one failure.
-      guard now >= health.restsUntilNanoseconds else { return false }
-      health.restsUntilNanoseconds =
-        now + Self.firstRestNanoseconds << min(health.failedWrites, Self.maximumRestDoublings)
+      guard !health.isResting(at: now) else { return false }
+      let factor: Int = 1 << min(health.failedWrites, Self.maximumRestDoublings)
+      health.restsUntil = now + Self.firstRest * factor
       health.failedWrites += 1
       health.goodWrites = 0
       health.writeFailure = failure.shortened(toBytes: Self.maximumReasonBytes)
@@ -430,7 +433,7 @@ final class SlaveDirectory: Sendable {
   ///
   /// - Parameter counts: Placed shadows and garbage of the slaves for which they were counted.
   func summary(_ counts: [String: (placed: Int, garbage: Int)]) -> [SlaveHealth] {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     let availability = self.availability()
     let state = self.state.withLock { $0 }
     return state.slaves.sorted { $0.key.compareNumerically(to: $1.key) }.map { node, slave in
@@ -452,7 +455,7 @@ final class SlaveDirectory: Sendable {
         awaitsAudit: known.auditedArrivals != known.arrivals)
       if let status = known.status {
         summary.update(status)
-        let age = (now - min(now, known.askedAtNanoseconds)) / 1_000_000
+        let age = (known.askedAt ?? now).duration(to: now).wholeMilliseconds
         summary.bucket?.lagMilliseconds = age.addingClamped(status.bucket?.lagMilliseconds ?? 0)
         summary.distrusted = PlacementPolicy.isDistrusted(snapshot(of: node, in: state, at: now))
         if summary.distrusted, summary.message.isEmpty || status.badShadows > 0 {

@@ -109,7 +109,7 @@ struct UploadPipeline: Sendable {
 
   private static let patience = Duration.seconds(1)...Duration.seconds(10)
   private static let writeTimeout = Duration.seconds(30)
-  private static let patienceFactor: Int64 = 4
+  private static let patienceFactor = 4
 
   private enum WriteEvent: Sendable {
     case stored(offset: Int)
@@ -141,7 +141,7 @@ struct UploadPipeline: Sendable {
     let options = CallOptions(
       within: context, atMost: sealed.isInMemory ? Self.writeTimeout : context.remaining)
     let writer = ShadowWriter(slaves: slaves, mark: try await state.mark())
-    let began = Runtime.clock.monotonicNanoseconds()
+    let began = Instant.now
     var stored: Set<Int> = []
     var failures: [Int: RPCError] = [:]
     var isPatienceOver = false
@@ -222,10 +222,9 @@ struct UploadPipeline: Sendable {
   }
 
   /// How long to wait for the slower half of the slaves.
-  private static func patience(since began: UInt64) -> Duration {
-    let elapsed = Int64(Runtime.clock.monotonicNanoseconds() - began)
-    return min(
-      max(patience.lowerBound, .nanoseconds(patienceFactor * elapsed)), patience.upperBound)
+  private static func patience(since began: Instant) -> Duration {
+    let elapsed = Instant.now - began
+    return min(max(patience.lowerBound, elapsed * patienceFactor), patience.upperBound)
   }
 
   private static func event(_ event: WriteEvent, after time: Duration) async -> WriteEvent {
