@@ -19,7 +19,7 @@ final class AuditJournal: Sendable {
   }
 
   private struct Waiter {
-    let deadlineNanoseconds: UInt64
+    let deadline: Instant
     let continuation: CheckedContinuation<Bool, Never>
   }
 
@@ -44,8 +44,8 @@ final class AuditJournal: Sendable {
     /// The file and the end of the entries that await a flush. If not nil, a flush is scheduled.
     var unflushed: (file: any DiskFile, end: JournalPosition)?
     var flushWaiters: [UInt64] = []
-    var flushBeganNanoseconds: UInt64?
-    var slowUntilNanoseconds: UInt64 = 0
+    var flushBegan: Instant?
+    var slowUntil: Instant?
 
     mutating func prepend(_ item: Pending) {
       pending.insert(item, at: pending.startIndex)
@@ -53,11 +53,11 @@ final class AuditJournal: Sendable {
     }
   }
 
-  private static let flushDelayMilliseconds = 100
-  private static let timeoutNanoseconds: UInt64 = 20_000_000_000
+  private static let flushDelay = Duration.milliseconds(100)
+  private static let timeout = Duration.seconds(20)
   /// The duration above which a write or a flush counts as slow. Callers' threads then do not write
   /// for a while.
-  private static let slowNanoseconds: UInt64 = 20_000_000
+  private static let slowDuration = Duration.milliseconds(20)
   private static let maximumDirectBytes = 8 << 10
   private static let maximumPendingBytes = 64 << 20
 
@@ -95,9 +95,9 @@ final class AuditJournal: Sendable {
 
   /// Ends overdue waits and retries after a failure. Call it about once a second.
   func maintain() {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     let overdue = state.withLock { state in
-      let overdue = state.waiters.filter { $0.value.deadlineNanoseconds < now }.keys
+      let overdue = state.waiters.filter { $0.value.deadline < now }.keys
       if !overdue.isEmpty { state.status.problem = "the disk does not respond" }
       return Array(overdue)
     }
@@ -129,11 +129,11 @@ final class AuditJournal: Sendable {
   /// entry must go through the queue.
   private func writeDirectly(_ item: Pending) -> Bool? {
     guard item.entry.maximumBytes <= Self.maximumDirectBytes else { return nil }
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     let writer = state.withLock { state -> AuditWriter? in
       guard state.pending.isEmpty, state.status.problem == nil, state.writer?.hasRoom == true,
-        now >= state.slowUntilNanoseconds,
-        now < (state.flushBeganNanoseconds ?? now) + Self.slowNanoseconds
+        now >= (state.slowUntil ?? now),
+        now < (state.flushBegan ?? now) + Self.slowDuration
       else { return nil }
       return state.writer.take()
     }
@@ -145,7 +145,7 @@ final class AuditJournal: Sendable {
 
   /// Queues an entry for the writer. Returns whether the continuation will be resumed.
   private func enqueue(_ item: Pending, _ continuation: CheckedContinuation<Bool, Never>) -> Bool {
-    let deadline = clock.monotonicNanoseconds() + Self.timeoutNanoseconds
+    let deadline = clock.now + Self.timeout
     return state.withLock { state in
       // While the disk works, callers wait for their entries, and that bounds the queue.
       let works = state.status.problem == nil
@@ -158,7 +158,7 @@ final class AuditJournal: Sendable {
         state.waiterCount += 1
         item.waiter = state.waiterCount
         state.waiters[state.waiterCount] = Waiter(
-          deadlineNanoseconds: deadline, continuation: continuation)
+          deadline: deadline, continuation: continuation)
       }
       state.pending.append(item)
       state.pendingBytes += item.entry.maximumBytes
@@ -202,30 +202,29 @@ final class AuditJournal: Sendable {
   }
 
   private func write(_ item: Pending, _ writer: AuditWriter) -> Bool {
-    let began = clock.monotonicNanoseconds()
+    let began = clock.now
     do { try writer.append(item.entry) } catch {
       fail(error, retrying: item)
       return false
     }
-    let now = clock.monotonicNanoseconds()
-    let delay = state.withLock { state -> Int? in
+    let now = clock.now
+    let delay = state.withLock { state -> Duration? in
       state.status.entries += 1
       state.lastWriteFailed = false
-      if now - began > Self.slowNanoseconds {
-        state.slowUntilNanoseconds = now + 20 * (now - began)
-      }
+      let taken = began.duration(to: now)
+      if taken > Self.slowDuration { state.slowUntil = now + taken * 20 }
       let isScheduled = state.unflushed != nil
       state.unflushed = writer.file.map { ($0, writer.end) }
       guard item.durability == .flushed, let waiter = item.waiter else {
-        return isScheduled ? nil : Self.flushDelayMilliseconds
+        return isScheduled ? nil : Self.flushDelay
       }
       state.flushWaiters.append(waiter)
-      return state.flushWaiters.count == 1 ? 0 : nil
+      return state.flushWaiters.count == 1 ? Duration.zero : nil
     }
-    if delay == 0 {
+    if delay == Duration.zero {
       flushing.submit { self.flush() }
     } else if let delay {
-      flushing.submit(after: .milliseconds(delay)) { self.flush() }
+      flushing.submit(after: delay) { self.flush() }
     }
     if item.durability == .written, let waiter = item.waiter { resume([waiter], true) }
     return true
@@ -245,11 +244,11 @@ final class AuditJournal: Sendable {
   private func flush() {
     let (unflushed, waiters) = state.withLock { state in
       defer { state.flushWaiters = [] }
-      if state.unflushed != nil { state.flushBeganNanoseconds = clock.monotonicNanoseconds() }
+      if state.unflushed != nil { state.flushBegan = clock.now }
       return (state.unflushed.take(), state.flushWaiters)
     }
     guard let unflushed else { return }
-    defer { state.withLock { $0.flushBeganNanoseconds = nil } }
+    defer { state.withLock { $0.flushBegan = nil } }
     do { try unflushed.file.synchronizeData() } catch {
       let note = stamped(AuditEntry(.lost, "recent entries may be damaged: \(error)"))
       state.withLock { state in

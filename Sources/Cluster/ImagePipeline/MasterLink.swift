@@ -82,10 +82,8 @@ public final class MasterLink: Sendable {
   public func require(_ context: CallContext) async throws(RPCError) {
     let seen = changes.count
     if outage == nil { return }
-    let waited =
-      Int64(clamping: Runtime.clock.monotonicNanoseconds())
-      - Int64(clamping: context.arrivalNanoseconds)
-    await changes.wait(after: seen, atMost: Self.patience - .nanoseconds(waited))
+    let waited = Instant.now - Instant(nanoseconds: context.arrivalNanoseconds)
+    await changes.wait(after: seen, atMost: Self.patience - waited)
     if let outage { throw outage }
   }
 

@@ -12,7 +12,7 @@ import RPC
 public final class KeySource: Sendable {
   private struct State {
     var ring: KeyRing
-    var nextRefreshNanoseconds: UInt64 = 0
+    var nextRefresh: Instant?
     /// The refresh in progress. All callers that miss a key wait for it.
     var refresh: Task<RPCError?, Never>?
     /// The needs that the last refresh was for and did not meet.
@@ -175,11 +175,11 @@ public final class KeySource: Sendable {
   }
 
   private func step(_ missing: Set<KeyNeed>) -> Step {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     return state.withLock { state in
       if missing.allSatisfy(state.ring.meets) { return .arrived }
       if let refresh = state.refresh { return .wait(refresh) }
-      guard now >= state.nextRefreshNanoseconds else {
+      if let next = state.nextRefresh, now < next {
         return missing.isSubset(of: state.unmet) ? .absent : .tooSoon
       }
       let refresh = Task { await self.refresh(for: missing) }
@@ -196,11 +196,11 @@ public final class KeySource: Sendable {
       failure = RPCError(
         .keyControlUnreachable, "cannot refresh the keys: \(RPCError(answering: error).message)")
     }
-    let next = clock.monotonicNanoseconds() + Self.minimumRefreshInterval.wholeNanoseconds
+    let next = clock.now + Self.minimumRefreshInterval
     state.withLock { [failure] state in
       state.refresh = nil
       state.unmet = failure == nil ? missing.filter { !state.ring.meets($0) } : []
-      if failure != nil || !state.unmet.isEmpty { state.nextRefreshNanoseconds = next }
+      if failure != nil || !state.unmet.isEmpty { state.nextRefresh = next }
     }
     return failure
   }

@@ -2,7 +2,7 @@ import Base
 
 /// Tracks the uploads in progress, so that background work can yield to them.
 final class UploadActivity: Sendable {
-  private let state = Locked<(running: Int, lastEnd: UInt64?)>((0, nil))
+  private let state = Locked<(running: Int, lastEnd: Instant?)>((0, nil))
   private let clock: any Clock
 
   init(clock: any Clock = Runtime.clock) { self.clock = clock }
@@ -22,7 +22,7 @@ final class UploadActivity: Sendable {
   }
 
   private func end() {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     state.withLock { $0 = ($0.running - 1, now) }
   }
 
@@ -30,15 +30,15 @@ final class UploadActivity: Sendable {
   func isQuiet(for duration: Duration) -> Bool {
     let (running, lastEnd) = state.withLock { $0 }
     guard running == 0, let lastEnd else { return running == 0 }
-    return clock.monotonicNanoseconds() >= lastEnd + duration.wholeNanoseconds
+    return clock.now >= lastEnd + duration
   }
 
-  /// The monotonic time in nanoseconds at which the last upload ended, or nil before the first.
-  var lastEnd: UInt64? { state.withLock { $0.lastEnd } }
+  /// The time at which the last upload ended, or nil before the first.
+  var lastEnd: Instant? { state.withLock { $0.lastEnd } }
 
   func waitUntilQuiet(for duration: Duration, atMost limit: Duration = .seconds(60)) async throws {
-    let end = clock.monotonicNanoseconds() + limit.wholeNanoseconds
-    while !isQuiet(for: duration), clock.monotonicNanoseconds() < end {
+    let end = clock.now + limit
+    while !isQuiet(for: duration), clock.now < end {
       try await Runtime.clock.sleep(for: .milliseconds(100))
     }
   }

@@ -8,7 +8,7 @@ import SegmentStore
 final class RunningClock: Sendable {
   private let clock: any Clock
   private let startSeconds: UInt64
-  private let startNanoseconds: UInt64
+  private let start: Instant
 
   /// Continues from the time that was saved in the store. Blocks on the disk.
   ///
@@ -19,11 +19,11 @@ final class RunningClock: Sendable {
     let known = [saved, lastDeletion].compactMap { $0 }.max() ?? clock.wallMilliseconds() / 1000
     self.clock = clock
     startSeconds = min(max(1, known), 1 << 60)
-    startNanoseconds = clock.monotonicNanoseconds()
+    start = clock.now
   }
 
   var seconds: UInt64 {
-    startSeconds + (clock.monotonicNanoseconds() - startNanoseconds) / 1_000_000_000
+    startSeconds + (clock.now - start).wholeMilliseconds / 1000
   }
 
   func save(in store: SegmentStore) async throws {

@@ -173,7 +173,7 @@ struct SegmentMaintenance: Sendable {
   @discardableResult
   func scrub(steps: Int) async -> Bool {
     for _ in 0..<steps {
-      let began = clock.monotonicNanoseconds()
+      let began = clock.now
       let position = segments.scrub.withLock { state in
         if state.progress.position == .start {
           state.progress.passStartedMilliseconds = clock.wallMilliseconds()
@@ -233,10 +233,10 @@ struct SegmentMaintenance: Sendable {
     return max(UInt64(configuration.scrubBytesPerSecond), needed)
   }
 
-  private func keepPace(bytes: UInt64, since began: UInt64) async {
+  private func keepPace(bytes: UInt64, since began: Instant) async {
     guard configuration.scrubBytesPerSecond > 0 else { return }
-    let due = bytes * 1_000_000_000 / scrubRate
-    let taken = clock.monotonicNanoseconds() - began
-    if due > taken { try? await Runtime.clock.sleep(for: .nanoseconds(Int64(due - taken))) }
+    let due = Duration.nanoseconds(bytes * 1_000_000_000 / scrubRate)
+    let taken = clock.now - began
+    if due > taken { try? await Runtime.clock.sleep(for: due - taken) }
   }
 }

@@ -1,3 +1,4 @@
+import Base
 import Enrollment
 import Messages
 import RPC
@@ -78,7 +79,7 @@ import Testing
     }
     for name in owners { reports.record(NodeReport(), from: name) }
     #expect(try yielding() == ["mo-2"])
-    reports.nowNanoseconds += 11_000_000_000
+    reports.now = reports.now + .seconds(11)
     #expect(try yielding() == [])
     reports.record(NodeReport(verdict: NodeVerdict(problem: "its disk")), from: "mo-1")
     #expect(try yielding() == [])

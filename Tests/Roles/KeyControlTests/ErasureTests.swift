@@ -58,7 +58,7 @@ import Testing
       #expect(try sign() == nil, "\(node)")
       reports.record(done, from: node)
     }
-    reports.nowNanoseconds += 60_000_000_000
+    reports.now = reports.now + .seconds(60)
     #expect(try sign() == nil, "only a leader knows the slaves")
     reports.record(leader)
     let receipt = try #require(try sign())

@@ -59,7 +59,7 @@ actor IndexKeeper {
   private var wasOvertaken = false
   /// The reason why the database cannot be read, or empty if it can.
   private(set) var outage = ""
-  private var nextListingNanoseconds: UInt64 = 0
+  private var nextListing: Instant?
   private static let listingInterval = Duration.seconds(600)
 
   /// Creates a keeper whose index is empty until the first update.
@@ -384,9 +384,9 @@ actor IndexKeeper {
   /// Fetches a complete listing if the number of files is wrong, because a master has omitted
   /// changes. This is limited to one listing per interval.
   private func startAgainIfIncomplete() {
-    let now = Runtime.clock.monotonicNanoseconds()
-    guard isIncomplete, now >= nextListingNanoseconds else { return }
-    nextListingNanoseconds = now + UInt64(Self.listingInterval.components.seconds) * 1_000_000_000
+    let now = Instant.now
+    guard isIncomplete, now >= (nextListing ?? now) else { return }
+    nextListing = now + Self.listingInterval
     if database == nil { position = ChangePosition() } else { mustListAgain = true }
     logger.warning(
       "the index does not match the stored files and is fetched again",
@@ -413,7 +413,7 @@ actor IndexKeeper {
     defer { hasReadFile = true }
     await contact.load()
     guard let saved else { return }
-    let begin = Runtime.clock.monotonicNanoseconds()
+    let begin = Instant.now
     do {
       if let checkpoint = await saved.load(into: latest.index, keys: keys.ring) {
         latest.progress = checkpoint.progress
@@ -429,7 +429,7 @@ actor IndexKeeper {
       "the index was read from disk",
       metadata: [
         "files": "\(latest.files)",
-        "after_milliseconds": "\((Runtime.clock.monotonicNanoseconds() - begin) / 1_000_000)",
+        "after_milliseconds": "\((Instant.now - begin).wholeMilliseconds)",
       ])
   }
 

@@ -12,17 +12,17 @@ struct NodeReports: Sendable {
     var purgeProblem: String
     var verdict: NodeVerdict
 
-    var atNanoseconds: UInt64
+    var at: Instant
   }
 
-  private static let freshNanoseconds: UInt64 = 10_000_000_000
+  private static let freshDuration = Duration.seconds(10)
 
   private var entries: [String: Entry] = [:]
-  private var lastLeader: (report: LeaderReport, atNanoseconds: UInt64)?
+  private var lastLeader: (report: LeaderReport, at: Instant)?
   /// The last outcome of each erasure, the latest at the end.
   private var outcomes: [ErasureOutcome] = []
   /// The present time on a monotonic clock. The caller sets it before each use.
-  var nowNanoseconds: UInt64 = 0
+  var now = Instant(nanoseconds: 0)
 
   mutating func record(_ report: NodeReport, from node: String) {
     /// Shortens a text to printable ASCII. It ends up in receipts, where a line feed could forge a
@@ -42,11 +42,11 @@ struct NodeReports: Sendable {
     entries[node] = Entry(
       sequence: report.sequence, address: tamed(report.address), purge: purge,
       purgeProblem: tamed(report.purgeProblem), verdict: verdict,
-      atNanoseconds: nowNanoseconds)
+      at: now)
   }
 
   mutating func record(_ leader: LeaderReport) {
-    lastLeader = (leader, nowNanoseconds)
+    lastLeader = (leader, now)
     guard let new = leader.erasure else { return }
     let kept = ErasureOutcome(
       number: new.number, awaitedSlaves: Array(new.awaitedSlaves.prefix(100)),
@@ -69,9 +69,9 @@ struct NodeReports: Sendable {
   }
 
   /// The last report of the leading master, or nil if none has come within ten seconds.
-  var leader: LeaderReport? { lastLeader.flatMap { isFresh($0.atNanoseconds) ? $0.report : nil } }
+  var leader: LeaderReport? { lastLeader.flatMap { isFresh($0.at) ? $0.report : nil } }
 
-  private func isFresh(_ time: UInt64) -> Bool { time + Self.freshNanoseconds > nowNanoseconds }
+  private func isFresh(_ time: Instant) -> Bool { time + Self.freshDuration > now }
 
   /// Returns the address of the coordinator that joined first. It is empty until that coordinator
   /// has reported.
@@ -94,7 +94,7 @@ struct NodeReports: Sendable {
   /// earlier.
   func yieldsJobs(_ owner: Identity, _ contents: KeyStoreContents) -> Bool {
     contents.members(.imageOwner, of: owner.site).prefix { $0.name != owner.node }.contains {
-      entries[$0.name].map { isFresh($0.atNanoseconds) && $0.verdict.problem.isEmpty } ?? false
+      entries[$0.name].map { isFresh($0.at) && $0.verdict.problem.isEmpty } ?? false
     }
   }
 
@@ -118,7 +118,7 @@ struct NodeReports: Sendable {
     return purgingNodes(contents).compactMap { node in
       guard withSlaves || contents.member(named: node)?.roleSet != [.slave] else { return nil }
       guard entries[node]?.purge.round ?? 0 < round else { return nil }
-      guard let entry = entries[node], isFresh(entry.atNanoseconds) else {
+      guard let entry = entries[node], isFresh(entry.at) else {
         return "\(node) (silent)"
       }
       return entry.purgeProblem.isEmpty ? node : "\(node) (\(entry.purgeProblem))"
@@ -148,7 +148,7 @@ struct NodeReports: Sendable {
       let entry = entries[member.name]
       return NodeProgress(
         node: member.name, role: member.roles, address: entry?.address ?? "",
-        reports: entry.map { isFresh($0.atNanoseconds) } ?? false,
+        reports: entry.map { isFresh($0.at) } ?? false,
         isCurrent: isPrimary && entry?.sequence == sequence, verdict: entry?.verdict,
         isVoter: contents.state.voters.contains(member.name))
     }

@@ -75,7 +75,7 @@ final class KeyControlService: Sendable {
 
   func withReports<Value>(_ body: (inout NodeReports) -> Value) -> Value {
     nodeReports.withLock { reports in
-      reports.nowNanoseconds = clock.monotonicNanoseconds()
+      reports.now = clock.now
       return body(&reports)
     }
   }
