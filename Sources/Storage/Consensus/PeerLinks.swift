@@ -167,7 +167,7 @@ private final class PeerLink: Sendable {
   private let hasLoggedOtherLog = Locked(false)
   private struct OpenCall {
     var call: ClientCall<RaftMessages, Empty>
-    var sinceNanoseconds: UInt64
+    var since: Instant
   }
   private let openCall = Locked<OpenCall?>(nil)
 
@@ -177,7 +177,7 @@ private final class PeerLink: Sendable {
   private static let maximumBatchBytes = 700 << 10
   /// The duration of a call. A node that shuts down waits for calls that others have open, so they
   /// must be short.
-  private static let callNanoseconds: UInt64 = 1_000_000_000
+  private static let callDuration = Duration.seconds(1)
   private static let callTimeout = Duration.seconds(600)
   private static let pauseAfterFailure = Duration.milliseconds(30)
 
@@ -286,18 +286,18 @@ private final class PeerLink: Sendable {
   }
 
   private func open() async throws(RPCError) -> ClientCall<RaftMessages, Empty> {
-    let now = Runtime.clock.monotonicNanoseconds()
+    let now = Instant.now
     if let open = openCall.withLock({ $0 }) {
-      if now - open.sinceNanoseconds < Self.callNanoseconds { return open.call }
+      if now - open.since < Self.callDuration { return open.call }
       openCall.withLock { $0 = nil }
       end(open.call)
     }
     let call = try await channel.open(
       ConsensusMethods.exchange, CallOptions(timeout: Self.callTimeout))
-    openCall.withLock { $0 = OpenCall(call: call, sinceNanoseconds: now) }
+    openCall.withLock { $0 = OpenCall(call: call, since: now) }
     Task { [weak self] in
       repeat {
-        try? await Runtime.clock.sleep(for: .nanoseconds(Self.callNanoseconds))
+        try? await Runtime.clock.sleep(for: Self.callDuration)
       } while self?.isStillOpen(since: now) ?? false
     }
     return call
@@ -305,10 +305,10 @@ private final class PeerLink: Sendable {
 
   /// Whether the call that began at this time is still open. Ends it if it is idle, because a node
   /// that shuts down would wait for it.
-  private func isStillOpen(since begin: UInt64) -> Bool {
+  private func isStillOpen(since begin: Instant) -> Bool {
     let (isOpen, idle) = state.withLock { state -> (Bool, OpenCall?) in
       openCall.withLock { open in
-        guard let current = open, current.sinceNanoseconds == begin else { return (false, nil) }
+        guard let current = open, current.since == begin else { return (false, nil) }
         if state.isRunning { return (true, nil) }
         open = nil
         return (false, current)

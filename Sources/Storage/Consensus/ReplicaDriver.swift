@@ -28,7 +28,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     case failed(String)
     case status(CheckedContinuation<ConsensusStatus, Never>)
     /// The timer for this time, in nanoseconds, has expired.
-    case timer(UInt64)
+    case timer(Instant)
     case stop
   }
 
@@ -67,20 +67,20 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   private var outgoing: [NodeID: [Message]] = [:]
   /// Proposals that wait for the next round.
   private var proposed: [Event.Proposal] = []
-  /// The last log index of the previous round of proposals, and its start in nanoseconds.
-  private var round: (end: Index, began: UInt64) = (0, 0)
+  /// The last log index of the previous round of proposals, and its start.
+  private var round: (end: Index, began: Instant)?
   private var nextID: UInt64 = 1
   var answers: [UInt64: Answer] = [:]
   private var readAnswers: [UInt64: FailureAnswer] = [:]
   var changeAnswers: [UInt64: FailureAnswer] = [:]
   var arrived: ArrivedSnapshot?
   private var isStopping = false
-  /// The times of the running timers, in nanoseconds.
-  private var timers: Set<UInt64> = []
+  /// The times of the running timers.
+  private var timers: Set<Instant> = []
 
   private static var maximumWaiting: Int { 8192 }
   private static var maximumUnread: Int { 4096 }
-  private static var longestRoundNanoseconds: UInt64 { 2_000_000 }
+  private static var longestRound: Duration { .milliseconds(2) }
 
   /// Creates the driver of a voter. ``start(_:)`` starts it.
   ///
@@ -242,17 +242,17 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     if isStopping { return finish() }
     // Once a proposal waits for the round's end, further ones need no step before it.
     let isHolding = !proposed.isEmpty
-    if isHolding { wake(by: round.began + Self.longestRoundNanoseconds) }
-    if let tick = replica.nextTick { wake(by: tick * 1_000_000) }
+    if isHolding, let round { wake(by: round.began + Self.longestRound) }
+    if let tick = replica.nextTick { wake(by: Instant(nanoseconds: tick * 1_000_000)) }
     if !inbox.withLock({ $0.rest(patiently: isHolding) }) { steps.submit { self.step() } }
   }
 
   /// Makes sure that a step runs at this time or earlier.
-  private func wake(by nanoseconds: UInt64) {
-    guard timers.allSatisfy({ $0 > nanoseconds }) else { return }
-    timers.insert(nanoseconds)
-    let delay = nanoseconds - min(nanoseconds, clock.monotonicNanoseconds())
-    steps.submit(after: .nanoseconds(delay)) { [weak self] in self?.put(.timer(nanoseconds)) }
+  private func wake(by time: Instant) {
+    guard timers.allSatisfy({ $0 > time }) else { return }
+    timers.insert(time)
+    let delay = time - min(time, clock.now)
+    steps.submit(after: delay) { [weak self] in self?.put(.timer(time)) }
   }
 
   private func finish() {
@@ -350,14 +350,16 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     guard !proposed.isEmpty else { return }
     perform(replica.step(.propose(proposed), at: now))
     proposed.removeAll(keepingCapacity: true)
-    round = (replica.raft.lastPosition.index, clock.monotonicNanoseconds())
+    round = (replica.raft.lastPosition.index, clock.now)
   }
 
   /// Whether new proposals must wait. Group commit holds them until the current round commits, at
   /// most 2 ms. One large round costs the disks and the network little more than a single command.
   private var isRoundUnderWay: Bool {
-    replica.haltReason == nil && replica.raft.commit < round.end && replica.raft.role == .leader
-      && clock.monotonicNanoseconds() < round.began + Self.longestRoundNanoseconds
+    guard let round else { return false }
+    return replica.haltReason == nil && replica.raft.commit < round.end
+      && replica.raft.role == .leader
+      && clock.now < round.began + Self.longestRound
   }
 
   private func read(_ answer: FailureAnswer) {

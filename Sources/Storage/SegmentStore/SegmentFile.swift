@@ -8,7 +8,7 @@ final class SegmentFile: ReadableFile {
     var isLocal: Bool
     var upload: UploadRecord?
     /// The monotonic time of the upload; nil if it was before the start.
-    var uploadedAtNanoseconds: UInt64?
+    var uploadedAt: Instant?
     /// Whether the object may be missing or damaged.
     var isSuspect = false
     /// Whether the file's name is gone or belongs to a compacted segment.
@@ -80,14 +80,14 @@ final class SegmentFile: ReadableFile {
   // MARK: The bucket
 
   /// Records durably that the bucket has the segment.
-  func commit(_ upload: UploadRecord, at now: UInt64) throws(DiskError) {
+  func commit(_ upload: UploadRecord, at now: Instant) throws(DiskError) {
     try name.withLock { _ throws(DiskError) in
       guard !state.isRetired else { return }
       try files.write(upload)
       try files.disk.synchronizeDirectory(files.directory)
       locked.withLock {
         $0.upload = upload
-        $0.uploadedAtNanoseconds = now
+        $0.uploadedAt = now
         $0.isSuspect = false
       }
     }

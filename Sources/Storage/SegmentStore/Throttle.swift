@@ -5,8 +5,8 @@ import Base
 final class Throttle {
   private let bytesPerSecond: Int
   private let clock: any Clock
-  private var owedNanoseconds: UInt64 = 0
-  private var since: UInt64
+  private var owed = Duration.zero
+  private var since: Instant
 
   /// Creates a limit for the rate of bytes.
   ///
@@ -14,20 +14,21 @@ final class Throttle {
   init(bytesPerSecond: Int, clock: any Clock = Runtime.clock) {
     self.bytesPerSecond = bytesPerSecond
     self.clock = clock
-    since = clock.monotonicNanoseconds()
+    since = clock.now
   }
 
   /// Counts bytes, and sleeps when the work is more than 10 ms ahead of the rate.
   func spend(bytes: Int) {
     guard bytesPerSecond > 0 else { return }
-    owedNanoseconds += UInt64(bytes) * 1_000_000_000 / UInt64(bytesPerSecond)
-    let now = clock.monotonicNanoseconds()
+    let nanoseconds = UInt64(bytes) * 1_000_000_000 / UInt64(bytesPerSecond)
+    owed += Duration.nanoseconds(nanoseconds)
+    let now = clock.now
     let passed = now - min(now, since)
     since = now
-    owedNanoseconds -= min(owedNanoseconds, passed)
+    owed -= min(owed, passed)
     // Sleeps at most one second, so that the store can close.
-    if owedNanoseconds > 10_000_000 {
-      clock.block(for: .nanoseconds(min(owedNanoseconds, 1_000_000_000)))
+    if owed > .milliseconds(10) {
+      clock.block(for: min(owed, .seconds(1)))
     }
   }
 }

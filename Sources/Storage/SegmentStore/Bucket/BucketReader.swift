@@ -5,12 +5,12 @@ final class BucketReader: Sendable {
   private struct State {
     /// Whether the bucket is known to be ours. Only then is a missing object a lost one.
     var isVerified = false
-    var failure: (error: BucketError, untilNanoseconds: UInt64)?
+    var failure: (error: BucketError, until: Instant)?
   }
 
   /// How long reads fail at once after a failure. Otherwise a silent bucket would hold all threads,
   /// and calls would pile up.
-  private static let pauseNanoseconds: UInt64 = 2_000_000_000
+  private static let pause = Duration.seconds(2)
 
   let options: BucketOptions
   private let state = Locked(State())
@@ -28,12 +28,12 @@ final class BucketReader: Sendable {
     throws(DiskError) -> Int?
   {
     if let (error, until) = state.withLock({ $0.failure }),
-      options.clock.monotonicNanoseconds() < until
+      options.clock.now < until
     {
       throw .remote(error)
     }
     do { return try options.bucket.read(key, into: buffer, at: offset) } catch {
-      let until = options.clock.monotonicNanoseconds() + Self.pauseNanoseconds
+      let until = options.clock.now + Self.pause
       let isLost = state.withLock { state in
         if error.kind != .missing { state.failure = (error, until) }
         return error.kind == .missing && state.isVerified

@@ -5,12 +5,12 @@ final class SegmentUploader: @unchecked Sendable {
   private struct Progress {
     var problem = ""
     /// Since when a rolled segment has waited.
-    var backlogSince: UInt64?
+    var backlogSince: Instant?
     var isInterrupted = false
     var isFenced = false
     var holds = 0
     /// The monotonic time before which all stored records are in the bucket.
-    var completeAt: UInt64?
+    var completeAt: Instant?
   }
 
   private static let checkInterval = Duration.seconds(60)
@@ -23,15 +23,15 @@ final class SegmentUploader: @unchecked Sendable {
   private let progress = Locked(Progress())
   private var sweep: BucketSweep
   /// The monotonic times of the last check and the last sweep. Nil makes that work due.
-  private var lastCheck: UInt64?
-  private var lastSweep: UInt64?
+  private var lastCheck: Instant?
+  private var lastSweep: Instant?
   /// When the active segment was last seen empty.
-  private var lastEmpty: UInt64?
-  private let start: UInt64
+  private var lastEmpty: Instant?
+  private let start: Instant
 
   private var options: BucketOptions { reader.options }
   private var files: SegmentFiles { writer.files }
-  private var now: UInt64 { options.clock.monotonicNanoseconds() }
+  private var now: Instant { options.clock.now }
   private var segments: [Segment] { shared.withLock { $0.segments } }
   private var isStopped: Bool {
     progress.withLock { $0.isInterrupted } || writer.queue.withLock { $0.isClosing }
@@ -42,16 +42,16 @@ final class SegmentUploader: @unchecked Sendable {
     self.writer = writer
     shared = writer.shared
     sweep = BucketSweep(reader.options, writer.files)
-    start = reader.options.clock.monotonicNanoseconds()
+    start = reader.options.clock.now
   }
 
   var status: BucketStatus {
     let progress = progress.withLock { $0 }
+    let backlog = progress.backlogSince?.duration(to: now) ?? Duration.zero
     var status = BucketStatus(
-      name: options.bucket.name, backlogSeconds: progress.backlogSince.map { now - $0 } ?? 0,
+      name: options.bucket.name, backlogSeconds: backlog.wholeMilliseconds / 1000,
       requests: options.bucket.requests, problem: progress.problem, isFenced: progress.isFenced)
-    if let time = progress.completeAt { status.lagMilliseconds = (now - time) / 1_000_000 }
-    status.backlogSeconds /= 1_000_000_000
+    if let time = progress.completeAt { status.lagMilliseconds = (now - time).wholeMilliseconds }
     for segment in segments where segment.sizeBytes > SegmentHeader.sizeBytes {
       if segment.file.state.upload == nil {
         status.backlogBytes += segment.sizeBytes
@@ -155,8 +155,8 @@ final class SegmentUploader: @unchecked Sendable {
     } catch let error as BucketError where error.kind == .missing { return false }
   }
 
-  private func isDue(_ last: UInt64?, _ interval: Duration) -> Bool {
-    last.map { now - $0 >= interval.wholeNanoseconds } ?? true
+  private func isDue(_ last: Instant?, _ interval: Duration) -> Bool {
+    last.map { now - $0 >= interval } ?? true
   }
 
   /// Returns the rolled segments that wait for an upload. A segment with a damaged header stays on
@@ -204,7 +204,7 @@ final class SegmentUploader: @unchecked Sendable {
     for segment in segments {
       let state = segment.file.state
       guard state.isLocal, !state.isSuspect, let upload = state.upload,
-        try isDue(state.uploadedAtNanoseconds ?? start, options.keepLocal)
+        try isDue(state.uploadedAt ?? start, options.keepLocal)
           || files.disk.freeSpaceBytes(files.directory) < options.leastFreeBytes,
         // A segment without hints stays local, because each start would read it.
         files.hint(of: segment) != nil
