@@ -72,7 +72,7 @@ package struct DevCluster: Sendable {
   ///
   /// Stops the daemons that it started if it fails.
   package static func up(
-    _ folder: DevFolder, settings: DevSettings, waitSeconds: Int, logger: Logger,
+    _ folder: DevFolder, settings: DevSettings, timeout: Duration, logger: Logger,
     remark: @escaping @Sendable (String) -> Void
   ) async throws -> (cluster: DevCluster, started: [DevNode], health: [(DevNode, DevHealth)]) {
     let processes = DevProcesses(
@@ -103,7 +103,7 @@ package struct DevCluster: Sendable {
     let cluster = DevCluster(folder: folder, plan: plan, processes: processes, logger: logger)
     let stopped = plan.nodes.filter { processes.running($0) == nil }
     do {
-      let health = try await cluster.start(stopped, waitSeconds: waitSeconds, remark: remark)
+      let health = try await cluster.start(stopped, timeout: timeout, remark: remark)
       return (cluster, stopped, health)
     } catch {
       // Use a separate task, so that the daemons are stopped even if this task is cancelled.
@@ -121,7 +121,7 @@ package struct DevCluster: Sendable {
     let folder = DevFolder(try Runtime.disk.makeTemporaryDirectory(prefix: "sfmedir-bench"))
     defer { try? Runtime.disk.removeTree(folder.path) }
     let (cluster, _, _) = try await up(
-      folder, settings: settings, waitSeconds: 60,
+      folder, settings: settings, timeout: .seconds(60),
       logger: WarningLog.logger(output: output, verbose: verbose)
     ) { output.remark($0) }
     let outcome: Result<Figures, any Error>
@@ -237,10 +237,9 @@ package struct DevCluster: Sendable {
   /// Starts the nodes, and returns the health of all nodes of the cluster.
   @discardableResult
   package func start(
-    _ nodes: [DevNode], waitSeconds: Int, remark: (String) -> Void
+    _ nodes: [DevNode], timeout: Duration, remark: (String) -> Void
   ) async throws -> [(DevNode, DevHealth)] {
-    let deadline =
-      Runtime.clock.monotonicNanoseconds() + UInt64(waitSeconds) * 1_000_000_000
+    let deadline = Instant.now + timeout
     for node in nodes where node.role == .keyControl {
       remark("starting \(node.name)")
       _ = try processes.start(node)
@@ -260,7 +259,7 @@ package struct DevCluster: Sendable {
       _ = try processes.start(node)
     }
     return try await readiness().waitUntilReady(
-      plan.nodes, processes: processes, deadlineNanoseconds: deadline)
+      plan.nodes, processes: processes, deadline: deadline)
   }
 
   /// Initializes a voter's log before its first start. Does nothing later, or for other nodes.
@@ -284,12 +283,12 @@ package struct DevCluster: Sendable {
 
   /// Waits until a daemon listens on its port. The operator has no identity yet, and so cannot call
   /// it.
-  private func waitForListener(_ node: DevNode, _ deadline: UInt64) async throws {
+  private func waitForListener(_ node: DevNode, _ deadline: Instant) async throws {
     while DevPorts.isFree(node.port) {
       if processes.running(node) == nil {
         throw DevReadiness.failure("\(node.name) exited during its start", node, processes)
       }
-      if Runtime.clock.monotonicNanoseconds() > deadline {
+      if Instant.now > deadline {
         throw DevReadiness.failure("\(node.name) does not listen on its port", node, processes)
       }
       try await Runtime.clock.sleep(for: .milliseconds(20))
@@ -316,11 +315,11 @@ package struct DevCluster: Sendable {
     var outcomes: [(node: DevNode, outcome: DevProcesses.StopOutcome)] = []
     for group in plan.stopOrder {
       outcomes += try processes.stop(
-        group.filter(nodes.contains), graceMilliseconds: Self.stopGraceMilliseconds)
+        group.filter(nodes.contains), grace: Self.stopGrace)
     }
     return outcomes
   }
 
   /// The time between SIGTERM and SIGKILL: slightly longer than the daemons' own grace period.
-  static let stopGraceMilliseconds = DevConfigurationText.graceSeconds * 1000 + 3000
+  static let stopGrace = Duration.seconds(DevConfigurationText.graceSeconds + 3)
 }

@@ -58,14 +58,14 @@ package struct DevProcesses: Sendable {
   ///
   /// Ignores cancellation of the task, because running daemons must be stopped.
   package func stop(
-    _ nodes: [DevNode], graceMilliseconds: Int
+    _ nodes: [DevNode], grace: Duration
   ) throws(DiskError) -> [(node: DevNode, outcome: StopOutcome)] {
     let processes = nodes.map { ($0, running($0)) }
     for case (_, let process?) in processes { try ProcessTable.signal(process, SIGTERM) }
-    let left = waitForEnd(processes.compactMap(\.1), milliseconds: graceMilliseconds)
+    let left = waitForEnd(processes.compactMap(\.1), timeout: grace)
     for process in left { try ProcessTable.signal(process, SIGKILL) }
     // A process that is blocked in a disk read ends only after that read.
-    let stuck = waitForEnd(left, milliseconds: 10_000)
+    let stuck = waitForEnd(left, timeout: .seconds(10))
     if let stuck = stuck.first {
       throw DiskError(.end, "process \(stuck.pid)", code: ETIMEDOUT)
     }
@@ -80,7 +80,7 @@ package struct DevProcesses: Sendable {
   package func kill(_ node: DevNode) throws(DiskError) -> Bool {
     guard let process = running(node) else { return false }
     try ProcessTable.signal(process, SIGKILL)
-    if !waitForEnd([process], milliseconds: 10_000).isEmpty {
+    if !waitForEnd([process], timeout: .seconds(10)).isEmpty {
       throw DiskError(.end, "process \(process.pid)", code: ETIMEDOUT)
     }
     try? Runtime.disk.remove(folder.processFile(node.name))
@@ -89,14 +89,14 @@ package struct DevProcesses: Sendable {
 
   /// Returns the processes that still run at the end of the time.
   private func waitForEnd(
-    _ processes: [ProcessIdentity], milliseconds: Int
+    _ processes: [ProcessIdentity], timeout: Duration
   ) -> [ProcessIdentity] {
-    let pollMilliseconds = 10
+    let pause = Duration.milliseconds(10)
     var left = processes.filter(ProcessTable.isRunning)
-    var waited = 0
-    while !left.isEmpty, waited < milliseconds {
-      Runtime.clock.block(for: .milliseconds(pollMilliseconds))
-      waited += pollMilliseconds
+    var waited = Duration.zero
+    while !left.isEmpty, waited < timeout {
+      Runtime.clock.block(for: pause)
+      waited += pause
       left = left.filter(ProcessTable.isRunning)
     }
     return left

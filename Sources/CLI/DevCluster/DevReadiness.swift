@@ -87,12 +87,12 @@ package struct DevReadiness: Sendable {
   /// - Throws: At the deadline, or if a node's process exits while it is still awaited. The error
   ///   names the node and contains the last lines of its log.
   package func waitUntilReady(
-    _ nodes: [DevNode], processes: DevProcesses, deadlineNanoseconds: UInt64
+    _ nodes: [DevNode], processes: DevProcesses, deadline: Instant
   ) async throws -> [(DevNode, DevHealth)] {
     try await withThrowingTaskGroup(of: (Int, DevHealth).self) { group in
       for (index, node) in nodes.enumerated() {
         group.addTask {
-          let health = try await Self.waitUntilReady(node, processes, deadlineNanoseconds) {
+          let health = try await Self.waitUntilReady(node, processes, deadline) {
             await self.health(of: node, timeout: .seconds(2))
           }
           return (index, health)
@@ -107,26 +107,26 @@ package struct DevReadiness: Sendable {
 
   /// How long a daemon may report a problem before the wait ends: long enough for an election and
   /// the first contact with the slaves on a busy machine.
-  private static let problemPatienceNanoseconds: UInt64 = 15_000_000_000
+  private static let problemPatience = Duration.seconds(15)
 
   static func waitUntilReady(
-    _ node: DevNode, _ processes: DevProcesses, _ deadlineNanoseconds: UInt64,
+    _ node: DevNode, _ processes: DevProcesses, _ deadline: Instant,
     clock: any Clock = Runtime.clock, check: () async -> DevHealth
   ) async throws -> DevHealth {
-    var firstProblem: UInt64?
+    var firstProblem: Instant?
     while true {
       let health = await check()
       if health == .ok { return health }
-      let now = clock.monotonicNanoseconds()
+      let now = clock.now
       if case .problem = health {
         let since = firstProblem ?? now
-        if now - since > problemPatienceNanoseconds { return health }
+        if now - since > problemPatience { return health }
         firstProblem = since
       }
       if processes.running(node) == nil {
         throw failure("\(node.name) exited during its start", node, processes)
       }
-      if now > deadlineNanoseconds {
+      if now > deadline {
         switch health {
         case .silent(let reason):
           throw failure("\(node.name) does not reply: \(reason)", node, processes)

@@ -62,7 +62,7 @@ extension DevCluster {
       let others = try Runtime.disk.read(path, maximumBytes: 1 << 20)
       try Runtime.disk.write(Array("\(setting)\n".utf8) + others, to: path)
     }
-    try await start(plan.nodes, waitSeconds: 60) { _ in }
+    try await start(plan.nodes, timeout: .seconds(60)) { _ in }
   }
 }
 

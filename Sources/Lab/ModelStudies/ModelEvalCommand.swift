@@ -178,7 +178,7 @@ struct ModelEvalCommand: ToolCommand {
       for length in task.lengths {
         if Interruption.happened { throw CancellationError() }
         guard let model = try task.file.head(bits: length) else { continue }
-        let line = ProgressLine(output, messageSeconds: 30)
+        let line = ProgressLine(output, messageInterval: .seconds(30))
         var options = options
         options.measuresPixels = pictures.nearest == nil
         options.attackProgress = { line.show("\(Int(100 * $0)) %") }

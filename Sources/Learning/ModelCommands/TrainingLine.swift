@@ -7,12 +7,12 @@ final class TrainingLine {
   private let output: Output
   private let line: ProgressLine
   private var lastLeft = ""
-  private var began: (nanoseconds: UInt64, done: Double)?
+  private var began: (at: Instant, done: Double)?
   private let clock = Runtime.clock
 
   init(_ output: Output) {
     self.output = output
-    line = ProgressLine(output, messageSeconds: nil)
+    line = ProgressLine(output, messageInterval: nil)
   }
 
   static func text(_ report: EpochReport) -> String {
@@ -31,17 +31,18 @@ final class TrainingLine {
 
   /// Updates the progress line. `done` is the completed fraction of the run.
   func show(_ report: EpochReport, done: Double) {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     if began == nil { began = (now, done) }
     lastLeft = left(done, now: now)
     line.show(Self.text(report) + lastLeft)
   }
 
   /// The estimated time until the end of the whole run.
-  private func left(_ done: Double, now: UInt64) -> String {
+  private func left(_ done: Double, now: Instant) -> String {
     guard let began, done > began.done else { return "" }
-    let pace = Double(now - began.nanoseconds) / (done - began.done)
-    return "  " + Units.duration(seconds: (1 - done) * pace / 1e9) + " left"
+    let seconds: Double = began.at.duration(to: now) / Duration.seconds(1)
+    let pace = seconds / (done - began.done)
+    return "  " + Units.duration(seconds: (1 - done) * pace) + " left"
   }
 
   func done(_ report: EpochReport) {

@@ -124,7 +124,7 @@ package struct BenchSearchCommand: ToolCommand {
   }
 
   private func showRecall(_ networks: SearchNetworks, _ output: Output) throws -> ExitStatus {
-    let line = ProgressLine(output, messageSeconds: 60)
+    let line = ProgressLine(output, messageInterval: .seconds(60))
     let found = try ShortlistRecall(SearchManifest(folders: data), networks) { done, total in
       if Interruption.happened { throw CancellationError() }
       line.show("\(done) of \(total)")
@@ -157,7 +157,7 @@ package struct BenchSearchCommand: ToolCommand {
   private func evaluate(_ networks: SearchNetworks, _ output: Output) throws -> SearchEvaluation {
     var effort = SearchEvaluation.Effort()
     effort.attacks = attacks
-    let line = ProgressLine(output, messageSeconds: 60)
+    let line = ProgressLine(output, messageInterval: .seconds(60))
     defer { line.end() }
     return try SearchEvaluation(SearchManifest(folders: data), networks, effort) {
       title, done, total in

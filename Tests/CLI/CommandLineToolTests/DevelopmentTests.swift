@@ -227,7 +227,8 @@ import Testing
     try Runtime.disk.write(Array(own.json.line.utf8), to: folder.processFile(node.name))
     let processes = DevProcesses(folder: folder, executableDirectory: scratch.path)
     var elapsed = 0
-    let health = try await DevReadiness.waitUntilReady(node, processes, .max, clock: clock) {
+    let deadline = clock.now + .seconds(3600)
+    let health = try await DevReadiness.waitUntilReady(node, processes, deadline, clock: clock) {
       clock.advance(seconds: 1)
       elapsed += 1
       return elapsed > seconds ? .ok : .problem("no master leads")

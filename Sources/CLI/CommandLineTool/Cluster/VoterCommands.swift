@@ -32,10 +32,10 @@ struct NodeTransferCommand: ClusterCommand {
         output.emit(VoterReport.line(of: leader.status))
         return output.print("\(master) is already the leader")
       }
-      let began = Runtime.clock.monotonicNanoseconds()
+      let began = Instant.now
       let status = try await leader.remote.call(
         ConsensusMethods.transferLeadership, TransferLeadershipRequest(to: master ?? ""))
-      let milliseconds = (Runtime.clock.monotonicNanoseconds() - began) / 1_000_000
+      let milliseconds = (Instant.now - began).wholeMilliseconds
       output.emit(VoterReport.line(of: status))
       output.print("\(status.leader) became the leader after \(milliseconds) ms")
     }

@@ -203,7 +203,7 @@ struct DevUpCommand: ToolCommand {
       try await EncoderSource.provideStandard(output)
     }
     let (cluster, started, rows) = try await DevCluster.up(
-      folder, settings: settings, waitSeconds: wait,
+      folder, settings: settings, timeout: .seconds(wait),
       logger: WarningLog.logger(output: output, verbose: dev.verbose)
     ) { output.remark($0) }
     DevTable.show(rows, cluster, to: output)
@@ -238,9 +238,9 @@ struct DevUpCommand: ToolCommand {
     try cluster.processes.checkExecutables([node])
     try cluster.stop([node])
     _ = try cluster.processes.start(node)
-    let deadline = Runtime.clock.monotonicNanoseconds() + UInt64(wait) * 1_000_000_000
+    let deadline = Instant.now + .seconds(wait)
     let rows = try await cluster.readiness().waitUntilReady(
-      [node], processes: cluster.processes, deadlineNanoseconds: deadline)
+      [node], processes: cluster.processes, deadline: deadline)
     DevTable.show(rows, cluster, to: output)
     return .success
   }

@@ -160,7 +160,7 @@ struct QueryCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let start = Runtime.clock.monotonicNanoseconds()
+    let start = Instant.now
     // Check all files before the query is sent.
     var source = try QuerySource(query)
     if let out { try OutputPaths.makeImageFolder(out) }
@@ -199,8 +199,7 @@ struct QueryCommand: ClusterCommand {
       let title = FileID(hex: name).map { $0.bytes.shortID } ?? name
       try Runtime.disk.write(try CaseSheet(title, header, summary, results).pngFile, to: montage)
     }
-    let nanoseconds = Runtime.clock.monotonicNanoseconds() - start
-    return report(results, summary, of: name, seconds: Double(nanoseconds) / 1e9, to: output)
+    return report(results, summary, of: name, seconds: start.secondsAgo, to: output)
   }
 
   /// Receives the original that follows a result.

@@ -5,34 +5,34 @@ import Base
 /// Silent while a progress line is visible.
 final class IdleMessages: Sendable {
   private struct State {
-    var lastOutputNanoseconds: UInt64
+    var lastOutput: Instant
     var hasProgress = false
   }
 
   private let clock: any Clock
-  private let startNanoseconds: UInt64
+  private let start: Instant
   private let state: Locked<State>
 
   static let firstInterval = Duration.seconds(5)
   static let longestInterval = Duration.seconds(60)
 
   init(clock: any Clock = Runtime.clock) {
-    let now = clock.monotonicNanoseconds()
+    let now = clock.now
     self.clock = clock
-    startNanoseconds = now
-    state = Locked(State(lastOutputNanoseconds: now))
+    start = now
+    state = Locked(State(lastOutput: now))
   }
 
   /// Records that the command has printed something. Call this after each output.
   func noteOutput() {
-    let now = clock.monotonicNanoseconds()
-    state.withLock { $0.lastOutputNanoseconds = now }
+    let now = clock.now
+    state.withLock { $0.lastOutput = now }
   }
 
   /// Records that a progress line has appeared or disappeared.
   func noteProgress(_ isShown: Bool) {
-    let now = clock.monotonicNanoseconds()
-    state.withLock { $0 = State(lastOutputNanoseconds: now, hasProgress: isShown) }
+    let now = clock.now
+    state.withLock { $0 = State(lastOutput: now, hasProgress: isShown) }
   }
 
   /// Passes "still working" messages to `say` until `sleep` throws, as it does in a cancelled task.
@@ -42,16 +42,17 @@ final class IdleMessages: Sendable {
   ) async {
     var interval = Self.firstInterval
     while true {
-      // Read the state before the clock, so that `now` is not earlier than `lastOutputNanoseconds`.
+      // Read the state before the clock, so that `now` is not earlier than `lastOutput`.
       let state = state.withLock { $0 }
-      let now = clock.monotonicNanoseconds()
-      let quiet = Duration.nanoseconds(Int64(now - state.lastOutputNanoseconds))
+      let now = clock.now
+      let quiet = now - state.lastOutput
       var pause = interval - quiet
       if state.hasProgress {
         pause = interval
       } else if quiet >= interval {
         noteOutput()
-        say("still working after \(Units.duration(seconds: Double(now - startNanoseconds) / 1e9))")
+        let seconds: Double = start.duration(to: now) / Duration.seconds(1)
+        say("still working after \(Units.duration(seconds: seconds))")
         interval = min(interval * 2, Self.longestInterval)
         pause = interval
       }

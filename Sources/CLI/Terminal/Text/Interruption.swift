@@ -5,14 +5,13 @@ import Glibc
 /// that it can clean up. A second signal ends the process at once.
 package enum Interruption {
   private struct State {
-    var happened = false
-    var happenedAtNanoseconds: UInt64 = 0
+    var happenedAt: Instant?
     var cancel: (@Sendable () -> Void)?
   }
   private static let state = Locked(State())
-  private static let duplicateSignalNanoseconds: UInt64 = 300_000_000
+  private static let duplicateSignalWindow = Duration.milliseconds(300)
 
-  package static var happened: Bool { state.withLock { $0.happened } }
+  package static var happened: Bool { state.withLock { $0.happenedAt != nil } }
 
   static func cancelling<Value: Sendable>(
     _ body: @escaping @Sendable () async throws -> Value
@@ -21,7 +20,7 @@ package enum Interruption {
     let task = Task { try await body() }
     let alreadyHappened = state.withLock { state in
       state.cancel = { task.cancel() }
-      return state.happened
+      return state.happenedAt != nil
     }
     if alreadyHappened { task.cancel() }
     defer { state.withLock { $0.cancel = nil } }
@@ -36,16 +35,15 @@ package enum Interruption {
   }
 
   private static func interrupt(_ number: Int32) {
-    let now = Runtime.clock.monotonicNanoseconds()
+    let now = Instant.now
     let cancel = state.withLock { state -> (@Sendable () -> Void)? in
-      if state.happened {
+      if let first = state.happenedAt {
         // timeout(1) and some shells signal the process and then its group: count that as one
         // signal.
-        if now - state.happenedAtNanoseconds < duplicateSignalNanoseconds { return nil }
+        if now - first < duplicateSignalWindow { return nil }
         _exit(128 + number)
       }
-      state.happened = true
-      state.happenedAtNanoseconds = now
+      state.happenedAt = now
       return state.cancel
     }
     cancel?()

@@ -57,7 +57,7 @@ package struct ProgressState: Sendable, Equatable {
 package final class ProgressReporter: Sendable {
   private let output: Output
   private let state: Locked<ProgressState>
-  private let startNanoseconds: UInt64
+  private let began: Instant
   private let ticker: Locked<Task<Void, Never>?>
 
   private static let terminalInterval = Duration.milliseconds(200)
@@ -67,15 +67,14 @@ package final class ProgressReporter: Sendable {
     self.output = output
     state = Locked(ProgressState())
     ticker = Locked(nil)
-    startNanoseconds = Runtime.clock.monotonicNanoseconds()
+    began = Instant.now
   }
 
   package func update(_ change: (inout ProgressState) -> Void) { state.withLock { change(&$0) } }
 
   package var current: ProgressState {
     var state = state.withLock { $0 }
-    let elapsed = Runtime.clock.monotonicNanoseconds() - startNanoseconds
-    state.elapsedSeconds = Double(elapsed) / 1e9
+    state.elapsedSeconds = began.duration(to: .now) / Duration.seconds(1)
     return state
   }
 

@@ -5,36 +5,36 @@ import Base
 package final class ProgressLine: Sendable {
   private struct State {
     var title = ""
-    var lastDraw: UInt64 = 0
+    var lastDraw: Instant
     var isDrawn = false
     var lastMessage = ""
   }
 
   private let output: Output
-  private let interval: UInt64
+  /// The shortest time between two outputs, or nil if there are none.
+  private let interval: Duration?
   private let clock = Runtime.clock
-  private let state = Locked(State(lastDraw: Runtime.clock.monotonicNanoseconds()))
+  private let state = Locked(State(lastDraw: Instant.now))
 
   /// Creates a progress line. Without a terminal it prints a message at most every
-  /// `messageSeconds`, or none if that is nil.
-  package init(_ output: Output, messageSeconds: UInt64? = 5) {
+  /// `messageInterval`, or none if that is nil.
+  package init(_ output: Output, messageInterval: Duration? = .seconds(5)) {
     self.output = output
-    interval =
-      output.errorIsTerminal ? 200_000_000 : messageSeconds.map { $0 * 1_000_000_000 } ?? .max
+    interval = output.errorIsTerminal ? Duration.milliseconds(200) : messageInterval
   }
 
   /// Prints the title of a new step, which then also precedes each progress text.
   package func begin(_ title: String) {
     end()
     output.remark(title)
-    state.withLock { $0 = State(title: title + ", ", lastDraw: clock.monotonicNanoseconds()) }
+    state.withLock { $0 = State(title: title + ", ", lastDraw: clock.now) }
   }
 
   package func show(_ text: @autoclosure () -> String) {
-    if output.json { return }
+    guard !output.json, let interval else { return }
     // Write outside the lock: a blocked terminal would stop all threads that report progress.
     let title = state.withLock { state -> String? in
-      let now = clock.monotonicNanoseconds()
+      let now = clock.now
       guard now - state.lastDraw > interval else { return nil }
       state.lastDraw = now
       state.isDrawn = output.errorIsTerminal
