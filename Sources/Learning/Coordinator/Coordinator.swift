@@ -26,7 +26,7 @@ actor Coordinator {
     /// The campaign's state. Invariant: it is on the disk, except for the updates of a median.
     var campaign: Campaign
     let folder: CampaignFolder
-    var deadlineNanoseconds: UInt64?
+    var deadline: Instant?
     var followers: [String: Follower] = [:]
     /// The encoded common model of this round, cached so that all participants get the same copy.
     var download: Download?
@@ -84,7 +84,7 @@ actor Coordinator {
     if isStopped { return }
     try? checkIsReady()
     for entry in entries.values where !entry.campaign.hasEnded {
-      let isLate = entry.deadlineNanoseconds.map { $0 <= clock.monotonicNanoseconds() } ?? false
+      let isLate = entry.deadline.map { $0 <= clock.now } ?? false
       // A failed write is in the log and in the metrics.
       try? step(isLate ? .expired : .tick, entry)
     }
@@ -256,14 +256,12 @@ actor Coordinator {
   }
 
   private func startTimer(_ entry: Entry) {
-    entry.deadlineNanoseconds = entry.campaign.timeLimit.map {
-      clock.monotonicNanoseconds() + $0.wholeNanoseconds
-    }
+    entry.deadline = entry.campaign.timeLimit.map { clock.now + $0 }
   }
 
   private func remainingMilliseconds(_ entry: Entry) -> UInt64 {
-    let now = clock.monotonicNanoseconds()
-    return (max(now, entry.deadlineNanoseconds ?? 0) - now) / 1_000_000
+    guard let deadline = entry.deadline else { return 0 }
+    return clock.now.duration(to: deadline).wholeMilliseconds
   }
 
   private func view(_ entry: Entry, for name: String) -> CampaignView {

@@ -96,8 +96,8 @@ public final class TrainingRun {
   }
 
   private let clock = Runtime.clock
-  private static let checkpointSeconds = 120.0
-  private var lastCheckpoint: UInt64 = 0
+  private static let checkpointInterval = Duration.seconds(120)
+  private var lastCheckpoint = Instant.now
   private var lastRate = 0.0
 
   /// Starts a training run in `folder`, or with `resumes` continues from the folder's checkpoint.
@@ -210,7 +210,7 @@ public final class TrainingRun {
     observer: (EpochReport, Double) -> Bool, epochDone: (EpochReport) -> Void,
     stageDone: (TrainingPlan.Stage, [Float]) throws -> Void
   ) throws {
-    lastCheckpoint = clock.monotonicNanoseconds()
+    lastCheckpoint = clock.now
     while !isFinished {
       let stage = plan.stages[position.stage]
       let clients = plan.selection(stage: position.stage, round: position.round)
@@ -231,14 +231,14 @@ public final class TrainingRun {
             epoch: position.round * plan.localEpochs + position.epoch)
         }
         try writeCheckpoint()
-        lastCheckpoint = clock.monotonicNanoseconds()
+        lastCheckpoint = clock.now
       }
       if !goesOn { return }
     }
   }
 
   private var isCheckpointDue: Bool {
-    Double(clock.monotonicNanoseconds() - lastCheckpoint) / 1e9 > Self.checkpointSeconds
+    clock.now - lastCheckpoint > Self.checkpointInterval
   }
 
   /// Trains a client for the rest of its epoch, or until a checkpoint is due.
@@ -248,7 +248,7 @@ public final class TrainingRun {
     observer: (EpochReport, Double) -> Bool
   ) throws -> Bool {
     let epoch = position.round * plan.localEpochs + position.epoch
-    let began = clock.monotonicNanoseconds()
+    let began = clock.now
     let partialBefore = partial.seconds
     let secondsBefore = seconds
     var goesOn = true
@@ -259,7 +259,7 @@ public final class TrainingRun {
       lastRate = step.rate
       partial.terms += step.terms
       partial.gradientNorm += step.gradientNorm
-      let elapsed = Double(clock.monotonicNanoseconds() - began) / 1e9
+      let elapsed: Double = began.duration(to: clock.now) / Duration.seconds(1)
       partial.seconds = partialBefore + elapsed
       seconds = secondsBefore + elapsed
       goesOn = observer(

@@ -240,11 +240,11 @@ struct ModelTrainCommand: ToolCommand {
       output.remark("continuing from \(runFolder.checkpointPath)")
     }
     let progress = TrainingLine(output)
-    let deadline = minutes.map { Runtime.clock.monotonicNanoseconds() + UInt64($0 * 60e9) }
+    let deadline = minutes.map { Instant.now + Duration.seconds($0 * 60) }
     try run.run(
       observer: { report, done in
         progress.show(report, done: done)
-        let isLate = deadline.map { Runtime.clock.monotonicNanoseconds() > $0 } ?? false
+        let isLate = deadline.map { Instant.now > $0 } ?? false
         return !isLate && !Interruption.happened
       },
       epochDone: { progress.done($0) },

@@ -15,9 +15,9 @@ actor LocalTrainer {
   private let setup: TrainerSetup
   private var process: (any TrainerConnection)?
   /// The last scan of the pictures. Invariant: it and `exclusions` describe what ``process`` knows.
-  private var scan: (pictures: [PictureIdentity], at: Double)?
+  private var scan: (pictures: [PictureIdentity], at: Instant)?
   private var exclusions = Exclusions()
-  private static let rescanSeconds = 86_400.0
+  private static let rescanInterval = Duration.seconds(86_400)
 
   init(_ site: TrainingSite, _ setup: TrainerSetup) {
     self.site = site
@@ -28,11 +28,11 @@ actor LocalTrainer {
     _ request: TrainerRequest, bulk: [UInt8] = [], _ supervisor: Supervisor = { _ in .working }
   ) async throws -> (reply: TrainerReply, bulk: [UInt8]) {
     if process == nil { try await start() }
-    if scan.map({ site.seconds - $0.at > Self.rescanSeconds }) ?? true {
+    if scan.map({ site.clock.now - $0.at > Self.rescanInterval }) ?? true {
       guard case .scanned(let pictures) = try await call(.scan, [], supervisor).reply else {
         throw TrainingError.unexpectedReply
       }
-      scan = (pictures, site.seconds)
+      scan = (pictures, site.clock.now)
       exclusions.version = nil
     }
     _ = try await excludesMore()

@@ -19,13 +19,13 @@ struct RoundWork {
   var answered: [UInt8] = []
   /// The reason for the coordinator, if the participant has declined.
   var refusal: String?
-  /// The time by which the training must end, in seconds of the monotonic clock.
-  var deadline = 0.0
+  /// The time by which the training must end, or nil until the coordinator has set it.
+  var deadline: Instant?
   /// Whether the running job may use the processor now, or nil if no job runs.
   var pace: Pace?
   var progress: TrainerProgress?
   /// The time and the step since which the training has run without a pause.
-  var mark: (seconds: Double, step: Double)?
+  var mark: (at: Instant, step: Double)?
 
   var activity: String {
     switch pace {
@@ -37,7 +37,7 @@ struct RoundWork {
   }
 
   /// Estimates the seconds that the training still needs. Returns 0 until it has run for a minute.
-  mutating func secondsNeeded(at now: Double) -> Double {
+  mutating func secondsNeeded(at now: Instant) -> Double {
     guard pace == .working, let progress, progress.activity == .training else {
       mark = nil
       return 0
@@ -46,8 +46,9 @@ struct RoundWork {
     let total = Double(progress.total)
     let start = mark ?? (now, step)
     mark = start
-    guard now - start.seconds >= 60, step > start.step else { return 0 }
-    return (total - step) * (now - start.seconds) / (step - start.step)
+    let seconds: Double = start.at.duration(to: now) / Duration.seconds(1)
+    guard seconds >= 60, step > start.step else { return 0 }
+    return (total - step) * seconds / (step - start.step)
   }
 }
 
@@ -150,20 +151,20 @@ extension Participant {
   }
 
   private func setDeadline(_ view: CampaignView) {
-    work.deadline =
-      site.seconds + min(Double(view.remainingMilliseconds) / 1000, terms.hours * 3600)
+    let seconds = min(Double(view.remainingMilliseconds) / 1000, terms.hours * 3600)
+    work.deadline = site.clock.now + Duration.seconds(seconds)
   }
 
   private func supervise(_ progress: TrainerProgress?) async throws -> Pace {
-    let now = site.seconds
+    let now = site.clock.now
     let hours = site.settings.hours
     let time = TrainingHours.localTime(site.clock.wallMilliseconds())
     var pace = Pace.outsideHours
     if hours.contains(time) { pace = await site.isUploading() ? .yieldingToUploads : .working }
     work.pace = pace
     work.progress = progress
-    let available = hours.seconds(
-      within: Int(max(0, work.deadline - now).rounded(.up)), after: time)
+    let left: Double = now.duration(to: work.deadline ?? now) / Duration.seconds(1)
+    let available = hours.seconds(within: Int(max(0, left).rounded(.up)), after: time)
     // The factor allows for a machine that is busy now and idle later.
     guard !hasExpired, work.secondsNeeded(at: now) < 2 * Double(available) else {
       throw TrainingError.notInTime

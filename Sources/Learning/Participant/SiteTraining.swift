@@ -152,9 +152,6 @@ struct TrainingSite: Sendable {
   let workers: Workers
   let startTrainer: @Sendable () -> any TrainerConnection
   let counters = Locked(Counters())
-
-  /// The time of the monotonic clock.
-  var seconds: Double { Double(clock.monotonicNanoseconds()) / 1e9 }
 }
 
 extension SitePictures {

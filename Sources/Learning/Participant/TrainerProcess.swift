@@ -41,7 +41,7 @@ final class TrainerProcess: TrainerConnection {
     let wake: Wakeup
     /// The size limit of the reply's raw bytes. An update has the size of the model.
     let maximumBulkBytes: Int
-    var heardAt: UInt64
+    var heardAt: Instant
     var progress: TrainerProgress?
     var result: (TrainerReply, [UInt8])?
   }
@@ -54,7 +54,7 @@ final class TrainerProcess: TrainerConnection {
 
   /// The time without a reply after which the trainer counts as lost. It is long, because a process
   /// of the idle scheduling class gets little time on a busy machine.
-  static let silenceSeconds: UInt64 = 900
+  static let longestSilence = Duration.seconds(900)
   private let state = Monitor(State())
   private let clock: any Clock
 
@@ -74,7 +74,7 @@ final class TrainerProcess: TrainerConnection {
     var pace = try await supervisor(nil)
     change(from: .working, to: pace)
     state.withLockSignalling {
-      $0.job = Job(wake: wake, maximumBulkBytes: bulk.count, heardAt: clock.monotonicNanoseconds())
+      $0.job = Job(wake: wake, maximumBulkBytes: bulk.count, heardAt: clock.now)
       $0.outbox.append((request, bulk))
     }
     defer {
@@ -83,15 +83,16 @@ final class TrainerProcess: TrainerConnection {
     }
     while true {
       try Task.checkCancellation()
-      let now = clock.monotonicNanoseconds()
+      let now = clock.now
       let (life, job) = state.withLock {
         if pace != .working { $0.job?.heardAt = now }
         return ($0.life, $0.job)
       }
       if let result = job?.result { return result }
       if case .ended(let cause) = life { throw TrainingError.trainerLost(cause) }
-      guard let job, now < job.heardAt + Self.silenceSeconds * 1_000_000_000 else {
-        throw TrainingError.trainerLost("it was silent for \(Self.silenceSeconds) s")
+      guard let job, now < job.heardAt + Self.longestSilence else {
+        throw TrainingError.trainerLost(
+          "it was silent for \(Self.longestSilence.components.seconds) s")
       }
       let wanted = try await supervisor(job.progress)
       change(from: pace, to: wanted)
@@ -176,7 +177,7 @@ final class TrainerProcess: TrainerConnection {
 
   private func deliver(_ reply: TrainerReply, _ bulk: [UInt8]) -> Bool {
     state.withLock {
-      $0.job?.heardAt = clock.monotonicNanoseconds()
+      $0.job?.heardAt = clock.now
       switch reply {
       case .progress(let progress): $0.job?.progress = progress
       case .paused: break

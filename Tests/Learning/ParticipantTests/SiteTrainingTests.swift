@@ -48,10 +48,10 @@ import Testing
 
   @Test func theEstimateNeedsAMinuteWithoutAPause() {
     var work = RoundWork()
-    func estimate(at seconds: Double, step: Int, _ pace: Pace = .working) -> Double {
+    func estimate(at seconds: UInt64, step: Int, _ pace: Pace = .working) -> Double {
       work.pace = pace
       work.progress = TrainerProgress(.training, done: step, total: 100)
-      return work.secondsNeeded(at: seconds)
+      return work.secondsNeeded(at: Instant(nanoseconds: seconds * 1_000_000_000))
     }
     #expect(estimate(at: 0, step: 10) == 0 && estimate(at: 59, step: 19) == 0)
     #expect(estimate(at: 60, step: 20) == 480)
@@ -89,7 +89,7 @@ import Testing
     let claim = #"printf '\0\0\0\1\0\20\0\1'; exec sleep 999"#
     #expect(try await failure(of: claim).contains("too large"))
     let silence = try await failure(of: "exec sleep 999") { _ in
-      clock.advance(seconds: TrainerProcess.silenceSeconds)
+      clock.advance(by: TrainerProcess.longestSilence)
       return .working
     }
     #expect(silence.contains("silent"))
@@ -105,7 +105,7 @@ import Testing
       }
       if state == "T" {
         ticksStopped.withLock { $0 += 1 }
-        clock.advance(seconds: TrainerProcess.silenceSeconds)
+        clock.advance(by: TrainerProcess.longestSilence)
       }
       return .yieldingToUploads
     }

@@ -10,7 +10,7 @@ public final class JobControl: Sendable {
   }
 
   private let state = Monitor(State.running)
-  private let reportedAtNanoseconds = Locked(Runtime.clock.monotonicNanoseconds())
+  private let reportedAt = Locked(Instant.now)
   private let send: @Sendable (TrainerReply) -> Void
 
   public init(send: @escaping @Sendable (TrainerReply) -> Void) { self.send = send }
@@ -29,9 +29,9 @@ public final class JobControl: Sendable {
   /// Reports progress, and blocks while the job is paused. A pause has no deadline here, because
   /// the daemon decides when it ends. `save` writes a checkpoint before the job halts.
   func proceed(_ progress: TrainerProgress, save: () throws -> Void) rethrows {
-    let isDue = reportedAtNanoseconds.withLock { last in
-      let now = Runtime.clock.monotonicNanoseconds()
-      guard now >= last + 1_000_000_000 else { return false }
+    let isDue = reportedAt.withLock { last in
+      let now = Instant.now
+      guard now >= last + Duration.seconds(1) else { return false }
       last = now
       return true
     }

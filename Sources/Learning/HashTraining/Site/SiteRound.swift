@@ -37,7 +37,7 @@ struct SiteRound {
 
   private static let checkpoint = "checkpoint"
   private static let momentsPrefix = "moments-"
-  private static let checkpointNanoseconds: UInt64 = 120_000_000_000
+  private static let checkpointInterval = Duration.seconds(120)
 
   private var steps: Int { plan.steps(stage: order.stage, pictures: pictures.training.count) }
 
@@ -104,13 +104,13 @@ struct SiteRound {
     let batches = trainer.batchesPerEpoch
     let steps = steps
     let epochs = Double(plan.terms.stages[order.stage].rounds * steps) / Double(batches)
-    var savedAt = clock.monotonicNanoseconds()
+    var savedAt = clock.now
     func save() throws {
       progress.optimizerSteps = trainer.state.steps
       var vectors = trainer.moments
       vectors["parameters"] = network.parameters
       try state.write(progress, vectors, to: Self.checkpoint)
-      savedAt = clock.monotonicNanoseconds()
+      savedAt = clock.now
     }
     while progress.done < steps {
       let next = order.position * steps + progress.done
@@ -122,7 +122,7 @@ struct SiteRound {
         progress.lossSum += step.terms.total
         guard progress.done < steps else { return false }
         do {
-          if clock.monotonicNanoseconds() > savedAt + Self.checkpointNanoseconds { try save() }
+          if clock.now > savedAt + Self.checkpointInterval { try save() }
           try control.proceed(
             TrainerProgress(.training, done: progress.done, total: steps), save: save)
         } catch { failure = error }

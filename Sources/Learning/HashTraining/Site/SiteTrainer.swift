@@ -162,9 +162,9 @@ public final class SiteTrainer {
       var nanoseconds = UInt64.max
       for done in 0..<2 {
         control.proceed(TrainerProgress(.measuring, done: done, total: 2))
-        let began = Runtime.clock.monotonicNanoseconds()
+        let began = Instant.now
         _ = try trainer.run(epoch: 0, of: 1) { _, _ in false }
-        nanoseconds = min(nanoseconds, Runtime.clock.monotonicNanoseconds() - began)
+        nanoseconds = min(nanoseconds, (Instant.now - began).wholeNanoseconds)
       }
       return 3600e9 / Double(max(nanoseconds, 1)) / Double(trainer.batchesPerEpoch)
     }
