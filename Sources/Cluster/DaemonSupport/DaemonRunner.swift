@@ -35,7 +35,7 @@ public struct DaemonContext: Sendable {
 protocol RunningDaemon: Sendable {
   /// Reads certificates again. After an error the old ones stay in use.
   func reload() async throws
-  func shutdown(graceMilliseconds: UInt64) async
+  func shutdown(grace: Duration) async
 }
 
 extension ExitStatus {
@@ -95,7 +95,7 @@ enum DaemonRunner {
     }
     let life = DaemonLife(
       context: context, manager: manager, hangUps: hangUps,
-      graceMilliseconds: UInt64(shutdownGraceSeconds) * 1000)
+      grace: .seconds(shutdownGraceSeconds))
     do {
       try await withTaskCancellationHandler {
         try await life.run(start)
@@ -117,7 +117,7 @@ private struct DaemonLife: Sendable {
   let context: DaemonContext
   let manager: ServiceManager
   let hangUps: AsyncStream<Void>
-  let graceMilliseconds: UInt64
+  let grace: Duration
 
   func run(
     _ start: @escaping @Sendable (DaemonContext) async throws -> any RunningDaemon
@@ -146,8 +146,8 @@ private struct DaemonLife: Sendable {
     // Wait for a reload in progress, because its READY=1 must not follow STOPPING=1.
     await reloading.value
     manager.notify("STOPPING=1")
-    context.logger.notice("stopping", metadata: ["grace_ms": "\(graceMilliseconds)"])
-    await daemon.shutdown(graceMilliseconds: graceMilliseconds)
+    context.logger.notice("stopping", metadata: ["grace_ms": "\(grace.wholeMilliseconds)"])
+    await daemon.shutdown(grace: grace)
     await watchdog.stop()
     if let reason = stop.error { throw reason }
   }

@@ -286,11 +286,11 @@ public final class RunningNode: RunningDaemon {
   }
 
   /// Stops the node. Waits for running calls to end, and cancels them after the grace period.
-  public func shutdown(graceMilliseconds: UInt64) async {
+  public func shutdown(grace: Duration) async {
     metrics?.close()
     health.shutDown()
     await service.handOver()
-    await server.shutdown(graceMilliseconds: graceMilliseconds)
+    await server.shutdown(graceMilliseconds: grace.wholeMilliseconds)
     await node.workers.stop()
     await service.stop()
     await node.auditLog.stop()

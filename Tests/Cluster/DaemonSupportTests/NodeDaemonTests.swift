@@ -90,7 +90,7 @@ private struct CallRecorder: ServerInterceptor {
     #expect(health.status == .serving)
     try await running.reload()
     #expect(log.contains("certificates reloaded"))
-    await running.shutdown(graceMilliseconds: 1000)
+    await running.shutdown(grace: .seconds(1))
     #expect(
       service.records.withLock { $0 } == [
         "start", "call", "reload, served", "hand over, served", "stop",
@@ -111,7 +111,7 @@ private struct CallRecorder: ServerInterceptor {
         return reply?.status == ServingStatus.notServing
       }
     }
-    await running.shutdown(graceMilliseconds: 1000)
+    await running.shutdown(grace: .seconds(1))
     let records = service.records.withLock { $0 }
     #expect(records.contains("hand over, served"))
     channel.close()
@@ -141,7 +141,7 @@ private struct CallRecorder: ServerInterceptor {
       #expect(answer.contains(line), "\(line)")
     }
     channel.close()
-    await running.shutdown(graceMilliseconds: 1000)
+    await running.shutdown(grace: .seconds(1))
     await eventually { (try? PlainClient(port: port)) == nil }
   }
 

@@ -61,17 +61,17 @@ private final class NotifySocket: @unchecked Sendable {
 }
 
 private struct QuietDaemon: RunningDaemon {
-  let stopped: Locked<UInt64?>
+  let stopped: Locked<Duration?>
   var reloading: @Sendable () throws -> Void = {}
   func reload() async throws { try reloading() }
-  func shutdown(graceMilliseconds: UInt64) async { stopped.withLock { $0 = graceMilliseconds } }
+  func shutdown(grace: Duration) async { stopped.withLock { $0 = grace } }
 }
 
 /// Gets more signals while it drains.
 private struct ImpatientlyStoppedDaemon: RunningDaemon {
   let log: CapturedLog
   func reload() async throws {}
-  func shutdown(graceMilliseconds: UInt64) async {
+  func shutdown(grace: Duration) async {
     // Signals are passed on in their order, so the last one proves that the others have arrived.
     let hasArrived = Locked(false)
     Signals.receive([SIGWINCH], evenIfIgnored: true) { _ in hasArrived.withLock { $0 = true } }
@@ -149,14 +149,14 @@ private struct StartFailure: Error {}
     let folder = try TemporaryDirectory()
     let name = folder.path("notify")
     let socket = try NotifySocket(name)
-    let stopped = Locked<UInt64?>(nil)
+    let stopped = Locked<Duration?>(nil)
     async let states = socket.listen { if $0.count == 2 { kill(getpid(), SIGTERM) } }
     let status = await run(["NOTIFY_SOCKET": name, "WATCHDOG_USEC": "30000"]) { context in
       context.logger.info("starting")
       return QuietDaemon(stopped: stopped)
     }
     #expect(status == .success)
-    #expect(stopped.withLock { $0 } == 1000)
+    #expect(stopped.withLock { $0 } == Duration.seconds(1))
     let seen = try await states
     #expect(seen == ["READY=1", "WATCHDOG=1", "STOPPING=1"])
     #expect(log.contains("notice ready"))
@@ -234,7 +234,7 @@ private struct StartFailure: Error {}
 
   /// This must work before and after the start has returned.
   @Test(arguments: [true, false]) func aDaemonThatFailsShutsDown(_ failsAtStart: Bool) async {
-    let stopped = Locked<UInt64?>(nil)
+    let stopped = Locked<Duration?>(nil)
     let status = await run { context in
       let halt = { @Sendable in
         context.fail(RPCError(.dataLoss, "the journal cannot be written"))
@@ -244,7 +244,7 @@ private struct StartFailure: Error {}
       return QuietDaemon(stopped: stopped)
     }
     #expect(status == .inputOutput)
-    #expect(stopped.withLock { $0 } == 1000)
+    #expect(stopped.withLock { $0 } == Duration.seconds(1))
     #expect(log.contains("critical stopped by an error"))
     #expect(log.contains("the journal cannot be written"))
     #expect(!log.contains("notice stopped"))

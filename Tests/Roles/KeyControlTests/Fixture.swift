@@ -42,7 +42,7 @@ final class Fixture: Sendable {
 
   var daemon: RunningNode { running.withLock { $0 } }
 
-  func stop() async { await daemon.shutdown(graceMilliseconds: 1000) }
+  func stop() async { await daemon.shutdown(grace: .seconds(1)) }
 
   /// - Parameter older: replaces the key store.
   func restart(with older: [UInt8]? = nil) async throws {

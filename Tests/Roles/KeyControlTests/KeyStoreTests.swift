@@ -220,7 +220,7 @@ private struct GoldenEntropy: Entropy {
     }
     await fixture.stop()
     let again = try await KeyControlDaemon.start(fixture.configuration, fixture.context)
-    await again.shutdown(graceMilliseconds: 0)
+    await again.shutdown(grace: .zero)
   }
 
   @Test func aStoreOfAnotherClusterIsRefused() throws {

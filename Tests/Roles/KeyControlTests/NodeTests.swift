@@ -32,7 +32,7 @@ private struct IdleService: NodeService {}
     configuration.common.listen = address
     let again = try await KeyControlDaemon.start(configuration, fixture.context)
     #expect(try await joining.value.identity == Fixture.identity(.slave, "scs-1"))
-    await again.shutdown(graceMilliseconds: 1000)
+    await again.shutdown(grace: .seconds(1))
   }
 
   @Test func aNodeWithoutATokenDoesNotRetry() async throws {
@@ -78,14 +78,14 @@ private struct IdleService: NodeService {}
     try await officer.call(TrustMethods.takeEmergencyAccess, EmergencyRequest(reason: "stroke"))
     await eventually { !BulletinFile(stateDirectory: folder.path("state")).load().alarms.isEmpty }
     #expect(try await !servesThief())
-    await slave.shutdown(graceMilliseconds: 0)
+    await slave.shutdown(grace: .zero)
 
     try await fixture.restart(with: older)
     slave = try await startSlave(fixture, in: folder)
     #expect(try await !servesThief())
     try await eventually { try fixture.contents().member(named: "mo-1") == nil }
     #expect(try fixture.contents().member(named: "scs-1") != nil)
-    await slave.shutdown(graceMilliseconds: 0)
+    await slave.shutdown(grace: .zero)
     await fixture.stop()
     for node in [folder, fixture.folder] {
       #expect(try fixture.audited("emergency access", "stroke", in: node) == 1)

@@ -82,7 +82,7 @@ import Testing
       counts.append(try await restored.unseal(share: path)?.given)
     }
     #expect(counts == [1, 1, 2, nil])
-    try await daemon.shutdown(graceMilliseconds: 0)
+    try await daemon.shutdown(grace: .zero)
     #expect(try machine.files(containing: Array(folder.read("old/share-5")[14..<46])) == [])
   }
 }

@@ -87,7 +87,7 @@ final class Daemon: @unchecked Sendable {
     downSince = nil
     requestStop = { scheduler.post(in: process) { context.fail(Terminated()) } }
     let failure = await context.failure()
-    await node.shutdown(graceMilliseconds: 5000)
+    await node.shutdown(grace: .seconds(5))
     throw failure ?? Terminated()
   }
 
