@@ -96,7 +96,7 @@ public struct MasterReads: Sendable {
     guard let master = any else { return false }
     let request = CompletionRequest(
       digits: String(repeating: "0", count: 32),
-      maximumAgeMilliseconds: MasterLink.longestOutage.wholeNanoseconds / 1_000_000)
+      maximumAgeMilliseconds: MasterLink.longestOutage.wholeMilliseconds)
     do {
       _ = try await master.unary(
         MasterCloudMethods.completeID, request, CallOptions(within: context, atMost: .seconds(1)))

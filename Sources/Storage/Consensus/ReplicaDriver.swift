@@ -27,7 +27,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     /// The state machine failed, and its state is unknown.
     case failed(String)
     case status(CheckedContinuation<ConsensusStatus, Never>)
-    /// The timer for this time, in nanoseconds, has expired.
+    /// The timer for this time has expired.
     case timer(Instant)
     case stop
   }

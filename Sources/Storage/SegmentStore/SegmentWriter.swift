@@ -140,12 +140,12 @@ final class SegmentWriter: @unchecked Sendable {
       do throws(DiskError) { try staging.flush(to: active!.file) } catch {
         throw BatchFailure(reason: .writeFailed(error))
       }
-      let begin = Runtime.clock.monotonicNanoseconds()
+      let begin = Instant.now
       do throws(DiskError) { try active!.file.synchronizeData() } catch {
         throw BatchFailure(reason: .synchronizationFailed(error))
       }
-      let duration = Runtime.clock.monotonicNanoseconds() - begin
-      DurationHistogram.ofFlushes.withLock { $0.record(nanoseconds: duration) }
+      let duration = Instant.now - begin
+      DurationHistogram.ofFlushes.withLock { $0.record(nanoseconds: duration.wholeNanoseconds) }
       active!.sizeBytes = batch.end
       active!.synchronizedSizeBytes = batch.end
       nextSequence = batch.nextSequence

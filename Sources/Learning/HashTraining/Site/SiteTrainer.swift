@@ -164,7 +164,7 @@ public final class SiteTrainer {
         control.proceed(TrainerProgress(.measuring, done: done, total: 2))
         let began = Instant.now
         _ = try trainer.run(epoch: 0, of: 1) { _, _ in false }
-        nanoseconds = min(nanoseconds, (Instant.now - began).wholeNanoseconds)
+        nanoseconds = min(nanoseconds, began.duration(to: .now).wholeNanoseconds)
       }
       return 3600e9 / Double(max(nanoseconds, 1)) / Double(trainer.batchesPerEpoch)
     }

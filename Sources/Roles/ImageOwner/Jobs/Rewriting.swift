@@ -62,7 +62,7 @@ struct Rewriting: Sendable {
   private func compactObjects() async throws -> ListRewritesReply {
     var request = ListRewritesRequest(
       scannedUntilMilliseconds: scannedUntil.withLock { $0 },
-      quietMilliseconds: owner.limits.quietTime.wholeNanoseconds / 1_000_000)
+      quietMilliseconds: owner.limits.quietTime.wholeMilliseconds)
     while true {
       let reply = try await owner.ask(MasterCloudMethods.listRewrites, request, .background())
       guard let last = reply.objectIDs.last, request.after.lexicographicallyPrecedes(last) else {
