@@ -81,7 +81,8 @@ package struct ArchiveCheck {
       }
       try await walk.forEachPatient(of: site) { patient in
         guard covers(UInt64(bigEndian: patient, at: 8) ?? 0) else { return }
-        let objects = try walk.state.nameTable(of: site).matches(of: patient).flatMap(\.objectID)
+        let objects = try walk.state.nameTable(of: site).matches(of: patient)
+          .flatMap(\.objectID.bytes)
         try await once(sha256(objects).hex) {
           try await walk.forEachFile(of: patient, at: site) { try await $0.read { _ in } }
         }

@@ -124,6 +124,6 @@ private struct SyntheticState: StateTable {
       INSERT INTO placements SELECT ?, epoch, shadow, slave, randomblob(length(name))
       FROM placements WHERE object_id = ?
       """, ids)
-    try objectTable.refresh([record.objectID])
+    try objectTable.refresh([RecordRules.objectID(record.objectID)])
   }
 }

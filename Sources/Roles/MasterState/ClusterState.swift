@@ -81,7 +81,7 @@ package actor ClusterState: ReplicatedStateMachine {
     }
     let entries = try machine.objectTable.entries(after: after, limit: indexedAtOnce)
     try machine.database.reading { for entry in entries { try addToIndex(entry) } }
-    index.fill(through: entries.last?.id)
+    index.fill(through: entries.last?.id.bytes)
     indexFailure = nil
     if index.isWhole { resumeSearches() }
     return !index.isWhole
@@ -89,7 +89,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   private func addToIndex(_ entry: ObjectEntry) throws {
     let codes = try machine.pictureTable.visiblePictures(of: entry).compactMap(\.code)
-    index.insert(try RecordRules.objectID(entry.id), codes: codes, in: entry.collection)
+    index.insert(entry.id, codes: codes, in: entry.collection)
   }
 
   private func endFilling(_ error: any Error, _ generation: Int) {
@@ -171,7 +171,7 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.apply(steps, first: first).map { applied in
       if audit != nil, let event = applied.erased { erasures.append(event) }
       for id in applied.changed {
-        index.remove(try RecordRules.objectID(id))
+        index.remove(id)
         if let entry = try machine.objectTable.entry(id) { try addToIndex(entry) }
       }
       if !applied.changed.isEmpty { news.signal() }
@@ -180,10 +180,10 @@ package actor ClusterState: ReplicatedStateMachine {
   }
 
   /// Returns the number of the object's last upload attempt (its epoch), or 0 if there was none.
-  package func lastEpoch(of id: [UInt8]) throws -> UInt32 {
-    try machine.uploadTable.lastEpoch(of: id)
+  package func lastEpoch(of id: ObjectID) throws -> UInt32 {
+    try machine.uploadTable.lastEpoch(of: id.bytes)
   }
-  package func object(_ id: [UInt8]) throws -> StoredObject? { try machine.objectTable.object(id) }
+  package func object(_ id: ObjectID) throws -> StoredObject? { try machine.objectTable.object(id) }
 
   package func pendingUploads() throws -> [PendingUpload] {
     try machine.uploadTable.pendingUploads()
@@ -231,11 +231,12 @@ package actor ClusterState: ReplicatedStateMachine {
     if mark.index > 0, [0, ObjectID.byteCount].contains(listed.count),
       let page = try machine.changeLog.changePage(
         at: listed.isEmpty
-          ? .changes(since: mark, through: last.index) : .objects(after: listed, since: mark))
+          ? .changes(since: mark, through: last.index)
+          : .objects(after: ObjectID(listed), since: mark))
     {
       return (page, false)
     }
-    return (try changes(at: .objects(after: [], since: last)), true)
+    return (try changes(at: .objects(after: nil, since: last)), true)
   }
 
   /// Returns the page of changed objects at the cursor, for a client that keeps a copy of the
@@ -282,7 +283,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   /// Returns the places of an object's shadows that are no longer used, and not deleted yet. Only
   /// shadows of the upload attempt with the number `epoch` count.
-  package func garbage(of id: [UInt8], epoch: UInt32) throws -> [ObjectSharing.Place] {
+  package func garbage(of id: ObjectID, epoch: UInt32) throws -> [ObjectSharing.Place] {
     try machine.placementTable.garbage(of: id, epoch: epoch)
   }
 
@@ -294,11 +295,11 @@ package actor ClusterState: ReplicatedStateMachine {
   }
 
   /// Returns the threshold and the places of the shadows for each of these objects that is stored.
-  package func sharings(of ids: [[UInt8]]) throws -> [ObjectSharing] {
+  package func sharings(of ids: [ObjectID]) throws -> [ObjectSharing] {
     try ids.compactMap { try machine.placementTable.sharing(of: $0) }
   }
 
-  package func objectIDs(after id: [UInt8], limit: Int) throws -> [[UInt8]] {
+  package func objectIDs(after id: [UInt8], limit: Int) throws -> [ObjectID] {
     try machine.objectTable.ids(after: id, limit: limit)
   }
 
@@ -410,7 +411,8 @@ package actor ClusterState: ReplicatedStateMachine {
     let others = try open(snapshot).fileTable
     let gone = try changed.flatMap { try machine.fileTable.withRemovals($0.files, of: $0.object) }
       .filter { file in
-        try file.isKept && !others.copies(of: file.fileID).contains { $0.file.salt == file.salt }
+        guard file.isKept, let id = FileID(file.fileID) else { return false }
+        return try !others.copies(of: id).contains { $0.file.salt == file.salt }
       }
     guard !gone.isEmpty else { return }
     erasures.append(

@@ -54,7 +54,7 @@ package struct RecordReader: StateTable {
 
   /// Returns the ``ObjectEntry`` of an object (its site, series and numbers of files), or nil if
   /// the object is not stored or the caller must not learn that it exists.
-  package func entry(_ id: [UInt8]) throws -> ObjectEntry? {
+  package func entry(_ id: ObjectID) throws -> ObjectEntry? {
     try objectTable.entry(id).flatMap { audience.sees($0) ? $0 : nil }
   }
 
@@ -66,7 +66,7 @@ package struct RecordReader: StateTable {
   ///
   /// - Parameter isAdded: Selects further files by their numbers.
   package func record(
-    _ id: [UInt8], withPictures: Bool = true,
+    _ id: ObjectID, withPictures: Bool = true,
     adding isAdded: (UInt32) -> Bool = { _ in false }
   ) throws -> ObjectRecord? {
     try entry(id).map { try record(of: $0, withPictures: withPictures, adding: isAdded) }
@@ -75,7 +75,7 @@ package struct RecordReader: StateTable {
   /// Returns the record of an object that a search by hash codes has found, or nil if the caller
   /// does not see it. If the object has at least `search.idsOnlyFromFiles` files and that limit is
   /// not 0, the record names only the nearest picture and its file.
-  package func record(_ id: [UInt8], foundBy search: SearchCodesRequest) throws -> ObjectRecord? {
+  package func record(_ id: ObjectID, foundBy search: SearchCodesRequest) throws -> ObjectRecord? {
     guard let entry = try entry(id) else { return nil }
     guard search.idsOnlyFromFiles > 0, entry.keptFiles >= search.idsOnlyFromFiles else {
       return try record(of: entry, withPictures: true) { _ in false }
@@ -83,7 +83,7 @@ package struct RecordReader: StateTable {
     guard let nearest = try pictureTable.visiblePictures(of: entry).nearest(to: search.codes),
       let file = try fileTable.file(nearest.file, of: entry)
     else { return nil }
-    var record = ObjectRecord(objectID: id, site: entry.site)
+    var record = ObjectRecord(objectID: id.bytes, site: entry.site)
     record.files = [shown(file)]
     record.pictures = [nearest]
     return record
@@ -124,14 +124,14 @@ package struct RecordReader: StateTable {
   /// with both sealed parts: the one for the own site and the one for other sites.
   ///
   /// Removed objects are included. Returns nil unless the object belongs to the caller's site.
-  package func sample(of id: [UInt8]) throws -> ObjectSample? {
+  package func sample(of id: ObjectID) throws -> ObjectSample? {
     guard let entry = try objectTable.entry(id), entry.site == audience.site else { return nil }
     let stored = try objectTable.wholeRecord(of: entry)
     var record = try record(of: entry, withPictures: true) { _ in false }
     record.sharedSummary = stored.sharedSummary
     record.rows = try record.rows.compactMap { try rowTable(of: entry.site).present($0.name) }
     let digest = stored.files.allSatisfy(\.isKept) ? stored.uploadDigest : []
-    return ObjectSample(objectID: id, record: record, recordDigest: digest)
+    return ObjectSample(objectID: id.bytes, record: record, recordDigest: digest)
   }
 
   /// Returns the record of an object with its rows, but without files and pictures.
@@ -163,7 +163,7 @@ package struct RecordReader: StateTable {
 
   /// Returns the files of an object that the caller may get and that `isSelected` accepts, in the
   /// order of their numbers.
-  package func requestedFiles(of id: [UInt8], where isSelected: (ObjectFile) -> Bool) throws
+  package func requestedFiles(of id: ObjectID, where isSelected: (ObjectFile) -> Bool) throws
     -> [RequestedFile]
   {
     guard let entry = try entry(id), let object = try objectTable.object(of: entry) else {
@@ -176,7 +176,7 @@ package struct RecordReader: StateTable {
 
   /// Returns the ids of the objects, at any site, that belong to a patient, study, series, file or
   /// object with this id.
-  package func objectIDs(coveredBy id: [UInt8]) throws -> [[UInt8]] {
+  package func objectIDs(coveredBy id: [UInt8]) throws -> [ObjectID] {
     try siteTable.sites().flatMap { try nameTable(of: $0.site).matches(of: id) }.map(\.objectID)
   }
 
@@ -184,11 +184,11 @@ package struct RecordReader: StateTable {
   /// caller sees none. The caller's own site comes first, and then the oldest copy, so a site
   /// cannot take over the id of another site's file.
   ///
-  /// - Parameter objectID: If not empty, only this object is searched, and an owner also gets a
+  /// - Parameter objectID: If not nil, only this object is searched, and an owner also gets a
   ///   removed file.
-  package func copy(of id: [UInt8], in objectID: [UInt8]) throws -> (ObjectFile, ObjectEntry)? {
+  package func copy(of id: FileID, in objectID: ObjectID?) throws -> (ObjectFile, ObjectEntry)? {
     let copies = try fileTable.copies(of: id).filter {
-      objectID.isEmpty ? $0.file.isVisible : $0.objectID == objectID && isNamed($0.file)
+      objectID == nil ? $0.file.isVisible : $0.objectID == objectID && isNamed($0.file)
     }
     for copy in copies.filter({ $0.site == audience.site }) + copies {
       if let entry = try entry(copy.objectID) { return (copy.file, entry) }
@@ -198,7 +198,7 @@ package struct RecordReader: StateTable {
 
   /// Returns a record with only the key slices of an object (its pictures with an embedding) and
   /// the rows that are needed to decrypt them. Returns nil if the object has no key slices.
-  package func keySlices(of id: [UInt8]) throws -> ObjectRecord? {
+  package func keySlices(of id: ObjectID) throws -> ObjectRecord? {
     guard let entry = try entry(id) else { return nil }
     let pictures = try pictureTable.visiblePictures(of: entry).filter {
       !$0.sealedEmbedding.isEmpty
@@ -207,7 +207,7 @@ package struct RecordReader: StateTable {
     let rows = try entry.rowNames.filter { $0.kind != .labels }.compactMap {
       try row($0, at: entry.site)
     }
-    return ObjectRecord(objectID: id, site: entry.site, pictures: pictures, rows: rows)
+    return ObjectRecord(objectID: id.bytes, site: entry.site, pictures: pictures, rows: rows)
   }
 
   /// Returns the ids of patients, studies, series, files and objects that begin with the prefix and
@@ -224,7 +224,7 @@ package struct RecordReader: StateTable {
       from: "objects o WHERE object_id BETWEEN ? AND ? LIMIT 100",
       [.blob(prefix.first), .blob(prefix.last)])
     for entry in objects where audience.sees(entry) {
-      found[entry.site, default: []].insert(entry.id)
+      found[entry.site, default: []].insert(entry.id.bytes)
     }
     for site in try siteTable.sites().map(\.site) {
       let names = nameTable(of: site)

@@ -108,7 +108,7 @@ package struct StateMachine: StateTable {
       let entry = sha256(EntryCodec.encode([step.entry]))
       hash = sha256(hash + entry + (decided?.encoded() ?? []))
       history = sha256(history + entry)
-      for id in applied.reshared.map({ [$0] }) ?? applied.changed.inOrder {
+      for id in applied.reshared.map({ [$0] }) ?? applied.changed.sorted() {
         try changeLog.keep(
           id,
           at: ChangeMark(index: index, history: Array(history.prefix(8))))
@@ -198,8 +198,7 @@ package struct StateMachine: StateTable {
     case .shadowsCollected(let collected): try placementTable.apply(collected)
     case .beginMove(let begin): outcome = try moveTable.apply(begin)
     case .commitMove(let commit): outcome = try moveTable.apply(commit)
-    case .abortMove(let abort):
-      try moveTable.discardMove(abort.objectID, abort.epoch, abort.index, named: abort.name)
+    case .abortMove(let abort): try moveTable.apply(abort)
     case .setSlaveCondition(let set): outcome = try slaveTable.apply(set)
     case .addSlave(let add): outcome = try slaveTable.apply(add)
     case .removeSlave(let remove): outcome = try slaveTable.apply(remove)
@@ -214,20 +213,13 @@ package struct StateMachine: StateTable {
       outcome: outcome, reshared: outcome.status == 0 ? try reshared(by: command) : nil)
   }
 
-  private func reshared(by command: LogCommand) throws -> [UInt8]? {
+  private func reshared(by command: LogCommand) throws -> ObjectID? {
     switch command.command {
-    case .resealThreshold(let reseal): try objectTable.entry(reseal.objectID)?.id
-    case .beginMove(let begin) where begin.adopted: try objectTable.entry(begin.objectID)?.id
-    case .commitMove(let commit): try objectTable.entry(commit.objectID)?.id
+    case .resealThreshold(let reseal): try objectTable.entry(named: reseal.objectID)?.id
+    case .beginMove(let begin) where begin.adopted: try objectTable.entry(named: begin.objectID)?.id
+    case .commitMove(let commit): try objectTable.entry(named: commit.objectID)?.id
     default: nil
     }
-  }
-
-  /// Returns the names of an object's unused shadows that the slave has yet to delete.
-  package func garbage(of id: [UInt8], on slave: String) throws(DatabaseError) -> [[UInt8]] {
-    try database.all(
-      "SELECT name FROM garbage WHERE object_id = ? AND +slave = ?", [.blob(id), .text(slave)]
-    ) { $0.blob(0) }
   }
 
   /// Returns the names of the sites that have objects or rows.

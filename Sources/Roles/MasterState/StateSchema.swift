@@ -1,3 +1,4 @@
+import Base
 import Messages
 import SQLite
 
@@ -202,6 +203,18 @@ struct StateSchema {
 
 extension DatabaseValue {
   static func number(_ value: some BinaryInteger) -> Self { .integer(Int64(clamping: value)) }
+  static func id(_ id: ObjectID) -> Self { .blob(id.bytes) }
+}
+
+extension Database.Row {
+  /// Reads the id of a stored object. Ids are checked before an object is stored, so an error means
+  /// that the state is damaged.
+  func objectID(_ column: Int32) throws(DatabaseError) -> ObjectID {
+    guard let id = ObjectID(blob(column)) else {
+      throw DatabaseError(code: 0, description: "a stored object id has \(byteCount(column)) bytes")
+    }
+    return id
+  }
 }
 
 extension Database {
@@ -209,6 +222,13 @@ extension Database {
   /// is no row.
   func message<Stored: WireMessage>(_ sql: String, _ values: [DatabaseValue]) throws -> Stored? {
     try first(sql, values) { $0.blob(0) }.map(decode)
+  }
+
+  /// Runs a query whose first column has ids of stored objects, and returns these ids.
+  func objectIDs(_ sql: String, _ values: [DatabaseValue]) throws(DatabaseError) -> [ObjectID] {
+    var ids: [ObjectID] = []
+    try query(sql, values) { (row) throws(DatabaseError) in ids.append(try row.objectID(0)) }
+    return ids
   }
 
   func decode<Stored: WireMessage>(_ bytes: [UInt8]) throws -> Stored {

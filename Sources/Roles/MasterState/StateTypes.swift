@@ -1,9 +1,11 @@
+import Base
 import Messages
 import RPC
 
 /// A stored object with all that a master needs to read it: its record, its encrypted threshold and
 /// the places of its shadows.
 package struct StoredObject: Sendable, Equatable {
+  package var id: ObjectID
   /// The object's record, without files, pictures and rows.
   package var record: ObjectRecord
   package var epoch: UInt32
@@ -30,6 +32,8 @@ package struct StoredObject: Sendable, Equatable {
 /// An upload that has begun, and is neither committed nor aborted. The epoch numbers the attempts
 /// to upload one object.
 package struct PendingUpload: Hashable, Sendable {
+  /// The id as the log has it. It is checked only when the upload commits, and the sweep must also
+  /// abort an upload with a malformed id.
   package var objectID: [UInt8]
   package var epoch: UInt32
 
@@ -57,13 +61,13 @@ package struct StateCounts: Sendable, Equatable {
 
 /// A move of a shadow to another slave that has begun, and is neither committed nor aborted.
 package struct PendingMove: Hashable, Sendable {
-  package var objectID: [UInt8]
+  package var objectID: ObjectID
   package var epoch: UInt32
   package var index: UInt32
   package var slave: String
   package var name: [UInt8]
 
-  package init(objectID: [UInt8], epoch: UInt32, index: UInt32, slave: String, name: [UInt8]) {
+  package init(objectID: ObjectID, epoch: UInt32, index: UInt32, slave: String, name: [UInt8]) {
     self.objectID = objectID
     self.epoch = epoch
     self.index = index
@@ -74,7 +78,7 @@ package struct PendingMove: Hashable, Sendable {
 
 /// A shadow of a stored object on one slave.
 package struct PlacedShadow: Hashable, Sendable {
-  package var objectID: [UInt8]
+  package var objectID: ObjectID
   package var index: UInt32
   package var name: [UInt8]
 }
@@ -95,7 +99,7 @@ package struct ObjectSharing: Sendable {
     }
   }
 
-  package var objectID: [UInt8]
+  package var objectID: ObjectID
   package var epoch: UInt32
   package var site: String
   package var encryptedThreshold: [UInt8]

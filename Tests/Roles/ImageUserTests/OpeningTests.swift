@@ -103,7 +103,7 @@ import Testing
   @Test func aMasterThatSpoilsAThresholdOrThePlacementsRaisesAnAlarm() async throws {
     let master = try await fixture.network.masterService()
     var id = try await stored(1).record.objectID
-    var object = try #require(try await master.state.object(id))
+    var object = try #require(try await master.state.object(RecordRules.objectID(id)))
     var threshold = object.encryptedThreshold
     threshold.spoil()
     try await master.log.propose(
@@ -112,7 +112,7 @@ import Testing
     #expect(try await raisesAlarm())
 
     id = try await stored(2).record.objectID
-    object = try #require(try await master.state.object(id))
+    object = try #require(try await master.state.object(RecordRules.objectID(id)))
     for place in object.placements {
       var move = BeginMove(
         objectID: id, epoch: object.epoch, index: place.index, oldName: place.name,

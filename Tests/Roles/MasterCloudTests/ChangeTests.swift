@@ -143,7 +143,7 @@ struct ChangingState {
     try await changing.store(9)
     try await changing.delete(9)
     let page = try await changing.state.changes(after: reader.position, mayBeBehind: false).page
-    #expect(page.objectIDs == [1, 2, 9].map(ChangingState.id))
+    #expect(page.objectIDs.map(\.bytes) == [1, 2, 9].map(ChangingState.id))
     #expect(page.isLast && page.files == [CollectionName(site: "main"): 4])
     try await reader.read(changing.state)
     #expect(reader.objects == changing.objects)

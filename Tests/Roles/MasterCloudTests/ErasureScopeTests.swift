@@ -86,7 +86,7 @@ import Testing
       new.record.files = Array(object.record.files.prefix(files))
       new.commit.rows = [object.commit.rows[0], object.removal]
       for at in 0...1 { new.commit.rows[at].id = new.id }
-      let commands = new.upload(epoch: try await sample.state.lastEpoch(of: new.id) + 1)
+      let commands = new.upload(epoch: try await sample.state.lastEpoch(of: new.objectID) + 1)
       guard case .commitUpload(var upload) = commands[1] else { return false }
       upload.replaces = [RowVersion(kind: .object, id: object.id, version: 2)]
       change(&upload)

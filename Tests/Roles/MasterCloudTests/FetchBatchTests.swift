@@ -31,7 +31,7 @@ import Testing
     async throws
     -> [ShadowPlacement]
   {
-    let places = try #require(try await harness.master.state.object(object.id)).placements
+    let places = try #require(try await harness.master.state.object(object.objectID)).placements
     for place in places.prefix(count) {
       let slave = try #require(harness.slaves.first { $0.node == place.slave })
       try await slave.destroy(place.name)

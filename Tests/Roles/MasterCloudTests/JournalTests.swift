@@ -241,9 +241,10 @@ import Testing
       try state.objectTable.insert(
         object.record, in: first.series, epoch: 1, threshold: [0, 0, 0, 1], number: number)
     }
-    #expect(try state.fileTable.copies(of: first.fileID).count == 2)
-    try state.fileTable.deleteFiles(of: #require(try state.objectTable.entry(first.id)))
-    #expect(try state.fileTable.copies(of: first.fileID).map(\.objectID) == [first.copy(2).id])
+    let file = try #require(FileID(first.fileID))
+    #expect(try state.fileTable.copies(of: file).count == 2)
+    try state.fileTable.deleteFiles(of: #require(try state.objectTable.entry(first.objectID)))
+    #expect(try state.fileTable.copies(of: file).map(\.objectID) == [first.copy(2).objectID])
   }
 
   @Test func aLostBlockCostsOnlyItsOwnFacts() async throws {
@@ -323,7 +324,7 @@ import Testing
 
   @Test func anySlaveGivesTheFeaturesAlsoAfterACheckpoint() async throws {
     let stored = try await harness.master.state.read {
-      try $0.reader(for: .person).record(object.id)
+      try $0.reader(for: .person).record(object.objectID)
     }
     #expect(stored?.pictures.map { $0.encodedByteCount < 60 } == [true])
     #expect(try await pictures() == object.record.pictures)
@@ -346,7 +347,7 @@ import Testing
     #expect(try await keeper.slaves(havingForgotten: position).count == 3)
     #expect(
       try await harness.master.state.read {
-        try $0.featureTable.place(of: object.id, withRegions: true)
+        try $0.featureTable.place(of: object.objectID, withRegions: true)
       } == nil)
     #expect(try await harness.returns(object))
   }

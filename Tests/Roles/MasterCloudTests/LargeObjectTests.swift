@@ -60,7 +60,7 @@ import Testing
   @Test func repairRebuildsAllWindows() async throws {
     let harness = try await harness()
     let object = try await harness.store(object())
-    let before = try #require(try await harness.master.state.object(object.record.objectID))
+    let before = try #require(try await harness.master.state.object(object.objectID))
     let holders = before.placements.map { place in harness.slaves.first { $0.node == place.slave }!
     }
     await holders[0].kill()
@@ -75,7 +75,7 @@ import Testing
   @Test func shadowsThatAreDamagedAtDifferentPlacesRepairEachOther() async throws {
     let harness = try await harness()
     let object = try await harness.store(object())
-    let stored = try #require(try await harness.master.state.object(object.record.objectID))
+    let stored = try #require(try await harness.master.state.object(object.objectID))
     for (place, offset) in zip(stored.placements, [100_000, 2_500_000, 4_400_000]) {
       let folder = try #require(harness.slaves.first { $0.node == place.slave }).directory
       let name = try #require(

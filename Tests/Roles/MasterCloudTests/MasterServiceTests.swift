@@ -155,8 +155,7 @@ import Testing
       sharing: Sharing(threshold: 3, shadowCount: 4), authority: authority, clock: clock)
     let object = try await harness.store(SampleObject(seed: 1, bytes: 1000))
     let master = harness.master
-    let id = object.record.objectID
-    let placements = try #require(try await master.state.object(id)).placements
+    let placements = try #require(try await master.state.object(object.objectID)).placements
     func lastSlaves() -> Set<String?> {
       Set((0..<100).map { _ in master.reader.order([placements])[0].last?.slave })
     }

@@ -88,7 +88,7 @@ private struct RandomCluster {
 
   func expectReadableObjects(step: Int) async throws {
     for object in objects {
-      let stored = try #require(try await harness.master.state.object(object.record.objectID))
+      let stored = try #require(try await harness.master.state.object(object.objectID))
       #expect(Set(stored.placements.map(\.slave)).count == 4)
       #expect(try await harness.returns(object), "step \(step)")
     }

@@ -60,7 +60,7 @@ import Testing
     try await sample.commit(SampleObject(999).objection)
     let first = try await state.changes(after: position, mayBeBehind: false).page
     #expect(first.objectIDs.count == 600 && !first.isLast)
-    #expect(try await state.changes(at: first.next).objectIDs == [SampleObject(999).id])
+    #expect(try await state.changes(at: first.next).objectIDs == [SampleObject(999).objectID])
     try await reader.read(state, messages: 5)
     #expect(reader.position == position)
   }
@@ -88,7 +88,8 @@ import Testing
     let records = try await sample.records()
     var keys = try await sample.rows().flatMap { $0.keys(at: "main") }
     keys += records.flatMap(\.pictures.indexKeys)
-    keys += try await state.sharings(of: records.map(\.objectID)).map {
+    let ids = records.compactMap { ObjectID($0.objectID) }
+    keys += try await state.sharings(of: ids).map {
       KeyID(sealing: $0.encryptedThreshold)
     }
     let needed = try await state.read { try $0.keyTable.needed() }.filter { $0.site == "main" }

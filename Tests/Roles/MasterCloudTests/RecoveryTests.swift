@@ -90,7 +90,7 @@ private let moves = [
       slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     let objects = try await RepairTests.put(1, on: harness)
     let state = harness.master.state
-    let stored = try #require(try await state.object(objects[0].record.objectID))
+    let stored = try #require(try await state.object(objects[0].objectID))
     let old = stored.placements[0]
     let holders = Set(stored.placements.map(\.slave))
     let free = try #require(harness.slaves.first { !holders.contains($0.node) }?.node)
@@ -119,7 +119,7 @@ private let moves = [
 
     try await harness.repairRound()
     let place = try #require(
-      try await state.object(objects[0].record.objectID)?.placements.first { $0.index == old.index }
+      try await state.object(objects[0].objectID)?.placements.first { $0.index == old.index }
     )
     #expect(place.slave == free)
     #expect(place.name == name)

@@ -55,14 +55,14 @@ import Testing
     ) { $0.repair.retryAfter = .zero }
     let master = other.master
     let id = try await other.store(object).id
-    let place = try #require(try await master.state.object(id)).placements[0]
+    let place = try #require(try await master.state.object(object.objectID)).placements[0]
     master.slaves.reportMissing(place.name, on: place.slave)
     slow.whenSearched.withLock { $0 = { _ = try await master.log.propose(.erase(id)) } }
     for _ in 0..<2 {
       try await master.repair.round()
       other.clock.advance(seconds: 60)
     }
-    #expect(try await master.state.object(id) == nil)
+    #expect(try await master.state.object(object.objectID) == nil)
     #expect(try await other.status().slaves.allSatisfy { $0.badShadows == 0 })
   }
 
@@ -142,7 +142,7 @@ import Testing
     await checks.auditSlaves()
     await checks.checkDeletions()
     #expect(trail.alarms == [])
-    let stored = try #require(try await master.state.object(object.id))
+    let stored = try #require(try await master.state.object(object.objectID))
     let slave = try #require(harness.slaves.first { $0.node == stored.placements[0].slave })
     try await harness.channel(to: slave).ask(
       SlaveCloudMethods.deleteShadows, ShadowNames(names: [stored.placements[0].name]))
@@ -165,7 +165,7 @@ import Testing
     let expected = ErasureOutcome(
       number: 5, erasedFiles: 1, unknownIDs: [foreign.fileID], undoDays: 14)
     #expect(try await carryOut(order) == expected)
-    #expect(try await harness.master.state.object(object.id) == nil)
+    #expect(try await harness.master.state.object(object.objectID) == nil)
     #expect(try await harness.shadowsOnSlaves() == 3)
     var copy = object.copy(3)
     copy.record.files[0].instanceToken = []

@@ -149,7 +149,7 @@ extension RepairTests {
           slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 4))
         let object = try #require(try await Self.put(1, on: harness).first)
         let id = try #require(ObjectID(object.record.objectID))
-        let stored = try #require(try await harness.master.state.object(id.bytes))
+        let stored = try #require(try await harness.master.state.object(id))
         let victims = Array(stored.placements.map(\.slave).sorted().prefix(2))
         for victim in victims { try await Self.set(victim, .draining, on: harness) }
         let master = harness.master

@@ -47,7 +47,7 @@ import Testing
     _ objects: [SampleObject], on harness: MasterHarness, shadows: Int? = nil
   ) async throws {
     for object in objects {
-      let stored = try #require(try await harness.master.state.object(object.record.objectID))
+      let stored = try #require(try await harness.master.state.object(object.objectID))
       let holders = stored.placements.map(\.slave)
       if let shadows { #expect(holders.count == shadows) }
       #expect(Set(holders).count == holders.count, "two shadows of an object on one slave")
@@ -174,7 +174,7 @@ import Testing
     let findings = try await harness.master.survey.run()
     var expected: [ObjectID: Int] = [:]
     for object in objects {
-      let stored = try #require(try await harness.master.state.object(object.record.objectID))
+      let stored = try #require(try await harness.master.state.object(object.objectID))
       let lost = stored.placements.filter { ["scs-1", "scs-2"].contains($0.slave) }.count
       if lost > 0 { expected[try #require(ObjectID(object.record.objectID))] = 2 - lost }
     }

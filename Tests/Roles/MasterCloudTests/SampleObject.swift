@@ -13,6 +13,7 @@ struct SampleObject: Sendable {
   var contents: [[UInt8]]
 
   var id: [UInt8] { record.objectID }
+  var objectID: ObjectID { ObjectID(id)! }
   var fileID: [UInt8] { record.files[0].fileID }
   var instance: [UInt8] { record.files[0].instanceToken }
   var series: [UInt8] { commit.rows[1].id }

@@ -23,7 +23,7 @@ struct SampleState {
 
   func outcome(of object: SampleObject, overridesErasure: Bool = false) async throws -> LogOutcome {
     let commands = object.upload(
-      epoch: try await state.lastEpoch(of: object.id) + 1, overridesErasure: overridesErasure)
+      epoch: try await state.lastEpoch(of: object.objectID) + 1, overridesErasure: overridesErasure)
     try await apply(commands[0])
     return try await apply(commands[1])
   }

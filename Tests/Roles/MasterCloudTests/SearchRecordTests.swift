@@ -177,7 +177,7 @@ import Testing
       .master(thresholds: isKnown.withLock { $0 } ? 1...2 : 1...1)
     }
     let again = try await harness.restart(keys: keys)
-    let stored = try #require(try await again.master.state.object(object.record.objectID))
+    let stored = try #require(try await again.master.state.object(object.objectID))
     #expect(try EncryptedThreshold(parsing: stored.encryptedThreshold).keyVersion == 2)
     #expect(keys.ring.current(.threshold)?.version == 1)
     isKnown.withLock { $0 = true }

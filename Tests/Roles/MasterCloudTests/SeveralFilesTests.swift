@@ -52,7 +52,7 @@ import Testing
     _ = try await object.put(on: harness.owner)
     #expect(await intact(harness) == [0, 1, 2, 3, 4])
     try await erase([1, 4], harness, order: 1)
-    let before = try #require(try await harness.master.state.object(object.record.objectID))
+    let before = try #require(try await harness.master.state.object(object.objectID))
     let holders = before.placements.map { place in harness.slaves.first { $0.node == place.slave }!
     }
     await holders[0].kill()

@@ -44,18 +44,18 @@ extension RepairTests {
     let harness = try await Self.harness(slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 3))
     let objects = try await Self.put(12, on: harness)
     // Placement is random, so the first object selects both slaves.
-    let first = try #require(try await harness.master.state.object(objects[0].record.objectID))
+    let first = try #require(try await harness.master.state.object(objects[0].objectID))
     let holds = (1...6).map { number in first.placements.contains { $0.slave == "scs-\(number)" } }
     let victim = try #require(holds.firstIndex(of: true))
     let spare = try #require(holds.firstIndex(of: false))
     let lost = "scs-\(victim + 1)"
     let replacement = "scs-\(spare + 1)"
-    var had: Set<[UInt8]> = []
+    var had: Set<ObjectID> = []
     for object in objects {
-      let stored = try #require(try await harness.master.state.object(object.record.objectID))
+      let stored = try #require(try await harness.master.state.object(object.objectID))
       let holders = stored.placements.map(\.slave)
       if holders.contains(lost), !holders.contains(replacement) {
-        had.insert(object.record.objectID)
+        had.insert(object.objectID)
       }
     }
     #expect(!had.isEmpty)

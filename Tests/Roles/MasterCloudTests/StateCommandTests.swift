@@ -55,9 +55,8 @@ import Testing
     }
 
     func places() async throws -> [String] {
-      try #require(try await state.object(id)).placements.sorted { $0.index < $1.index }.map {
-        "\($0.slave)/\($0.name[0])"
-      }
+      let placements = try #require(try await state.object(object.objectID)).placements
+      return placements.sorted { $0.index < $1.index }.map { "\($0.slave)/\($0.name[0])" }
     }
   }
 
@@ -136,9 +135,8 @@ import Testing
     #expect(try await stored.state.garbage(on: "scs-3", limit: 9) == [Stored.name(11)])
     // The aborted move may have written to scs-3. Until the sweep, no other shadow may go there.
     #expect(try await stored.begin(2, from: 2, to: "scs-3", as: 14).reason == .slaveTaken)
-    #expect(
-      try await stored.state.garbage(of: stored.id, epoch: 1).map { "\($0.slave)/\($0.index)" }
-        == ["scs-3/1"])
+    let unused = try await stored.state.garbage(of: stored.object.objectID, epoch: 1)
+    #expect(unused.map { "\($0.slave)/\($0.index)" } == ["scs-3/1"])
     #expect(try await stored.commit(1, as: 13).status == 0)
     #expect(try await stored.places() == ["scs-1/13", "scs-2/2"])
     let collected = ShadowsCollected(slave: "scs-3", names: [Stored.name(11)])

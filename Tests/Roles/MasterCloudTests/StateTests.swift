@@ -202,6 +202,21 @@ import Testing
     #expect(try await state.counts().files == 1)
   }
 
+  @Test func aMalformedIDInTheLogNamesNothing() async throws {
+    let sample = try await SampleState()
+    let object = SampleObject(1)
+    try await sample.store(object)
+    let id = object.id + [0]
+    let begun = try await sample.apply(.beginMove(BeginMove(objectID: id, epoch: 1)))
+    #expect(begun.reason == .notStored)
+    let committed = try await sample.apply(.commitMove(CommitMove(objectID: id, epoch: 1)))
+    #expect(committed.reason == .moveSwept)
+    try await sample.apply(.abortMove(AbortMove(objectID: id, epoch: 1))).check()
+    try await sample.apply(.resealThreshold(ResealThreshold(objectID: id, epoch: 1))).check()
+    try await sample.apply(.eraseFiles(EraseFiles(fileIDs: [object.fileID + [0]]))).check()
+    #expect(try await sample.state.counts().files == 1)
+  }
+
   @Test func theLogRestoresALostState() async throws {
     let directory = try TemporaryDirectory("log")
     let commands = Self.commands(SeededEntropy(seed: 4), count: 60)

@@ -118,7 +118,7 @@ actor CrashingLog: ReplicatedLog {
     let harness = try await MasterHarness(
       slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3), background: false)
     let object = try await harness.store(SampleObject(seed: 6, bytes: 3000))
-    let stored = try #require(try await harness.master.state.object(object.record.objectID))
+    let stored = try #require(try await harness.master.state.object(object.objectID))
     let placement = stored.placements[0]
     let target = try #require(
       harness.slaves.map(\.node).first { node in
@@ -131,7 +131,7 @@ actor CrashingLog: ReplicatedLog {
     let command = LogCommand(command: .beginMove(begin))
     #expect(try await harness.master.log.propose(command).status == 0)
     let move = PendingMove(
-      objectID: object.record.objectID, epoch: stored.epoch, index: placement.index, slave: target,
+      objectID: object.objectID, epoch: stored.epoch, index: placement.index, slave: target,
       name: name)
     let active = ActiveSet<PendingMove>()
     active.insert(move)
@@ -143,6 +143,6 @@ actor CrashingLog: ReplicatedLog {
     active.remove(move)
     try await sweeper.sweep()
     #expect(try await harness.master.state.pendingMoves().isEmpty)
-    #expect(try await harness.master.state.object(object.record.objectID) == stored)
+    #expect(try await harness.master.state.object(object.objectID) == stored)
   }
 }

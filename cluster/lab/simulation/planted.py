@@ -18,7 +18,8 @@ FAULTS = {
             "if begun.existed { return nil }",
             """if begun.existed { return nil }
             for old in draft.replaces where PLANTED {
-              for place in try await state.object(old.id)?.placements ?? [] {
+              let replaced = try RecordRules.objectID(old.id)
+              for place in try await state.object(replaced)?.placements ?? [] {
                 _ = try? await slaves.channel(to: place.slave).unary(
                   SlaveCloudMethods.deleteShadows, ShadowNames(names: [place.name]),
                   CallOptions(timeout: .seconds(1)))

@@ -17,7 +17,7 @@ struct Remains {
     for name in [path, path + "-wal"] { host.put(master.content(name) ?? [], at: name) }
     let found = try? await host.run { _ in
       let state = try StateMachine(path: path)
-      return try ids.flatMap { try state.fileTable.copies(of: [UInt8](hex: $0)!) }.map {
+      return try ids.flatMap { try state.fileTable.copies(of: FileID(hex: $0)!) }.map {
         (file: $0.file, object: try state.objectTable.object($0.objectID))
       }
     }

@@ -20,6 +20,12 @@ enum CallLimits {
     }
   }
 
+  /// Returns the ids of a request as object ids. Throws like ``check(ids:)``.
+  static func objectIDs(_ ids: [[UInt8]]) throws(RPCError) -> [ObjectID] {
+    try check(ids: ids)
+    return ids.compactMap { ObjectID($0) }
+  }
+
   static func prefix(_ digits: String) throws(RPCError) -> IDPrefix {
     guard let prefix = IDPrefix(digits) else {
       throw RPCError(.invalidArgument, "the start of an id has 12 to 32 hexadecimal digits")

@@ -64,7 +64,7 @@ struct ChangeStream: Sendable {
           try state.objectTable.entry($0).map { access.opensAny(of: $0.site) } ?? true
         }
         return ObjectChanges(
-          startsAgain: ids == nil, changes: changes?.map { ObjectChange(objectID: $0) } ?? [],
+          startsAgain: ids == nil, changes: changes?.map { ObjectChange(objectID: $0.bytes) } ?? [],
           position: present)
       }
     }
@@ -87,12 +87,12 @@ struct ChangeStream: Sendable {
       var parts = try await queries.records(with: .withoutRegions, context).nextParts(of: &rest) {
         state, id -> ObjectChange? in
         if let record = try state.reader(for: audience).record(id) {
-          return ObjectChange(objectID: id, record: record)
+          return ObjectChange(objectID: id.bytes, record: record)
         }
         if page.isListing { return nil }
         // The reader may have had the object, if it opens anything of that site.
         let mayHave = try state.objectTable.entry(id).map { sites.contains($0.site) }
-        return mayHave ?? !sites.isEmpty ? ObjectChange(objectID: id) : nil
+        return mayHave ?? !sites.isEmpty ? ObjectChange(objectID: id.bytes) : nil
       }
       let last = parts.removeLast()
       for part in parts {
@@ -107,7 +107,7 @@ struct ChangeStream: Sendable {
       // A position names a log entry, so it advances only after all changes of that entry.
       if rest.isEmpty || page.isListing { message.position = page.next.position }
       if page.isListing, !rest.isEmpty {
-        message.position?.listedThrough = page.objectIDs[rest.startIndex - 1]
+        message.position?.listedThrough = page.objectIDs[rest.startIndex - 1].bytes
       }
       try await send(&message, to: take)
     } while !rest.isEmpty

@@ -1,3 +1,4 @@
+import Base
 import Enrollment
 import Keys
 import MasterState
@@ -40,7 +41,7 @@ struct CodeCalls: Sendable {
       let step = try await queries.read(context) {
         try next(request, after: after, at: context.identity.site, $0)
       }
-      scanned = step.last
+      scanned = step.last?.bytes
       var rest = step.selected[...]
       while !rest.isEmpty {
         let parts = try await queries.records(
@@ -62,7 +63,7 @@ struct CodeCalls: Sendable {
   /// the last examined id, or nil if no object is left.
   private func next(
     _ request: ListRecordsRequest, after id: [UInt8], at site: String, _ reader: RecordReader
-  ) throws -> (selected: [[UInt8]], last: [UInt8]?) {
+  ) throws -> (selected: [ObjectID], last: ObjectID?) {
     let limit = StateQueries.itemsAtOnce
     switch request.selection {
     case .coding(let coding):
@@ -86,7 +87,7 @@ struct CodeCalls: Sendable {
     let set = SetCodes(site: context.identity.site, objects: request.objects)
     try RecordRules.check(set)
     let files = try await queries.flatMap(set.objects, context) {
-      try $0.record($1.objectID)?.pictureFileIDs ?? []
+      try $0.record(RecordRules.objectID($1.objectID))?.pictureFileIDs ?? []
     }
     context.audit(files: files)
     try await RecordRules.check(

@@ -95,12 +95,16 @@ struct FetchCalls: Sendable {
 
   /// The first requested files that the caller may fetch and that fit one answer.
   private func batch(for request: FetchFilesRequest, _ reader: RecordReader) throws -> [Found] {
+    let objectID = ObjectID(request.objectID)
+    // A malformed id names no object, and must not select all of them.
+    guard objectID != nil || request.objectID.isEmpty else { return [] }
     var found: [Found] = []
     var recordBytes = 0
     var contentBytes: UInt64 = 0
-    for id in request.fileIDs.prefix(FetchBatch.maximumFiles) {
-      guard let (file, entry) = try reader.copy(of: id, in: request.objectID) else { break }
-      let known = found.last?.record.objectID == entry.id ? found.last : nil
+    for bytes in request.fileIDs.prefix(FetchBatch.maximumFiles) {
+      guard let id = FileID(bytes), let (file, entry) = try reader.copy(of: id, in: objectID)
+      else { break }
+      let known = found.last?.requested.object.id == entry.id ? found.last : nil
       guard let object = try known?.requested.object ?? reader.objectTable.object(of: entry) else {
         break
       }

@@ -12,7 +12,7 @@ struct FileListing: Sendable {
   let context: CallContext
 
   /// The numbers of the named files of each named object. The number nil stands for all files.
-  private typealias Selection = [[UInt8]: Set<UInt32?>]
+  private typealias Selection = [ObjectID: Set<UInt32?>]
 
   private var isOwner: Bool { context.identity.role == .imageOwner }
   private var listsRemoved: Bool { isOwner && request.removed }
@@ -22,7 +22,8 @@ struct FileListing: Sendable {
     let selection = try await selection()
     // Begin with the object in which the previous page has ended.
     let start = Array(request.after.prefix(ObjectID.byteCount))
-    var ids = (selection?.keys.inOrder ?? [start]).drop { $0.lexicographicallyPrecedes(start) }
+    let named: [ObjectID] = selection?.keys.sorted() ?? [start].compactMap { ObjectID($0) }
+    var ids = named.drop { $0.bytes.lexicographicallyPrecedes(start) }
     var scanned: [UInt8]? = selection == nil ? start : nil
     var reply = ListFilesReply()
     var left = CallLimits.pageLimit(request.limit)
@@ -46,7 +47,10 @@ struct FileListing: Sendable {
 
   private func selection() async throws -> Selection? {
     if request.names.isEmpty { return nil }
-    guard isOwner else { return request.names.reduce(into: [:]) { $0[$1] = [nil] } }
+    guard isOwner else {
+      let ids = request.names.compactMap { ObjectID($0) }
+      return ids.reduce(into: Selection()) { $0[$1] = [nil] }
+    }
     let matches = try await queries.flatMap(request.names, context) {
       try $0.nameTable(of: context.identity.site).matches(of: $1)
     }
@@ -56,22 +60,22 @@ struct FileListing: Sendable {
   /// Returns the ids of the next objects that belong in the list, and advances `id`.
   ///
   /// - Parameter id: becomes nil at the end of all objects.
-  private func nextObjects(after id: inout [UInt8]?) async throws -> [[UInt8]] {
+  private func nextObjects(after id: inout [UInt8]?) async throws -> [ObjectID] {
     let entries = try await queries.read(context) { [id] in
       try $0.objectTable.entries(after: id ?? [], limit: CallLimits.maximumListed)
     }
-    id = entries.last?.id
+    id = entries.last?.id.bytes
     return entries.filter(queries.audience(of: context).sees)
       .filter { listsRemoved ? $0.keptFiles > $0.visibleFiles : $0.visibleFiles > 0 }.map(\.id)
   }
 
   /// Returns the record of an object and its files for this list, or nil if it has no such file.
-  private func files(of id: [UInt8], among numbers: Set<UInt32?>) async throws -> (
+  private func files(of id: ObjectID, among numbers: Set<UInt32?>) async throws -> (
     ObjectRecord, [RequestedFile]
   )? {
     let first =
-      request.after.starts(with: id)
-      ? Int(UInt16(bigEndian: request.after, at: id.count) ?? .max) + 1 : 0
+      request.after.starts(with: id.bytes)
+      ? Int(UInt16(bigEndian: request.after, at: ObjectID.byteCount) ?? .max) + 1 : 0
     return try await queries.read(context) { reader in
       var files = try reader.requestedFiles(of: id) {
         $0.number >= first && $0.isVisible != listsRemoved

@@ -1,3 +1,4 @@
+import Base
 import Enrollment
 import MasterState
 import Messages
@@ -23,8 +24,8 @@ struct NameLookup: Sendable {
 
   func answer() async throws {
     var matches: [NameMatch] = []
-    var objects: [UInt32: [[UInt8]]] = [:]
-    var files: [[UInt8]: Set<UInt32>] = [:]
+    var objects: [UInt32: [ObjectID]] = [:]
+    var files: [ObjectID: Set<UInt32>] = [:]
     var consents: Set<RowName> = []
     for finding in try await queries.flatMap(Array(request.names.indices), context, findings) {
       switch finding {
@@ -51,7 +52,7 @@ struct NameLookup: Sendable {
       var ids = objects[match.index, default: []][...]
       guard !ids.isEmpty || match.rejected || match.erased else { continue }
       repeat {
-        match.objectIDs = Array(ids.prefix(Self.idsInMatch))
+        match.objectIDs = ids.prefix(Self.idsInMatch).map(\.bytes)
         ids = ids.dropFirst(Self.idsInMatch)
         try await output.add(LookupReply(matches: [match]))
       } while !ids.isEmpty
@@ -76,11 +77,11 @@ struct NameLookup: Sendable {
 
   /// Adds the records of these objects to the output, and returns the ids of those that still
   /// exist.
-  private func addRecords(naming files: [[UInt8]: Set<UInt32>], to output: inout Output)
-    async throws -> Set<[UInt8]>
+  private func addRecords(naming files: [ObjectID: Set<UInt32>], to output: inout Output)
+    async throws -> Set<ObjectID>
   {
-    var sent: Set<[UInt8]> = []
-    try await queries.records(with: .withoutRegions, context).stream(files.keys.inOrder) {
+    var sent: Set<ObjectID> = []
+    try await queries.records(with: .withoutRegions, context).stream(files.keys.sorted()) {
       reader, id in
       let numbers = files[id, default: []]
       return try reader.record(id, withPictures: request.withPictures) {
@@ -88,9 +89,10 @@ struct NameLookup: Sendable {
       }
     } send: { records in
       for record in records {
-        sent.insert(record.objectID)
-        let described = request.withDescriptions ? files[record.objectID, default: []] : []
-        try await add(record, describing: described, to: &output)
+        let id = try RecordRules.objectID(record.objectID)
+        sent.insert(id)
+        let described = request.withDescriptions ? files[id, default: []] : []
+        try await add(record, of: id, describing: described, to: &output)
       }
     }
     return sent
@@ -98,12 +100,13 @@ struct NameLookup: Sendable {
 
   /// Adds a record to the output, several times if the descriptions of the files with these numbers
   /// do not fit one message.
-  private func add(_ record: ObjectRecord, describing numbers: Set<UInt32>, to output: inout Output)
-    async throws
-  {
+  private func add(
+    _ record: ObjectRecord, of id: ObjectID, describing numbers: Set<UInt32>,
+    to output: inout Output
+  ) async throws {
     if numbers.isEmpty { return try await output.add(LookupReply(records: [record])) }
     var rest = try await queries.read(context) { reader in
-      try reader.requestedFiles(of: record.objectID) { numbers.contains($0.number) }
+      try reader.requestedFiles(of: id) { numbers.contains($0.number) }
     }
     context.audit(files: rest.map(\.file.fileID))
     repeat {

@@ -26,11 +26,11 @@ struct ObjectExplanation: Sendable {
     try CallLimits.check(ids: [request.id])
     try await log.readBarrier()
     let ids = try await state.read { try $0.reader(for: .person).objectIDs(coveredBy: request.id) }
-    guard let id = try await mostAtRisk(ids), let object = try await state.object(id.bytes) else {
+    guard let id = try await mostAtRisk(ids), let object = try await state.object(id) else {
       throw RPCError(.notStored, "\(request.id.hex) is not stored")
     }
     let record = try await state.read {
-      try $0.reader(for: .person).record(id.bytes, withPictures: false)
+      try $0.reader(for: .person).record(id, withPictures: false)
     }
     let sharing = try await OpenedSharing(object, keys: keys)
     var problems: [UInt32: String] = [:]
@@ -42,7 +42,7 @@ struct ObjectExplanation: Sendable {
     }
     let health = ObjectHealth(
       object.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
-    let moves = try await state.pendingMoves().filter { $0.objectID == id.bytes }
+    let moves = try await state.pendingMoves().filter { $0.objectID == id }
     var reply = ExplainObjectReply(record: record, epoch: object.epoch, objects: UInt32(ids.count))
     for placement in object.placements.sorted(by: { $0.index < $1.index }) {
       var shadow = explain(placement, health)
@@ -73,15 +73,15 @@ struct ObjectExplanation: Sendable {
     return reply
   }
 
-  private func mostAtRisk(_ ids: [[UInt8]]) async throws -> ObjectID? {
-    if ids.count == 1 { return ObjectID(ids[0]) }
-    var worst: (id: [UInt8], margin: Int)?
+  private func mostAtRisk(_ ids: [ObjectID]) async throws -> ObjectID? {
+    if ids.count == 1 { return ids[0] }
+    var worst: (id: ObjectID, margin: Int)?
     for id in ids {
       guard let sharing = try await state.sharings(of: [id]).first else { continue }
       let margin = (try? await survey.check(sharing).0.margin) ?? .min
       if margin < worst?.margin ?? .max { worst = (id, margin) }
     }
-    return worst.flatMap { ObjectID($0.id) }
+    return worst?.id
   }
 
   /// Reads every shadow. Returns the reasons by shadow index for those that failed.

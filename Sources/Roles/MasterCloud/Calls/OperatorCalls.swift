@@ -104,7 +104,7 @@ struct OperatorCalls: Sendable {
       }
       for sharing in try await state.sharings(of: ids) {
         checked += 1
-        reply.scannedThrough = sharing.objectID
+        reply.scannedThrough = sharing.objectID.bytes
         guard var object = await endangered(sharing, lostOnly: request.lostOnly) else { continue }
         object.files = UInt32(sharing.keptFiles)
         object.seriesID =
@@ -112,7 +112,7 @@ struct OperatorCalls: Sendable {
         reply.objects.append(object)
         if reply.objects.count == limit { return reply }
       }
-      reply.scannedThrough = ids[ids.count - 1]
+      reply.scannedThrough = ids[ids.count - 1].bytes
     }
     return reply
   }
@@ -121,7 +121,7 @@ struct OperatorCalls: Sendable {
   /// objects, and with `lostOnly` for all that can still be read.
   private func endangered(_ sharing: ObjectSharing, lostOnly: Bool) async -> EndangeredObject? {
     var object = EndangeredObject(
-      objectID: sharing.objectID, site: sharing.site, shadows: UInt32(sharing.places.count))
+      objectID: sharing.objectID.bytes, site: sharing.site, shadows: UInt32(sharing.places.count))
     do {
       let (health, _) = try await survey.check(sharing)
       guard !health.isWhole, health.isLost || !lostOnly else { return nil }

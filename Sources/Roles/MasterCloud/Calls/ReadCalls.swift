@@ -94,7 +94,7 @@ struct ReadCalls: Sendable {
       with: request.idsOnlyFromFiles > 0 ? .omitted : .withoutRegions, call.context)
     try await records.stream(hits) { reader, hit in
       // The object may have been removed or moved meanwhile.
-      try reader.record(hit.id.bytes, foundBy: request).map {
+      try reader.record(hit.id, foundBy: request).map {
         SearchResult(distance: UInt32(hit.distance), record: $0)
       }
     } send: { results in
@@ -109,10 +109,10 @@ struct ReadCalls: Sendable {
 
   private func fetchRegions(_ call: ServerCall<FetchRegionsRequest, ObjectRegions>) async throws {
     let request = try await call.receiveMessage()
-    try CallLimits.check(ids: request.objectIDs)
+    let ids = try CallLimits.objectIDs(request.objectIDs)
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    call.context.audit(detail: "regions of \(request.objectIDs.count) objects")
-    try await queries.records(with: .whole, call.context).stream(request.objectIDs) {
+    call.context.audit(detail: "regions of \(ids.count) objects")
+    try await queries.records(with: .whole, call.context).stream(ids) {
       try $0.keySlices(of: $1)
     } send: { records in
       var reply = ObjectRegions()

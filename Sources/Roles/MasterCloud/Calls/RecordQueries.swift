@@ -62,7 +62,8 @@ struct RecordQueries: Sendable {
 
   private func place(of record: ObjectRecord, _ reader: RecordReader) throws -> FeaturePlace? {
     guard features != .omitted, record.pictures.first?.encoder ?? 0 != 0 else { return nil }
-    return try reader.featureTable.place(of: record.objectID, withRegions: features == .whole)
+    let id = try RecordRules.objectID(record.objectID)
+    return try reader.featureTable.place(of: id, withRegions: features == .whole)
   }
 }
 

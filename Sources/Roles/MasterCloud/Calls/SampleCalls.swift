@@ -31,24 +31,23 @@ struct SampleCalls: Sendable {
   private func answer(_ call: Call) async throws {
     let request = try await call.receiveMessage()
     try CallLimits.check(request.objectIDs, atMost: Self.maximumObjects)
-    try CallLimits.check(ids: request.objectIDs)
+    var ids = try CallLimits.objectIDs(request.objectIDs)
     try await log.readBarrier()
     let pass = try await gate.enter(sizeBytes: 0, for: call.context.caller)
     defer { pass.leave() }
-    var ids = request.objectIDs
     if ids.isEmpty {
       let site = call.context.identity.site
-      let start = ObjectID(marking: Runtime.entropy.bytes(ObjectID.byteCount)).bytes
+      let start = ObjectID(marking: Runtime.entropy.bytes(ObjectID.byteCount))
       ids = try await queries.read(call.context) { reader in
         try reader.objectTable.visibleObject(of: site, near: start).map { [$0] } ?? []
       }
     }
     if ids.isEmpty { return }
-    call.context.audit(detail: "objects " + ids.map(\.hex).joined(separator: " "))
+    call.context.audit(detail: "objects " + ids.map(\.description).joined(separator: " "))
     var sent = 0
     for id in ids {
       var depth = sent < request.thoroughBytes ? Depth.thorough : .oneDescription
-      if request.wholeIDs.contains(id) { depth = .allFiles }
+      if request.wholeIDs.contains(id.bytes) { depth = .allFiles }
       try await sample(id, depth, call.context) {
         sent += $0.encodedByteCount
         try await call.send($0)
@@ -57,7 +56,7 @@ struct SampleCalls: Sendable {
   }
 
   private func sample(
-    _ id: [UInt8], _ depth: Depth, _ context: CallContext,
+    _ id: ObjectID, _ depth: Depth, _ context: CallContext,
     send: (ObjectSample) async throws -> Void
   ) async throws {
     let found = try await queries.read(context) { reader in
@@ -72,7 +71,7 @@ struct SampleCalls: Sendable {
     if let place, var record = first.record {
       do { try await queries.readFeatures([place])[0]?.attach(to: &record.pictures) } catch {
         return try await send(
-          ObjectSample(objectID: id, problem: RPCError(answering: error).message))
+          ObjectSample(objectID: id.bytes, problem: RPCError(answering: error).message))
       }
       first.record = record
     }
@@ -92,7 +91,7 @@ struct SampleCalls: Sendable {
         var page = files.first(fitting: CallLimits.replyBytes)
         files.removeFirst(page.count)
         try await fetches.describe(&page, of: object, mayBeOld: false, within: context)
-        try await send(ObjectSample(objectID: id, files: page.map(\.file)))
+        try await send(ObjectSample(objectID: id.bytes, files: page.map(\.file)))
       }
       for file in [chosen] + (depth == .allFiles ? files : []) {
         try await sample(file, depth, context, send: send)
@@ -100,7 +99,7 @@ struct SampleCalls: Sendable {
     } catch let error as RPCError where ![.cancelled, .deadlineExceeded].contains(error.code) {
       let isUnchanged = try await queries.state.object(id) == object
       let isDamaged = isUnchanged && (error.code == .dataLoss || error.reason == .noKey)
-      try await send(ObjectSample(objectID: id, problem: error.message, isDamaged: isDamaged))
+      try await send(ObjectSample(objectID: id.bytes, problem: error.message, isDamaged: isDamaged))
     }
   }
 

@@ -48,7 +48,7 @@ struct UploadCalls: Sendable {
       }
       return HasFilesReply(stored: kept)
     }
-    let objects = try await queries.flatMap(request.names, context) { reader, name -> [[UInt8]?] in
+    let objects = try await queries.flatMap(request.names, context) { reader, name -> [ObjectID?] in
       [try reader.fileTable.copies(named: name, at: site).first(where: \.file.isVisible)?.objectID]
     }
     if objects.contains(where: { $0 != nil }) { try await log.flushJournal() }
@@ -58,15 +58,16 @@ struct UploadCalls: Sendable {
   }
 
   /// The objects of which a key or too many shadows are known to be missing. Calls no slave.
-  private func lost(among ids: Set<[UInt8]>, _ context: CallContext) async throws -> Set<[UInt8]> {
+  private func lost(among ids: Set<ObjectID>, _ context: CallContext) async throws -> Set<ObjectID>
+  {
     if ids.isEmpty { return [] }
     let ring = queries.keys.ring
     let missing = try await queries.read(context) { try $0.keyTable.missing(in: ring) }
     if missing.isEmpty, progress.status.lostFiles == 0 { return [] }
-    var lost: Set<[UInt8]> = []
+    var lost: Set<ObjectID> = []
     for sharing in try await queries.state.sharings(of: Array(ids)) {
       let row = try await queries.read(context) {
-        try $0.row(RowName(.object, sharing.objectID), at: sharing.site)
+        try $0.row(RowName(.object, sharing.objectID.bytes), at: sharing.site)
       }
       let hasShadows = (try? await survey.check(sharing).0.isLostForGood) == false
       if hasShadows, row?.keys(at: sharing.site).contains(where: ring.lacks) == false { continue }
@@ -114,7 +115,8 @@ struct UploadCalls: Sendable {
     let first = try await queries.read(context) { try $0.uploadTable.check(draft, at: now) }
     guard let first else { return nil }
     var reply = PutObjectReply(commit: first)
-    if let object = try await queries.state.object(draft.record?.objectID ?? []) {
+    let id = try RecordRules.objectID(draft.record?.objectID ?? [])
+    if let object = try await queries.state.object(id) {
       let layout = try await OpenedSharing(object, keys: queries.keys).layout
       reply.shadows = UInt32(object.placements.count)
       reply.shadowBytes = UInt64(layout.bodyByteCount * object.placements.count)

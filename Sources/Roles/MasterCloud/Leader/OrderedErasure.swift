@@ -56,7 +56,7 @@ struct OrderedErasure: Sendable {
       outcome = try await hide(order)
     } else {
       outcome.awaitedObjects = try await state.read {
-        try $0.erasureTable.objects(awaitedBy: order)
+        try $0.erasureTable.objects(awaitedBy: order).map(\.bytes)
       }
       if erasure.stage == .waiting {
         let marks = erasure.outcome?.deletions ?? []

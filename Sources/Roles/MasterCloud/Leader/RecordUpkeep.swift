@@ -53,12 +53,12 @@ struct RecordUpkeep: Sendable {
     while case let ids = try await state.objectIDs(after: after, limit: CallLimits.maximumListed),
       let last = ids.last
     {
-      after = last
+      after = last.bytes
       var commands: [LogCommand.Command] = []
       for sharing in try await state.sharings(of: ids)
       where outdated.contains(UInt32(bigEndian: sharing.encryptedThreshold, at: 0) ?? 0) {
         do throws(RPCError) {
-          let id = try RecordRules.objectID(sharing.objectID)
+          let id = sharing.objectID
           let (threshold, macKey) = try await OpenedSharing.open(
             sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys)
           let new = EncryptedThreshold(

@@ -327,7 +327,8 @@ actor ClusterRepair {
       after = shadows.last?.name ?? []
       for sharing in try await state.sharings(of: shadows.map(\.objectID)) {
         guard chosen.count < Self.balanceBatch, bytes < step.bytes else { return chosen }
-        guard let id = ObjectID(sharing.objectID), seen.insert(id).inserted,
+        let id = sharing.objectID
+        guard seen.insert(id).inserted,
           let place = sharing.places.first(where: { $0.slave == step.source }),
           !placement.places(
             for: [place.index], taken: TakenPlace.all(sharing.places), on: snapshots,

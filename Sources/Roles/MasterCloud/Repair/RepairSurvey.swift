@@ -89,8 +89,8 @@ struct RepairSurvey: Sendable {
   private func check(
     _ shadows: [PlacedShadow], _ seen: inout Set<ObjectID>, _ findings: inout Findings
   ) async throws {
-    let new = shadows.compactMap { ObjectID($0.objectID) }.filter { seen.insert($0).inserted }
-    for sharing in try await state.sharings(of: new.map(\.bytes)) {
+    let new = shadows.map(\.objectID).filter { seen.insert($0).inserted }
+    for sharing in try await state.sharings(of: new) {
       do {
         let (health, item) = try await check(sharing)
         if health.isLost {
@@ -111,9 +111,7 @@ struct RepairSurvey: Sendable {
   func check(
     _ sharing: ObjectSharing
   ) async throws(RPCError) -> (ObjectHealth, RepairItem?) {
-    guard let id = ObjectID(sharing.objectID) else {
-      preconditionFailure("a stored object id has \(sharing.objectID.count) bytes")
-    }
+    let id = sharing.objectID
     let threshold = try await OpenedSharing.open(
       sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys
     ).threshold

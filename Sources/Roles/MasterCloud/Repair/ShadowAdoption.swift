@@ -32,7 +32,7 @@ struct ShadowAdoption: Sendable {
       Self.patience
     }
     for start in stride(from: 0, to: ids.count, by: Self.page) {
-      let objects = try await state.sharings(of: ids[start...].prefix(Self.page).map(\.bytes))
+      let objects = try await state.sharings(of: Array(ids[start...].prefix(Self.page)))
       for (slave, var left) in patience where left > .zero {
         try Task.checkCancellation()
         do {
@@ -47,7 +47,7 @@ struct ShadowAdoption: Sendable {
   private func adopt(for objects: [ObjectSharing], on slave: String, _ patience: inout Duration)
     async throws -> Bool
   {
-    let names = objects.map { ShadowName(id: $0.objectID, site: $0.site, slave: slave) }
+    let names = objects.map { ShadowName(id: $0.objectID.bytes, site: $0.site, slave: slave) }
     let ids = Dictionary(zip(names.map(\.prefix), objects.map(\.objectID))) { first, _ in first }
     var hasAdopted = false
     for name in try await state.unknown(slaves.find(names, on: slave), on: slave)
@@ -68,7 +68,7 @@ struct ShadowAdoption: Sendable {
       // Use one command. A usual move has two, and after a crash between them the sweep would
       // delete the shadow.
       let move = BeginMove(
-        objectID: id, epoch: object.epoch, index: old.index, oldName: old.name, slave: slave,
+        objectID: id.bytes, epoch: object.epoch, index: old.index, oldName: old.name, slave: slave,
         name: name, adopted: true)
       // The state refuses it while the slave has another shadow of the object.
       guard try await log.propose(.beginMove(move)).status == 0 else { continue }

@@ -63,11 +63,11 @@ struct ShadowMover: Sendable {
   /// Repairs all faulty shadows of an object.
   func restore(_ id: ObjectID) async -> Outcome {
     do {
-      guard let object = try await state.object(id.bytes) else { return Outcome() }
+      guard let object = try await state.object(id) else { return Outcome() }
       let sharing = try await OpenedSharing(object, keys: keys)
       let health = ObjectHealth(
         object.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
-      let garbage = try await state.garbage(of: id.bytes, epoch: object.epoch)
+      let garbage = try await state.garbage(of: id, epoch: object.epoch)
       let shadows = health.repairOrder
       let targets = placement.places(
         for: shadows, taken: TakenPlace.all(object.places, garbage: garbage),
@@ -94,7 +94,7 @@ struct ShadowMover: Sendable {
   /// Copies one shadow to another slave, for balance.
   func move(_ id: ObjectID, index: UInt32, to slave: String) async -> Outcome {
     do {
-      guard let object = try await state.object(id.bytes) else { return Outcome() }
+      guard let object = try await state.object(id) else { return Outcome() }
       let sharing = try await OpenedSharing(object, keys: keys)
       return await move([index: slave], of: object, sharing, rebuilding: { _ in false })
     } catch {
@@ -115,7 +115,7 @@ struct ShadowMover: Sendable {
         Move(
           placement: placement,
           pending: PendingMove(
-            objectID: object.record.objectID, epoch: object.epoch, index: placement.index,
+            objectID: object.id, epoch: object.epoch, index: placement.index,
             slave: slave,
             name: ShadowName(
               id: object.record.objectID, site: object.record.site, slave: slave
@@ -169,7 +169,7 @@ struct ShadowMover: Sendable {
 
   private func begin(_ move: Move) async throws(RPCError) {
     let begin = BeginMove(
-      objectID: move.pending.objectID, epoch: move.pending.epoch, index: move.pending.index,
+      objectID: move.pending.objectID.bytes, epoch: move.pending.epoch, index: move.pending.index,
       oldName: move.placement.name, slave: move.pending.slave, name: move.pending.name)
     try await log.propose(.beginMove(begin)).check()
   }
@@ -242,7 +242,7 @@ struct ShadowMover: Sendable {
     try await ShadowWriter(slaves: slaves).write(
       body.content, named: move.pending.name, to: move.pending.slave, options)
     let commit = CommitMove(
-      objectID: move.pending.objectID, epoch: move.pending.epoch, index: move.pending.index,
+      objectID: move.pending.objectID.bytes, epoch: move.pending.epoch, index: move.pending.index,
       name: move.pending.name)
     try await log.propose(.commitMove(commit)).check()
     bad.remove(move.placement.name, on: move.placement.slave)
@@ -253,7 +253,7 @@ struct ShadowMover: Sendable {
   /// that has committed.
   private func abort(_ move: Move) async {
     let abort = AbortMove(
-      objectID: move.pending.objectID, epoch: move.pending.epoch, index: move.pending.index,
+      objectID: move.pending.objectID.bytes, epoch: move.pending.epoch, index: move.pending.index,
       name: move.pending.name)
     try? await log.propose(.abortMove(abort)).check()
   }

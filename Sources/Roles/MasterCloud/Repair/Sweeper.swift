@@ -29,7 +29,7 @@ struct Sweeper: Sendable {
     }
     for move in try await state.pendingMoves() where !activeMoves.contains(move) {
       let abort = AbortMove(
-        objectID: move.objectID, epoch: move.epoch, index: move.index, name: move.name)
+        objectID: move.objectID.bytes, epoch: move.epoch, index: move.index, name: move.name)
       _ = try await log.propose(.abortMove(abort))
       logger.info("abandoned move aborted", metadata: ["slave": "\(move.slave)"])
     }

@@ -126,7 +126,7 @@ struct FetchPipeline: Sendable {
     } catch let error as RPCError where error.reason == .notEnoughShadows {
       // Retry if the record changed, because shadows may have moved.
       let before = pieces[0].object
-      guard let now = try await state.object(before.record.objectID), now != before,
+      guard let now = try await state.object(before.id), now != before,
         now.record.lastMac == before.record.lastMac,
         now.record.sealedBytes == before.record.sealedBytes,
         now.record.partBytes == before.record.partBytes
@@ -142,8 +142,7 @@ struct FetchPipeline: Sendable {
     let objects = pieces.map(\.object)
     var opened = [try await OpenedSharing(objects[0], keys: keys)]
     for object in objects.dropFirst() {
-      let id = ObjectID(object.record.objectID)
-      var sharing = opened.last { $0.id == id }
+      var sharing = opened.last { $0.id == object.id }
       if sharing == nil { sharing = try? await OpenedSharing(object, keys: keys) }
       guard let sharing else { break }
       opened.append(sharing)

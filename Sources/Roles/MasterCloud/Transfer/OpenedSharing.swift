@@ -20,9 +20,7 @@ final class OpenedSharing: Sendable {
   /// Decrypts the threshold of an object. Throws FAILED_PRECONDITION (no key), UNAVAILABLE (no key
   /// yet) or DATA_LOSS.
   init(_ object: StoredObject, keys: KeySource) async throws(RPCError) {
-    guard let id = ObjectID(object.record.objectID) else {
-      preconditionFailure("a stored object id has \(object.record.objectID.count) bytes")
-    }
+    let id = object.id
     self.id = id
     let opened = try await Self.open(
       object.encryptedThreshold, of: id, epoch: object.epoch, keys: keys)

@@ -70,7 +70,7 @@ struct UploadPipeline: Sendable {
   ) async throws -> PutObjectReply? {
     let (sharing, nodes) = try placement.placesForNewObject(
       on: slaves.snapshots().filter { !failed.contains($0.node) }, entropy: entropy)
-    let epoch = try await state.lastEpoch(of: id.bytes) + 1
+    let epoch = try await state.lastEpoch(of: id) + 1
     let placements = zip(nodes, UInt32(1)...).map { node, index in
       let name = ShadowName(id: id.bytes, site: record.site, slave: node)
       return ShadowPlacement(

@@ -59,8 +59,8 @@ package struct Checkpoints: StateTable {
     var bytes = 0
     for fact in try leaving(Int64(FactKind.features.rawValue), limit: 2000)
     where bytes < BlockWriter.fullBytes {
-      guard
-        let place = try featureTable.place(of: FactKey(decoding: fact.key).id, withRegions: true)
+      guard let id = try ObjectID(FactKey(decoding: fact.key).id),
+        let place = try featureTable.place(of: id, withRegions: true)
       else { continue }
       places.append(place)
       bytes += place.range.count + Self.leastFactBytes
@@ -73,7 +73,7 @@ package struct Checkpoints: StateTable {
 
   /// Applies one step of a checkpoint, which writes at most one new part. Returns the ids of the
   /// objects whose features are lost.
-  func apply(_ step: ContinueCheckpoint, of command: LogCommand) throws -> Set<[UInt8]> {
+  func apply(_ step: ContinueCheckpoint, of command: LogCommand) throws -> Set<ObjectID> {
     for sequence in step.lost.prefix(1000) { try loosen(sequence) }
     let kind = try database.meta("checkpoint_kind")
     // Features can wait long for a master or a slave. Other lost facts must not wait with them.
@@ -96,15 +96,15 @@ package struct Checkpoints: StateTable {
 
   /// Copies the features that the leader has supplied into the part, except those that have changed
   /// or moved since the leader read them. Returns the ids of the objects whose features are lost.
-  private func copy(_ supplied: [Fact], to part: inout BlockWriter) throws -> Set<[UInt8]> {
-    var lost: Set<[UInt8]> = []
+  private func copy(_ supplied: [Fact], to part: inout BlockWriter) throws -> Set<ObjectID> {
+    var lost: Set<ObjectID> = []
     for fact in supplied where !part.isFull {
-      guard let id = fact.key?.id, let entry = try objectTable.entry(id),
+      guard let id = ObjectID(fact.key?.id ?? []), let entry = try objectTable.entry(id),
         let place = try featureTable.place(of: id, withRegions: true),
         place.block.sequence == fact.position
       else { continue }
       if case .features(let read) = fact.value, let features = place.verified(read.content) {
-        try part.add(Fact(key: FactKey(kind: .features, id: id), value: .features(features)))
+        try part.add(Fact(key: FactKey(kind: .features, id: id.bytes), value: .features(features)))
       } else if fact.value == nil {
         try featureTable.delete(of: entry)
         lost.insert(id)

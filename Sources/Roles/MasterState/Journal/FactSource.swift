@@ -90,12 +90,14 @@ struct FactSource: StateTable {
     switch key.kind {
     case .row: try readRow(key, into: &fact)
     case .object:
-      guard let entry = try objectTable.entry(key.id) else { break }
+      guard let entry = try objectTable.entry(named: key.id) else { break }
       fact.position = UInt64(entry.number)
       fact.value = .object(
         ObjectFact(record: try objectTable.wholeRecord(of: entry), seriesID: entry.series))
     case .sharing:
-      guard let sharing = try placementTable.sharing(of: key.id) else { break }
+      guard let id = ObjectID(key.id), let sharing = try placementTable.sharing(of: id) else {
+        break
+      }
       let places = sharing.places.map {
         ShadowPlacement(index: $0.index, slave: $0.slave, name: $0.name)
       }
@@ -103,10 +105,12 @@ struct FactSource: StateTable {
         SharingFact(
           epoch: sharing.epoch, encryptedThreshold: sharing.encryptedThreshold, placements: places))
     case .pictures:
-      guard let entry = try objectTable.entry(key.id) else { break }
+      guard let entry = try objectTable.entry(named: key.id) else { break }
       let pictures = try pictureTable.pictures(of: entry)
       if !pictures.isEmpty { fact.value = .pictures(PicturesFact(pictures: pictures)) }
-    case .features: fact.value = try featureTable.takeNew(of: key.id).map { .features($0) }
+    case .features:
+      guard let id = ObjectID(key.id) else { break }
+      fact.value = try featureTable.takeNew(of: id).map { .features($0) }
     case .tombstone:
       fact.value = try database.first(
         "SELECT is_instance FROM tombstones WHERE site = ? AND name = ?", named

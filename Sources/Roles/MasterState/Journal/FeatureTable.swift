@@ -1,3 +1,4 @@
+import Base
 import Enrollment
 import Messages
 import SQLite
@@ -18,11 +19,12 @@ package struct FeatureTable: StateTable {
 
   /// Returns where the journal has the features of an object, or nil if the object has no features.
   /// The range of bytes includes the regions only if `withRegions` is true.
-  package func place(of id: [UInt8], withRegions: Bool) throws -> FeaturePlace? {
+  package func place(of id: ObjectID, withRegions: Bool) throws -> FeaturePlace? {
     guard let entry = try objectTable.entry(id), let outline = try outline(of: entry) else {
       return nil
     }
     let count = withRegions ? outline.size : outline.regionsStart
+    let key = FactKey(kind: .features, id: id.bytes)
     return try database.first(
       """
       SELECT name, key_version, checksum, start, substr(text, start + 1, ?)
@@ -30,7 +32,7 @@ package struct FeatureTable: StateTable {
       LEFT JOIN block_checksums c ON c.sequence = block LEFT JOIN outbox o ON o.sequence = block
       WHERE object = ? AND key = ?
       """,
-      [.number(count), .integer(entry.number), .blob(FactKey(kind: .features, id: id).encoded())]
+      [.number(count), .integer(entry.number), .blob(key.encoded())]
     ) { row -> FeaturePlace? in
       guard let name = BlockName(row.blob(0)) else { return nil }
       let start = Int(row.integer(3))
@@ -53,13 +55,13 @@ package struct FeatureTable: StateTable {
     try insert(features, at: 0, of: entry)
     try database.query(
       "INSERT OR REPLACE INTO new_features VALUES (?, ?)",
-      [.blob(entry.id), .blob(features.encoded())])
+      [.id(entry.id), .blob(features.encoded())])
     return pictures.withoutFeatures
   }
 
   /// Returns and forgets the features that ``detach(from:of:)`` has kept for an object.
-  func takeNew(of id: [UInt8]) throws -> FeaturesFact? {
-    try database.message("DELETE FROM new_features WHERE object_id = ? RETURNING fact", [.blob(id)])
+  func takeNew(of id: ObjectID) throws -> FeaturesFact? {
+    try database.message("DELETE FROM new_features WHERE object_id = ? RETURNING fact", [.id(id)])
   }
 
   func insert(_ features: FeaturesFact, at start: UInt64, of entry: ObjectEntry) throws {

@@ -30,7 +30,7 @@ extension FeatureOutline {
 
 /// Where the journal has the features of an object (docs/design/archive.md#features).
 package struct FeaturePlace: Sendable {
-  package let objectID: [UInt8]
+  package let objectID: ObjectID
   package let block: BlockName
   package let keyVersion: UInt32
   /// The key under which slaves store the block with the features. It is nil until this master has
@@ -47,7 +47,7 @@ package struct FeaturePlace: Sendable {
   /// has the features.
   package func fact(with read: FeaturesFact?) -> Fact {
     Fact(
-      key: FactKey(kind: .features, id: objectID), position: block.sequence,
+      key: FactKey(kind: .features, id: objectID.bytes), position: block.sequence,
       value: read.map { .features($0) })
   }
 

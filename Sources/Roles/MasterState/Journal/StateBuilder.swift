@@ -128,7 +128,7 @@ package struct StateBuilder: StateTable {
     // No reader has this history, so all start again.
     let history = Runtime.entropy.bytes(32)
     try database.setConsensus("history", history)
-    try machine.changeLog.keep([], at: ChangeMark(index: 1, history: Array(history.prefix(8))))
+    try machine.changeLog.keep(nil, at: ChangeMark(index: 1, history: Array(history.prefix(8))))
     for site in try siteTable.sites() { try exclusionTable.noteChange(of: history, at: site.site) }
     try database.setMeta("applied_index", 1)
     try database.setMeta("applied_term", 1)
@@ -186,16 +186,19 @@ package struct StateBuilder: StateTable {
     case (.row, .row(let row)): return try insert(row, key, position: Int64(fact.position))
     case (.object, .object(let object)):
       return try insert(object, key, position: Int64(fact.position), staged)
-    case (.sharing, .sharing): return try objectTable.entry(key.id) != nil
-    case (.pictures, .pictures(let stated)): return try insert(stated.pictures, of: key.id)
+    case (.sharing, .sharing): return try objectTable.entry(named: key.id) != nil
+    case (.pictures, .pictures(let stated)):
+      guard let id = ObjectID(key.id) else { return false }
+      return try insert(stated.pictures, of: id)
     case (.features, .features(let features)):
-      guard key == FactKey(kind: .features, id: key.id), let entry = try objectTable.entry(key.id),
+      guard key == FactKey(kind: .features, id: key.id),
+        let entry = try objectTable.entry(named: key.id),
         features.content.count <= FeatureOutline.maximumBytes, features.regionsStart > 0,
         features.regionsStart <= features.content.count,
         try pictureTable.pictures(of: entry).first?.encoder ?? 0 != 0
       else { return false }
       try featureTable.insert(features, at: fact.position, of: entry)
-      try objectTable.refresh([key.id])
+      try objectTable.refresh([entry.id])
     case (.tombstone, .tombstone(let tombstone)):
       try database.query(
         "INSERT OR IGNORE INTO tombstones (site, name, is_instance) VALUES (?, ?, ?)",
@@ -250,7 +253,8 @@ package struct StateBuilder: StateTable {
       "SELECT fact FROM facts WHERE key = ?", [.blob(FactKey(kind: .sharing, id: key.id).encoded())]
     )
     guard let record = fact.record, key == FactKey(kind: .object, id: record.objectID),
-      RecordRules.isPlausible(stored: record), case .sharing(let sharing) = other?.value
+      RecordRules.isPlausible(stored: record), let id = ObjectID(key.id),
+      case .sharing(let sharing) = other?.value
     else { return false }
     try objectTable.insert(
       record, in: fact.seriesID, epoch: sharing.epoch, threshold: sharing.encryptedThreshold,
@@ -259,12 +263,12 @@ package struct StateBuilder: StateTable {
       try placementTable.insert(placement, of: key.id, epoch: sharing.epoch)
     }
     try database.query(
-      "INSERT INTO epochs VALUES (?, ?, 0, x'', x'')", [.blob(key.id), .number(sharing.epoch)])
-    try objectTable.refresh([key.id])
+      "INSERT INTO epochs VALUES (?, ?, 0, x'', x'')", [.id(id), .number(sharing.epoch)])
+    try objectTable.refresh([id])
     return true
   }
 
-  private func insert(_ pictures: [SearchablePicture], of id: [UInt8]) throws -> Bool {
+  private func insert(_ pictures: [SearchablePicture], of id: ObjectID) throws -> Bool {
     guard let entry = try objectTable.entry(id),
       (try? RecordRules.check(pictures, areStored: true)) != nil
     else {

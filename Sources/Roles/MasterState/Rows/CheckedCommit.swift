@@ -55,11 +55,11 @@ struct CheckedCommit: StateTable, CheckedUpload {
   func date(_ record: inout ObjectRecord) { record.storedAtMilliseconds = time.milliseconds }
 
   func apply() throws -> Applied {
-    var changed: Set<[UInt8]> = []
+    var changed: Set<ObjectID> = []
     for row in writtenInOrder {
       try rows.write(row, at: time)
-      if row.kind == .object {
-        changed.insert(row.id)
+      if row.kind == .object, let id = ObjectID(row.id) {
+        changed.insert(id)
       } else if row.kind == .labels, FileID.isMarked(row.id) {
         changed.formUnion(try fileTable.copies(named: row.id, at: site).map(\.objectID))
       } else if !row.kind.isForUsers {
@@ -132,7 +132,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
 
   private func checkObject(_ row: SealedRow) throws {
     let facts = row.stated
-    if let last = facts.removed.last, let entry = try objectTable.entry(row.id),
+    if let last = facts.removed.last, let entry = try objectTable.entry(named: row.id),
       try last >= objectTable.record(of: entry).fileCount
     {
       throw RPCError(.invalidArgument, "\(row.name) has no file \(last)")
@@ -205,7 +205,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
       try check(record.files)
     }
     let copies = try labelled.flatMap { try fileTable.copies(named: $0.id, at: site) }
-    for entry in try Set(copies.map(\.objectID)).compactMap(objectTable.entry) {
+    for entry in try Set(copies.map(\.objectID)).compactMap(objectTable.entry(_:)) {
       try check(fileTable.files(of: entry))
     }
   }

@@ -1,3 +1,4 @@
+import Base
 import Enrollment
 import Keys
 import Messages
@@ -17,8 +18,8 @@ package struct ChangeMark: Equatable, Sendable {
 /// list of all objects, or the changes after that list.
 package enum ChangeCursor: Equatable, Sendable {
   /// The reader receives all objects with an id above `after`, in the order of ids, and then the
-  /// changes since the mark.
-  case objects(after: [UInt8], since: ChangeMark)
+  /// changes since the mark. If `after` is nil, the list begins with the first object.
+  case objects(after: ObjectID?, since: ChangeMark)
   /// The reader receives the changes after the mark, up to the log index `through`.
   case changes(since: ChangeMark, through: UInt64)
 
@@ -27,7 +28,7 @@ package enum ChangeCursor: Equatable, Sendable {
   package var position: ChangePosition {
     switch self {
     case .objects(let id, let mark):
-      ChangePosition(index: mark.index, history: mark.history, listedThrough: id)
+      ChangePosition(index: mark.index, history: mark.history, listedThrough: id?.bytes ?? [])
     case .changes(let mark, _): ChangePosition(index: mark.index, history: mark.history)
     }
   }
@@ -37,7 +38,7 @@ package enum ChangeCursor: Equatable, Sendable {
 package struct ChangePage: Sendable {
   /// The ids of the objects whose present state a client gets with this page of the stream of
   /// changed objects.
-  package var objectIDs: [[UInt8]] = []
+  package var objectIDs: [ObjectID] = []
   package var next: ChangeCursor
   /// Whether this is the last page of the stream of changed objects: with it the client has all
   /// changes that were committed when it began to read.
@@ -59,15 +60,16 @@ package struct ChangeLog: StateTable {
 
   /// Adds a change and deletes the oldest one beyond ``keptChanges``. All masters do so at the same
   /// entry.
-  func keep(_ id: [UInt8], at mark: ChangeMark)
-    throws(DatabaseError)
-  {
+  ///
+  /// - Parameter id: The changed object, or nil for the mark with which a restored state begins.
+  func keep(_ id: ObjectID?, at mark: ChangeMark) throws(DatabaseError) {
+    let object = DatabaseValue.blob(id?.bytes ?? [])
     let index = DatabaseValue.integer(Int64(mark.index))
     try database.query(
       "INSERT INTO changes VALUES (?, ?, ?)",
-      [index, .blob(id), .blob(mark.history)])
+      [index, object, .blob(mark.history)])
     try database.query(
-      "UPDATE epochs SET changed = ? WHERE object_id = ?", [index, .blob(id)])
+      "UPDATE epochs SET changed = ? WHERE object_id = ?", [index, object])
     if try database.meta("changes") < keptChanges {
       try database.addToMeta("changes", 1)
     } else {
@@ -107,7 +109,7 @@ package struct ChangeLog: StateTable {
   /// the history of changes. The ids are nil if `position` is nil, if the changes since then are no
   /// longer stored, or if they exceed one page of about 500 changes.
   package func changedObjects(after position: ChangePosition?) throws(DatabaseError) -> (
-    ids: [[UInt8]]?, position: ChangePosition
+    ids: [ObjectID]?, position: ChangePosition
   ) {
     let last = try lastChange()
     let present = ChangePosition(index: last.index, history: last.history)
@@ -135,12 +137,9 @@ package struct ChangeLog: StateTable {
   }
 
   private func listingPage(
-    after id: [UInt8], since mark: ChangeMark
+    after id: ObjectID?, since mark: ChangeMark
   ) throws(DatabaseError) -> ChangePage {
-    let ids = try database.all(
-      "SELECT object_id FROM objects WHERE object_id > ? ORDER BY object_id LIMIT ?",
-      [.blob(id), .number(Self.pageRows)]
-    ) { $0.blob(0) }
+    let ids = try objectTable.ids(after: id?.bytes ?? [], limit: Self.pageRows)
     if ids.count == Self.pageRows, let last = ids.last {
       return ChangePage(objectIDs: ids, next: .objects(after: last, since: mark))
     }
@@ -155,7 +154,7 @@ package struct ChangeLog: StateTable {
     since mark: ChangeMark, through last: UInt64
   ) throws(DatabaseError) -> ChangePage {
     var reached = mark
-    var ids: [[UInt8]] = []
+    var ids: [ObjectID] = []
     var rows = 0
     var isCut = false
     // Send an object only at its last change. If that is after `last`, send it at every change,
@@ -175,7 +174,7 @@ package struct ChangeLog: StateTable {
       if isCut { return false }
       reached = ChangeMark(index: index, history: row.blob(1))
       rows += 1
-      if row.integer(3) != 0 { ids.append(row.blob(2)) }
+      if row.integer(3) != 0, let id = ObjectID(row.blob(2)) { ids.append(id) }
       return true
     }
     return ChangePage(

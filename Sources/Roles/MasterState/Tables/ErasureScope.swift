@@ -1,3 +1,4 @@
+import Base
 import Messages
 import SQLite
 
@@ -18,7 +19,7 @@ struct ErasureScope: StateTable {
   /// are still in the shadows. A copy may be listed twice.
   func nextCopies() throws -> [FileTable.Copy] {
     var found: [FileTable.Copy] = []
-    func add(_ objects: [[UInt8]], removedAndStoredUntil time: UInt64? = nil) throws {
+    func add(_ objects: [ObjectID], removedAndStoredUntil time: UInt64? = nil) throws {
       for id in objects where found.count < Self.filesAtOnce {
         guard let entry = try objectTable.entry(id), entry.storedAtMilliseconds <= time ?? .max
         else { continue }
@@ -30,10 +31,9 @@ struct ErasureScope: StateTable {
     }
     if order.wholeSite {
       try add(
-        database.all(
+        database.objectIDs(
           "SELECT object_id FROM objects WHERE site = ? ORDER BY series, number LIMIT ?",
-          [.text(order.site), .number(Self.filesAtOnce)]
-        ) { $0.blob(0) })
+          [.text(order.site), .number(Self.filesAtOnce)]))
     }
     for id in order.subjectIDs where found.count < Self.filesAtOnce {
       found += try copies(ofFile: id)
@@ -56,11 +56,12 @@ struct ErasureScope: StateTable {
   }
 
   private func copies(ofFile id: [UInt8]) throws -> [FileTable.Copy] {
-    try fileTable.copies(of: id).filter { $0.site == order.site && !$0.file.erased }
+    guard let file = FileID(id) else { return [] }
+    return try fileTable.copies(of: file).filter { $0.site == order.site && !$0.file.erased }
   }
 
-  private func objects(of id: [UInt8]) throws -> [[UInt8]] {
-    try names.objects(below: id).map(\.objectID).inOrder
+  private func objects(of id: [UInt8]) throws -> [ObjectID] {
+    try names.objects(below: id).map(\.objectID).sorted()
   }
 
   /// Returns the studies that belonged to this patient and now belong to another one, with the time

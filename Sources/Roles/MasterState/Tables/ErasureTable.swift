@@ -1,3 +1,4 @@
+import Base
 import Enrollment
 import Messages
 import RPC
@@ -22,7 +23,8 @@ package struct ErasureTable: StateTable {
       if erase.forgetsLists { try scope.forgetLists() }
       return Applied(outcome: LogOutcome())
     }
-    let copies = try Set(erase.fileIDs).inOrder.flatMap(fileTable.copies(of:)).filter {
+    let ids = Set(erase.fileIDs.compactMap { FileID($0) }).sorted()
+    let copies = try ids.flatMap(fileTable.copies(of:)).filter {
       try $0.file.isKept && fileTable.wasRemoved($0, before: erase.removedUntilMilliseconds)
     }
     let event = AuditEvent(
@@ -46,7 +48,7 @@ package struct ErasureTable: StateTable {
     let ids = Set(copies.map(\.file.fileID)).inOrder
     let isLoss = try isLargePart(adding: ids.count) || isFirst && order.wholeSite
     for copy in copies {
-      try note(copy.file.fileID, in: copy.objectID, by: order)
+      try note(copy.file.fileID, in: copy.objectID.bytes, by: order)
       try exclusionTable.keepTombstones(of: copy.file, at: copy.site)
     }
     let changed = try forget(copies, isOrdered: true)
@@ -78,9 +80,9 @@ package struct ErasureTable: StateTable {
   }
 
   /// Deletes the salts and pictures of these copies for good, and returns the ids of their objects.
-  private func forget(_ copies: [FileTable.Copy], isOrdered: Bool) throws -> Set<[UInt8]> {
+  private func forget(_ copies: [FileTable.Copy], isOrdered: Bool) throws -> Set<ObjectID> {
     let byObject = Dictionary(grouping: copies, by: \.objectID)
-    for entry in try byObject.keys.inOrder.compactMap(objectTable.entry) {
+    for entry in try byObject.keys.sorted().compactMap(objectTable.entry(_:)) {
       try fileTable.forget(
         byObject[entry.id, default: []].map(\.file), of: entry, isOrdered: isOrdered)
     }
@@ -107,13 +109,12 @@ package struct ErasureTable: StateTable {
 
   /// Returns the ids of up to ten objects that still contain bytes of files that the erasure order
   /// has erased. An owner's daemon must replace each with a new object without these files.
-  package func objects(awaitedBy order: ErasureOrder) throws(DatabaseError) -> [[UInt8]] {
-    try database.all(
+  package func objects(awaitedBy order: ErasureOrder) throws(DatabaseError) -> [ObjectID] {
+    try database.objectIDs(
       """
       SELECT DISTINCT object_id FROM erasures e CROSS JOIN objects USING (object_id)
       WHERE e.number = ? LIMIT 10
-      """, [Self.value(order)]
-    ) { $0.blob(0) }
+      """, [Self.value(order)])
   }
 
   /// Returns the result of an erasure order: the number of erased files, the ids in the order that

@@ -13,7 +13,7 @@ package struct FileTable: StateTable {
 
   /// One stored copy of a file, with the object and the site that have it.
   package struct Copy: Sendable {
-    package let objectID: [UInt8]
+    package let objectID: ObjectID
     package let site: String
     /// The file of this copy. It keeps its id even after its removal has become final, because an
     /// erasure order can still name it to erase its bytes.
@@ -97,17 +97,20 @@ package struct FileTable: StateTable {
           && FileIndex.prefix(of: key.value(of: $0)) == FileIndex.prefix(of: name)
       }
       let files = try withRemovals(alike, of: group.object)
-      return try database.first(
+      var found: [Copy] = []
+      try database.query(
         "SELECT object_id, site FROM objects WHERE number = ?", [.integer(group.object)]
-      ) { row in
-        files.map { Copy(objectID: row.blob(0), site: row.text(1), file: $0) }
-      } ?? []
+      ) { (row) throws(DatabaseError) in
+        let id = try row.objectID(0)
+        found = files.map { Copy(objectID: id, site: row.text(1), file: $0) }
+      }
+      return found
     }
   }
 
   /// Returns the copies of the file with this id at all sites, including removed and erased ones.
-  package func copies(of id: [UInt8]) throws -> [Copy] {
-    try copies(.id, startingLike: id).filter { $0.file.fileID == id }
+  package func copies(of id: FileID) throws -> [Copy] {
+    try copies(.id, startingLike: id.bytes).filter { FileID($0.file.fileID) == id }
   }
 
   /// Returns the site's copies of the file with this id or instance token (the keyed hash of its
@@ -135,7 +138,7 @@ package struct FileTable: StateTable {
       """
       removals WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
       AND removed_after < ?
-      """, [.blob(copy.objectID), .number(copy.file.number), .number(time)])
+      """, [.id(copy.objectID), .number(copy.file.number), .number(time)])
   }
 
   /// Returns the ids of up to `limit` files that were removed before `time` and can still be
@@ -151,7 +154,8 @@ package struct FileTable: StateTable {
   /// Returns the files that a new version of an object's row would remove or restore, in their
   /// state before that change.
   package func files(changedBy row: SealedRow, at site: String) throws -> [Copy] {
-    guard row.kind == .object, let entry = try objectTable.entry(row.id), entry.site == site else {
+    guard row.kind == .object, let entry = try objectTable.entry(named: row.id), entry.site == site
+    else {
       return []
     }
     let removed = Set(row.stated.removed)
@@ -200,7 +204,7 @@ package struct FileTable: StateTable {
   /// Removes a visible file, or restores a removed one.
   func toggle(_ copy: Copy, at time: Timestamp) throws {
     let object = "(SELECT number FROM objects WHERE object_id = ?)"
-    let key: [DatabaseValue] = [.blob(copy.objectID), .number(copy.file.number)]
+    let key: [DatabaseValue] = [.id(copy.objectID), .number(copy.file.number)]
     guard copy.file.isVisible else {
       return try database.query("DELETE FROM removals WHERE object = \(object) AND number = ?", key)
     }

@@ -1,3 +1,4 @@
+import Base
 import Messages
 import RPC
 import SQLite
@@ -7,10 +8,10 @@ struct MoveTable: StateTable {
   let database: Database
 
   func apply(_ begin: BeginMove) throws(DatabaseError) -> LogOutcome {
-    guard try objectTable.epoch(of: begin.objectID) == begin.epoch else {
+    guard let id = ObjectID(begin.objectID), try objectTable.epoch(of: id) == begin.epoch else {
       return LogOutcome(.aborted, "the object was deleted", reason: .notStored)
     }
-    let present = try placementTable.place(begin.objectID, begin.epoch, begin.index)
+    let present = try placementTable.place(id, begin.epoch, begin.index)
     if begin.adopted, let present, present.slave == begin.slave, present.name == begin.name {
       return LogOutcome()
     }
@@ -28,11 +29,11 @@ struct MoveTable: StateTable {
     }
     // A command may be applied again after its first move was aborted. The name is then garbage, so
     // a move must not use it: the sweep deletes it.
-    guard try !isGarbage(begin.name, of: begin.objectID, epoch: begin.epoch) else {
+    guard try !isGarbage(begin.name, of: id, epoch: begin.epoch) else {
       return LogOutcome(.moveSwept, "a move with this name was aborted")
     }
     let move =
-      Self.key(begin.objectID, begin.epoch, begin.index) + [
+      Self.key(id, begin.epoch, begin.index) + [
         .text(begin.slave), .blob(begin.name),
       ]
     // A repeated command continues its move. Discarding the move would make the sweep delete the
@@ -45,10 +46,10 @@ struct MoveTable: StateTable {
       """, move
     ) { (_) throws(DatabaseError) in isRunning = true }
     if isRunning { return LogOutcome() }
-    try discardMove(begin.objectID, begin.epoch, begin.index, named: nil)
+    try discardMove(id, begin.epoch, begin.index, named: nil)
     if begin.adopted {
       try replacePlace(
-        Self.key(begin.objectID, begin.epoch, begin.index), by: begin.slave, begin.name)
+        Self.key(id, begin.epoch, begin.index), by: begin.slave, begin.name)
     } else {
       try database.query("INSERT INTO moves VALUES (?, ?, ?, ?, ?)", move)
     }
@@ -56,12 +57,12 @@ struct MoveTable: StateTable {
   }
 
   private func isGarbage(
-    _ name: [UInt8], of id: [UInt8], epoch: UInt32
+    _ name: [UInt8], of id: ObjectID, epoch: UInt32
   ) throws(DatabaseError) -> Bool {
     var found = false
     try database.query(
       "SELECT 1 FROM garbage WHERE object_id = ? AND epoch = ? AND name = ?",
-      [.blob(id), .integer(Int64(epoch)), .blob(name)]
+      [.id(id), .integer(Int64(epoch)), .blob(name)]
     ) { (_) throws(DatabaseError) in found = true }
     return found
   }
@@ -83,19 +84,24 @@ struct MoveTable: StateTable {
   }
 
   func apply(_ commit: CommitMove) throws(DatabaseError) -> LogOutcome {
-    let key = Self.key(commit.objectID, commit.epoch, commit.index)
+    let aborted = LogOutcome(.moveSwept, "the move was aborted")
+    guard let id = ObjectID(commit.objectID) else { return aborted }
+    let key = Self.key(id, commit.epoch, commit.index)
     var slave: String?
     try database.query(
       "SELECT slave FROM moves WHERE object_id = ? AND epoch = ? AND shadow = ? AND name = ?",
       key + [.blob(commit.name)]
     ) { (row) throws(DatabaseError) in slave = row.text(0) }
-    guard let slave else {
-      return LogOutcome(.moveSwept, "the move was aborted")
-    }
+    guard let slave else { return aborted }
     try database.query(
       "DELETE FROM moves WHERE object_id = ? AND epoch = ? AND shadow = ?", key)
     try replacePlace(key, by: slave, commit.name)
     return LogOutcome()
+  }
+
+  func apply(_ abort: AbortMove) throws(DatabaseError) {
+    guard let id = ObjectID(abort.objectID) else { return }
+    try discardMove(id, abort.epoch, abort.index, named: abort.name)
   }
 
   /// Gives a shadow a new slave and name. The shadow at the old place becomes garbage.
@@ -117,8 +123,8 @@ struct MoveTable: StateTable {
   /// Discards the shadow's move. What the move may have written becomes garbage.
   ///
   /// - Parameter name: Discard only the move with this name; nil: any move.
-  func discardMove(
-    _ id: [UInt8], _ epoch: UInt32, _ index: UInt32, named name: [UInt8]?
+  private func discardMove(
+    _ id: ObjectID, _ epoch: UInt32, _ index: UInt32, named name: [UInt8]?
   ) throws(DatabaseError) {
     let condition =
       "WHERE object_id = ? AND epoch = ? AND shadow = ?" + (name == nil ? "" : " AND name = ?")
@@ -141,15 +147,19 @@ struct MoveTable: StateTable {
     try database.query("DELETE FROM moves WHERE object_id = ? AND epoch = ?", key)
   }
 
-  static func key(_ id: [UInt8], _ epoch: UInt32, _ index: UInt32) -> [DatabaseValue] {
-    [.blob(id), .integer(Int64(epoch)), .integer(Int64(index))]
+  static func key(_ id: ObjectID, _ epoch: UInt32, _ index: UInt32) -> [DatabaseValue] {
+    [.id(id), .integer(Int64(epoch)), .integer(Int64(index))]
   }
 
   func pendingMoves() throws(DatabaseError) -> [PendingMove] {
-    try database.all("SELECT object_id, epoch, shadow, slave, name FROM moves", []) { row in
-      PendingMove(
-        objectID: row.blob(0), epoch: UInt32(row.integer(1)), index: UInt32(row.integer(2)),
-        slave: row.text(3), name: row.blob(4))
+    var moves: [PendingMove] = []
+    try database.query("SELECT object_id, epoch, shadow, slave, name FROM moves") {
+      (row) throws(DatabaseError) in
+      moves.append(
+        PendingMove(
+          objectID: try row.objectID(0), epoch: UInt32(row.integer(1)),
+          index: UInt32(row.integer(2)), slave: row.text(3), name: row.blob(4)))
     }
+    return moves
   }
 }

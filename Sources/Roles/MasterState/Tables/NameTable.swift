@@ -14,7 +14,7 @@ package struct NameTable: StateTable {
   /// An object, or one file in it, that a lookup has found by an id or by a token (the keyed hash
   /// of a DICOM identifier).
   package struct Match: Sendable {
-    package let objectID: [UInt8]
+    package let objectID: ObjectID
     /// The number of the matched file in its object, or nil if all files of the object match.
     package var file: UInt32?
   }
@@ -30,7 +30,9 @@ package struct NameTable: StateTable {
     if let best = copies.first(where: \.file.isVisible) ?? copies.last {
       return (samples ? [best] : copies).map { Match(objectID: $0.objectID, file: $0.file.number) }
     }
-    if try objectTable.entry(name)?.site == site { return [Match(objectID: name)] }
+    if let entry = try objectTable.entry(named: name), entry.site == site {
+      return [Match(objectID: entry.id)]
+    }
     return try objects(below: name, samples: samples)
   }
 
@@ -43,7 +45,7 @@ package struct NameTable: StateTable {
     ) { (series: $0.blob(0), study: $0.blob(1), hasFiles: $0.integer(2) > 0) }
     var studies: Set<[UInt8]> = []
     return try groups.filter { !samples || studies.insert($0.study).inserted }.flatMap { group in
-      try database.all(
+      try database.objectIDs(
         """
         SELECT object_id FROM objects INDEXED BY objects_by_series
         WHERE site = ?1 AND series = ?2 AND visible >= ?4
@@ -53,7 +55,7 @@ package struct NameTable: StateTable {
           .text(site), .blob(group.series), .blob(name),
           .integer(samples && group.hasFiles ? 1 : 0), .integer(samples ? 1 : -1),
         ]
-      ) { Match(objectID: $0.blob(0)) }
+      ).map { Match(objectID: $0) }
     }
   }
 
@@ -62,7 +64,9 @@ package struct NameTable: StateTable {
   /// not count.
   package func counts(of name: [UInt8]) throws -> SubjectCounts {
     var files = try fileTable.has(name, at: site) ? 1 : 0
-    if let entry = try objectTable.entry(name), entry.site == site { files = entry.visibleFiles }
+    if let entry = try objectTable.entry(named: name), entry.site == site {
+      files = entry.visibleFiles
+    }
     if files > 0 { return SubjectCounts(patients: 1, studies: 1, series: 1, files: UInt64(files)) }
     return try database.first(
       """

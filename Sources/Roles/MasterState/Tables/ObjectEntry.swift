@@ -1,3 +1,4 @@
+import Base
 import Keys
 import Messages
 import SQLite
@@ -10,9 +11,11 @@ import SQLite
 package struct ObjectEntry: Sendable, Equatable {
   /// The object's key in the tables. Later objects have higher numbers.
   let number: Int64
-  package let id: [UInt8]
+  package let id: ObjectID
   package let site: String
   let storedAtMilliseconds: UInt64
+  /// The id of the series as bytes. A restore takes the ids of series, studies and patients from
+  /// the journal unchecked, and those of missing rows are empty.
   package let series: [UInt8]
   /// The tokens in the object's record, by which an owner can look it up.
   let tokens: [[UInt8]]
@@ -34,9 +37,9 @@ package struct ObjectEntry: Sendable, Equatable {
     withheld, share, kept, visible, coding
     """
 
-  init(_ row: Database.Row) {
+  init(_ row: Database.Row) throws(DatabaseError) {
     number = row.integer(0)
-    id = row.blob(1)
+    id = try row.objectID(1)
     site = row.text(2)
     storedAtMilliseconds = UInt64(row.integer(3))
     series = row.blob(4)
@@ -56,7 +59,7 @@ package struct ObjectEntry: Sendable, Equatable {
   /// The names of the rows that apply to all files of the object. The rows of consents and labels
   /// need not exist.
   var rowNames: [RowName] {
-    [RowName(.object, id), RowName(.series, series), RowName(.study, study)]
+    [RowName(.object, id.bytes), RowName(.series, series), RowName(.study, study)]
       + consents.map { RowName(.consent, $0) }
       + [patient, study, series].map { RowName(.labels, $0) }
   }

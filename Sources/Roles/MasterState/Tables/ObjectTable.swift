@@ -14,11 +14,22 @@ package struct ObjectTable: StateTable {
   ///
   /// - Parameter source: tables and a condition. The table `objects` is named `o`.
   func entries(from source: String, _ values: [DatabaseValue]) throws -> [ObjectEntry] {
-    try database.all("SELECT \(ObjectEntry.columns) FROM \(source)", values, ObjectEntry.init)
+    var found: [ObjectEntry] = []
+    try database.query("SELECT \(ObjectEntry.columns) FROM \(source)", values) {
+      (row) throws(DatabaseError) in found.append(try ObjectEntry(row))
+    }
+    return found
   }
 
-  package func entry(_ id: [UInt8]) throws -> ObjectEntry? {
-    try entries(from: "objects o WHERE object_id = ?", [.blob(id)]).first
+  package func entry(_ id: ObjectID) throws -> ObjectEntry? {
+    try entries(from: "objects o WHERE object_id = ?", [.id(id)]).first
+  }
+
+  /// Returns the entry of the object that a message or a row names. Returns nil if the bytes are no
+  /// id, or if the object is not stored.
+  func entry(named bytes: [UInt8]) throws -> ObjectEntry? {
+    guard let id = ObjectID(bytes) else { return nil }
+    return try entry(id)
   }
 
   package func entries(after id: [UInt8], limit: Int) throws -> [ObjectEntry] {
@@ -28,7 +39,7 @@ package struct ObjectTable: StateTable {
 
   /// Returns the id of the site's next object after `id` that has a file which is not removed. The
   /// search wraps around to the first id, and returns nil if the site has no such object.
-  package func visibleObject(of site: String, near id: [UInt8]) throws -> [UInt8]? {
+  package func visibleObject(of site: String, near id: ObjectID) throws -> ObjectID? {
     // Without objects of the site, the queries below would read those of all others.
     guard try fileCounts().contains(where: { $0.key.site == site && $0.value > 0 }) else {
       return nil
@@ -36,16 +47,15 @@ package struct ObjectTable: StateTable {
     let source = """
       objects o WHERE object_id > ? AND +site = ? AND visible > 0 ORDER BY object_id LIMIT 1
       """
-    return try entries(from: source, [.blob(id), .text(site)]).first?.id
+    return try entries(from: source, [.id(id), .text(site)]).first?.id
       ?? entries(from: source, [.blob([0]), .text(site)]).first?.id
   }
 
   /// Returns up to `limit` object ids after `id`, in order. It reads only the SQL index.
-  func ids(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
-    try database.all(
+  func ids(after id: [UInt8], limit: Int) throws(DatabaseError) -> [ObjectID] {
+    try database.objectIDs(
       "SELECT object_id FROM objects WHERE object_id > ? ORDER BY object_id LIMIT ?",
-      [.blob(id), .number(limit)]
-    ) { $0.blob(0) }
+      [.blob(id), .number(limit)])
   }
 
   /// Returns up to `limit` of the site's objects after `id` whose hash codes were computed with
@@ -60,8 +70,8 @@ package struct ObjectTable: StateTable {
         """, [.text(site), .blob(coding.encoded()), .blob(id), .number(limit)])
   }
 
-  func epoch(of id: [UInt8]) throws(DatabaseError) -> UInt32? {
-    try database.first("SELECT epoch FROM objects WHERE object_id = ?", [.blob(id)]) {
+  func epoch(of id: ObjectID) throws(DatabaseError) -> UInt32? {
+    try database.first("SELECT epoch FROM objects WHERE object_id = ?", [.id(id)]) {
       UInt32($0.integer(0))
     }
   }
@@ -97,7 +107,7 @@ package struct ObjectTable: StateTable {
 
   /// Returns the record, threshold and placements that are needed to read an object's shadows, or
   /// nil if the object is not stored.
-  package func object(_ id: [UInt8]) throws -> StoredObject? {
+  package func object(_ id: ObjectID) throws -> StoredObject? {
     try entry(id).flatMap(object(of:))
   }
 
@@ -105,7 +115,8 @@ package struct ObjectTable: StateTable {
     guard let sharing = try placementTable.sharing(of: entry.id) else { return nil }
     let record = try record(of: entry)
     return StoredObject(
-      record: record, epoch: sharing.epoch, encryptedThreshold: sharing.encryptedThreshold,
+      id: entry.id, record: record, epoch: sharing.epoch,
+      encryptedThreshold: sharing.encryptedThreshold,
       placements: sharing.places.map {
         ShadowPlacement(index: $0.index, slave: $0.slave, name: $0.name)
       })
@@ -151,7 +162,9 @@ package struct ObjectTable: StateTable {
         .number(record.sealedBytes), .number(record.storedAtMilliseconds), .blob(series),
         .blob(record.tokens.flatMap { $0 }),
       ])
-    guard let entry = try entry(record.objectID) else { preconditionFailure("no inserted object") }
+    guard let entry = try entry(named: record.objectID) else {
+      preconditionFailure("no inserted object")
+    }
     var fixed = record
     fixed.pictures = []
     fixed.files = []
@@ -177,15 +190,15 @@ package struct ObjectTable: StateTable {
   /// Recomputes the ``ObjectEntry`` of each of these objects from its files, pictures and rows, and
   /// updates the totals that depend on it. Deletes an object if all its files are erased, or their
   /// removal can no longer be undone.
-  package func refresh(_ ids: Set<[UInt8]>) throws {
-    for id in ids.inOrder {
+  package func refresh(_ ids: Set<ObjectID>) throws {
+    for id in ids.sorted() {
       guard let old = try entry(id), case let new = try derived(from: old), new != old else {
         continue
       }
       try count(old, by: -1)
       try count(new, by: 1)
       if (old.isWithheld ? old.keptFiles : 0) != (new.isWithheld ? new.keptFiles : 0) {
-        try exclusionTable.noteChange(of: id, at: new.site)
+        try exclusionTable.noteChange(of: id.bytes, at: new.site)
       }
       try new.keptFiles > 0 ? update(new) : delete(new)
     }
@@ -193,7 +206,7 @@ package struct ObjectTable: StateTable {
 
   private func derived(from old: ObjectEntry) throws -> ObjectEntry {
     let rows = rowTable(of: old.site)
-    let object = try rows.facts(.object, old.id)
+    let object = try rows.facts(.object, old.id.bytes)
     let series = try rows.facts(.series, old.series)
     let study = try rows.facts(.study, series.parent)
     var new = old
@@ -226,14 +239,14 @@ package struct ObjectTable: StateTable {
   /// files.
   private func delete(_ entry: ObjectEntry) throws {
     guard let sharing = try placementTable.sharing(of: entry.id) else { return }
-    try placementTable.discardPlacements(of: entry.id, epoch: sharing.epoch)
+    try placementTable.discardPlacements(of: entry.id.bytes, epoch: sharing.epoch)
     try keyTable.count([KeyID(sealing: sharing.encryptedThreshold)], of: entry.site, by: -1)
     try siteTable.count(files: 0, bytes: -Int64(sharing.sealedBytes), of: entry.site)
     try fileTable.deleteFiles(of: entry)
     try database.query("DELETE FROM records WHERE place BETWEEN ? AND ?", Self.pieces(of: entry))
     try database.query("DELETE FROM rejections WHERE object = ?", [.integer(entry.number)])
     try database.query("DELETE FROM objects WHERE number = ?", [.integer(entry.number)])
-    try rowTable(of: entry.site).drop(RowName(.object, entry.id))
+    try rowTable(of: entry.site).drop(RowName(.object, entry.id.bytes))
   }
 
   private func count(_ entry: ObjectEntry, by step: Int64) throws {
@@ -254,14 +267,14 @@ package struct ObjectTable: StateTable {
 
   func apply(_ reseal: ResealThreshold) throws {
     let key = KeyID(sealing: reseal.encryptedThreshold)
-    guard let old = try placementTable.sharing(of: reseal.objectID), old.epoch == reseal.epoch,
-      try !keyTable.isClosed(key)
+    guard let id = ObjectID(reseal.objectID), let old = try placementTable.sharing(of: id),
+      old.epoch == reseal.epoch, try !keyTable.isClosed(key)
     else { return }
     try keyTable.count([KeyID(sealing: old.encryptedThreshold)], of: old.site, by: -1)
     try keyTable.count([key], of: old.site, by: 1)
     try database.query(
       "UPDATE objects SET encrypted_threshold = ? WHERE object_id = ?",
-      [.blob(reseal.encryptedThreshold), .blob(reseal.objectID)])
+      [.blob(reseal.encryptedThreshold), .id(id)])
   }
 }
 

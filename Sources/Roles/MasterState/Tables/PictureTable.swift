@@ -75,12 +75,12 @@ package struct PictureTable: StateTable {
   }
 
   func apply(_ set: SetCodes) throws -> Applied {
-    let entries = try set.objects.map { try objectTable.entry($0.objectID) }
+    let entries = try set.objects.map { try objectTable.entry(named: $0.objectID) }
     guard entries.allSatisfy({ $0 == nil || $0?.site == set.site }) else {
       throw RPCError(.notOwner, "the object belongs to another site")
     }
     var outcome = LogOutcome()
-    var changed: Set<[UInt8]> = []
+    var changed: Set<ObjectID> = []
     for (new, entry) in zip(set.objects, entries) {
       let old = try entry.map { try pictures(of: $0) }
       // A retry finds its own pictures.

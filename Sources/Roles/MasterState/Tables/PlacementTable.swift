@@ -1,3 +1,4 @@
+import Base
 import Messages
 import SQLite
 
@@ -7,10 +8,10 @@ struct PlacementTable: StateTable {
   let database: Database
 
   /// Returns the places where slaves may still have shadows of the object that it no longer uses.
-  func garbage(of id: [UInt8], epoch: UInt32) throws(DatabaseError) -> [ObjectSharing.Place] {
+  func garbage(of id: ObjectID, epoch: UInt32) throws(DatabaseError) -> [ObjectSharing.Place] {
     try database.all(
       "SELECT shadow, slave, name FROM garbage WHERE object_id = ? AND epoch = ?",
-      [.blob(id), .integer(Int64(epoch))]
+      [.id(id), .integer(Int64(epoch))]
     ) { row in
       ObjectSharing.Place(
         index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2))
@@ -24,7 +25,7 @@ struct PlacementTable: StateTable {
   }
 
   func place(
-    _ id: [UInt8], _ epoch: UInt32, _ index: UInt32
+    _ id: ObjectID, _ epoch: UInt32, _ index: UInt32
   ) throws(DatabaseError) -> ObjectSharing.Place? {
     try database.first(
       "SELECT slave, name FROM placements WHERE object_id = ? AND epoch = ? AND shadow = ?",
@@ -37,25 +38,36 @@ struct PlacementTable: StateTable {
   func shadows(
     on slave: String, after name: [UInt8], limit: Int
   ) throws(DatabaseError) -> [PlacedShadow] {
-    try database.all(
+    try placedShadows(
       """
       SELECT p.object_id, p.shadow, p.name
       FROM placements p INDEXED BY placements_by_slave
       JOIN objects i ON i.object_id = p.object_id AND i.epoch = p.epoch
       WHERE p.slave = ? AND p.name > ? ORDER BY p.name LIMIT ?
-      """, [.text(slave), .blob(name), .integer(Int64(limit))]
-    ) { PlacedShadow(objectID: $0.blob(0), index: UInt32($0.integer(1)), name: $0.blob(2)) }
+      """, [.text(slave), .blob(name), .integer(Int64(limit))])
   }
 
   /// Returns the shadow of a stored object that has this name on this slave.
   func shadow(named name: [UInt8], on slave: String) throws(DatabaseError) -> PlacedShadow? {
-    try database.first(
+    try placedShadows(
       """
-      SELECT p.object_id, p.shadow FROM placements p
+      SELECT p.object_id, p.shadow, p.name FROM placements p
       JOIN objects i ON i.object_id = p.object_id AND i.epoch = p.epoch
       WHERE p.slave = ? AND p.name = ?
       """, [.text(slave), .blob(name)]
-    ) { PlacedShadow(objectID: $0.blob(0), index: UInt32($0.integer(1)), name: name) }
+    ).first
+  }
+
+  /// Runs a query for the columns `object_id, shadow, name`.
+  private func placedShadows(
+    _ sql: String, _ values: [DatabaseValue]
+  ) throws(DatabaseError) -> [PlacedShadow] {
+    var found: [PlacedShadow] = []
+    try database.query(sql, values) { (row) throws(DatabaseError) in
+      let id = try row.objectID(0)
+      found.append(PlacedShadow(objectID: id, index: UInt32(row.integer(1)), name: row.blob(2)))
+    }
+    return found
   }
 
   /// Whether the state has this name on this slave: as a placement, as a pending move or as
@@ -93,13 +105,13 @@ struct PlacementTable: StateTable {
     } ?? 0
   }
 
-  func sharing(of id: [UInt8]) throws(DatabaseError) -> ObjectSharing? {
+  func sharing(of id: ObjectID) throws(DatabaseError) -> ObjectSharing? {
     var found: ObjectSharing?
     try database.query(
       """
       SELECT epoch, site, encrypted_threshold, sealed_bytes, kept, visible
       FROM objects WHERE object_id = ?
-      """, [.blob(id)]
+      """, [.id(id)]
     ) { (row) throws(DatabaseError) in
       found = ObjectSharing(
         objectID: id, epoch: UInt32(row.integer(0)), site: row.text(1),
@@ -110,7 +122,7 @@ struct PlacementTable: StateTable {
     try database.query(
       "SELECT shadow, slave, name FROM placements WHERE object_id = ? AND epoch = ?"
         + " ORDER BY shadow",
-      [.blob(id), .integer(Int64(sharing.epoch))]
+      [.id(id), .integer(Int64(sharing.epoch))]
     ) { (row) throws(DatabaseError) in
       sharing.places.append(
         ObjectSharing.Place(
@@ -132,6 +144,8 @@ struct PlacementTable: StateTable {
         "DELETE FROM garbage WHERE slave = ? AND name = ?", [.text(collected.slave), .blob(name)])
     }
   }
+
+  // The following functions also serve pending uploads, whose ids are not checked yet.
 
   func insert(
     _ placement: ShadowPlacement, of id: [UInt8], epoch: UInt32

@@ -11,6 +11,7 @@ import SQLite
 struct Replacement: StateTable, CheckedUpload {
   let database: Database
   private let record: ObjectRecord
+  private let id: ObjectID
   /// The versions of the new object's row. Invariant: not empty, the oldest first.
   private let versions: [SealedRow]
   private var old: [ObjectEntry] = []
@@ -38,10 +39,11 @@ struct Replacement: StateTable, CheckedUpload {
     self.database = database
     record = upload.record ?? ObjectRecord()
     versions = upload.commit?.rows ?? []
-    guard try objectTable.entry(record.objectID) == nil else { throw Self.changed }
+    id = try RecordRules.objectID(record.objectID)
+    guard try objectTable.entry(id) == nil else { throw Self.changed }
     for replaced in upload.replaces {
-      guard let entry = try objectTable.entry(replaced.id),
-        let row = try rows.present(RowName(.object, entry.id)), row.version == replaced.version
+      guard let entry = try objectTable.entry(named: replaced.id),
+        let row = try rows.present(RowName(.object, replaced.id)), row.version == replaced.version
       else { throw Self.changed }
       try require(
         versions.allSatisfy { $0.stated.parent == entry.series }
@@ -119,7 +121,7 @@ struct Replacement: StateTable, CheckedUpload {
         WHERE object = ?1 AND r.number = ?2 AND object_id = ?3
         """,
         [
-          .integer(origin.entry.number), .number(origin.file.number), .blob(record.objectID),
+          .integer(origin.entry.number), .number(origin.file.number), .id(id),
           .number(file.number),
         ])
     }
@@ -131,7 +133,7 @@ struct Replacement: StateTable, CheckedUpload {
       try fileTable.deleteFiles(of: entry)
     }
     return Applied(
-      outcome: LogOutcome(commit: CommitReply()), changed: Set(old.map(\.id) + [record.objectID]))
+      outcome: LogOutcome(commit: CommitReply()), changed: Set(old.map(\.id) + [id]))
   }
 
   /// Copies the times of the old row's versions to the new row, so that each version is found and
@@ -145,8 +147,7 @@ struct Replacement: StateTable, CheckedUpload {
       WHERE rows.site = ?1 AND rows.kind = ?2 AND rows.id = ?4 AND rows.version = o.version
       """,
       [
-        .text(record.site), .number(RowKind.object.rawValue), .blob(old[0].id),
-        .blob(record.objectID),
+        .text(record.site), .number(RowKind.object.rawValue), .id(old[0].id), .id(id),
       ])
   }
 }

@@ -54,20 +54,19 @@ package struct RewriteCandidates: StateTable {
       remaining -= candidate.objects
     }
     return ListRewritesReply(
-      objectIDs: try withGoneFiles(at: site, after: request.after), seriesIDs: series,
+      objectIDs: try withGoneFiles(at: site, after: request.after).map(\.bytes), seriesIDs: series,
       scannedUntilMilliseconds: end ?? quiet, oldestMilliseconds: oldest, more: end != nil)
   }
 
   /// Returns the objects to rewrite because files in them are gone. An expired file waits for the
   /// other removed files of its object, which saves rewrites.
-  private func withGoneFiles(at site: String, after id: [UInt8]) throws -> [[UInt8]] {
-    try database.all(
+  private func withGoneFiles(at site: String, after id: [UInt8]) throws -> [ObjectID] {
+    try database.objectIDs(
       """
       SELECT DISTINCT object_id FROM removals INDEXED BY gone_files
       CROSS JOIN objects o ON o.number = object
       WHERE gone AND site = ? AND object_id > ? AND (erased OR kept = visible)
       ORDER BY object_id LIMIT 1000
-      """, [.text(site), .blob(id)]
-    ) { $0.blob(0) }
+      """, [.text(site), .blob(id)])
   }
 }

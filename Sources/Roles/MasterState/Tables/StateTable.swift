@@ -1,3 +1,4 @@
+import Base
 import Messages
 import RPC
 import SQLite
@@ -44,10 +45,10 @@ struct Applied {
   /// The answer to the entry's command, or nil for entries of the consensus itself.
   var outcome: LogOutcome?
   /// The objects whose files, pictures or rows have changed.
-  var changed: Set<[UInt8]> = []
+  var changed: Set<ObjectID> = []
   /// The id of an object whose encrypted threshold or placement has changed. Its site must check
   /// again that it can read the object.
-  var reshared: [UInt8]?
+  var reshared: ObjectID?
   /// The audit event for the files that the entry has deleted for good.
   var erased: AuditEvent?
 }

@@ -39,7 +39,7 @@ package struct UploadTable: StateTable {
 
   private func checked(_ upload: CommitUpload, at time: Timestamp) throws -> any CheckedUpload {
     let record = upload.record ?? ObjectRecord()
-    if let entry = try objectTable.entry(record.objectID), entry.site != record.site {
+    if let entry = try objectTable.entry(named: record.objectID), entry.site != record.site {
       throw RPCError(.idTaken, "another site's object has this id")
     }
     if !upload.replaces.isEmpty { return try Replacement(upload, at: time, in: database) }
@@ -49,7 +49,9 @@ package struct UploadTable: StateTable {
   }
 
   func apply(_ begin: BeginUpload, at time: Timestamp) throws -> LogOutcome {
-    if try objectTable.epoch(of: begin.objectID) != nil { return LogOutcome(existed: true) }
+    if let id = ObjectID(begin.objectID), try objectTable.epoch(of: id) != nil {
+      return LogOutcome(existed: true)
+    }
     let last = try lastEpoch(of: begin.objectID)
     guard begin.epoch > last else {
       var outcome = LogOutcome(.staleEpoch, "epoch \(begin.epoch) was used already")
