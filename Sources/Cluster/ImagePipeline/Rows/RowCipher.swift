@@ -39,11 +39,9 @@ extension PlainRow {
 
     /// Creates a command for an action of the given person.
     ///
-    /// - Parameter id: the id that a client has chosen. Unless it has 16 bytes, a random one is
-    ///   used.
-    public init(_ action: RowAction, by person: String, id: [UInt8] = []) {
-      let count = CommandID.byteCount
-      self.id = CommandID(marking: id.count == count ? id : Runtime.entropy.bytes(count))
+    /// - Parameter id: the id that a client has chosen. If nil, a random one is used.
+    public init(_ action: RowAction, by person: String, id: CommandID? = nil) {
+      self.id = CommandID(marking: id?.bytes ?? Runtime.entropy.bytes(CommandID.byteCount))
       self.person = person
       self.action = action
     }

@@ -17,7 +17,7 @@ struct Committer: Sendable {
     .rowChanged, .instanceExists, .instanceRejected, .instanceErased, .patientWithheld,
   ]
 
-  init(_ action: RowAction, id: [UInt8] = [], at owner: ImageOwner, _ context: CallContext) {
+  init(_ action: RowAction, id: CommandID? = nil, at owner: ImageOwner, _ context: CallContext) {
     self.owner = owner
     self.context = context
     command = PlainRow.Command(action, by: (context.caller ?? owner.identity).node, id: id)

@@ -20,7 +20,8 @@ struct Labelling {
     for change in request.changes { try change.labels.check() }
     let keys = Set(request.changes.flatMap(\.labels).map(\.key))
     context.audit(detail: keys.sorted().prefix(Label.maximumCount).joined(separator: " "))
-    let reply = try await Committer(.label, id: request.command, at: owner, context).run {
+    let committer = Committer(.label, id: CommandID(request.command), at: owner, context)
+    let reply = try await committer.run {
       try await Labelling(draft: $0, isVerbatim: request.verbatim).plan(request.changes)
     }
     context.audit(files: reply.outcomes.filter(\.changed).flatMap(\.ids))

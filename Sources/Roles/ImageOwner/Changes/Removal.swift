@@ -13,7 +13,7 @@ struct Removal {
     async throws -> ChangeReply
   {
     let committer = Committer(
-      request.restores ? .restore : .remove, id: request.command, at: owner, context)
+      request.restores ? .restore : .remove, id: CommandID(request.command), at: owner, context)
     var reached: [[UInt8]] = []
     defer { context.audit(files: reached, detail: request.restores ? "restored" : "") }
     return try await committer.run { draft in

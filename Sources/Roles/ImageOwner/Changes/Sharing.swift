@@ -14,7 +14,7 @@ struct Sharing {
   {
     context.audit(detail: "to \(request.collection.shortened(toBytes: 64))")
     let collection = try await owner.stated(collection: request.collection)
-    let committer = Committer(.move, id: request.command, at: owner, context)
+    let committer = Committer(.move, id: CommandID(request.command), at: owner, context)
     var moved: [SeriesID] = []
     let reply = try await committer.run { draft in
       let outcomes = try await Sharing(draft: draft).plan(request.targets, into: collection)

@@ -21,7 +21,7 @@ struct Withholding {
   init(_ request: WithholdRequest, at owner: ImageOwner, _ context: CallContext) {
     self.request = request
     committer = Committer(
-      request.withheld ? .withhold : .release, id: request.command, at: owner, context)
+      request.withheld ? .withhold : .release, id: CommandID(request.command), at: owner, context)
   }
 
   /// Withholds or releases the patients of the request.

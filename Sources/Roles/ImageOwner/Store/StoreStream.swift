@@ -30,7 +30,7 @@ struct StoreStream: Sendable {
     guard let first = try await nextHeader(of: call) else { return }
     let stream = StoreStream(
       owner: owner, call: call,
-      committer: Committer(.store, id: first.command, at: owner, call.context),
+      committer: Committer(.store, id: CommandID(first.command), at: owner, call.context),
       answers: StoreAnswers(call))
     try await computeStream { try await stream.run(from: first) }
   }

@@ -39,7 +39,7 @@ struct CaseLists: Sendable {
     let id = change.listID
     func write(_ value: [UInt8], to row: PlainRow) async throws {
       try await rows.write(
-        [(row, value)], by: context.identity.node, command: change.command, context)
+        [(row, value)], by: context.identity.node, command: CommandID(change.command), context)
     }
     return try await rows.retryingConflicts {
       let row = try await rows.row(id, context)

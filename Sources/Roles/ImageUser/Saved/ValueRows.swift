@@ -45,7 +45,7 @@ struct ValueRows: Sendable {
   /// Commits new values. An empty one deletes its row.
   @discardableResult
   func write(
-    _ changes: [(row: PlainRow, value: [UInt8])], by person: String, command id: [UInt8] = [],
+    _ changes: [(row: PlainRow, value: [UInt8])], by person: String, command id: CommandID? = nil,
     _ context: CallContext
   ) async throws -> CommitReply {
     let command = PlainRow.Command(.edit, by: person, id: id)
