@@ -29,7 +29,7 @@ final class Draft {
   private(set) var damaged: Set<RowName> = []
   /// The ids of visible files that have lost their shadows or their key. An upload of the same file
   /// must replace them.
-  private(set) var lost: Set<[UInt8]> = []
+  private(set) var lost: Set<FileID> = []
   private var edited: [RowName: PlainRow] = [:]
   private var conditions: Set<RowName> = []
   private var absent: [RowName] = []
@@ -70,10 +70,10 @@ final class Draft {
 
   /// Asks the leader which of these stored files have lost their shadows or their key for good, and
   /// adds them to `lost`.
-  func findLost(among ids: [[UInt8]]) async throws {
+  func findLost(among ids: [FileID]) async throws {
     if ids.isEmpty { return }
     let reply = try await owner.ask(
-      MasterCloudMethods.hasFiles, HasFilesRequest(names: ids), context)
+      MasterCloudMethods.hasFiles, HasFilesRequest(names: ids.map(\.bytes)), context)
     lost.formUnion(zip(ids, reply.stored).filter { !$1 }.map(\.0))
   }
 
@@ -213,7 +213,7 @@ final class Draft {
   func checkDamagedObjects() throws(RPCError) {
     for name in damaged where name.kind == .object {
       guard let row = edited[name], row.objectKey == before(name).objectKey else { continue }
-      let isEmptied = found.object(name.id).map { row.facts.removed.count == $0.record.fileCount }
+      let isEmptied = found.object(of: name).map { row.facts.removed.count == $0.record.fileCount }
       guard isEmptied == true, !context.hasRemovalBudget else {
         throw RPCError(
           .sealBroken,

@@ -6,12 +6,12 @@ import RPC
 
 /// The objects and files that the lookups of a draft have returned.
 struct FoundObjects {
-  private var objects: [[UInt8]: FoundObject] = [:]
+  private var objects: [ObjectID: FoundObject] = [:]
   private var matches: [[UInt8]: NameMatch] = [:]
   /// The files that are not gone, by the id of their object and by their number.
-  private var files: [[UInt8]: [UInt32: ObjectFile]] = [:]
+  private var files: [ObjectID: [UInt32: ObjectFile]] = [:]
   /// The object and the number of each copy of a file, by file id and by instance token.
-  private var places: [[UInt8]: [(object: [UInt8], number: UInt32)]] = [:]
+  private var places: [[UInt8]: [(object: ObjectID, number: UInt32)]] = [:]
 
   mutating func add(_ new: [FoundObject], _ matches: [NameMatch], for names: [[UInt8]]) {
     for object in new {
@@ -38,7 +38,7 @@ struct FoundObjects {
 
   /// Returns the objects that the masters list for an id or a token. The caller must verify them.
   func objects(named name: [UInt8]) -> [FoundObject] {
-    match(name).objectIDs.compactMap { objects[$0] }
+    match(name).objectIDs.compactMap { ObjectID($0) }.compactMap { objects[$0] }
   }
 
   func objects(of subject: Subject) -> [FoundObject] {
@@ -46,7 +46,10 @@ struct FoundObjects {
     return objects(named: subject.bytes).filter { $0.lineage.subjects.contains(subject) }
   }
 
-  func object(_ id: [UInt8]) -> FoundObject? { objects[id] }
+  func object(_ id: ObjectID) -> FoundObject? { objects[id] }
+
+  /// Returns the loaded object that has the id of this row.
+  func object(of row: RowName) -> FoundObject? { ObjectID(row.id).flatMap { objects[$0] } }
 
   /// Returns the loaded files of an object, including removed ones.
   func files(of object: FoundObject) -> [FileCopy] {
@@ -66,28 +69,29 @@ struct FoundObjects {
 
 /// An object of the owner's site that a lookup has returned.
 final class FoundObject: Sendable {
+  let id: ObjectID
   let record: ObjectRecord
   /// The opened record, or nil if it does not open. Such an object can only be removed or repaired.
   let view: CaseView?
   let lineage: Lineage
 
-  /// Opens a record as far as possible. Returns nil if it lacks the row of its object, series or
-  /// study.
+  /// Opens a record as far as possible. Returns nil if it lacks a valid id, or the row of its
+  /// object, series or study.
   init?(_ record: ObjectRecord, keys: KeyRing) {
     func parent(_ kind: RowKind, _ id: [UInt8]) -> [UInt8] {
       record.rows.first { $0.kind == kind && $0.id == id }?.facts?.parent ?? []
     }
-    guard let series = SeriesID(parent(.object, record.objectID)),
+    guard let id = ObjectID(record.objectID), let series = SeriesID(parent(.object, id.bytes)),
       let study = StudyID(parent(.series, series.bytes)),
       let patient = PatientID(parent(.study, study.bytes))
     else { return nil }
+    self.id = id
     self.record = record
     view = try? CaseView(record, keys: keys)
     lineage = Lineage(patient: patient, study: study, series: series)
   }
 
-  var id: [UInt8] { record.objectID }
-  var row: RowName { RowName(.object, id) }
+  var row: RowName { RowName(.object, record.objectID) }
 
   /// The metadata that the object's files have in common, without stored labels.
   var common: FileMetadata { view?.summary.common ?? FileMetadata() }

@@ -20,7 +20,7 @@ struct Sharing {
       let outcomes = try await Sharing(draft: draft).plan(request.targets, into: collection)
       let rows = draft.changes.map(\.name)
       moved += rows.filter { $0.kind == .series }.compactMap { SeriesID($0.id) }
-      let objects = rows.filter { $0.kind == .object }.compactMap { draft.found.object($0.id) }
+      let objects = rows.filter { $0.kind == .object }.compactMap { draft.found.object(of: $0) }
       context.audit(files: objects.flatMap(draft.visibleFiles).map(\.file.fileID))
       return outcomes
     }

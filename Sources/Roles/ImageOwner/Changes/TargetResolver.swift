@@ -142,7 +142,8 @@ struct TargetResolver {
 
   private func hits(id: [UInt8]) -> [Hit] {
     guard let subject = Subject(id) else {
-      return hits(files: found.object(id).map(found.files) ?? [])
+      guard let objectID = ObjectID(id), let object = found.object(objectID) else { return [] }
+      return hits(files: found.files(of: object))
     }
     return found.objects(named: id).filter { object in
       object.lineage.subjects.contains(subject)

@@ -50,7 +50,7 @@ struct HistoryReport {
       {
         report.add(field, of: step)
       }
-      guard let object = draft.found.object(step.after.name.id) else { continue }
+      guard let object = draft.found.object(of: step.after.name) else { continue }
       let files = draft.found.files(of: object)
       let wanted = files.filter { named.contains($0.file.fileID) }
       for (change, numbers) in step.fileChanges(of: object) {

@@ -131,7 +131,7 @@ struct UndoPlan {
         try await revert(field, of: step, to: before)
       }
     }
-    if name.kind == .object, let object = draft.found.object(name.id) {
+    if name.kind == .object, let object = draft.found.object(of: name) {
       revert(readable, in: object)
     }
   }

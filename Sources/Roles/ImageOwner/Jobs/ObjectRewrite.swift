@@ -33,7 +33,7 @@ struct ObjectRewrite {
       site: owner.identity.site, model: owner.models.model, keys: owner.keys.ring
     )
     .seal(exchange(&files, with: []), by: owner.readers)
-    object.record.objectID = nextID()
+    object.record.objectID = nextID().bytes
     let replaced = sources.map {
       RowVersion(kind: .object, id: $0.view.id.bytes, version: $0.present.version)
     }
@@ -51,11 +51,11 @@ struct ObjectRewrite {
 
   /// Returns an id just above those of the sources, so that a listing in the order of ids misses no
   /// file.
-  private func nextID() -> [UInt8] {
+  private func nextID() -> ObjectID {
     let highest = sources.compactMap { UInt64(bigEndian: $0.view.id.bytes, at: 0) }.max() ?? 0
-    var id: [UInt8] = []
-    id.append(bigEndian: highest &+ 1)
-    return ObjectID(marking: id + owner.entropy.bytes(8)).bytes
+    var prefix: [UInt8] = []
+    prefix.append(bigEndian: highest &+ 1)
+    return ObjectID(marking: prefix + owner.entropy.bytes(8))
   }
 
   /// Returns the history of the sources' rows, with the new key and the new numbers of the files.

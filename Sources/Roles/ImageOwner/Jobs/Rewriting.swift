@@ -69,8 +69,9 @@ struct Rewriting: Sendable {
         return reply
       }
       request.after = last
-      for id in reply.objectIDs.shuffled(using: &Runtime.random) {
-        _ = try await attempt(id) { try await compact(id) }
+      let ids = reply.objectIDs.compactMap { ObjectID($0) }
+      for id in ids.shuffled(using: &Runtime.random) {
+        _ = try await attempt(id.bytes) { try await compact(id) }
       }
     }
   }
@@ -109,9 +110,9 @@ struct Rewriting: Sendable {
     }
   }
 
-  private func compact(_ id: [UInt8]) async throws {
+  private func compact(_ id: ObjectID) async throws {
     let draft = try Draft(at: owner, .background())
-    guard let source = try await RewriteSource.all(named: id, in: draft).first else {
+    guard let source = try await RewriteSource.all(named: id.bytes, in: draft).first else {
       if draft.found.object(id) == nil { return }
       throw PipelineError.sealBroken("its record")
     }

@@ -17,7 +17,7 @@ struct CopyRule {
   /// dropped.
   func verdict(on file: PreparedFile) throws -> Verdict {
     if let same = draft.found.copies(file.id.bytes).first(where: draft.isVisible) {
-      return draft.lost.contains(same.file.fileID) ? .store(replacing: same) : .keep(same)
+      return draft.lost.contains(file.id) ? .store(replacing: same) : .keep(same)
     }
     let match = draft.found.match(file.instanceToken)
     if match.rejected { throw RPCError(.instanceRejected, "a rejection note names this instance") }

@@ -56,8 +56,8 @@ struct SeriesPlacement {
     // Consent matters only for files that may be shared, and a patient may have many studies.
     try await draft.load(names + (mayBeShared ? consents : []), .descriptions, study: named.study)
     try await draft.findLost(
-      among: files.map(\.id.bytes).filter {
-        draft.found.copies($0).contains(where: draft.isVisible)
+      among: files.map(\.id).filter {
+        draft.found.copies($0.bytes).contains(where: draft.isVisible)
       })
     if !mayBeShared, !draft[.series(named.series)].facts.collection.isEmpty {
       try await draft.load(consents, .samples)

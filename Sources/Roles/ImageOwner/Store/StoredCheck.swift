@@ -20,13 +20,13 @@ struct StoredCheck {
     guard digests.count <= RowLimits.targets, digests.allSatisfy({ $0.count == 32 }) else {
       throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) digests of 32 bytes")
     }
-    let ids = digests.map { draft.naming.fileID(fileDigest: $0).bytes }
-    try await draft.load(ids, .samples)
-    try await draft.findLost(among: ids.filter { !draft.found.copies($0).isEmpty })
+    let ids = digests.map { draft.naming.fileID(fileDigest: $0) }
+    try await draft.load(ids.map(\.bytes), .samples)
+    try await draft.findLost(among: ids.filter { !draft.found.copies($0.bytes).isEmpty })
     let replies = zip(UInt32(0)..., ids).map { index, id in
-      var reply = StoreReply(index: index, fileID: id)
-      if let copy = draft.found.copies(id).first(where: draft.isVisible) {
-        reply.identify(id, in: copy.object.lineage)
+      var reply = StoreReply(index: index, fileID: id.bytes)
+      if let copy = draft.found.copies(id.bytes).first(where: draft.isVisible) {
+        reply.identify(id.bytes, in: copy.object.lineage)
         reply.existed = copy.object.common.damage.isEmpty && !draft.lost.contains(id)
       }
       return reply
