@@ -56,7 +56,7 @@ public struct MasterReads: Sendable {
   ///
   /// - Parameter context: a function that returns the call context for each range.
   public func source(
-    of fileID: [UInt8], in object: ObjectID? = nil, maximumAgeMilliseconds: UInt64 = 0,
+    of fileID: FileID, in object: ObjectID? = nil, maximumAgeMilliseconds: UInt64 = 0,
     within context: @escaping @Sendable () -> CallContext
   ) -> SealedSource {
     { range in
@@ -71,7 +71,7 @@ public struct MasterReads: Sendable {
           MasterCloudMethods.fetchFiles, CallOptions(within: context))
         try await call.sendLast(
           FetchFilesRequest(
-            fileIDs: [fileID], maximumAgeMilliseconds: maximumAgeMilliseconds,
+            fileIDs: [fileID.bytes], maximumAgeMilliseconds: maximumAgeMilliseconds,
             range: ByteRange(rest.withLock { $0 }), objectID: object?.bytes ?? []))
         _ = try await call.receiveMessage()
         return call
@@ -80,7 +80,7 @@ public struct MasterReads: Sendable {
         try await ask(maximumAgeMilliseconds: maximumAgeMilliseconds, within: context) { master in
           let call = try await open(master)
           guard case .bulk(let piece) = try await call.receive() else {
-            throw RPCError(.internalError, "the master sent too little of \(fileID.hex)")
+            throw RPCError(.internalError, "the master sent too little of \(fileID)")
           }
           running.withLock { $0 = call }
           rest.withLock { $0 = $0.dropFirst(piece.count) }

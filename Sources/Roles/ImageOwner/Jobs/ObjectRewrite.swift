@@ -99,7 +99,7 @@ struct ObjectRewrite {
           guard opened.isBoundToSalt else {
             throw RPCError(.invalidArgument, "file \(opened.id) was stored as a large file")
           }
-          let source = MasterReads(leader: master).source(of: file.fileID, in: view.id) { context }
+          let source = MasterReads(leader: master).source(of: opened.id, in: view.id) { context }
           let sealed =
             try await file.sealedBytes <= FetchBatch.contentBytes
             ? call.receiveBulk(count: file.sealedBytes, maximum: .max)

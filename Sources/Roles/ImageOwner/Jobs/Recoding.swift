@@ -241,9 +241,10 @@ extension ImageOwner {
       guard file.sealedBytes <= FetchBatch.contentBytes else { return (file, [UInt8]?.none) }
       return (file, try await call.receiveBulk(count: file.sealedBytes, maximum: .max))
     }
-    return try await view.open(file).content(
+    let opened = try view.open(file)
+    return try await opened.content(
       sealed: sealed,
-      from: MasterReads(leader: master).source(of: id, in: view.id) { .background() },
+      from: MasterReads(leader: master).source(of: opened.id, in: view.id) { .background() },
       wholeFileBytes: limits.wholeFileBytes)
   }
 }

@@ -41,7 +41,7 @@ struct ObjectReader: Sendable {
     }
     let needsContent = withContents && !cache.hasContent(of: id)
     if !needsContent, let found = try await confirmed({ $0.file(id) }) {
-      try await user.sightings.note([id.bytes], of: found.view, onlyMetadata: !withContents, access)
+      try await user.sightings.note([id], of: found.view, onlyMetadata: !withContents, access)
       return try await SealedBatch(
         FetchedFile(found.file, in: .success(found.view), wantsContent: withContents), access)
     }
@@ -54,7 +54,7 @@ struct ObjectReader: Sendable {
     let batch = try await fetch(alike, withContents: needsContent)
     if needsContent { return batch }
     if let view = try? batch.files[0].view.get() {
-      try await user.sightings.note([id.bytes], of: view, access)
+      try await user.sightings.note([id], of: view, access)
     }
     return try await SealedBatch(
       FetchedFile(batch.files[0].file, in: batch.files[0].view, wantsContent: true), access)
@@ -105,7 +105,7 @@ struct ObjectReader: Sendable {
 
   func source(of file: OpenedFile, in view: CaseView) -> SealedSource {
     let masters = user.reads.source(
-      of: file.id.bytes, in: view.id, maximumAgeMilliseconds: access.maximumAgeMilliseconds
+      of: file.id, in: view.id, maximumAgeMilliseconds: access.maximumAgeMilliseconds
     ) { access.context }
     return cache.folder.isEnabled && (usesCache || access.isOffline) && !view.isWithheld
       ? cache.source(of: file, in: view.id, from: masters) : masters
@@ -121,7 +121,8 @@ struct ObjectReader: Sendable {
       if usesCache, let pages = try await confirmed({ $0.pages(of: object) }) {
         for page in pages {
           try await user.sightings.note(
-            page.record.files.map(\.fileID), of: page, onlyMetadata: true, access)
+            page.record.files.compactMap { FileID($0.fileID) }, of: page, onlyMetadata: true, access
+          )
         }
         return pages.map(\.record)
       }

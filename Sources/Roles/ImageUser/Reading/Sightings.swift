@@ -14,7 +14,7 @@ final class Sightings: Sendable {
 
   private struct Report {
     var options: CallOptions
-    var files: Set<[UInt8]> = []
+    var files: Set<FileID> = []
   }
 
   private let pending = Locked<[Viewer: Report]>([:])
@@ -23,7 +23,7 @@ final class Sightings: Sendable {
   /// The number of unreported files at which a viewer must wait for their report.
   private static let maximumFiles = 500
 
-  func note(_ files: [[UInt8]], of view: CaseView, onlyMetadata: Bool = false, _ access: CaseAccess)
+  func note(_ files: [FileID], of view: CaseView, onlyMetadata: Bool = false, _ access: CaseAccess)
     async throws
   {
     guard view.record.site != access.user.site else { return }
@@ -55,7 +55,8 @@ final class Sightings: Sendable {
       let files = Array(report.files.prefix(2 * Self.maximumFiles))
       _ = try await leader.unary(
         MasterCloudMethods.reportResults,
-        ReportResultsRequest(fileIDs: files, fromCache: !viewer.sawOnlyMetadata), report.options)
+        ReportResultsRequest(fileIDs: files.map(\.bytes), fromCache: !viewer.sawOnlyMetadata),
+        report.options)
       pending.withLock {
         $0[viewer]?.files.subtract(files)
         if $0[viewer]?.files.isEmpty == true { $0[viewer] = nil }

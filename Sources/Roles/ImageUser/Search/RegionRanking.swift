@@ -90,7 +90,7 @@ struct RegionRanking: Sendable {
     let context = parent.view.access.context
     let objects = Set(wanted.map(\.object))
     let request = FetchRegionsRequest(
-      objectIDs: Array(objects), maximumAgeMilliseconds: header.maximumAgeMilliseconds)
+      objectIDs: objects.map(\.bytes), maximumAgeMilliseconds: header.maximumAgeMilliseconds)
     let (sealed, keys) = try await user.reads.ask(
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
     ) { master in
@@ -98,16 +98,14 @@ struct RegionRanking: Sendable {
         MasterCloudMethods.fetchRegions, CallOptions(within: context))
       try await call.sendLast(request)
       var sealed: [Place: DescribedRegions] = [:]
-      var keys: [[UInt8]: ObjectRecord] = [:]
+      var keys: [ObjectID: ObjectRecord] = [:]
       while let message = try await call.receiveMessage() {
         for regions in message.regions
         where regions.sealedRegions.count == SealedDescriptor.Part.regions.sealedBytes {
-          if wanted.contains(Place(regions)) { sealed[Place(regions)] = regions }
+          if let place = Place(regions), wanted.contains(place) { sealed[place] = regions }
         }
-        for record in message.keys
-        where objects.contains(record.objectID) && record.encodedByteCount <= RowLimits.sealedBytes
-        {
-          keys[record.objectID] = record
+        for record in message.keys where record.encodedByteCount <= RowLimits.sealedBytes {
+          if let id = ObjectID(record.objectID), objects.contains(id) { keys[id] = record }
         }
       }
       return (sealed, keys)
@@ -115,28 +113,31 @@ struct RegionRanking: Sendable {
     let ring = await user.keys.ring(opening: Array(keys.values))
     return try await compute {
       let ciphers = keys.compactMapValues { try? PictureCipher(keysOf: $0, ring: ring) }
-      return sealed.filter { $1.encoder == user.models.encoder?.id }.compactMapValues {
-        ciphers[$0.objectID]?.regions($0).flatMap(PatchCells.init(bytes:))
+      var cells: [Place: PatchCells] = [:]
+      for (place, regions) in sealed where regions.encoder == user.models.encoder?.id {
+        cells[place] = ciphers[place.object]?.regions(regions).flatMap(PatchCells.init(bytes:))
       }
+      return cells
     }
   }
 
   private struct Place: Hashable {
-    let object: [UInt8]
+    let object: ObjectID
     let picture: PictureIndex
 
     init(_ match: Match) {
-      object = match.object.bytes
+      object = match.object
       picture = PictureIndex(file: UInt32(match.file), frame: match.frame)
     }
 
     init(_ finding: MarkedFinding) {
-      object = finding.file.object.bytes
+      object = finding.file.object
       picture = PictureIndex(file: finding.file.number, frame: finding.frame)
     }
 
-    init(_ regions: DescribedRegions) {
-      object = regions.objectID
+    init?(_ regions: DescribedRegions) {
+      guard let id = ObjectID(regions.objectID) else { return nil }
+      object = id
       picture = PictureIndex(file: regions.file, frame: regions.frame)
     }
   }
