@@ -140,9 +140,9 @@ package struct SiteClient: Sendable {
   }
 
   /// Returns the person's saved list of cases that has the given id, or all saved lists of the
-  /// person if the id is empty.
-  package func lists(_ id: [UInt8] = []) async throws -> [CaseList] {
-    try await stream(ImageUserMethods.getLists, GetListsRequest(listID: id)) { call in
+  /// person if the id is nil.
+  package func lists(_ id: [UInt8]? = nil) async throws -> [CaseList] {
+    try await stream(ImageUserMethods.getLists, GetListsRequest(listID: id ?? [])) { call in
       var lists: [CaseList] = []
       while let list = try await call.receiveMessage() { lists.append(list) }
       return lists
