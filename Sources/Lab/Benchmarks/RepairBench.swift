@@ -172,15 +172,19 @@ struct RepairBench: Sendable {
   /// Uploads the items, and returns the ids of the newly stored files.
   static func upload(
     _ items: [UploadItem], over connection: ClusterConnection, _ output: Output
-  ) async throws -> [[UInt8]] {
+  ) async throws -> [FileID] {
     output.remark("uploading \(Units.count(items.count, "file"))")
     let uploader = Uploader(
       target: ImageOwnerTarget(try connection.remote(.imageOwner)),
       concurrency: Self.concurrency)
-    var ids: [[UInt8]] = []
+    var ids: [FileID] = []
     for outcome in await uploader.run(items) {
       switch outcome.result {
-      case .stored(let reply): ids.append(reply.fileID)
+      case .stored(let reply):
+        guard let id = FileID(reply.fileID) else {
+          throw CommandFailure(.internalError, "a stored file has no valid id")
+        }
+        ids.append(id)
       case .alreadyStored, .duplicate, .notAnImage: break
       case .failed(let failure): throw failure
       case .notTried: throw CancellationError()
@@ -237,11 +241,11 @@ struct RepairBench: Sendable {
 
   /// The number of good shadows of each file.
   private func shadowCounts(
-    _ ids: [[UInt8]], _ master: Remote, verify: Bool
-  ) async throws -> [[UInt8]: UInt32] {
-    var counts: [[UInt8]: UInt32] = [:]
+    _ ids: [FileID], _ master: Remote, verify: Bool
+  ) async throws -> [FileID: UInt32] {
+    var counts: [FileID: UInt32] = [:]
     for id in ids {
-      let request = ExplainObjectRequest(id: id, verify: verify)
+      let request = ExplainObjectRequest(id: id.bytes, verify: verify)
       let reply = try await master.call(
         MasterCloudMethods.explainObject, request, during: "explaining a file",
         seconds: 120)
@@ -251,9 +255,9 @@ struct RepairBench: Sendable {
   }
 
   /// Fetches the bytes of a stored file through the user's daemon.
-  static func original(of id: [UInt8], over user: Remote) async throws -> [UInt8] {
+  static func original(of id: FileID, over user: Remote) async throws -> [UInt8] {
     try await user.stream(
-      ImageUserMethods.getFile, GetFileRequest(fileID: id), timeout: .seconds(120)
+      ImageUserMethods.getFile, GetFileRequest(fileID: id.bytes), timeout: .seconds(120)
     ) { try await $0.receiveBulk(count: $0.receiveHeader().fileBytes, maximum: 1 << 30) }
   }
 

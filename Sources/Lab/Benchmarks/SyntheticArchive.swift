@@ -148,7 +148,8 @@ struct SyntheticArchive {
   private mutating func seal(_ metadata: FileMetadata, into record: inout ObjectRecord) throws
     -> PictureCipher
   {
-    record.objectID = ObjectID(marking: bytes(16)).bytes
+    let id = ObjectID(marking: bytes(16))
+    record.objectID = id.bytes
     record.site = Self.site
     for index in record.files.indices {
       record.files[index].fileID = FileID(marking: bytes(16)).bytes
@@ -164,15 +165,15 @@ struct SyntheticArchive {
     let objectKeys = ObjectKeys(own: key)
     record.sealedSummary = PartCipher(summaryUnder: key).seal(summary)
     record.sharedSummary = PartCipher(summaryUnder: objectKeys.shared).seal(summary)
-    record.rows = try rows(of: record.objectID, key: key, metadata)
+    record.rows = try rows(of: id, key: key, metadata)
     return PictureCipher(objectKeys)
   }
 
-  private func rows(of id: [UInt8], key: SecretBytes, _ metadata: FileMetadata) throws
+  private func rows(of id: ObjectID, key: SecretBytes, _ metadata: FileMetadata) throws
     -> [SealedRow]
   {
     let lineage = naming.lineage(of: metadata)
-    var object = PlainRow(RowName(.object, id))
+    var object = PlainRow(RowName(.object, id.bytes))
     object.facts.parent = lineage.series.bytes
     object.objectKey = key
     var series = PlainRow(RowName(.series, lineage.series.bytes))

@@ -74,16 +74,16 @@ struct SlaveOutages {
   /// Reads a file through the user's daemon, and returns false if too few shadows are left. Throws
   /// if the bytes are wrong, or if the read fails for another reason.
   private static func isReadable(
-    _ id: [UInt8], as item: UploadItem, over user: Remote
+    _ id: FileID, as item: UploadItem, over user: Remote
   ) async throws -> Bool {
     let original = try Runtime.disk.read(item.path, maximumBytes: 1 << 30)
     do {
       if try await RepairBench.original(of: id, over: user) == original { return true }
     } catch {
       if (error as? RPCError)?.reason == .notEnoughShadows { return false }
-      throw CommandFailure(error, during: "reading image \(id.hex)")
+      throw CommandFailure(error, during: "reading image \(id)")
     }
-    throw CommandFailure(.internalError, "image \(id.hex) differs from its original")
+    throw CommandFailure(.internalError, "image \(id) differs from its original")
   }
 
   /// Starts and kills slaves until exactly those in the bit mask are down. It kills last, so that
