@@ -209,7 +209,9 @@ package actor CatalogueIndex {
     if stored.model != coding.model { entry.flags.insert(.toRecode) }
     if coding.encoder != 0, stored.encoder != coding.encoder { entry.flags.insert(.toEmbed) }
     for picture in pictures.entries where picture.embedding != nil && !view.isWithheld {
-      labels[picture.file] = object.layout.id(of: UInt32(picture.file)).map(object.labels)
+      labels[picture.file] = object.layout.id(of: UInt32(picture.file)).map {
+        object.labels(of: $0)
+      }
     }
     return entry
   }

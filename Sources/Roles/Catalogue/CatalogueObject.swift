@@ -13,7 +13,7 @@ package struct CatalogueObject: Sendable {
   /// files. It has no file id and no labels of single files.
   package private(set) var common: FileEntry
   /// The labels that are set on single files, by file id.
-  private(set) var fileLabels: [[UInt8]: [Label]] = [:]
+  private(set) var fileLabels: [FileID: [Label]] = [:]
   /// The labels of patient and study that a narrower level overrides.
   private(set) var overridden: [Label] = []
 
@@ -26,8 +26,9 @@ package struct CatalogueObject: Sendable {
     common.metadata?.labels = applying.withoutReport
     overridden = view.storedLabels().withoutReport.filter { !applying.contains($0) }
     for file in view.labelledFiles {
-      let own = view.storedLabels(of: FileID(file.fileID)).filter { $0.level == .file }
-      fileLabels[file.fileID] = own.withoutReport
+      guard let fileID = FileID(file.fileID) else { continue }
+      let own = view.storedLabels(of: fileID).filter { $0.level == .file }
+      fileLabels[fileID] = own.withoutReport
     }
   }
 
@@ -65,8 +66,9 @@ package struct CatalogueObject: Sendable {
   /// description has a file id only if the object's record lists one for that file.
   package func file(_ number: UInt32) -> CatalogueFile {
     var entry = common
-    entry.fileID = layout.id(of: number) ?? []
-    entry.metadata?.labels = labels(of: entry.fileID)
+    let fileID = layout.id(of: number)
+    entry.fileID = fileID?.bytes ?? []
+    entry.metadata?.labels = labels(of: fileID)
     entry.metadata?.dicom?.instanceNumber = layout.instanceNumbers.dropFirst(Int(number)).first ?? 0
     return CatalogueFile(object: id, number: number, entry: entry, isPartial: isPartial)
   }
@@ -80,7 +82,7 @@ package struct CatalogueObject: Sendable {
     entry.sealedBytes = fetched.sealedBytes
     // If its own record does not open, the catalogue cannot vouch for the consent.
     if common.metadata != nil { entry.metadata = fetched.metadata }
-    entry.metadata?.labels = labels(of: fetched.fileID)
+    entry.metadata?.labels = labels(of: FileID(fetched.fileID))
     entry.isUnreadable = fetched.isUnreadable
     if !fetched.problem.isEmpty { entry.problem = fetched.problem }
     return entry
@@ -89,7 +91,7 @@ package struct CatalogueObject: Sendable {
   var findings: [MarkedFinding] {
     let metadata = common.metadata ?? FileMetadata()
     return layout.named.flatMap { named in
-      (fileLabels[named.fileID] ?? []).filter { $0.isBox(on: metadata) }.compactMap { label in
+      (fileLabels[named.id] ?? []).filter { $0.isBox(on: metadata) }.compactMap { label in
         let frame = label.frame(of: metadata)
         return label.box.map {
           MarkedFinding(file: file(named.number), label: label, box: $0, frame: frame)
@@ -98,8 +100,10 @@ package struct CatalogueObject: Sendable {
     }
   }
 
-  func labels(of file: [UInt8]) -> [Label] {
-    (common.metadata?.labels ?? []).overridden(by: fileLabels[file] ?? [])
+  /// Returns the labels that apply to a file. A file whose id is unknown has no labels of its own.
+  func labels(of file: FileID?) -> [Label] {
+    let own: [Label] = file.flatMap { fileLabels[$0] } ?? []
+    return (common.metadata?.labels ?? []).overridden(by: own)
   }
 
   // MARK: Storage
@@ -117,15 +121,17 @@ package struct CatalogueObject: Sendable {
     self.layout = layout
     self.common = common
     isOwn = row.integer(1) != 0
-    for file in labels.files { fileLabels[file.fileID] = file.metadata?.labels ?? [] }
-    overridden = fileLabels.removeValue(forKey: []) ?? []
+    for file in labels.files {
+      let stored = file.metadata?.labels ?? []
+      if let fileID = FileID(file.fileID) { fileLabels[fileID] = stored }
+      if file.fileID.isEmpty { overridden = stored }
+    }
   }
 
   /// The column `labels`: an entry for each labelled file, and one without an id for `overridden`.
   var encodedLabels: [UInt8] {
-    var all = fileLabels
-    if !overridden.isEmpty { all[[]] = overridden }
-    let entries = all.map { FileEntry(fileID: $0, metadata: FileMetadata(labels: $1)) }
+    var entries = fileLabels.map { FileEntry(fileID: $0.bytes, metadata: FileMetadata(labels: $1)) }
+    if !overridden.isEmpty { entries.append(FileEntry(metadata: FileMetadata(labels: overridden))) }
     return entries.isEmpty ? [] : ListEntriesReply(files: entries).encoded()
   }
 }
@@ -160,15 +166,17 @@ struct ObjectLayout: Sendable {
   var encodedFiles: [UInt8] { ObjectRecord(files: files).encoded() }
 
   var instanceNumbers: [UInt32] { summary.instanceNumbers }
-  var named: [ObjectFile] { files.filter { !$0.isGone } }
+  var named: [(number: UInt32, id: FileID)] {
+    files.compactMap { file in FileID(file.fileID).map { (number: file.number, id: $0) } }
+  }
   var visibleCount: Int { instanceNumbers.count - files.count(where: \.isGone) }
 
   func isVisible(_ number: UInt32) -> Bool {
     number < instanceNumbers.count && !files.contains { $0.number == number && $0.isGone }
   }
 
-  func id(of number: UInt32) -> [UInt8]? {
-    files.first { $0.number == number && !$0.isGone }?.fileID
+  func id(of number: UInt32) -> FileID? {
+    files.first { $0.number == number && !$0.isGone }.flatMap { FileID($0.fileID) }
   }
 
   func visibleFiles(inRow row: Int64, slices: UInt32) -> [SeriesOrder.File] {

@@ -110,10 +110,10 @@ struct SeriesTerms {
     show(ofSeries)
     if object.fileLabels.count < object.layout.visibleCount { makeFindable(ofSeries) }
     for file in object.layout.named {
-      guard let own = object.fileLabels[file.fileID] else { continue }
+      guard let own = object.fileLabels[file.id] else { continue }
       show(own)
       if own.contains(where: { $0.box != nil }) { facets.insert(Facet(.finding)) }
-      makeFindable(object.labels(of: file.fileID))
+      makeFindable(object.labels(of: file.id))
     }
     show(object.overridden)
   }

@@ -117,7 +117,7 @@ final class SQLCatalogue {
 
   /// Returns the ids of the named files, in lists for one statement each.
   private static func lists(of layout: ObjectLayout?) -> [[DatabaseValue]] {
-    let ids = layout?.named.map { DatabaseValue.blob($0.fileID) } ?? []
+    let ids = layout?.named.map { DatabaseValue.blob($0.id.bytes) } ?? []
     return stride(from: 0, to: ids.count, by: 32).map { Array(ids[$0...].prefix(32)) }
   }
 
@@ -350,7 +350,7 @@ final class SQLCatalogue {
     let object = try object(
       "JOIN named ON object = objects.rowid WHERE named.id = ? ORDER BY own DESC LIMIT 1",
       .blob(id.bytes))
-    return object?.layout.named.first { $0.fileID == id.bytes }.flatMap { object?.file($0.number) }
+    return object?.layout.named.first { $0.id == id }.flatMap { object?.file($0.number) }
   }
 
   func slice(of file: CatalogueFile, quoting query: WordQuery?) throws -> CatalogueSlice? {
