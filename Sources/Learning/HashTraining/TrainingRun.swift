@@ -33,7 +33,7 @@ public struct EpochReport: Sendable, Codable, Equatable {
     case balance = "l_bit"
     case rate
     case gradientNorm = "gradient_norm"
-    case imagesPerSecond = "images_per_s"
+    case imagesPerSecond = "pictures_per_s"
     case seconds
   }
 }

@@ -37,7 +37,7 @@ struct ModelTrainCommand: ToolCommand {
       federated/
 
       JSON: a line {"type":"epoch"} for each epoch with stage, epoch, epochs, client, loss, l_ori, \
-      l_adl, l_quant, l_bit, rate, gradient_norm, images_per_s, seconds; a line {"type":"model"} \
+      l_adl, l_quant, l_bit, rate, gradient_norm, pictures_per_s, seconds; a line {"type":"model"} \
       for each model with path, stage, bits, map_at_100 and map_at_1000 of the test pictures, and \
       the baselines pixel_map_at_100 (comparison of pixels) and shuffled_map_at_100 (chance).
 

@@ -25,7 +25,7 @@ final class TrainingLine {
     if report.adversarial != 0 { text += "  adl \(Units.fixed(report.adversarial, digits: 4))" }
     text += "  quant \(Units.fixed(report.quantization, digits: 3))"
     text += "  bit \(Units.fixed(report.balance, digits: 3))"
-    text += "  \(Units.fixed(report.imagesPerSecond, digits: 0)) images/s"
+    text += "  \(Units.fixed(report.imagesPerSecond, digits: 0)) pictures/s"
     return text
   }
 
@@ -55,7 +55,7 @@ final class TrainingLine {
       "l_adl": .number(report.adversarial), "l_quant": .number(report.quantization),
       "l_bit": .number(report.balance), "rate": .number(report.rate),
       "gradient_norm": .number(report.gradientNorm),
-      "images_per_s": JSONValue(report.imagesPerSecond), "seconds": JSONValue(report.seconds),
+      "pictures_per_s": JSONValue(report.imagesPerSecond), "seconds": JSONValue(report.seconds),
     ])
   }
 
