@@ -179,7 +179,7 @@ query_some() {
     query=${files[index]}
     answered=$((answered + 1))
     # A stored query does not find its own patient.
-    query=$(stored_files | grep -F "\"path\":\"$query\"" | head -n 1 | text image_id)
+    query=$(stored_files | grep -F "\"path\":\"$query\"" | head -n 1 | text file_id)
     "$sfmedir" query "$query" -k 5 --out "results/$answered" --montage "montage-$answered.png" \
       >"query-$answered.txt"
     if [ "$answered" -eq 1 ]; then cat query-1.txt; fi
@@ -195,7 +195,7 @@ get_all() {
   identical=0
   mkdir originals
   while IFS= read -r line; do
-    id=$(text image_id <<<"$line")
+    id=$(text file_id <<<"$line")
     path=$(text path <<<"$line")
     "$sfmedir" get "$id" -o "originals/$id" >/dev/null
     # A file from an archive has no path of its own. 'get' has verified its SHA-256.
@@ -243,7 +243,7 @@ undo_mistakes() {
 remove_one() {
   step 'Removing one file, and asking who has used it'
   local id status=0
-  id=$(stored_files | head -n 1 | text image_id)
+  id=$(stored_files | head -n 1 | text file_id)
   "$sfmedir" rm "$id"
   "$sfmedir" get "$id" -o removed 2>/dev/null || status=$?
   [ "$status" -eq 66 ] || fail "the removed file can still be fetched (exit code $status)"

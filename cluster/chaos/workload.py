@@ -162,7 +162,7 @@ class Caller:
         line = next((line for line in call[1] if line.get("type") == "file"), {})
         is_stored = call[0] == 0 and line.get("status") in ("stored", "already_stored")
         if is_stored:
-            file.id = line["image_id"]
+            file.id = line["file_id"]
             file.is_stored = True
         return self._record(
             f"upload {line.get('status')}",
@@ -177,7 +177,7 @@ class Caller:
         for line in call[1]:
             # The repetition of a call finds what its first attempt has stored.
             if line.get("status") in ("stored", "already_stored"):
-                files[line["path"]].id = line["image_id"]
+                files[line["path"]].id = line["file_id"]
                 files[line["path"]].is_stored = True
         missing = [file.name for file in self.workload.files if file.id is None]
         if missing:
@@ -213,14 +213,14 @@ class Caller:
         for file in slices:
             line = lines.get(str(file.path), {})
             is_stored = line.get("status") in ("stored", "already_stored")
-            file.id = line["image_id"] if is_stored else file.id
+            file.id = line["file_id"] if is_stored else file.id
             effects.append((file.name, "upload", "stored" if is_stored else None))
         # Exit status 1 says that only some files are stored.
         return self._record("upload series", (75 if call[0] == 1 else call[0], *call[1:]), effects)
 
     def remove(self, file):
         call = self._call("rm", file.id)
-        line = next((line for line in call[1] if line.get("type") == "image"), {})
+        line = next((line for line in call[1] if line.get("type") == "target"), {})
         outcome = REMOVALS.get((call[0], line.get("status")))
         if outcome is not None:
             file.is_stored = False
@@ -245,7 +245,7 @@ class Caller:
         if call[0] != 0:
             self._record("ls", call, [(self.workload.files[0].name, "read", None)])
             return None
-        ids = {line["image_id"] for line in call[1] if line.get("type") == "image"}
+        ids = {line["file_id"] for line in call[1] if line.get("type") == "file"}
         self._record(
             "ls",
             call,
@@ -260,7 +260,7 @@ class Caller:
         call = self._call("query", file.path, "-k", 5)
         if call[0] != 0:
             return self._record("query", call, [(file.name, "read", None)])
-        ids = {line["image_id"] for line in call[1] if line.get("type") == "result"}
+        ids = {line["file_id"] for line in call[1] if line.get("type") == "result"}
         # A file that is missing in the result may exist and be less similar.
         return self._record(
             "query",

@@ -186,9 +186,9 @@ class Archive:
     def label(self, labels: pd.DataFrame | Place) -> pd.DataFrame:
         """Sets labels from a table or a CSV file. Returns what each target covers.
 
-        A table is read as by `sfmedir label --import`. One column names the target: path, id, uid
-        or accession. The columns level, frame and box are optional, and the others are labels.
-        Several rows of a target, or a list in a cell, give a key several values.
+        A table is read as by `sfmedir label --import`. One column names the target: path, id,
+        file_id, uid or accession. The columns level, frame and box are optional, and the others are
+        labels. Several rows of a target, or a list in a cell, give a key several values.
         """
         return self._label(label_rows(self._http, labels), _new_command())
 

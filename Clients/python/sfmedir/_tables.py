@@ -20,7 +20,7 @@ EMPTY_COLUMNS = [
     *FIRST_COLUMNS, "patient", "age", "sex", "date", "modality", "plane", "body_part", "accession",
     "study_uid", "series_uid", "files", "slices", "file_id", "study_id", "patient_id"]
 # The columns that name what a row labels.
-TARGETS = ["path", "id", "uid", "accession"]
+TARGETS = ["path", "id", "file_id", "uid", "accession"]
 SHOWN_ROWS, SHOWN_COLUMNS = 20, 10
 
 

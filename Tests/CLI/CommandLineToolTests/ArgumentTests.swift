@@ -158,7 +158,7 @@ import Testing
     "rpc call M --address h:1 --role reader", "rpc call", "rpc call M",
     "rpc call M --node a --address h:1 --role mcs", "rpc call M --address h:1",
     "rpc call M --address h --role mcs", "rpc call M --node A", "dev phantom --out p --count 0",
-    "dev phantom", "audit --image 12", "audit --since 2026-02-30",
+    "dev phantom", "audit --id 12", "audit --since 2026-02-30",
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
 
   @Test(arguments: [

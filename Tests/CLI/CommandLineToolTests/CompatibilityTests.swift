@@ -61,11 +61,19 @@ import Testing
     let fields = try texts(below: "Protos", ending: ".proto").flatMap(\.lines)
       .compactMap { $0.prefix { $0 != "/" }.split(separator: " ").dropLast(2).last }
       .map(String.init)
-    let known = Set(literals + fields + fields.map(\.withImageKeys))
+    let known = Set(literals + fields)
     for (name, promised) in try sections(of: "json-keys.txt") {
       let missing = Set(promised.flatMap(\.words)).subtracting(known)
       #expect(missing.isEmpty, "'\(name)' has lost \(missing)")
     }
+  }
+
+  /// An image is no unit of the archive (docs/architecture.md#terms).
+  @Test(arguments: ["json-keys.txt", "http-api.txt"])
+  func noFrozenNameCallsAFileAnImage(list: String) throws {
+    let names = try sections(of: list).values.joined().flatMap(\.words)
+    let wrong = names.filter { $0.contains("image") && $0 != "image_key_version" }
+    #expect(wrong.isEmpty, "\(list) has \(wrong)")
   }
 
   @Test func theHTTPAPIKeepsItsRoutesParametersAndKeys() throws {

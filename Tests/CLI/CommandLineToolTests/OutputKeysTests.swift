@@ -17,7 +17,7 @@ import Testing
       fileDigest: [0xAB], labels: [Label(key: "study", value: "x")])
   }
 
-  private let idKeys = ["image_id", "series_id", "study_id", "patient_id"]
+  private let idKeys = ["file_id", "series_id", "study_id", "patient_id"]
   private let metadataKeys = [
     "file_name", "format", "width", "height", "frames", "file_bytes", "file_sha256", "modality",
     "plane", "patient", "labels",
@@ -28,7 +28,7 @@ import Testing
       rank: 1, distance: 2, fileID: [UInt8](repeating: 1, count: 16), metadata: metadata(),
       likeness: .veryAlike, similarity: 87, frameNumber: 3)
     var answer = QueryAnswer(result: result, byCode: false)
-    let common = ["type", "rank", "image_id", "site", "frame"]
+    let common = ["type", "rank", "file_id", "site", "frame"]
     let rest = Array(idKeys.dropFirst()) + metadataKeys
     #expect(answer.line.keys == common + ["likeness", "similarity"] + rest)
     #expect(answer.line.string("likeness") == "very alike")
@@ -119,7 +119,7 @@ import Testing
     #expect(
       ClusterReport.line(of: daemon).keys == [
         "type", "role", "address", "state", "node", "version", "master", "model_version",
-        "code_space", "encoder", "encoder_version", "images_to_recode", "images_to_embed",
+        "code_space", "encoder", "encoder_version", "files_to_recode", "files_to_embed",
         "image_key_version",
         "index_key_version", "certificate_expires_milliseconds", "problem", "workers",
       ])
@@ -127,7 +127,7 @@ import Testing
     user.status = NodeStatusReply()
     #expect(
       Set(ClusterReport.line(of: user).keys).subtracting(ClusterReport.line(of: daemon).keys) == [
-        "indexed_images", "stored_images", "index_complete_milliseconds", "index_problem",
+        "indexed_files", "stored_files", "index_complete_milliseconds", "index_problem",
       ])
     var slave = SlaveHealth(reachable: true)
     #expect(
@@ -172,10 +172,10 @@ import Testing
   @Test func repairStatusHasStableKeys() {
     var repair = RepairStatus()
     #expect(
-      Set(JSONObject(of: repair).withImageKeys.keys) == [
-        "pending_images", "pending_shadows", "pending_bytes", "balancing_shadows",
+      Set(JSONObject(of: repair).keys) == [
+        "pending_files", "pending_shadows", "pending_bytes", "balancing_shadows",
         "waiting_shadows", "done_shadows", "done_bytes", "failed_attempts", "bytes_per_second",
-        "seconds_left", "fewest_losses_survived", "lost_images", "rebuilt_shadows",
+        "seconds_left", "fewest_losses_survived", "lost_files", "rebuilt_shadows",
         "copied_shadows", "made_bytes", "passes", "off", "last_problem",
       ])
     repair.doneShadows = 12

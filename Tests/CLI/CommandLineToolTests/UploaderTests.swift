@@ -218,7 +218,7 @@ private struct InterruptedOwner: UploadTarget {
     let owner = FakeOwner()
     let uploader = Uploader(target: owner, concurrency: 1)
     let outcomes = await uploader.run(items)
-    #expect(statuses(outcomes) == ["stored", "not_an_image"])
+    #expect(statuses(outcomes) == ["stored", "no_picture"])
     #expect(owner.state.withLock { $0.attempts } == ["a.jpg": 1])
     #expect(UploadReport(outcomes: outcomes, unreadable: [], seconds: 1).allStored)
     // A file that the user named must be an image.
@@ -233,7 +233,7 @@ private struct InterruptedOwner: UploadTarget {
     let refusal = RPCError(.notAnImage, "the file holds no picture")
     let uploader = uploader(FakeOwner(failures: ["report.dcm": [refusal, refusal]]))
     let outcomes = await uploader.run(items)
-    #expect(statuses(outcomes) == ["stored", "not_an_image"])
+    #expect(statuses(outcomes) == ["stored", "no_picture"])
     #expect(UploadReport(outcomes: outcomes, unreadable: [], seconds: 1).allStored)
     // If the user named the file, it should have been stored.
     let named = await uploader.run([UploadItem(path: items[1].path, sizeBytes: 1)])

@@ -58,7 +58,7 @@ import Testing
     site.setup.labels = .csv(file: "labels.csv")
     for (list, expected) in [
       ("key,class\n\(instance),a\n\(study),b\n2,c\n\(id),a\n\(id),b\n", [1, 1, 1]),
-      ("image_id,group,diagnosis,system,source\n\(id),1,\"C71\",\"ICD-10\",\"\"\n", [0, 1, 0]),
+      ("file_id,group,diagnosis,system,source\n\(id),1,\"C71\",\"ICD-10\",\"\"\n", [0, 1, 0]),
     ] {
       try site.write(Array(list.utf8), to: "labels.csv")
       site.restart()

@@ -22,7 +22,7 @@ import Testing
       try await cluster.require(["tar czf 2.tgz 2"])
       try await cluster.expect("upload 1 2.tgz", "2 patients, 2 studies, 2 series, 8 files")
       let row = try #require(try await cluster.lines(of: ["ls", "--patient", "ID-1"]).first)
-      let ids = try ["patient_id", "study_id", "series_id", "image_id"].map {
+      let ids = try ["patient_id", "study_id", "series_id", "file_id"].map {
         String(try #require(row[$0]?.text).prefix(12))
       }
       for (id, level) in zip(ids, ["patient", "study", "series", "file"]) {

@@ -108,9 +108,9 @@ extension TestCluster {
   /// Returns when the owners have re-coded all pictures, and the user has their new codes.
   fileprivate func switchModel(to path: String, pictures: Int) async throws {
     try await restart("mu-1", setting: "model", to: "'\(path)'")
-    try await eventually { try await backlogs("images_to_recode") == [0, 0, 0, 0, pictures] }
+    try await eventually { try await backlogs("files_to_recode") == [0, 0, 0, 0, pictures] }
     for number in 1...4 { try await restart("mo-\(number)", setting: "model", to: "'\(path)'") }
-    try await eventually { try await backlogs("images_to_recode") == [0, 0, 0, 0, 0] }
+    try await eventually { try await backlogs("files_to_recode") == [0, 0, 0, 0, 0] }
   }
 
   /// Both kinds of search find all pictures, and the query's own has the query's code.
@@ -119,7 +119,7 @@ extension TestCluster {
     for (path, id) in stored {
       #expect(Set(try await admin.ids("query", path, "-k", "9")) == Set(stored.values))
       let byCode = try await admin.lines("query", path, "-k", "9", "--by-code")
-      #expect(byCode.first { $0["image_id"]?.text == id }?["distance"]?.number == 0)
+      #expect(byCode.first { $0["file_id"]?.text == id }?["distance"]?.number == 0)
     }
   }
 }

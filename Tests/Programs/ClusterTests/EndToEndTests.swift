@@ -28,7 +28,7 @@ import Testing
         of: ["query", query, "-k", "8", "--out", results, "--montage", montage])
       let hits = found.filter { $0["type"]?.text == "result" }
       #expect(hits.count == 8)
-      #expect(hits[0]["image_id"]?.text == ids[query])
+      #expect(hits[0]["file_id"]?.text == ids[query])
       #expect(hits[0]["likeness"]?.text == "same picture")
       let similarities = hits.compactMap { $0["similarity"]?.number }
       #expect(similarities.first == 100 && similarities == similarities.sorted(by: >))
@@ -47,7 +47,7 @@ import Testing
 
       #expect(try await cluster.run(["rm", removed]).status == 0)
       #expect(try await cluster.get(removed, like: query).status == 66)
-      #expect(try await !cluster.run(["ls"]).lines.contains { $0["image_id"]?.text == removed })
+      #expect(try await !cluster.run(["ls"]).lines.contains { $0["file_id"]?.text == removed })
       #expect(try await cluster.run(["status"]).status == 0)
     }
   }

@@ -37,7 +37,7 @@ struct Person: Sendable {
     let outcome = try await run(arguments)
     try #require(outcome.status == 0, "\(arguments): \(outcome.errors)")
     // The line of a series repeats the id of its central file.
-    return outcome.lines.filter { $0["type"]?.text != "series" }.compactMap { $0["image_id"]?.text }
+    return outcome.lines.filter { $0["type"]?.text != "series" }.compactMap { $0["file_id"]?.text }
   }
 
   func status(_ arguments: String...) async throws -> Int32 { try await run(arguments).status }

@@ -62,7 +62,7 @@ import Testing
       #expect(
         try await status("Store", "--node", "mo", "--bulk-in", file, "--json-in", header) == 0)
       let id = try #require(
-        try await cluster.lines(of: ["ls"]).compactMap { $0["image_id"]?.text }.first)
+        try await cluster.lines(of: ["ls"]).compactMap { $0["file_id"]?.text }.first)
       let out = cluster.directory.path("out")
       let request = #"{"file_id":"\#(id)"}"#
       // The second call keeps the existing file.
@@ -80,7 +80,7 @@ import Testing
     let short = String(id.prefix(12))
     let other = String(id.prefix(11)) + (short.hasSuffix("0") ? "1" : "0")
     let get = { ["get", $0, "-o", cluster.directory.path("copy"), "--force"] as [String] }
-    #expect(try await cluster.lines(of: get(String(id.prefix(13))))[0]["image_id"]?.text == id)
+    #expect(try await cluster.lines(of: get(String(id.prefix(13))))[0]["file_id"]?.text == id)
     // Fewer digits count as an accession number.
     let tooShort = try await cluster.run(get(String(id.prefix(11))))
     #expect(tooShort.status == 66 && tooShort.errors.contains("at least 12 digits"))
@@ -90,8 +90,8 @@ import Testing
     try await cluster.lines(of: ["query", short])
     #expect(try await cluster.lines(of: ["audit", "--id", short]).count > 1)
     #expect(try await cluster.run(["rm", other]).status == 66)
-    #expect(try await cluster.lines(of: ["rm", short])[0]["image_id"]?.text == id)
+    #expect(try await cluster.lines(of: ["rm", short])[0]["file_id"]?.text == id)
     #expect(try await cluster.run(get(short)).status == 66)
-    #expect(try await cluster.lines(of: ["rm", "--undo", short])[0]["image_id"]?.text == id)
+    #expect(try await cluster.lines(of: ["rm", "--undo", short])[0]["file_id"]?.text == id)
   }
 }

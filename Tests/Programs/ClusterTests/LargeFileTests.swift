@@ -35,7 +35,7 @@ import Testing
       let damaged = upload.lines.filter { $0["remark"]?.text?.contains("damaged") == true }
       #expect(upload.status == 1 && damaged.map { $0["path"]?.text } == [cut])
       let ids = try [volume, cut].map { path in
-        try #require(upload.lines.first { $0["path"]?.text == path }?["image_id"]?.text)
+        try #require(upload.lines.first { $0["path"]?.text == path }?["file_id"]?.text)
       }
       for (id, path) in zip(ids, [volume, cut]) {
         #expect(try await cluster.get(id, like: path).isIdentical)
@@ -47,7 +47,7 @@ import Testing
         "query", slice, "--out", cluster.directory.path("found"),
       ])
       .filter { $0["type"]?.text == "result" }
-      #expect(results.map { $0["image_id"]?.text } == [ids[0]])
+      #expect(results.map { $0["file_id"]?.text } == [ids[0]])
       #expect(results.first?["slice"]?.number == 14)
       #expect(try !cluster.log("mu-1").contains("does not match"))
       try await cluster.require(["cmp found/*volume.dcm volume.dcm"])

@@ -88,7 +88,7 @@ extension InspectionTests {
         program: "sfmedir-mu", ["--config", cluster.directory.path("dev/config/mu-1.toml")])
       defer { user.killIfRunning() }
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
-      #expect(try await listed.lines.count { $0["type"]?.text == "image" } == 4)
+      #expect(try await listed.lines.count { $0["type"]?.text == "file" } == 4)
     }
   }
 

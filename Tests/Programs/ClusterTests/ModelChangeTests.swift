@@ -36,7 +36,7 @@ extension EndToEndTests {
       try await cluster.restart("kce-1", setting: "code_spaces", to: "['radiology-1', 'other']")
       for model in [other, TestCluster.modelPath] {
         try await cluster.restart("mu-1", setting: "model", to: "'\(model)'")
-        try await cluster.eventually { try await cluster.backlogs("images_to_recode") == [0, 4] }
+        try await cluster.eventually { try await cluster.backlogs("files_to_recode") == [0, 4] }
         #expect(try await cluster.admin.status("status") != 0)
         let status = try await cluster.follow(["sfmedir status 2>&1"]).text
         #expect(status.contains("may miss 4 files") && status.contains("different models"))
@@ -46,11 +46,11 @@ extension EndToEndTests {
         }
 
         try await cluster.restart("mo-1", setting: "model", to: "'\(model)'")
-        try await cluster.eventually { try await cluster.backlogs("images_to_recode") == [0, 0] }
+        try await cluster.eventually { try await cluster.backlogs("files_to_recode") == [0, 0] }
         for (path, id) in ids {
           #expect(try await cluster.admin.ids("query", path).first == id)
           let lines = try await cluster.admin.lines("query", path, "--by-code")
-          #expect(lines.first { $0["image_id"]?.text == id }?["distance"]?.number == 0)
+          #expect(lines.first { $0["file_id"]?.text == id }?["distance"]?.number == 0)
         }
       }
     }

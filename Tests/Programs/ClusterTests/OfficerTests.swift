@@ -24,13 +24,13 @@ import Testing
       #expect(try await north.ids("ls", "--all") == [])
       try await north.lines("grant", "accept", "main:research")
       try await cluster.eventually {
-        try await north.run(["query", paths[0]]).lines.compactMap { $0["image_id"]?.text } == shared
+        try await north.run(["query", paths[0]]).lines.compactMap { $0["file_id"]?.text } == shared
       }
       try await admin.lines("collection", "move", "research", id)
       #expect(try await north.ids("query", paths[0], "--purpose", "tumour board") == [id] + shared)
       try await cluster.person("rita", "reader").lines(
         "get", id, "-o", cluster.directory.path("seen"))
-      let reads = try await admin.lines("audit", "--image", id).filter {
+      let reads = try await admin.lines("audit", "--id", id).filter {
         $0["action"]?.text == "opened"
       }
       let readers = Set(
@@ -44,7 +44,7 @@ import Testing
       #expect(try await north.ids("query", paths[0]) == shared)
       let export = try await admin.lines(
         "export", cluster.directory.path("cohort"), "--site", "main")
-      #expect(export.compactMap { $0["image_id"]?.text } == shared)
+      #expect(export.compactMap { $0["file_id"]?.text } == shared)
       #expect(export.last?["withheld"]?.number == 1)
       #expect(try await admin.status("collection", "move", "research", id) == 77)
       #expect(try await cluster.get(id, like: paths[0]).isIdentical)
@@ -96,7 +96,7 @@ import Testing
       let kept = try await admin.ids("upload", cluster.phantoms(1))
       try await admin.lines("rm", ids[0])
       let entries = try await admin.lines("audit", "--id", String(series.prefix(12)))
-      let named = Set(entries.flatMap { $0["image_ids"]?.texts ?? [] })
+      let named = Set(entries.flatMap { $0["file_ids"]?.texts ?? [] })
       #expect(named.subtracting([series]) == Set(ids))
 
       let olga = try await cluster.person("olga", "officer,auditor")

@@ -40,7 +40,7 @@ import Testing
   }
 
   private func expectIdentical(_ line: Line?, _ cluster: TestCluster) async throws {
-    let id = try #require(line?["image_id"]?.text)
+    let id = try #require(line?["file_id"]?.text)
     let path = try #require(line?["path"]?.text)
     #expect(try await cluster.get(id, like: path).isIdentical)
   }
@@ -54,7 +54,7 @@ import Testing
       let stored = try await upload(Dictionary(uniqueKeysWithValues: files), to: cluster)
       for texts in [window(-600, 1500), window(400, 1800), [:]] {
         let first = try #require(try await results(ct(0, number: 99, texts), cluster).first)
-        #expect(first["image_id"]?.text == stored["0.dcm"]?["image_id"]?.text)
+        #expect(first["file_id"]?.text == stored["0.dcm"]?["file_id"]?.text)
         #expect(first["likeness"]?.text == "same picture")
       }
       for tag in [DicomTag(0x0028, 0x0030, .ds), DicomTag(0x0028, 0x0034, .is)] {
@@ -62,7 +62,7 @@ import Testing
           let rows = picture(index).samples.enumerated().filter { $0.offset / 128 % 2 == 0 }
           let file = TestFiles.ct(rows.map { 8 * $1 }, width: 128, number: 99, [tag: "2\\1"])
           let first = try await results(file, cluster).first
-          #expect(first?["image_id"]?.text == stored["\(index).dcm"]?["image_id"]?.text)
+          #expect(first?["file_id"]?.text == stored["\(index).dcm"]?["file_id"]?.text)
         }
       }
     }
@@ -91,11 +91,11 @@ import Testing
       }
       for (name, file) in cases {
         let first = try await results(file, cluster).first
-        #expect(first?["image_id"]?.text == lines[name]?["image_id"]?.text)
+        #expect(first?["file_id"]?.text == lines[name]?["file_id"]?.text)
         #expect(first?["likeness"]?.text == "same picture")
       }
-      let found = try await results(ct(0, number: 9), cluster).compactMap { $0["image_id"]?.text }
-      #expect(Set(found) == Set(cases.keys.compactMap { lines[$0]?["image_id"]?.text }))
+      let found = try await results(ct(0, number: 9), cluster).compactMap { $0["file_id"]?.text }
+      #expect(Set(found) == Set(cases.keys.compactMap { lines[$0]?["file_id"]?.text }))
     }
   }
 

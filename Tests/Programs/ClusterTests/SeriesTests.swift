@@ -27,7 +27,7 @@ import Testing
       let admin = cluster.admin
       let files = try await upload(to: cluster, series: 3)
       let status = try #require(try await cluster.lines(of: ["status"]).last)
-      #expect(status["images"]?.number == 90 && status["shadows"]?.number == 9)
+      #expect(status["files"]?.number == 90 && status["shadows"]?.number == 9)
       let ids = files.map(\.id)
       #expect(try await admin.ids("query", files[0].path, "--by-code").count == 3)
       // Most of these are no key slices.
@@ -36,7 +36,7 @@ import Testing
         let first = try await cluster.lines(of: ["query", files[slice].path] + originals).first {
           $0["rank"] != nil
         }
-        #expect(first?["image_id"]?.text == ids[slice])
+        #expect(first?["file_id"]?.text == ids[slice])
         #expect(first?["slice"]?.number == Double(slice + 1))
         #expect(first?["file_name"]?.text == "\(slice)-1.dcm")
       }

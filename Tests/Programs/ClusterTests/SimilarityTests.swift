@@ -17,13 +17,13 @@ extension EndToEndTests {
       #expect(ids.count == 12)
       for (path, id) in ids {
         let first = try #require(try await results(cluster, [path, "-k", "3"]).first)
-        #expect(first["image_id"]?.text == id && first["likeness"]?.text == "same picture")
+        #expect(first["file_id"]?.text == id && first["likeness"]?.text == "same picture")
       }
       // The paper's search only knows classes: the picture is one of many at distance 0.
       let path = try #require(ids.keys.sorted().first)
       let byCode = try await results(cluster, [path, "-k", "12", "--by-code"])
       #expect(byCode.count == 12 && byCode.first?["distance"]?.number == 0)
-      #expect(byCode.contains { $0["image_id"]?.text == ids[path] })
+      #expect(byCode.contains { $0["file_id"]?.text == ids[path] })
       #expect(try await results(cluster, [path, "--region", "90,90,60,60", "-k", "2"]).count == 2)
     }
   }
@@ -40,14 +40,14 @@ extension EndToEndTests {
         let stored = try await cluster.lines(of: [
           "upload", folder, "--label", "study=\(study)",
         ])
-        for id in stored.compactMap({ $0["image_id"]?.text }) { studies[id] = study }
+        for id in stored.compactMap({ $0["file_id"]?.text }) { studies[id] = study }
       }
       #expect(studies.count == 12)
       let query = try #require(try cluster.files(in: cluster.directory.path("images-41")).first)
       let found = try await results(cluster, [query, "-k", "10"])
       #expect(
-        found.compactMap { $0["image_id"]?.text.flatMap { studies[$0] } }.sorted() == [0, 1, 2, 3])
-      #expect(found.first?["image_id"]?.text.flatMap { studies[$0] } == 1)
+        found.compactMap { $0["file_id"]?.text.flatMap { studies[$0] } }.sorted() == [0, 1, 2, 3])
+      #expect(found.first?["file_id"]?.text.flatMap { studies[$0] } == 1)
     }
   }
 }

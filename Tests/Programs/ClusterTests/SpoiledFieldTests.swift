@@ -51,7 +51,7 @@ struct SpoiledFieldTests {
 
   private func objectsInAlarms(_ cluster: TestCluster) async throws -> Set<String> {
     let lines = try await cluster.run(["audit", "--alarms", "--timeout", "3"]).lines
-    return Set(lines.flatMap { $0["image_ids"]?.texts ?? [] }.filter { $0.hasPrefix("b") })
+    return Set(lines.flatMap { $0["file_ids"]?.texts ?? [] }.filter { $0.hasPrefix("b") })
   }
 }
 

@@ -238,7 +238,7 @@ final class TestCluster: Sendable {
   func upload(_ folder: String) async throws -> [String: String] {
     var ids: [String: String] = [:]
     for line in try await lines(of: ["upload", folder]) {
-      if let path = line["path"]?.text, let id = line["image_id"]?.text { ids[path] = id }
+      if let path = line["path"]?.text, let id = line["file_id"]?.text { ids[path] = id }
     }
     return ids
   }

@@ -110,7 +110,7 @@ class Site:
             (folder / name).write_bytes(encoded(content))
             self.digests[name] = hashlib.sha256((folder / name).read_bytes()).hexdigest()
         for line in self.command("upload", folder, *options)[:-1]:
-            self.ids[Path(line["path"]).name] = line["image_id"]
+            self.ids[Path(line["path"]).name] = line["file_id"]
 
     def label(self, name, level, *pairs, options=()):
         self.command("label", self.ids[name], "--level", level, *pairs, *options)
@@ -123,7 +123,7 @@ class Site:
     def count_objects(self, name):
         """The number of objects in the series of a file."""
         series = next(line["series_id"] for line in self.command("ls", "--files")
-                      if line.get("image_id") == self.ids[name])
+                      if line.get("file_id") == self.ids[name])
         return self.command("admin", "why", series)[-1]["objects"]
 
     def export(self, target):

@@ -41,7 +41,7 @@ class Work:
         """Returns the doors that have failed."""
         sites, folder = self._sites, self._lab.folder()
         code, lines, _ = sites.run("upload", *[noise_png(folder / f"{n}.png") for n in range(8)])
-        self.files |= {line["image_id"]: Path(line["path"]).read_bytes()
+        self.files |= {line["file_id"]: Path(line["path"]).read_bytes()
                        for line in lines if line.get("status") == "stored"}
         series = tiny_series(1)
         codes = {

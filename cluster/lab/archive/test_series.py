@@ -44,7 +44,7 @@ def test_a_series_is_the_same_however_it_arrives(sites, uploads):
     sites.cluster.command("rm", *ids)
     for config in (None, north):
         [row] = sites.lines("series", "ls", series, config=config)
-        assert (row["files"], row["image_id"], row["labels"]["diagnosis"]) == (1, last, "glioma")
+        assert (row["files"], row["file_id"], row["labels"]["diagnosis"]) == (1, last, "glioma")
     sites.cluster.command("rm", "--undo", series)
     assert sites.cluster.command("rm", series)[-1]["removed"] == 13
 
@@ -86,7 +86,7 @@ def test_10000_rows_of_a_table_take_at_most_100_calls(sites, master_metrics):
     print(f"  {len(findings)} rows in {seconds:.1f} s; all daemons together made {calls.total()}"
           f" calls to the master meanwhile: {dict(calls)}")
     assert calls["Commit"] and calls.total() <= 100
-    files = sites.lines("image", "ls", "--files", "--label", "set=rows")
-    assert {file["image_id"]: file["labels"]["finding"] for file in files} == findings
+    files = sites.lines("file", "ls", "--files", "--label", "set=rows")
+    assert {file["file_id"]: file["labels"]["finding"] for file in files} == findings
     # Later tests export and list the whole site.
     sites.cluster.command("rm", *{file["series_id"] for file in files})

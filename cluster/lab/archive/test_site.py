@@ -28,10 +28,10 @@ def test_the_second_daemons_of_a_site_stand_in_for_the_first(lab):
     assert sites.upload(slices) == ids
     ids += sites.upload(tiny_series(1, PatientID="ANNA"))
     command("admin", "study", "withhold", "--patient", "ANNA")
-    files = sites.lines("image", "ls", "--files")
-    assert sorted(file["image_id"] for file in files) == sorted(ids)
+    files = sites.lines("file", "ls", "--files")
+    assert sorted(file["file_id"] for file in files) == sorted(ids)
     assert all(file["withheld"] for file in files)
-    assert [file["image_id"] for file in files if "diagnosis" in file["labels"]] == ids[:1]
+    assert [file["file_id"] for file in files if "diagnosis" in file["labels"]] == ids[:1]
 
 
 def test_the_status_counts_lost_files_like_stored_ones(lab):
@@ -87,7 +87,7 @@ def test_a_site_leaves_with_all_files_labels_objections_and_lists(lab, sites):
     empty = Sites(lab, "--no-web")
     summary = empty.cluster.command("import", lab.root / "first")[-1]
     assert _export(empty, lab.root / "second") == (files, tables)
-    withheld = empty.lines("image", "ls", "--files", "--patient", "OBJECTS")
+    withheld = empty.lines("file", "ls", "--files", "--patient", "OBJECTS")
     assert [file["withheld"] for file in withheld] == [True] * 4
     print(f"  both exports have the same files ({len(files)}), labels ({summary['labels']}),"
           f" objections ({summary['objections']}) and lists ({summary['lists']})")

@@ -66,7 +66,7 @@ def test_people_work_for_thirty_days_without_the_primary(lab, monkeypatch):
     monkeypatch.setenv("CLOCK_SHIFT_FILE", str(shift))
     cluster = Pair(lab).cluster
     first = noise_png(lab.root / "first.png")
-    stored = cluster.command("upload", first)[0]["image_id"]
+    stored = cluster.command("upload", first)[0]["file_id"]
     cluster.dev("down", "--kill", "kce-1")
     for hours in 1, 13, 88, 9 * 24, 30 * 24:
         with shift.open("r+b") as file:

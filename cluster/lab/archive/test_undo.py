@@ -29,15 +29,15 @@ class Cohort:
         """All that each site lists, by the listing and the owning site."""
         found = {}
         for reader, config in {"main": None, "north": self._sites.north}.items():
-            for file in self._sites.lines("image", "ls", "--files", "--all", config=config):
-                found.setdefault((reader, file["site"]), {})[file["image_id"]] = file
+            for file in self._sites.lines("file", "ls", "--files", "--all", config=config):
+                found.setdefault((reader, file["site"]), {})[file["file_id"]] = file
         return found
 
     def fetch(self):
         lines = self._sites.lines(
-            "image", "get", *(slices[0].StudyInstanceUID for slices in self.series),
+            "file", "get", *(slices[0].StudyInstanceUID for slices in self.series),
             "-o", folder := self._lab.folder())
-        return {line["image_id"]: (folder / line["path"]).read_bytes() for line in lines}
+        return {line["file_id"]: (folder / line["path"]).read_bytes() for line in lines}
 
 
 @pytest.fixture(scope="module")

@@ -43,8 +43,8 @@ class Filled:
         seconds, _ = timed(way_in, lab, self.sites, export)
         self.home = doors.Reader(lab, self.sites, None, self.sites.home)
         self.away = doors.Reader(lab, self.sites, north, self.sites.away)
-        self.files = self.sites.lines("image", "ls", "--files")
-        self.uids = {file["image_id"]: file["dicom"]["instance_uid"] for file in self.files}
+        self.files = self.sites.lines("file", "ls", "--files")
+        self.uids = {file["file_id"]: file["dicom"]["instance_uid"] for file in self.files}
         self._export = export
         print(f"  {way_in.__name__}: {len(self.files)} files in {len(self.home.series)} series"
               f" stored in {seconds:.0f} s; {len(self.away.series)} series are shared")
@@ -58,7 +58,7 @@ class Filled:
             order = [one for file in about["files"] if "PixelData" in (one := self.at(file["id"]))]
             if not order:
                 continue
-            middle = self.at(series["image_id"])
+            middle = self.at(series["file_id"])
             # The query loses its UIDs, so that only its pixels count.
             query = decoded(encoded(middle))
             query.update(patient())
@@ -125,9 +125,9 @@ def test_the_other_site_gives_the_same_answers_about_vendors(first, answers):
 def test_vendors_leave_unchanged_at_home_and_with_their_pixels_elsewhere(export, first, way):
     export.assert_originals(getattr(first.home, way)())
     files = getattr(first.away, way)()
-    listed = first.sites.lines("image", "ls", "--files", "--all", config=first.away.config)
+    listed = first.sites.lines("file", "ls", "--files", "--all", config=first.away.config)
     assert files and _digests(files) == sorted(file["file_sha256"] for file in listed)
-    originals = {file["file_sha256"]: first.at(file["image_id"]) for file in listed}
+    originals = {file["file_sha256"]: first.at(file["file_id"]) for file in listed}
     for file in files:
         there, original = decoded(file), originals[hashlib.sha256(file).hexdigest()]
         assert there.PixelData == original.PixelData and there.PatientID != original.PatientID

@@ -64,12 +64,12 @@ def upload(cluster, *paths):
     """Returns the ids of the images that are stored afterwards."""
     cluster.command("upload", *paths, check=False)
     lines = cluster.command("ls", "--files")
-    return [line["image_id"] for line in lines if line["type"] == "image"]
+    return [line["file_id"] for line in lines if line["type"] == "file"]
 
 
 def add_picture(lab, cluster):
     path = noise_png(lab.folder() / f"{os.urandom(4).hex()}.png")
-    return cluster.command("upload", path)[0]["image_id"], path.read_bytes()
+    return cluster.command("upload", path)[0]["file_id"], path.read_bytes()
 
 
 def assert_all(lab, cluster, stored):
@@ -391,7 +391,7 @@ def test_kills_between_requests_lose_nothing(lab):
         wait_until_uploaded(cluster)
         before, paths = server.contents(), [noise_png(lab.folder() / f"{n}.png") for n in (1, 2)]
         lines = cluster.command("upload", *paths)
-        images = {Path(line["path"]): line["image_id"] for line in lines if "image_id" in line}
+        images = {Path(line["path"]): line["file_id"] for line in lines if "file_id" in line}
         stored[images[paths[0]]] = paths[0].read_bytes()
         wait_until_uploaded(cluster)
         pieces = [body[start:start + 32] for name, body in server.contents().items()

@@ -40,7 +40,7 @@ class Sites:
     def upload(self, contents, *options):
         """Returns the ids."""
         paths = self.write(contents)
-        ids = {line["path"]: line["image_id"]
+        ids = {line["path"]: line["file_id"]
                for line in self.lines("file", "upload", *paths, *options)}
         return [ids[str(path)] for path in paths]
 

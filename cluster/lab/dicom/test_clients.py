@@ -147,7 +147,7 @@ def test_ohif_opens_by_a_link_and_scrolls_a_series(lab, sites, ohif, files, chro
     sites.run("upload", *files)
     one, failed = pydicom.dcmread(files[0]), []
     # Public series have slices that are cut off.
-    damaged = [line["dicom"]["instance_uid"] for line in sites.lines("image", "ls", "--all")
+    damaged = [line["dicom"]["instance_uid"] for line in sites.lines("file", "ls", "--all")
                if "damage" in line]
     browser = chromium("--use-angle=swiftshader", "--enable-unsafe-swiftshader")
     lab.callback(browser.close)

@@ -36,7 +36,7 @@ def _zip(files):
 def _upload_by_command(sites, folder):
     code, lines, _ = sites.run("upload", folder)
     assert code == 1
-    return {line["path"]: line["status"].replace("not_an_image", "skipped")
+    return {line["path"]: line["status"].replace("no_picture", "skipped")
             for line in lines if line["type"] == "file"}
 
 
@@ -78,7 +78,7 @@ def test_an_objection_covers_all_of_a_zipped_cd(sites):
         "DICOMDIR": document(uid.MediaStorageDirectoryStorage)})})
     sites.cluster.command("upload", path, "--label", "medium=cd")
     sites.cluster.command("admin", "study", "withhold", "--patient", one.PatientID)
-    [file] = sites.lines("image", "ls", "--files", "--label", "medium=cd")
+    [file] = sites.lines("file", "ls", "--files", "--label", "medium=cd")
     assert file["withheld"]
 
 
@@ -132,7 +132,7 @@ def test_an_export_has_the_labels_of_each_file(sites, lab):
     sites.python.label(pd.DataFrame({"id": [series], "grade": [2.0]}))
     manifest = sites.python.export(series, lab.root / "python")
     assert list(manifest.diagnosis) == values and manifest.labels.str.contains('"2"').all()
-    sites.lines("image", "export", lab.root / "command", "--patient", same["PatientID"])
+    sites.lines("file", "export", lab.root / "command", "--patient", same["PatientID"])
     with open(lab.root / "command/manifest.csv", encoding="utf-8", newline="") as file:
         assert [row["diagnosis"] for row in csv.DictReader(file)] == [*values[:3], "'=1+1", ""]
     sites.cluster.command("label", "--export", lab.root / "labels.csv")
@@ -141,4 +141,4 @@ def test_an_export_has_the_labels_of_each_file(sites, lab):
 
 def test_an_export_keeps_the_ending_of_a_long_name(sites, lab):
     [file] = sites.upload({"long-" * 30 + ".jpg": _jpeg()})
-    assert sites.lines("image", "export", lab.root / "out", file)[0]["path"].endswith(".jpg")
+    assert sites.lines("file", "export", lab.root / "out", file)[0]["path"].endswith(".jpg")

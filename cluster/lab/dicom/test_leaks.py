@@ -42,7 +42,7 @@ def test_a_planted_name_or_id_reaches_no_other_site(sites, charset, codec, name,
         assert not any(form in there for form in forms), f"{path} names the patient"
         assert file in doubtful or np.array_equal(_pixels(there), _pixels(file)), path
         counts["shared"] += 1
-    seen = json.dumps(sites.lines("image", "ls", "--all", config=sites.north)).encode()
+    seen = json.dumps(sites.lines("file", "ls", "--all", config=sites.north)).encode()
     for study in client.get(f"{root}/studies").json():
         seen += client.get(study["00081190"]["Value"][0] + "/metadata").content
     assert not any(form in seen for form in forms), "a list names the patient"

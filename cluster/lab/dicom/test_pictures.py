@@ -30,7 +30,7 @@ def heads(sites, shared_lab):
 def _ranks(sites, queries, wanted):
     ranks = []
     for path, file in zip(sites.write(queries), wanted):
-        found = [line["image_id"] for line in sites.lines("result", "query", path, "-k", 40)]
+        found = [line["file_id"] for line in sites.lines("result", "query", path, "-k", 40)]
         ranks.append(found.index(file) + 1)
     return ranks
 

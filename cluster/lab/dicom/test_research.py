@@ -78,7 +78,7 @@ def test_planted_names_pass_no_door(sites, rita, lab, charset, codec, name, numb
     with warnings.catch_warnings(action="ignore"):
         manifest = sites.python.export(ids, folder / "page", pseudonymised=True)
     assert summary["not_pseudonymised"] == manifest.attrs["left_out"] == len(ids) - len(cases)
-    left_out = sorted(line["image_id"] for line in lines if line["type"] == "not_pseudonymised")
+    left_out = sorted(line["file_id"] for line in lines if line["type"] == "not_pseudonymised")
     assert left_out == manifest.attrs["left_out_ids"] == sorted(set(ids) - set(manifest["id"]))
     assert contents(folder / "reader") == contents(folder / "page")
     forms = written_forms(codec, name, number) | {b"20260301", b"2026-03-01"}

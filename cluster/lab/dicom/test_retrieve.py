@@ -47,7 +47,7 @@ def test_only_a_peer_with_the_right_of_an_officer_reads(sites, station):
     assert counts(station.move(naming(one, "STUDY"))[0]) == (0, 1, 0, 0)
     wait_for("the audit", lambda: any(
         station.member in str(line) and "C-MOVE to PACS by PACS at" in str(line)
-        for line in sites.cluster.command("admin", "audit", "--image", file)))
+        for line in sites.cluster.command("admin", "audit", "--id", file)))
     sites.cluster.command("admin", "member", "revoke", station.member)
     wait_for("the refusal", lambda: not finds("PACS"))
     sites.gateway.let_read("PACS", next(_members), "researcher")
@@ -179,7 +179,7 @@ def test_a_gibibyte_passes_the_gateway_in_little_memory(lab, sites, station):
             move(sites.gateway.port, one.StudyInstanceUID)
     dcmtk("getscu", sites.gateway.port, "-S", "-aet", "PACS", "+B", "-od", folder := lab.folder(),
           "-k", "0008,0052=STUDY", "-k", f"StudyInstanceUID={one.StudyInstanceUID}")
-    sites.cluster.command("rm", stored["image_id"])
+    sites.cluster.command("rm", stored["file_id"])
     print(f"  1 GiB by C-MOVE, converted, and by C-GET: {peak_mebibytes(process):.1f} MiB")
     assert next(folder.iterdir()).stat().st_size > 1 << 30 and peak_mebibytes(process) <= 64
 

@@ -21,7 +21,7 @@ def archive(lab, sites):
 
 
 def _files(sites, one):
-    return sites.run("ls", "--patient", one.PatientID)[1][-1]["images"]
+    return sites.run("ls", "--patient", one.PatientID)[1][-1]["files"]
 
 
 @pytest.mark.short
@@ -59,8 +59,8 @@ def test_a_conflict_of_instance_uids_keeps_the_first_object(sites, archive):
               scan(**series, InstanceNumber=2, LossyImageCompression="01")]
     assert archive.send([first, *others]) == [0] * 5
     assert sites.gateway.drain()["refused"] == 4 and archive.commitment(first) == 0x0110
-    [stored] = sites.lines("image", "ls", "--files", "--patient", first.PatientID)
-    assert sites.get(stored["image_id"]).endswith(first.PixelData)
+    [stored] = sites.lines("file", "ls", "--files", "--patient", first.PatientID)
+    assert sites.get(stored["file_id"]).endswith(first.PixelData)
 
 
 def test_a_patient_is_the_same_in_every_character_set(sites):
@@ -269,7 +269,7 @@ def test_the_text_of_a_pdf_is_found_and_the_dump_of_a_viewer_is_not(sites):
     ids = sites.upload([
         document(uid.EncapsulatedPDFStorage, EncapsulatedDocument=_pdf()),
         document(uid.ComprehensiveSRStorage, ContentSequence=[dump])])
-    found = [line["central_image_id"]
+    found = [line["central_file_id"]
              for line in sites.lines("series", "ls", "--text", "Läsion")]
     assert found == ids[:1], found
     assert not sites.lines("series", "ls", "--text", "handles")

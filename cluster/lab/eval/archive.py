@@ -32,14 +32,14 @@ def sfmedir(*words, check=True):
 
 
 def store(folder):
-    """Returns the path of each image id."""
+    """Returns the path of each file id."""
     lines = sfmedir("upload", "--wait", folder)
-    paths = {line["image_id"]: pathlib.Path(line["path"]) for line in lines if "image_id" in line}
+    paths = {line["file_id"]: pathlib.Path(line["path"]) for line in lines if "file_id" in line}
     identical = 0
     for image, path in paths.items():
         sfmedir("get", image, "-o", "fetched", "--force")
         identical += pathlib.Path("fetched").read_bytes() == path.read_bytes()
-    left = [line["path"] for line in lines if line["type"] == "file" and "image_id" not in line]
+    left = [line["path"] for line in lines if line["type"] == "file" and "file_id" not in line]
     print(f"{len(paths)} files are stored, {identical} come back identical")
     print("not stored:", " ".join(os.path.relpath(path, folder) for path in left))
     return paths
@@ -47,8 +47,8 @@ def store(folder):
 
 def describe_series(rows, paths):
     """Returns a row of the manifest for each Series Instance UID."""
-    files = [line for line in sfmedir("ls") if "dicom" in line and paths[line["image_id"]] in rows]
-    return {line["dicom"]["series_uid"]: rows[paths[line["image_id"]]] for line in files}
+    files = [line for line in sfmedir("ls") if "dicom" in line and paths[line["file_id"]] in rows]
+    return {line["dicom"]["series_uid"]: rows[paths[line["file_id"]]] for line in files}
 
 
 def search(rows, known, *options):
@@ -64,7 +64,7 @@ def search(rows, known, *options):
         wanted += NEAREST
         own = next(line for line in lines if "rank" in line)
         first += found[0].get("group") == row["group"]
-        lonely += "nothing_alike" in remarks(own["image_id"], options)
+        lonely += "nothing_alike" in remarks(own["file_id"], options)
     count = wanted // NEAREST
     print(f"{' '.join(options) or 'default':10}  {count} queries: {right / wanted:.3f}; "
           f"own patient first: {first / count:.2f}; nothing alike without it: {lonely / count:.2f}")

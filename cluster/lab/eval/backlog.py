@@ -28,7 +28,7 @@ def files_per_second(files, has_encoder):
             began = time.monotonic()
             sfmedir("upload", *files[BEFORE:])
             seconds = time.monotonic() - began
-            if has_encoder and not any(line.get("images_to_embed") for line in sfmedir("status")):
+            if has_encoder and not any(line.get("files_to_embed") for line in sfmedir("status")):
                 sys.exit("there was no backlog; is the encoder missing?")
             return TIMED / seconds
         finally:

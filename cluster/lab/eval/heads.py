@@ -35,8 +35,8 @@ def store(rows, *options):
     for group in {row["group"] for row in rows}:
         own = {row["path"]: row for row in rows if row["group"] == group}
         for line in sfmedir("upload", *own, "--label", f"patient={group}", *options):
-            if "image_id" in line:
-                own[line["path"]]["id"] = line["image_id"]
+            if "file_id" in line:
+                own[line["path"]]["id"] = line["file_id"]
     sfmedir("upload", rows[0]["path"], "--wait", *options)
 
 
@@ -55,7 +55,7 @@ def measure(title, rows, stored):
     shares, heads = [], set()
     for row in rows:
         lines = sfmedir("query", row["path"], "-k", 11)
-        found = [by_id[line["image_id"]] for line in lines if "rank" in line]
+        found = [by_id[line["file_id"]] for line in lines if "rank" in line]
         others = [one for one in found if one["group"] != row["group"]][:10]
         shares.append(others[0]["class"] == row["class"])
         heads |= {line["head"] for line in lines if line.get("head")}

@@ -160,7 +160,7 @@ class Load:
 
         def store(path):
             self._desk.put(path)
-            ids[path] = lines(self._desk, f"upload {path.name}", "file")[0]["image_id"]
+            ids[path] = lines(self._desk, f"upload {path.name}", "file")[0]["file_id"]
 
         self._repeat(
             "command line", store, lambda path: self._desk.run(f"sfmedir query {path.name} -k 1"),

@@ -29,7 +29,7 @@ class Pictures:
             f"{CLINICIAN} upload {folder} --json"
         )
         lines = [json.loads(line) for line in done.stdout.splitlines()]
-        stored = {line["image_id"]: line["path"] for line in lines if "image_id" in line}
+        stored = {line["file_id"]: line["path"] for line in lines if "file_id" in line}
         if len(stored) != count:
             raise Failure(f"{len(stored)} of {count} pictures were stored:\n{done.stdout}")
         self.paths |= stored

@@ -56,11 +56,11 @@ class Hospital:
         return study, sorted(folder.iterdir())
 
     def instances(self, study=None):
-        return self.cluster.command("ls", *(["--study", study] if study else []))[-1]["images"]
+        return self.cluster.command("ls", *(["--study", study] if study else []))[-1]["files"]
 
     def file_ids(self):
         lines = self.cluster.command("ls", "--files")
-        return {line["image_id"] for line in lines if "image_id" in line}
+        return {line["file_id"] for line in lines if "file_id" in line}
 
     def fetch(self, file_id):
         path = self.folder / f"{file_id}.dcm"

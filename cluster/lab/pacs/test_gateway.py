@@ -159,7 +159,7 @@ def test_an_interrupted_refill_gives_an_empty_orthanc_everything(lab, hospital, 
     kill(first)
     *lines, summary = hospital.cluster.command(*words, check=False)
     # Orthanc takes no data set whose UIDs have the type UN, from any sender.
-    failed = [hospital.fetch(line["image_id"]) for line in lines if line["status"] == "failed"]
+    failed = [hospital.fetch(line["file_id"]) for line in lines if line["status"] == "failed"]
     assert [file for file in failed if dcmsend(gateway.pacs_port, file)] == []
     total = hospital.instances() - len(failed)
     earlier = summary["proven_earlier"]

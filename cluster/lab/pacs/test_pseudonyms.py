@@ -143,7 +143,7 @@ def test_another_site_gets_pseudonyms_and_the_own_site_the_original(lab, options
     restored = shared = compared = 0
     staying = []
     for line in lines[:-1]:
-        name, file_id = pathlib.Path(line["path"]).name, line.get("image_id")
+        name, file_id = pathlib.Path(line["path"]).name, line.get("file_id")
         if not file_id:
             assert files[name][128:132] != b"DICM", line
             print(f"  {name}: not stored: {line.get('error')}")
@@ -151,7 +151,7 @@ def test_another_site_gets_pseudonyms_and_the_own_site_the_original(lab, options
         home("get", file_id, "-o", "own-" + file_id)
         assert pathlib.Path("own-" + file_id).read_bytes() == files[name], f"{name} has changed"
         restored += 1
-        if not any(entry.get("image_id") == file_id for entry in listed):
+        if not any(entry.get("file_id") == file_id for entry in listed):
             assert TEXT not in name and not north("get", file_id, "-o", file_id, check=False), name
             staying.append(name)
             continue

@@ -58,7 +58,7 @@ def test_the_notebook_of_the_python_package_gives_the_right_results(hospital, mo
     assert db.cases(text="unheard").diagnosis.empty
     for options, finds_itself in [([], True), (["--other-patients"], False)]:
         found = hospital.cluster.command("query", again.path[0], *options)
-        assert (again.id[0] in [line.get("image_id") for line in found]) == finds_itself
+        assert (again.id[0] in [line.get("file_id") for line in found]) == finds_itself
     db.label(pd.DataFrame({"path": [again.path[0]], "grade": [2]}))
     assert list(db.cases(label={"grade": 2}).accession) == ["S5-1001"]
     with warnings.catch_warnings(record=True, action="always") as raised:

@@ -20,19 +20,19 @@ def add(lab, cluster, count, *options):
     """Returns the paths by their ids."""
     paths = [noise_png(lab.folder() / "noise.png") for _ in range(count)]
     lines = cluster.command("upload", *paths, *options)
-    return {line["image_id"]: line["path"] for line in lines if "image_id" in line}
+    return {line["file_id"]: line["path"] for line in lines if "file_id" in line}
 
 
 def listed(cluster, *options):
     lines = cluster.command("ls", "--files", *options, check=False)
-    return {line["image_id"] for line in lines if "image_id" in line}
+    return {line["file_id"] for line in lines if "file_id" in line}
 
 
 def assert_index(cluster, stored, *options):
     wait_for("a complete list", lambda: listed(cluster, *options) == set(stored))
     for file, path in list(stored.items())[-3:]:
         lines = cluster.command("query", path, "-k", 1, *options)
-        assert lines[0].get("image_id") == file, f"a picture does not find itself: {lines}"
+        assert lines[0].get("file_id") == file, f"a picture does not find itself: {lines}"
     cluster.wait_until_working("erased")
 
 
@@ -87,7 +87,7 @@ def test_an_erasure_reaches_the_schema_of_researchers(lab):
 def assert_outage(cluster, stored, text):
     """Searches go on by code, and the status and --check say why."""
     file, path = min(stored.items())
-    assert cluster.command("query", path, "-k", 1)[0].get("image_id") == file, "no result"
+    assert cluster.command("query", path, "-k", 1)[0].get("file_id") == file, "no result"
     wait_for(f"'{text}' in the status", lambda: text in str(cluster.command("status", check=False)))
     assert text in cluster.check_configuration("mu-1"), f"--check does not say '{text}'"
 
@@ -204,7 +204,7 @@ def test_two_daemons_fill_one_index(lab):
         stored |= add(lab, cluster, 4)
         config = cluster.folder / ("cli-2.toml" if number % 2 else "cli.toml")
         lines = cluster.sfmedir("ls", "--files", "--config", config)
-        assert {line.get("image_id") for line in lines} - {None} == set(stored), "a list is old"
+        assert {line.get("file_id") for line in lines} - {None} == set(stored), "a list is old"
     assert server.sql("SELECT sum(pictures) FROM SCHEMA.parts") == "24", "pictures are repeated"
 
 

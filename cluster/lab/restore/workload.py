@@ -86,7 +86,7 @@ class Workload:
         for number, one in enumerate(slices):
             (folder / f"{number}.dcm").write_bytes(encoded(one))
         _, lines = self._call("uploads", "upload", folder)
-        ids = {line["path"]: line["image_id"] for line in lines
+        ids = {line["path"]: line["file_id"] for line in lines
                if line.get("status") in ("stored", "already_stored")}
         for path in sorted(folder.iterdir()):
             self._note(("file", _digest(path)), True, str(path) in ids)

@@ -52,8 +52,8 @@ class Site:
         by_path = {str(row["path"]): row for row in rows}
         for line in self.cluster.command("upload", *by_path, "--wait", seconds=3000):
             if line["type"] == "file":
-                self.stored[line["image_id"]] = by_path[line["path"]]
-                by_path[line["path"]]["id"] = line["image_id"]
+                self.stored[line["file_id"]] = by_path[line["path"]]
+                by_path[line["path"]]["id"] = line["file_id"]
         self.label(rows, patient="group")
 
     def label(self, rows, **columns):

@@ -64,13 +64,13 @@ def test_uploads_and_queries_outlive_each_fault_of_the_server(lab, server):
         picture = noise_png(lab.folder() / "noise.png")
         upload, lines = timed(cluster.command, "upload", picture)
         query, found = timed(cluster.command, "query", picture)
-        assert found[0]["image_id"] == lines[0]["image_id"]
+        assert found[0]["file_id"] == lines[0]["file_id"]
         assert "encoder_failed" in found[-1]["remarks"] and upload < 4 and query < 10
         problem = wait_for("the owner's report", lambda: owner().get("encoder_problem"))
-        assert owner()["images_to_embed"] == 1
+        assert owner()["files_to_embed"] == 1
         print(f"  {fault}: upload {upload:.2f} s, query {query:.2f} s; {problem}")
         server.behave("")
-        wait_for("the embedding", lambda: owner()["images_to_embed"] == 0, seconds=60)
+        wait_for("the embedding", lambda: owner()["files_to_embed"] == 0, seconds=60)
         found = wait_for("the encoder", lambda path=picture: cluster.command("query", path),
                          until=lambda lines: lines[-1]["encoder"] == "resnet", seconds=60)
         assert found[0]["likeness"] == "same picture"

@@ -69,7 +69,7 @@ def verify(cluster, files, step):
         folder = cluster.folder.with_name(f"pictures-{seed}")
         cluster.sfmedir("dev", "phantom", "--out", folder, "--count", 2, "--seed", seed)
         lines = cluster.command("upload", folder)
-        files |= {line["image_id"]: line["path"] for line in lines if "path" in line}
+        files |= {line["file_id"]: line["path"] for line in lines if "path" in line}
     original = cluster.folder.with_name("original")
     for image, path in files.items():
         cluster.command("get", image, "-o", original, "--force")

@@ -145,7 +145,7 @@ def test_calls_and_bytes_on_the_wan(lab, new_series):
 
 def test_scrolling_over_delayed_links(lab, new_series, chromium):
     sites = Sites(lab)
-    ids = [sites.lines("file", "upload", *new_series())[0]["image_id"] for _ in range(2 * ROUNDS)]
+    ids = [sites.lines("file", "upload", *new_series())[0]["file_id"] for _ in range(2 * ROUNDS)]
     wan, page = Wan(lab, sites.cluster), chromium().new_page()
     link = sites.cluster.command("login", "--browser")[0]["link"]
     page.goto(link)
@@ -177,7 +177,7 @@ def test_a_stored_key_slice_needs_no_encoder(lab, new_series, encoder):
     def cost(some, key):
         return meter.by_role(lambda: [sites.cluster.command("query", one[key]) for one in some], 8)
 
-    check([[cost(lines[turn::ROUNDS], key) for key in ("image_id", "path")]
+    check([[cost(lines[turn::ROUNDS], key) for key in ("file_id", "path")]
            for turn in range(ROUNDS)], stored=0.2)
 
 

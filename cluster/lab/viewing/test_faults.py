@@ -90,7 +90,7 @@ def test_another_site_is_audited_and_loses_its_cache_with_the_grant(lab):
         client.get(f"files/{file}/values").raise_for_status()
 
     def reports():
-        lines = sites.cluster.command("admin", "audit", "--image", ids[-1])
+        lines = sites.cluster.command("admin", "audit", "--id", ids[-1])
         return [line for line in lines if "from the cache" in line.get("detail", "")]
 
     wait_for("the master's entry", reports)
@@ -116,7 +116,7 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     link.is_cut = True
     seconds, (_, lines, _) = timed(sites.run, "ls")
     print(f"  the first list after the cut takes {seconds:.1f} s")
-    assert lines[-1]["series"] == 2 and lines[-1]["omitted_images"] == len(unseen)
+    assert lines[-1]["series"] == 2 and lines[-1]["omitted_files"] == len(unseen)
     assert set(pacs.send(sent)) == {0}
     sites.cluster.dev("up", "--restart", "mu-1", "--wait", 10, check=False)
     wait_for("a list after the restart", lambda: sites.run("ls")[0] == 0)
@@ -155,7 +155,7 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
 
     link.is_cut = False
     sites.cluster.wait_until_working()
-    wait_for("the gateway's series", lambda: sites.cluster.command("ls")[-1]["images"] == 36)
+    wait_for("the gateway's series", lambda: sites.cluster.command("ls")[-1]["files"] == 36)
     view(client, unseen + sent)
     page.reload()
     expect(page.locator(".card")).to_have_count(3)

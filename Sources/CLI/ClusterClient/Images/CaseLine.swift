@@ -29,7 +29,7 @@ package enum CaseLine {
     let metadata = central.metadata ?? FileMetadata()
     let dicom = metadata.dicom ?? DicomAttributes()
     var line: JSONObject = [
-      "type": "series", "central_image_id": .string(central.fileID.hex),
+      "type": "series", "central_file_id": .string(central.fileID.hex),
       "site": .string(central.site),
       "collections": JSONValue(series.collections),
       "files": JSONValue(series.files), "slices": JSONValue(series.slices),
@@ -56,17 +56,17 @@ package enum CaseLine {
     line["labels"] = .object(labels.json)
   }
 
-  /// Adds `ids` to a line of JSON output as "patient_id", "study_id", "series_id" and "image_id"
-  /// (the file). `ids` must be in this order.
+  /// Adds `ids` to a line of JSON output as "patient_id", "study_id", "series_id" and "file_id".
+  /// `ids` must be in this order.
   package static func add(ids: [[UInt8]], to line: inout JSONObject) {
     for (level, id) in zip(SubjectLevel.all, ids).reversed() {
       line[key(of: level)] = .string(id.hex)
     }
   }
 
-  /// Returns the JSON key for an id of this level, such as "study_id". A file's is "image_id".
+  /// Returns the JSON key for an id of this level, such as "study_id".
   package static func key(of level: SubjectLevel) -> String {
-    level == .file ? "image_id" : "\(level.name)_id"
+    "\(level.name)_id"
   }
 
   /// Returns a file's modality and plane, such as "CT axial", or its format if it states no

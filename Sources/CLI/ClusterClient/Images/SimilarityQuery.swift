@@ -190,7 +190,7 @@ package struct QueryAnswer {
 
   package var line: JSONObject {
     var line: JSONObject = [
-      "type": "result", "rank": JSONValue(result.rank), "image_id": .string(result.fileID.hex),
+      "type": "result", "rank": JSONValue(result.rank), "file_id": .string(result.fileID.hex),
       "site": .string(result.site), "frame": JSONValue(result.frameNumber),
     ]
     if byCode {

@@ -17,7 +17,7 @@ package struct LabelSheet {
   package private(set) var groups: [String: Int] = [:]
   private var rows: [Row] = []
 
-  private static let columns = ["image_id", "group", "sha256", "level", "frame", "box"]
+  private static let columns = ["file_id", "group", "sha256", "level", "frame", "box"]
 
   package init() {}
 

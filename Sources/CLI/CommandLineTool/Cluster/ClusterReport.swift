@@ -262,7 +262,7 @@ struct ClusterReport: Sendable {
       line["problem"] = .string(slaves.first { $0.node == slave.node }?.problem ?? "")
       output.emit(line)
     }
-    var line = state.map { JSONObject("cluster", of: $0).withImageKeys } ?? ["type": "cluster"]
+    var line = state.map { JSONObject("cluster", of: $0) } ?? ["type": "cluster"]
     line["cluster"] = .string(cluster)
     line["node"] = nil
     line["slaves"] = nil
@@ -287,8 +287,8 @@ struct ClusterReport: Sendable {
       line["code_space"] = .string(status.codeSpace)
       if daemon.role.hasEncoder { status.addSearchFacts(to: &line) }
       if daemon.role == .imageUser {
-        line["indexed_images"] = JSONValue(status.indexedFiles)
-        line["stored_images"] = JSONValue(status.storedFiles)
+        line["indexed_files"] = JSONValue(status.indexedFiles)
+        line["stored_files"] = JSONValue(status.storedFiles)
         line["index_complete_milliseconds"] = JSONValue(status.indexCompleteMilliseconds)
         line["index_problem"] = .string(status.indexProblem)
       }

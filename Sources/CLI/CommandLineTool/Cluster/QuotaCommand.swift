@@ -38,7 +38,7 @@ private struct QuotaList {
       .init("of", .right), .init("used", .right),
     ])
     for site in reply.sites {
-      output.emit(JSONObject("site", of: site).withImageKeys)
+      output.emit(JSONObject("site", of: site))
       table.add([
         site.site, "\(site.files)",
         site.maximumFiles > 0 ? "\(site.maximumFiles)" : "unlimited",
@@ -71,8 +71,8 @@ struct QuotaCommand: ClusterCommand {
         sfmedir admin quota
         sfmedir admin quota main 500GiB --files 2000000
 
-      JSON: a line {"type":"site"} for each site with site, maximum_bytes, maximum_images; in the \
-      list also images, bytes, pending_bytes, pending_images; otherwise remark if the site stores \
+      JSON: a line {"type":"site"} for each site with site, maximum_bytes, maximum_files; in the \
+      list also files, bytes, pending_bytes, pending_files; otherwise remark if the site stores \
       nothing.
       """)
 
@@ -85,7 +85,6 @@ struct QuotaCommand: ClusterCommand {
   var size: ByteCountArgument?
 
   @Option(
-    name: [.long, .customLong("images")],
     help: ArgumentHelp(
       "Number of files; limits the masters' memory, which needs some kilobytes per file "
         + "(default: unchanged).",
@@ -127,7 +126,7 @@ struct QuotaCommand: ClusterCommand {
     let (usage, files) = try await set(site, to: size.bytes, at: master)
     var line: JSONObject = [
       "type": "site", "site": .string(site), "maximum_bytes": JSONValue(size.bytes),
-      "maximum_images": JSONValue(files),
+      "maximum_files": JSONValue(files),
     ]
     let remark = Self.remark(on: site, usage)
     if let remark { line["remark"] = .string(remark) }

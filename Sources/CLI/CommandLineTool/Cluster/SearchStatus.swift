@@ -48,8 +48,8 @@ extension NodeStatusReply {
     line["encoder"] = .string(encoderName)
     line["encoder_version"] = .string(encoderVersion)
     if !encoderProblem.isEmpty { line["encoder_problem"] = .string(encoderProblem) }
-    line["images_to_recode"] = JSONValue(filesToRecode)
-    line["images_to_embed"] = JSONValue(filesToEmbed)
+    line["files_to_recode"] = JSONValue(filesToRecode)
+    line["files_to_embed"] = JSONValue(filesToEmbed)
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }
 }

@@ -22,7 +22,7 @@ struct StatusCommand: ClusterCommand {
       problem, unused), node, version, master, model_version, image_key_version, \
       index_key_version, certificate_expires_milliseconds, problem, workers, \
       for owners and users encoder, encoder_problem, \
-      encoder_version, images_to_recode, images_to_embed and heads (key, classes, pictures, \
+      encoder_version, files_to_recode, files_to_embed and heads (key, classes, pictures, \
       precision, precision_without, obstacle, campaign, by_descriptors), and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
       a line {"type":"alarm"} for each open alarm, and {"type":"acknowledged"} for each closed one \
@@ -30,9 +30,9 @@ struct StatusCommand: ClusterCommand {
       a line {"type":"slave"} for each slave with state (ok, full, bad shadows, \
       distrusted, read-only, draining, drained, unreachable, given up, lost), problem, \
       \(SlaveHealth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
-      images, removed_images, \
-      image_bytes, shadows, pending_uploads, pending_deletions, applied_index, level, repair \
-      {\(RepairStatus.keys.withImageKeys)}, missing_keys, journal {\(JournalStatus.keys)}, \
+      files, removed_files, file_bytes, shadows, pending_uploads, pending_deletions, \
+      applied_index, level, repair \
+      {\(RepairStatus.keys)}, missing_keys, journal {\(JournalStatus.keys)}, \
       placement_problem, tolerated_slaves, can_store, can_find, slaves_may_fail, \
       all_read_milliseconds, delayed_erasures, works (healthy apart from alarms), \
       operator_certificate_expires_milliseconds, healthy. With --workers \

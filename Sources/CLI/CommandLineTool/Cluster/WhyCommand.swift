@@ -22,7 +22,7 @@ struct WhyCommand: ClusterCommand {
         sfmedir admin why ef3a5c81d2e1 --verify
 
       JSON: without an id, a line {"type":"object"} for each object with \
-      \(EndangeredObject.keys); then one {"type":"summary"} with series, and with images and lost, \
+      \(EndangeredObject.keys); then one {"type":"summary"} with series, and with files and lost, \
       which count files. With an id, a line {"type":"shadow"} for each shadow with \
       \(ExplainedShadow.keys); then one {"type":"object"} with id, object_id, site, files, \
       objects, epoch, sealed_bytes, stored_at_milliseconds, shadows, good, losses_survived, \
@@ -165,7 +165,7 @@ extension WhyCommand {
     let lostCount = lostObjects.reduce(0) { $0 + Int($1.files) }
     let series = Set(objects.map(\.seriesID)).count
     output.emit([
-      "type": "summary", "images": JSONValue(count), "lost": JSONValue(lostCount),
+      "type": "summary", "files": JSONValue(count), "lost": JSONValue(lostCount),
       "series": JSONValue(series),
     ])
     if objects.isEmpty {

@@ -7,7 +7,7 @@ import Terminal
 struct PhantomCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "phantom",
-    abstract: "Create synthetic brain-like images of four classes for tests and demos.",
+    abstract: "Create synthetic brain-like pictures of four classes for tests and demos.",
     discussion: """
       Alternates between 8-bit PNG and 16-bit DICOM. The same seed gives identical files.
 
@@ -27,11 +27,11 @@ struct PhantomCommand: ToolCommand {
     help: ArgumentHelp("Output folder; created if it does not exist.", valueName: "folder"))
   var out: String
 
-  @Option(help: "Number of images, or of patients.") var count = 24
+  @Option(help: "Number of pictures, or of patients.") var count = 24
 
   @Flag(help: "Make series with patients, reports and diagnoses.") var archive = false
 
-  @Option(help: "Seed for the images.") var seed: UInt64 = 1
+  @Option(help: "Seed for the pictures.") var seed: UInt64 = 1
 
   @Option(help: ArgumentHelp("Width and height.", valueName: "pixels"))
   var side = Phantom.defaultSide

@@ -50,7 +50,7 @@ struct ChangeBatch {
 
   private static func line(of named: Targets.Named, ids: [[UInt8]], status: String) -> JSONObject {
     var line: JSONObject = [
-      "type": "image", "target": .string(named.text), "status": .string(status),
+      "type": "target", "target": .string(named.text), "status": .string(status),
     ]
     var id = ids.count == 1 ? ids[0] : []
     if case .id(let typed) = named.target.name { id = typed }

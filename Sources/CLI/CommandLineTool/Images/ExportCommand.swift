@@ -26,7 +26,7 @@ struct ExportCommand: ClusterCommand {
         sfmedir export teaching/ --list teaching
         sfmedir export archive/ --all
 
-      JSON: a line {"type":"image"} for each file with image_id, series_id, study_id, patient_id, \
+      JSON: a line {"type":"file"} for each file with file_id, series_id, study_id, patient_id, \
       path, and for a missing one error, advice, code, reason; a line {"type":"leftover"} with \
       path for each other file; a line {"type":"uncorrected"} with study_id for each study whose \
       corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids for each \
@@ -82,7 +82,7 @@ struct ExportCommand: ClusterCommand {
     var written: [FileEntry] = []
     try await downloads.run(on: output) { index, failure in
       let (row, file) = plan.files[index]
-      var line: JSONObject = ["type": "image", "path": .string(names[index])]
+      var line: JSONObject = ["type": "file", "path": .string(names[index])]
       CaseLine.add(ids: file.subjectIDs, to: &line)
       if !file.problem.isEmpty { line["error"] = .string(file.problem) }
       // Without its metadata, the manifest cannot state the digest that an import needs.

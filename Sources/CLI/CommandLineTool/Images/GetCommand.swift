@@ -24,7 +24,7 @@ struct GetCommand: ClusterCommand {
         sfmedir get e07b19c4aa52 -o series/
         sfmedir get --patient 4711 -o patient/
 
-      JSON: a line {"type":"image"} for each file with image_id, site, path, file_name, format, \
+      JSON: a line {"type":"file"} for each file with file_id, site, path, file_name, format, \
       width, height, frames, file_bytes, file_sha256, modality, plane, patient, labels. For a \
       folder also series_id, study_id, patient_id, status (downloaded, failed), error, advice, \
       code, reason; then one {"type":"summary"} with downloaded, failed, series, studies, \
@@ -173,7 +173,7 @@ struct GetCommand: ClusterCommand {
 
   private static func line(of file: FileEntry, at path: String) -> JSONObject {
     var line: JSONObject = [
-      "type": "image", "image_id": .string(file.fileID.hex), "site": .string(file.site),
+      "type": "file", "file_id": .string(file.fileID.hex), "site": .string(file.site),
       "path": .string(path),
     ]
     CaseLine.add(file.metadata ?? FileMetadata(), to: &line)

@@ -43,7 +43,7 @@ struct LabelCommand: ClusterCommand {
       JSON: a line {"type":"label"} for each target with origin, target, status (changed, \
       unchanged, skipped, unmatched, failed), ids, files, remark, error, advice, code, reason; \
       then one {"type":"summary"} with the number for each status, and command_id. With --export \
-      only one {"type":"summary"} with path, images, patients.
+      only one {"type":"summary"} with path, files, patients.
 
       Exit codes: 0; 1 some targets are unmatched or failed; 65 a file is invalid; 66 the only \
       target is unmatched.
@@ -196,7 +196,7 @@ struct LabelCommand: ClusterCommand {
     try Runtime.disk.write(sheet.bytes, to: path)
     let patients = sheet.groups.count
     output.emit([
-      "type": "summary", "path": .string(path), "images": JSONValue(sheet.files),
+      "type": "summary", "path": .string(path), "files": JSONValue(sheet.files),
       "patients": JSONValue(patients),
     ])
     output.print(

@@ -27,17 +27,17 @@ struct ListCommand: ClusterCommand {
         sfmedir ls ef3a5c81d2e1 --files
 
       JSON: all series, each as a line {"type":"series"} with series_id, study_id, patient_id, \
-      image_id and central_image_id (both its central file), site, collections, files, slices, \
+      file_id and central_file_id (both its central file), site, collections, files, slices, \
       bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
       accession, study_uid, series_uid, with --text clauses and searched_literally, and then a \
-      line {"type":"image"} for each of its files \
-      with image_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
+      line {"type":"file"} for each of its files \
+      with file_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
       frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
       cannot be decrypted; places (labels with a frame or a box), dicom, pseudonymised, \
       stays_at_site, damage and no_case if they apply; at last one {"type":"summary"} with \
-      patients, studies, series, images (the number of files), bytes, and while the masters do \
-      not answer as_of_milliseconds and omitted_images.
+      patients, studies, series, files, bytes, and while the masters do not answer \
+      as_of_milliseconds and omitted_files.
 
       Exit codes: 0, also if no filter matches; 1 some records cannot be read; 66 an id is unknown.
       """)
@@ -92,12 +92,12 @@ struct ListCommand: ClusterCommand {
     var counts = SubjectCounts(of: listed.subjects)
     counts.files = counts.files.addingClamped(listed.furtherFiles)
     var summary: JSONObject = [
-      "type": "summary", "images": JSONValue(counts.files), "bytes": JSONValue(listed.bytes),
+      "type": "summary", "files": JSONValue(counts.files), "bytes": JSONValue(listed.bytes),
     ]
     counts.add(to: &summary)
     if let time = listed.asOf {
       summary["as_of_milliseconds"] = JSONValue(time.milliseconds)
-      summary["omitted_images"] = JSONValue(listed.omittedFiles)
+      summary["omitted_files"] = JSONValue(listed.omittedFiles)
       let omitted =
         "; \(Units.count(listed.omittedFiles, "file")) outside the cache cannot be listed"
       output.remark(
@@ -210,7 +210,7 @@ struct ListCommand: ClusterCommand {
   }
 
   static func line(of file: FileEntry) -> JSONObject {
-    var line: JSONObject = ["type": "image"]
+    var line: JSONObject = ["type": "file"]
     CaseLine.add(ids: file.subjectIDs, to: &line)
     line["site"] = .string(file.site)
     CaseLine.add(file.metadata ?? FileMetadata(), to: &line)

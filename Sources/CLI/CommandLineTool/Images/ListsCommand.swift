@@ -19,7 +19,7 @@ struct ListsCommand: ClusterCommand {
         sfmedir lists teaching --add ef9c2a1b7d40 --label glioma --note "ring enhancement"
         sfmedir lists teaching
 
-      JSON: for one list a line {"type":"entry"} for each case with image_id, frame_number, label, \
+      JSON: for one list a line {"type":"entry"} for each case with file_id, frame_number, label, \
       note; then a line {"type":"list"} for each list with list_id, name, author, cases; after a \
       change one {"type":"summary"} with command_id.
 

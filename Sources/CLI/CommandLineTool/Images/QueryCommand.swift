@@ -51,13 +51,13 @@ struct QueryCommand: ClusterCommand {
         sfmedir query case.dcm --open
 
       JSON: a line {"type":"result"} for each result with rank, likeness and similarity (0 to 100; \
-      with --by-code: distance), image_id, series_id, study_id, patient_id, site, frame (from 1), \
+      with --by-code: distance), file_id, series_id, study_id, patient_id, site, frame (from 1), \
       slice (from 1), slices, modality, plane, patient, labels, file_name, format, width, height, \
       frames, file_bytes, dicom, group, with --region matched_box and matched_label, with --text \
       clauses and searched_literally, with --out path, and error if the original is missing; \
       then one \
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
-      ranked_images, stored_images, images_to_recode, images_to_embed, unreadable_pictures, \
+      ranked_files, stored_files, files_to_recode, files_to_embed, unreadable_pictures, \
       index_problem, montage, seconds, and during an outage as_of_milliseconds. With --open only \
       one line {"type":"page"} with link, valid_seconds.
 
@@ -253,15 +253,15 @@ struct QueryCommand: ClusterCommand {
     if querySummary.asOfMilliseconds > 0 {
       summary["as_of_milliseconds"] = JSONValue(querySummary.asOfMilliseconds)
     }
-    summary["images_to_recode"] = JSONValue(querySummary.filesToRecode)
+    summary["files_to_recode"] = JSONValue(querySummary.filesToRecode)
     if !querySummary.byCode {
       summary["own_kind"] = .string(querySummary.ownKind?.kind ?? "")
       summary["encoder"] = .string(querySummary.encoder)
       summary["head"] = .string(querySummary.head?.key ?? "")
       summary["by_descriptors"] = .bool(querySummary.head?.byDescriptors ?? false)
-      summary["images_to_embed"] = JSONValue(querySummary.filesToEmbed)
-      summary["ranked_images"] = JSONValue(querySummary.rankedFiles)
-      summary["stored_images"] = JSONValue(querySummary.storedFiles)
+      summary["files_to_embed"] = JSONValue(querySummary.filesToEmbed)
+      summary["ranked_files"] = JSONValue(querySummary.rankedFiles)
+      summary["stored_files"] = JSONValue(querySummary.storedFiles)
       summary["unreadable_pictures"] = JSONValue(querySummary.unreadablePictures)
       summary["index_problem"] = .string(querySummary.problem)
     }

@@ -19,8 +19,8 @@ struct RemoveCommand: ClusterCommand {
         sfmedir rm --undo ef3a5c81d2e1
         sfmedir rm --erase --wait --patient 4711
 
-      JSON: a line {"type":"image"} for each id with target, status (removed, unchanged, \
-      not_found, failed, not_tried), one of image_id, series_id, study_id and patient_id, files, \
+      JSON: a line {"type":"target"} for each id with target, status (removed, unchanged, \
+      not_found, failed, not_tried), one of file_id, series_id, study_id and patient_id, files, \
       remark, error, advice, code, reason; then one {"type":"summary"} with removed (files), \
       series, studies, patients, failed, not_tried, command_id. With --undo: restored instead of \
       removed. With --erase: a line as in 'sfmedir admin erasure' for each 1000 ids.

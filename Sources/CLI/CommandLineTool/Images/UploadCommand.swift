@@ -24,10 +24,10 @@ struct UploadCommand: ClusterCommand {
         sfmedir upload scans/ --label cohort=2026-11
 
       JSON: a line {"type":"file"} for each file with path, status (stored, already_stored, \
-      duplicate, not_an_image, skipped, failed, not_tried), bytes, image_id, series_id, study_id, \
+      duplicate, no_picture, skipped, failed, not_tried), bytes, file_id, series_id, study_id, \
       patient_id, sealed_bytes, shadow_bytes, remarks (nearly_constant), duplicate_of, remark, \
       error, advice, code, reason; then one {"type":"summary"} with files, stored, already_stored, \
-      duplicates, not_images, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, \
+      duplicates, without_picture, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, \
       seconds, patients, studies, series, command_id.
 
       Exit codes: 0 all pictures are stored; 1 some files failed, are damaged or were not tried; \

@@ -150,7 +150,7 @@ struct UploadReport {
       line["status"] = "duplicate"
       line["duplicate_of"] = .string(path)
     case .notAnImage(let why):
-      line["status"] = "not_an_image"
+      line["status"] = "no_picture"
       line["remark"] = .string(why)
     case .failed(let failure): Self.add(failure, to: &line)
     case .notTried: break
@@ -201,7 +201,7 @@ struct UploadReport {
     var line: JSONObject = [
       "type": "summary", "files": JSONValue(fileCount), "stored": JSONValue(stored),
       "already_stored": JSONValue(alreadyStored), "duplicates": JSONValue(duplicates),
-      "not_images": JSONValue(notImages), "skipped": JSONValue(skipped.count + dropped),
+      "without_picture": JSONValue(notImages), "skipped": JSONValue(skipped.count + dropped),
       "failed": JSONValue(failures.count), "not_tried": JSONValue(notTried),
       "bytes": JSONValue(bytes),
       "sealed_bytes": JSONValue(sealedBytes), "shadow_bytes": JSONValue(shadowBytes),

@@ -158,14 +158,14 @@ struct PacsSyncCommand: ClusterCommand {
     commandName: "sync",
     abstract: "Fetch the instances that a PACS has and SFMedIR lacks.",
     discussion: """
-      Asks the PACS for each study date. Fetched instances go through the gateway's spool. Images \
+      Asks the PACS for each study date. Fetched instances go through the gateway's spool. Files \
       that were removed here come back if the PACS still has them. Nothing is ever deleted.
 
       EXAMPLE
         sfmedir admin pacs sync --since 2026-03-01
 
       JSON: a line {"type":"study"} for each study that differs with study_uid, study_date, \
-      in_pacs, missing, fetched, problem, and with --compare not_in_pacs (image ids); then one \
+      in_pacs, missing, fetched, problem, and with --compare not_in_pacs (file ids); then one \
       {"type":"summary"} with in_pacs, missing, fetched, and with --compare not_in_pacs.
 
       Exit codes: 0; 1 differences remain, or the PACS has cut a list.

@@ -25,8 +25,8 @@ struct StudyWithholdCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin study withhold --patient 4711
 
-      JSON: a line {"type":"patient"} for each id with target, withheld, images (the number of \
-      files), series, studies, patients, remark, command_id; or with error, advice, code, reason.
+      JSON: a line {"type":"patient"} for each id with target, withheld, files, series, studies, \
+      patients, remark, command_id; or with error, advice, code, reason.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -102,7 +102,7 @@ private struct ConsentChange {
     }
     let counts = outcome.counts ?? SubjectCounts()
     line["withheld"] = .bool(withheld)
-    line["images"] = JSONValue(counts.files)
+    line["files"] = JSONValue(counts.files)
     counts.add(to: &line)
     line["command_id"] = .string(command.description)
     output.print(

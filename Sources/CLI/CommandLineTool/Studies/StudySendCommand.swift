@@ -16,7 +16,7 @@ struct StudySendCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin study send --all --to PACS
 
-      JSON: a line {"type":"image"} for each sent file with image_id, status (same_bytes, \
+      JSON: a line {"type":"file"} for each sent file with file_id, status (same_bytes, \
       same_values, failed), error, advice, code, reason; then one {"type":"summary"} with \
       same_bytes, same_values, proven_earlier, failed, not_tried.
       """)
@@ -121,7 +121,7 @@ struct StudySendCommand: ClusterCommand {
     var givesUp: Bool { outagesInARow >= 8 }
 
     mutating func add(_ id: [UInt8], _ result: Result<SendInstanceReply, any Error>) -> JSONObject {
-      var line: JSONObject = ["type": "image", "image_id": .string(id.hex)]
+      var line: JSONObject = ["type": "file", "file_id": .string(id.hex)]
       switch result {
       case .success(let reply):
         if reply.sameBytes { sameBytes += 1 } else { sameValues += 1 }

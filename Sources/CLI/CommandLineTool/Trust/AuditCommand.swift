@@ -44,7 +44,7 @@ struct AuditShowCommand: ClusterCommand {
         sfmedir admin audit --person alice --since 2026-03-01
 
       JSON: a line {"type":"entry"} for each entry with time_milliseconds, node, sequence, caller, \
-      person, site, purpose, action, method, image_ids, detail, outcome, refused, alarm, trace; a \
+      person, site, purpose, action, method, file_ids, detail, outcome, refused, alarm, trace; a \
       line {"type":"problem"} with error, advice, code for each daemon with missing entries; then \
       one {"type":"summary"} with entries, daemons, complete.
 
@@ -54,7 +54,6 @@ struct AuditShowCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   @Option(
-    name: [.long, .customLong("image")],
     help: ArgumentHelp(
       "Only entries about this file. A patient, study or series needs the role uploader too.",
       valueName: "id"))
@@ -177,7 +176,7 @@ struct AuditShowCommand: ClusterCommand {
     var line = JSONObject("entry", of: entry)
     line["method"] = .string(entry.action)
     line["action"] = .string(entry.refused ? "refused" : entry.verb)
-    line["image_ids"] = line["files"]
+    line["file_ids"] = line["files"]
     line["files"] = nil
     line["trace"] = line["trace_id"]
     line["trace_id"] = nil

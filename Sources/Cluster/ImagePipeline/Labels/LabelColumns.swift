@@ -23,7 +23,7 @@ struct LabelColumns {
   /// The prefix that turns a title with a reserved meaning into the key of a label.
   private static let keyMark = "label:"
   private static let targets = [
-    "sha256", "image_id", "id", "instance_uid", "sopinstanceuid", "path", "uid", "series_uid",
+    "sha256", "file_id", "id", "instance_uid", "sopinstanceuid", "path", "uid", "series_uid",
     "seriesinstanceuid", "study_uid", "studyinstanceuid", "accession", "accession_number",
     "accessionnumber",
   ]
@@ -41,7 +41,7 @@ struct LabelColumns {
       ? .exact : titles == ExportManifest.columns ? .manifest : .sheet
     // An export numbers its patients in "group". Spreadsheets and pandas write nameless columns.
     let ignored =
-      Self.reserved + (titles.starts(with: ["image_id", "group"]) ? ["", "group"] : [""])
+      Self.reserved + (titles.starts(with: ["file_id", "group"]) ? ["", "group"] : [""])
     naming = Self.targets.compactMap(titles.firstIndex)
     labelling = titles.indices.filter { !ignored.contains(titles[$0]) }
     let line = header?.line ?? 1

@@ -307,7 +307,7 @@ enum KeyStories {
     await archive.cluster.sfmedir.expect("admin member revoke mo-1")
     // The revoked daemon still runs.
     let again = await archive.cluster.sfmedir.expect("upload /scans/P0-0")["file"]
-    trace.expect(again.map { $0.string("image_id") } == archive.model.cases[0].files.map(\.id))
+    trace.expect(again.map { $0.string("file_id") } == archive.model.cases[0].files.map(\.id))
     await archive.addSlices(1, to: 0)
     await archive.cluster.sfmedir.expect("admin keys rotate image")
     await archive.cluster.sfmedir.expect("admin keys rewrap --wait")

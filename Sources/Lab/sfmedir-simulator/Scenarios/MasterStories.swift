@@ -66,7 +66,7 @@ enum MasterStories {
     await scheduler.sleep(for: .seconds(3))
     for voter in cluster[.witness] + [leader] { voter.stop() }
     trace.expect(await sfmedir.expect("ls --all").isStale)
-    trace.expect(await sfmedir.expect("ls --all --max-age 600")["image"].count == 2)
+    trace.expect(await sfmedir.expect("ls --all --max-age 600")["file"].count == 2)
     trace.expect(await sfmedir.expect("query /scans/P0-0/0 --max-age 600")["result"].count == 2)
     await sfmedir.expect("get \(archive.model.cases[0].files[0].id) -o /scans/copy --max-age 600")
     trace.expect(await !sfmedir("ls --all --max-age 0.1 --timeout 3").isSuccess)
@@ -104,7 +104,7 @@ enum MasterStories {
     await sfmedir.expect("admin quota main 1GiB")
     await sfmedir.expect("upload /scans")
     let site = await sfmedir.expect("admin quota").lines[0]
-    trace.expect(site.integer("images") == 2 && site.integer("maximum_bytes") == 1 << 30)
+    trace.expect(site.integer("files") == 2 && site.integer("maximum_bytes") == 1 << 30)
   }
 
   static func aRemovalCanBeUndoneForADayOfRunningTime() async {

@@ -125,7 +125,7 @@ enum SlaveStories {
     slaves[0].stop()
     await sfmedir.expect("admin node replace scs-1")
     let endangered = await sfmedir.expect("admin why", .someFailed).lines.last
-    trace.expect(endangered?.integer("images") == 3 && endangered?.integer("lost") == 0)
+    trace.expect(endangered?.integer("files") == 3 && endangered?.integer("lost") == 0)
     await sfmedir.expect("admin why --lost")
     let shadows = await sfmedir.expect("admin why \(ids[0])", .someFailed)["shadow"]
     // Repair takes back a shadow that the drained slave still has in its trash.

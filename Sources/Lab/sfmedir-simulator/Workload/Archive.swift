@@ -41,7 +41,7 @@ final class Archive: @unchecked Sendable {
         sfmedir.host.put(one.files[slice].bytes, at: "\(folder)/\(slice)")
       }
       for line in await sfmedir.insist("upload \(folder)")["file"] {
-        one.files[Int(line.string("path")!.lastPathPart)!].id = line.string("image_id")!
+        one.files[Int(line.string("path")!.lastPathPart)!].id = line.string("file_id")!
         one.seriesID = line.string("series_id") ?? one.seriesID
       }
     }

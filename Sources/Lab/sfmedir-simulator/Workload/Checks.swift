@@ -104,8 +104,8 @@ struct Checks {
     trace.count("checks: ls")
     for one in archive.model.steadyCases(since: before, for: site) {
       let ids = one.files.map(\.id)
-      let lines = outcome["image"].filter { ids.contains($0.string("image_id") ?? "") }
-      let listed = lines.compactMap { $0.string("image_id") }.sorted()
+      let lines = outcome["file"].filter { ids.contains($0.string("file_id") ?? "") }
+      let listed = lines.compactMap { $0.string("file_id") }.sorted()
       let open = before.files(of: one, openTo: site).map(\.id).sorted()
       let problem = "\(site) lists \(listed.count) files of \(one.patient), not \(open.count)"
       trace.expect(listed.allSatisfy(open.contains), .access, problem)
@@ -131,7 +131,7 @@ struct Checks {
     sfmedir.host.put(file.bytes, at: "/scans/query")
     let outcome = await sfmedir("query /scans/query" + (Random.chance(0.3) ? " --by-code" : ""))
     if outcome.isSuccess { trace.count("checks: query") }
-    let found = outcome["result"].compactMap { $0.string("image_id") }
+    let found = outcome["result"].compactMap { $0.string("file_id") }
     for one in archive.model.steadyCases(since: before, for: site)
     where !outcome.isStale || one.site != site {
       let open = before.files(of: one, openTo: site).map(\.id)
@@ -202,8 +202,8 @@ struct Checks {
     let status = await cluster.waitUntilHealthy()
     let stored = archive.model.cases.flatMap(\.stored).count
     trace.expect(
-      status.integer("images") == Int64(stored), .status,
-      "the status counts \(status.integer("images") ?? 0) files, not \(stored)")
+      status.integer("files") == Int64(stored), .status,
+      "the status counts \(status.integer("files") ?? 0) files, not \(stored)")
     await restore(without: cluster.isDamaged ? 0 : Int(status.integer("slaves_may_fail") ?? 0))
     for site in cluster.layout.sites {
       await eventually("the list of \(site)") {

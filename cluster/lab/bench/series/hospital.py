@@ -34,7 +34,7 @@ def _ranking_ms(connection, picture, **options):
 
 def _start(run, cluster, key, text, files=SLICES):
     def is_complete():
-        counts = [line.get("indexed_images") for line in cluster.command("status", check=False)]
+        counts = [line.get("indexed_files") for line in cluster.command("status", check=False)]
         return files * run.options.hospital in counts
 
     def start():

@@ -70,7 +70,7 @@ class _Trial:
         """Returns the paths whose files are listed. Each must come back identical, once."""
         patient, out = pydicom.dcmread(paths[0]).PatientID, self._scratch / "fetched"
         lines = self._cluster.command("ls", "--files", "--patient", patient, check=False)
-        if not (count := sum(line["type"] == "image" for line in lines)):
+        if not (count := sum(line["type"] == "file" for line in lines)):
             return set()
         self._cluster.command("get", "--patient", patient, "--out", out)
         fetched = [path.read_bytes() for path in out.iterdir()]
@@ -82,7 +82,7 @@ class _Trial:
     def store(self, victim, step):
         paths = self._new_series()
         lines, was_killed = self._interrupted(victim, step, "upload", *paths)
-        acknowledged = {pathlib.Path(line["path"]) for line in lines if line.get("image_id")}
+        acknowledged = {pathlib.Path(line["path"]) for line in lines if line.get("file_id")}
         _require(acknowledged <= self._stored(paths), "an acknowledged file is lost")
         self._cluster.command("upload", *paths)
         _require(self._stored(paths) == set(paths), "a repeated upload leaves files out")
@@ -119,7 +119,7 @@ class _Trial:
             return sum(shadow[middle : middle + 32] in stored for shadow in shadows)
 
         erased = str(paths.pop(2))
-        [image] = (line["image_id"] for line in lines if line.get("path") == erased)
+        [image] = (line["file_id"] for line in lines if line.get("path") == erased)
         _require(pieces_left(2) == SLAVES, "the bytes of the slice are not found")
         _, was_killed = self._interrupted(victim, step, "rm", "--erase", image)
         _require(not pieces_left(2), "a slave has erased bytes")

@@ -67,11 +67,11 @@ def large(run):
     with run.cluster("--pacs").without_cache() as cluster:
         # The first file loads code and fills caches.
         [first, _] = cluster.command("upload", sources[0])
-        cluster.command("get", first["image_id"], "-o", copy)
+        cluster.command("get", first["file_id"], "-o", copy)
         frames = slices.write_frames(sources, path, size)
         image = _report_memory(
             run, cluster, "upload_mib", "upload", lambda: cluster.command("upload", path)
-        )[0]["image_id"]
+        )[0]["file_id"]
         mib = _frame_mib(cluster, image, frames // 2)
         run.report("frame_mib", f"MiB that slaves read for one of {frames:,} frames", mib, 4)
         _report_memory(

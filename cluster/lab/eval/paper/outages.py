@@ -36,7 +36,7 @@ class Store:
 
     def upload(self, paths):
         for line in self._cluster.command("upload", *paths)[:-1]:
-            self.originals[line["image_id"]] = pathlib.Path(line["path"]).read_bytes()
+            self.originals[line["file_id"]] = pathlib.Path(line["path"]).read_bytes()
 
     def read(self, connection, key, seconds):
         """Returns the picture, or None after an error."""
@@ -76,7 +76,7 @@ class Store:
             return not any(line["placed_shadows"] for line in slaves if line["node"] in lost)
 
         wait_for("the repair", is_done)
-        return self._cluster.command("why", check=False)[-1]["images"] == 0
+        return self._cluster.command("why", check=False)[-1]["files"] == 0
 
 
 def read_all(store, killed=(), silenced=(), retries=True):

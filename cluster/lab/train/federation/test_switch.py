@@ -46,11 +46,11 @@ def use(consortium, name, model, stored):
     def backlogs():
         """Those of the owner and of the user."""
         lines = consortium.call("status", check=False)
-        return [line["images_to_recode"] for line in lines if "images_to_recode" in line]
+        return [line["files_to_recode"] for line in lines if "files_to_recode" in line]
 
     def finds(file, *options):
         lines = consortium.call("query", file["path"], "-k", IMAGES, *options)
-        own = [line for line in lines if line.get("image_id") == file["image_id"]]
+        own = [line for line in lines if line.get("file_id") == file["file_id"]]
         return bool(own) and (own[0]["distance"] == 0 if options else own[0]["rank"] == 1)
 
     began = time.monotonic()
