@@ -7,13 +7,29 @@ import SegmentStore
 ///
 /// A deleted record stays in the store, and gets a marker there (docs/formats/segment.md).
 final class Trash: Sendable {
+  private struct Entry {
+    /// The time of the deletion by the ``RunningClock``.
+    let time: UInt64
+    /// The times of the name's older markers. Such a marker returns if its tombstone is damaged.
+    let formerTimes: [UInt64]
+    /// The size of the records with all their markers.
+    let sizeBytes: UInt64
+  }
+
   private struct State {
-    /// The time of each deletion by the ``RunningClock``, and the size of the records with their
-    /// marker.
-    var entries: [[UInt8]: (time: UInt64, sizeBytes: UInt64)] = [:]
+    var entries: [[UInt8]: Entry] = [:]
     var sizeBytes: UInt64 = 0
     /// The number of entries with each time.
     var counts: [UInt64: Int] = [:]
+
+    mutating func forget(_ name: [UInt8]) {
+      guard let entry = entries.removeValue(forKey: name) else { return }
+      assert(entry.sizeBytes <= sizeBytes, "\(entry.sizeBytes) bytes leave only \(sizeBytes)")
+      assert(counts[entry.time] != nil, "no deletion is counted at time \(entry.time)")
+      sizeBytes -= entry.sizeBytes
+      let count = counts[entry.time] ?? 0
+      counts[entry.time] = count > 1 ? count - 1 : nil
+    }
   }
 
   /// The largest number of names in one change, because the store queues a limited number of
@@ -90,11 +106,18 @@ final class Trash: Sendable {
     StoredKey.deletion(of: name, runningSeconds: time).bytes
   }
 
+  /// Records a marker. The markers of one name must come oldest first, as the store sorts them.
   private func remember(_ name: [UInt8], _ time: UInt64) {
-    let keys = parts.keys(of: name) + [Self.marker(name, time)]
+    var formerTimes: [UInt64] = []
+    if let known = state.withLock({ $0.entries[name] }) {
+      formerTimes = known.formerTimes + [known.time]
+    }
+    let markers = (formerTimes + [time]).map { Self.marker(name, $0) }
+    let keys = parts.keys(of: name) + markers
     let size = keys.reduce(0) { $0 + store.sizeBytes(ofKey: $1) }
     state.withLock { state in
-      state.entries[name] = (time, size)
+      state.forget(name)
+      state.entries[name] = Entry(time: time, formerTimes: formerTimes, sizeBytes: size)
       state.sizeBytes += size
       state.counts[time, default: 0] += 1
     }
@@ -108,15 +131,12 @@ final class Trash: Sendable {
         group.addTask { [self] in
           // The shadow goes first: without its marker, a crash would bring it back.
           if withShadows { try await parts.delete(name) }
-          guard let (time, size) = state.withLock({ $0.entries[name] }) else { return }
-          try await store.delete(key: Self.marker(name, time))
-          state.withLock { state in
-            assert(size <= state.sizeBytes, "\(size) bytes leave a trash of \(state.sizeBytes)")
-            assert(state.counts[time] != nil, "no deletion is counted at time \(time)")
-            state.entries[name] = nil
-            state.sizeBytes -= size
-            state.counts[time] = state.counts[time].flatMap { $0 > 1 ? $0 - 1 : nil }
+          guard let entry = state.withLock({ $0.entries[name] }) else { return }
+          // The newest marker goes last, so that a crash cannot make the shadow expire sooner.
+          for time in entry.formerTimes + [entry.time] {
+            try await store.delete(key: Self.marker(name, time))
           }
+          state.withLock { $0.forget(name) }
         }
       }
       try await group.waitForAll()

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import SegmentStore
 import TestScheduling
 import TestSupport
 import Testing
@@ -61,6 +62,22 @@ import Testing
     try await slave.put(body, named: id)
     try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [id]))
     return slave
+  }
+
+  @Test func aMarkerThatHasLostItsTombstoneCountsOnceAndGoesWithTheNewerOne() async throws {
+    let slave = try ServedSlave()
+    try await slave.put(body, named: id)
+    let store = slave.service.maintenance.segments.store
+    for time in [5, 9] as [UInt64] {
+      let marker = StoredKey.deletion(of: id, runningSeconds: time)
+      _ = try await store.append(key: marker.bytes, payload: [0])
+    }
+    let trash = Trash(in: store)
+    #expect(trash.period == 9...9)
+    #expect(trash.totals.sizeBytes == store.statistics().liveSizeBytes)
+    #expect(try await trash.restore([id]) == [id])
+    #expect(trash.period == nil)
+    #expect(!Trash(in: store).contains(id))
   }
 
   @Test(arguments: [1971, 2069] as [UInt64], [false, true])
