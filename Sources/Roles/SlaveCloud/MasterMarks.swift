@@ -39,8 +39,6 @@ final class MasterMarks: Sendable {
     state.withLock { ($0.newest.mark ?? MasterMark(), $0.isVoid) }
   }
 
-  var sender: String { state.withLock { $0.newest.sender } }
-
   func follow(voters: [String]) {
     state.withLock { state in
       state.voters = Set(voters)

@@ -24,7 +24,7 @@ public final class SlaveService: Sendable {
   /// a minute. A slave that no master knows must not block others.
   let readyAt = Locked(Instant.now + .seconds(60))
   private let massDeletion: LossAlarm
-  private let deletions = Locked(RecentDeletions())
+  let deletions = Locked(RecentDeletions())
   private let clock: any Clock
   private let shadowsInMemory: AdmissionGate
   private let reserveBytes: UInt64
@@ -349,8 +349,6 @@ public final class SlaveService: Sendable {
       for job in [maintenance, journalMaintenance] { job.wakeup.signal() }
     }
     guard target === segments else { return Empty() }
-    // If the caller does not lead, the leader takes the shadows back.
-    if added > 0, master != marks.sender { segments.requestAudit() }
     await checkTrash(after: master)
     return Empty()
   }
@@ -383,6 +381,8 @@ public final class SlaveService: Sendable {
     if request.deleted {
       var reply = deletions.withLock { $0.page(after: request.after, limit: limit) }
       reply.names = reply.names.filter(segments.trash.contains)
+      // A thief may have hidden a deletion behind many others. Only an audit finds it then.
+      if reply.hasGap { segments.requestAudit() }
       return reply
     }
     var names = [[UInt8]]()

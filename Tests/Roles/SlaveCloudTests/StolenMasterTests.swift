@@ -121,6 +121,22 @@ import Testing
     }
   }
 
+  @Test func deletionsAreListedWhoeverSentTheMarkAndAGapRequestsAnAudit() async throws {
+    let slave = try ServedSlave()
+    try await slave.put(body, named: id)
+    try await slave.call(SlaveCloudMethods.keepMark, MasterMark(appliedIndex: 7), on: slave.other)
+    let before = await slave.service.status().instance
+    try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [id]))
+    let request = ListShadowsRequest(limit: 1, deleted: true)
+    #expect(try await slave.call(SlaveCloudMethods.listShadows, request).names == [id])
+    #expect(await slave.service.status().instance == before)
+
+    let flood = repeatElement(name(of: id), count: 200_000)
+    slave.service.deletions.withLock { $0.add(flood) }
+    #expect(try await slave.call(SlaveCloudMethods.listShadows, request).hasGap)
+    #expect(await slave.service.status().instance != before)
+  }
+
   @Test func theMarkAndThePowerOfAThiefEndWithItsRevocation() async throws {
     var slave = try ServedSlave()
     let forged = MasterMark(generation: 900, appliedIndex: 1 << 60)
