@@ -285,9 +285,10 @@ package.targets += layer(
   .testTarget(name: "CommandLineToolTests", dependencies: ["Base", "ClusterClient",
     "CommandLineTool", "DaemonSupport", "DevCluster", "Enrollment", "ImagePipeline", "Messages",
     "Installation", "RPC", "Terminal", "TestScheduling", "TestSupport", argumentParser]),
-  .testTarget(name: "FormatTests", dependencies: ["Audit", "Base", "Campaigns", "ClusterClient",
-    "DeepHash", "Enrollment", "Federation", "ImageCipher", "ImageEncoder", "ImagePipeline", "Keys",
-    "Messages", "RPC", "Shadows", "Similarity", "TestScheduling"]))
+  .testTarget(name: "FormatTests", dependencies: ["Audit", "Base", "Buckets", "Campaigns",
+    "ClusterClient", "DaemonSupport", "DeepHash", "Dicom", "DicomWeb", "Enrollment", "Federation",
+    "ImageCipher", "ImageEncoder", "ImagePipeline", "Inference", "KeyControl", "Keys", "Messages",
+    "RPC", "SegmentStore", "Shadows", "Similarity", "TestScheduling", "WebServer", "Words"]))
 
 // Main files.
 package.targets += layer(
@@ -463,7 +464,8 @@ if Context.environment["FUZZ"] != nil {
   let files = (pictures + ["DicomTests/DicomFuzz", "DicomTests/Samples",
     "DicomNetworkTests/NetworkFuzz"]).map { "Pictures/\($0).swift" }
   // With their own dependencies, these are all modules that those files import.
-  let parsers: [Target.Dependency] = ["Campaigns", "ClusterClient", "DicomNetwork", "Federation"]
+  let parsers: [Target.Dependency] = ["Buckets", "Campaigns", "ClusterClient", "DicomNetwork",
+    "Federation", "KeyControl", "SegmentStore", "WebServer", "Words"]
   package.targets.removeAll { $0.isTest || $0.path?.hasPrefix("Tests/") == true }
   package.products.append(.executable(name: "Fuzz", targets: ["Fuzz"]))
   package.targets.append(
@@ -471,7 +473,8 @@ if Context.environment["FUZZ"] != nil {
       name: "Fuzz", dependencies: ["Base", "CWire", "LearningMessages", "Messages", "RPC",
         "Transport", logging] + parsers, path: "Tests",
       exclude: ["Fuzz/README.md", "Fuzz/Seeds", "Fuzz/make_seeds.py"],
-      sources: ["Fuzz", "Net/RPCTests/Fuzzing", "CLI/FormatTests/FormatFuzz.swift"] + files,
+      sources: ["Fuzz", "Net/RPCTests/Fuzzing", "CLI/FormatTests/FormatFuzz.swift",
+        "CLI/FormatTests/FormatFuzz+Daemons.swift"] + files,
       swiftSettings: house + [.unsafeFlags(["-parse-as-library"])],
       linkerSettings: [.unsafeFlags(["-Xlinker", "--export-dynamic-symbol=__assert_fail"])]))
 }

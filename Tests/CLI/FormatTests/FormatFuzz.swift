@@ -19,14 +19,17 @@ import Similarity
 /// The fuzz target "formats": files and messages of people, other sites and clouds. The first byte
 /// of an input selects the format.
 final class FormatFuzz {
-  private typealias Format = (seed: [UInt8], parse: ([UInt8]) throws -> Any?)
+  typealias Format = (seed: [UInt8], parse: ([UInt8]) throws -> Any?)
 
   private let formats: [Format]
 
   init() throws {
-    formats =
-      try Self.texts() + Self.models() + Self.trust() + Self.shared() + Self.records()
-      + Self.blocks()
+    let groups: [[Format]] = try [
+      Self.texts(), Self.models(), Self.trust(), Self.shared(), Self.records(), Self.blocks(),
+      Self.configurations(), Self.reports(), Self.requests(), Self.answers(), Self.logins(),
+      Self.recovery(), Self.segments(),
+    ]
+    formats = Array(groups.joined())
   }
 
   var seeds: [[UInt8]] { formats.enumerated().map { [UInt8($0)] + $1.seed } }
@@ -37,7 +40,7 @@ final class FormatFuzz {
     return (try? formats[index].parse(Array(input.dropFirst()))) != nil
   }
 
-  private static func text(_ seed: String, _ parse: @escaping ([UInt8]) throws -> Any?) -> Format {
+  static func text(_ seed: String, _ parse: @escaping ([UInt8]) throws -> Any?) -> Format {
     (Array(seed.utf8), parse)
   }
 
