@@ -246,7 +246,7 @@ def test_a_seal_does_not_cover_unknown_fields_of_a_row(reader):
     name = next(name for name in archive.rows if name[1] == reader.STUDY_ROW)
     content = archive.open_row(*name).content
     # This adds field 15 to the row's facts.
-    archive.rows[name] += bytes.fromhex("0a042a027801")
+    archive.rows[name].MergeFromString(bytes.fromhex("2a027801"))
     assert archive.open_row(*name).content == content
 
 
