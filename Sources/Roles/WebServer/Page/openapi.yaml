@@ -28,7 +28,8 @@ x-shared:
     - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
                  description: "All filters must match, each with any one of its values."}
     - &plane {name: plane, in: query, schema: *texts, description: "axial, coronal, sagittal or oblique."}
-    - &body_part {name: body_part, in: query, schema: *texts}
+    - &body_part {name: body_part, in: query, schema: *texts,
+                  description: "The examined body part, such as HEAD. Case, spaces and punctuation do not count."}
     - &sex {name: sex, in: query, schema: *texts, description: "F, M or O."}
     - &age {name: age, in: query, schema: {type: string, pattern: "^[0-9]{1,3}(-[0-9]{0,3})?$"},
             description: "Years, such as 54, 40-59 or 60-."}
@@ -36,7 +37,7 @@ x-shared:
     - &until {name: until, in: query, schema: {type: string, format: date}, description: The last study date.}
     - &label {name: label, in: query, schema: *texts, description: "key=value, or a key with any value."}
     - &site {name: site, in: query, schema: *texts, description: The name of a site.}
-    - &collection {name: collection, in: query, schema: *texts}
+    - &collection {name: collection, in: query, schema: *texts, description: "The name of a collection."}
     - &patient {name: patient, in: query, schema: *texts, description: A Patient ID.}
     - &uid {name: uid, in: query, schema: *texts, description: "A study or series UID, or an accession number."}
     - &within {name: within, in: query, schema: {type: array, items: &id {type: string, pattern: "^[0-9a-f]{32}$"}},
@@ -50,9 +51,11 @@ x-shared:
       description: "The form for researchers. The field `Left-Out-Files` counts the files without it."},
      {name: list, in: query, schema: *id,
       description: The cases of this list. It excludes the filters.}]
-  id: &path_id {name: id, in: path, required: true, schema: *id}
+  id: &path_id {name: id, in: path, required: true, schema: *id,
+                description: "The id of a patient, a study, a series or a file. Below /api/lists, the id of a list."}
   short_id: &path_short_id
-    {name: id, in: path, required: true, schema: &short_id {type: string, pattern: "^[0-9a-f]{16}$"}}
+    {name: id, in: path, required: true, schema: &short_id {type: string, pattern: "^[0-9a-f]{16}$"},
+     description: "The id of the kept query or of the token, from the answer that made it."}
   frame: &frame {name: frame, in: query, schema: {type: integer, minimum: 1, maximum: 1000000},
                  description: "The frame of the file, from 1. Default: the middle one."}
   size: &size {name: size, in: query, schema: {type: integer, minimum: 16, maximum: 4096},
@@ -111,7 +114,8 @@ paths:
       parameters:
         [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable,
-         {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50}},
+         {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50},
+          description: "The most cases on one page."},
          {name: counts, in: query, schema: {type: boolean, default: true}, description: A page without counts is faster.},
          {name: features, in: query, schema: {type: boolean}, description: "Add what searches compare. The limit is then 50."},
          {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
@@ -127,9 +131,9 @@ paths:
                 required: [cases, listed, next]
                 properties:
                   cases: &cases {type: array, items: &case {$ref: "#/components/schemas/Case"}}
-                  next: {type: [string, "null"]}
+                  next: {type: [string, "null"], description: "The value of `after` for the next page. Null on the last page."}
                   listed: {<<: *counts, description: What this page covers.}
-                  total: {type: integer}
+                  total: {type: integer, description: "The number of matching cases."}
                   total_is_partial: {type: boolean, description: "Only the latest 50,000 were counted."}
                   counts:
                     type: array
@@ -163,9 +167,9 @@ paths:
                       required: [id, frames]
                       properties:
                         id: *id
-                        frames: {type: integer}
+                        frames: {type: integer, description: "0 if the file has no picture."}
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
-                        middle_frame: {type: integer}
+                        middle_frame: {type: integer, description: "The central frame of an enhanced object, from 1."}
                         labels: {<<: *label_list, description: The file's own labels.}
   /api/cases/{id}/history:
     get:
@@ -183,7 +187,8 @@ paths:
     get:
       operationId: completeID
       summary: The whole id for its first digits
-      parameters: [{name: id, in: path, required: true, schema: &digits {type: string, pattern: "^[0-9a-f]{12,32}$"}}]
+      parameters: [{name: id, in: path, required: true, schema: &digits {type: string, pattern: "^[0-9a-f]{12,32}$"},
+                    description: "The first 12 to 32 digits of the id of a patient, a study, a series or a file."}]
       responses:
         <<: *problems
         "200": {description: The only such id., content: {application/json: {schema: {type: object, required: [id], properties: {id: *id}}}}}
@@ -200,16 +205,16 @@ paths:
               schema:
                 type: object
                 properties:
-                  store_problem: {type: string}
-                  find_problem: {type: string}
-                  find_doubt: {type: string}
-                  slaves_may_fail: {type: integer}
-                  safe_until: {type: [string, "null"]}
-                  all_read_at: {type: [string, "null"]}
+                  store_problem: {type: string, description: "Why the site cannot store files."}
+                  find_problem: {type: string, description: "Why the site cannot find and open all files."}
+                  find_doubt: {type: string, description: "A warning that some files may be unreadable."}
+                  slaves_may_fail: {type: integer, description: "At least this many further slaves may fail without a loss of data."}
+                  safe_until: {type: [string, "null"], description: "The time up to which the slaves have all changes."}
+                  all_read_at: {type: [string, "null"], description: "The oldest of the slaves' last complete scrubs. Null if one has had none."}
                   slaves: {<<: *objects, description: "Each has node, state, well, stored_bytes, free_bytes and backlog_bytes."}
-                  backlogs: {type: object, additionalProperties: {type: integer}}
+                  backlogs: {type: object, additionalProperties: {type: integer}, description: "The numbers of shadows and files that wait for each kind of background work."}
                   daemons: {type: [array, "null"], description: "Each has node, role, reports, problem and alarms. Null if the KCE does not answer."}
-                  loss_alarms_at: *texts
+                  loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}
   /api/search:
     post:
       operationId: search
@@ -220,7 +225,8 @@ paths:
       parameters:
         [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable, *frame,
-         {name: k, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 10}},
+         {name: k, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 10},
+          description: "The most results for each query."},
          {name: region, in: query, schema: {type: string, pattern: "^[0-9]{1,4}(,[0-9]{1,4}){3}$"},
           description: "x,y,width,height in displayed pixels. The order follows this part."},
          {name: other_patients, in: query, schema: {type: boolean},
@@ -300,7 +306,8 @@ paths:
 
         After a problem, some files may be stored. Repeat the request; no file is stored twice.
       parameters:
-        - {name: name, in: query, schema: {type: string, minLength: 1}}
+        - {name: name, in: query, schema: {type: string, minLength: 1},
+           description: "The name of the file, if the body is a single one."}
         - {name: label, in: query, schema: *texts,
            description: "key=value, for the series. If that has another value, the file gets the label."}
         - {name: collection, in: query, schema: {type: string, minLength: 1},
@@ -330,7 +337,7 @@ paths:
                           {id: {type: string, description: The ids are empty unless the file is stored.},
                            series_id: {type: string}, study_id: {type: string}, patient_id: {type: string}}
                         index: {type: integer, description: "The place in the request, from 0."}
-                        name: {type: string}
+                        name: {type: string, description: "The name of the file in the request."}
                         inner_path: {type: string, description: "The path in the archive, or empty."}
                         outcome: {enum: [stored, already_stored, unpacked, dropped, skipped, damaged, failed]}
                         remarks: {type: array, items: {type: string}}
@@ -508,7 +515,8 @@ paths:
     post:
       operationId: makeViewerLink
       summary: Make a link that opens the study in the site's OHIF, once; only for a session
-      parameters: [{name: id, in: path, required: true, schema: *id}]
+      parameters: [{name: id, in: path, required: true, schema: *id,
+                    description: "The id of a study, or of a series or file in it. A patient stands for the latest study."}]
       responses:
         <<: *problems
         "201":
@@ -516,7 +524,9 @@ paths:
           content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}}}}}
   /api/downloads/{id}:
     get: {operationId: download, summary: Follow such a link, security: [],
-          parameters: [{name: id, in: path, required: true, schema: *digest}], responses: *zip}
+          parameters: [{name: id, in: path, required: true, schema: *digest,
+                        description: "The secret at the end of the `url` that `POST /api/downloads` returned."}],
+          responses: *zip}
   /api/lists:
     get:
       operationId: getLists
@@ -601,7 +611,7 @@ paths:
               properties:
                 name: {type: string, minLength: 1, maxLength: 100}
                 roles: &roles {type: array, minItems: 1, maxItems: 3, items: {enum: [reader, researcher, uploader]}}
-                days: {type: integer, minimum: 1, maximum: 90}
+                days: {type: integer, minimum: 1, maximum: 90, description: "For how many days the token is valid."}
       responses:
         <<: *problems
         "201": {description: The only answer with the secret., content: {application/json: {schema: *token}}}
@@ -664,8 +674,8 @@ components:
       type: object
       required: [title, status, detail, advice, reason]
       properties:
-        title: {type: string}
-        status: {type: integer}
+        title: {type: string, description: "The name of the HTTP status."}
+        status: {type: integer, description: "The HTTP status."}
         detail: {type: string, description: What has happened.}
         advice: {type: string, description: "What to do, or empty."}
         reason: {type: string, description: "A stable name such as NotAnImage, or empty."}
@@ -681,7 +691,7 @@ components:
         study_id: {type: string}
         patient_id: {type: string}
         file_id: {<<: *id, description: "The central file, or the one that was named or found."}
-        site: {type: string}
+        site: {type: string, description: "The site that has stored it."}
         own: {type: boolean, description: It is of this site.}
         patient: {type: string}
         patient_name: {type: string, description: "As in DICOM. Only at the own site, and not for researchers."}
@@ -689,25 +699,25 @@ components:
         pseudonymised: {type: boolean, description: "Ids are pseudonyms, and dates are shifted."}
         features: {<<: *objects, description: "For each key slice file_id, frame, and descriptor and embedding as signed bytes in base64."}
         age: {type: string, description: "As in DICOM, such as 054Y."}
-        sex: {type: string}
+        sex: {type: string, description: "F, M or O."}
         date: {type: string, description: YYYY-MM-DD}
-        modality: {type: string}
-        plane: {type: string}
-        body_part: {type: string}
+        modality: {type: string, description: "As in DICOM, such as CT."}
+        plane: {type: string, description: "axial, coronal, sagittal or oblique."}
+        body_part: {type: string, description: "In capitals, such as HEAD."}
         study_description: {type: string}
         series_description: {type: string}
-        accession: {type: string}
+        accession: {type: string, description: "The accession number. Only at the own site."}
         study_uid: {type: string}
         series_uid: {type: string}
         file_name: {type: string}
         format: {type: string}
-        width: {type: integer}
-        height: {type: integer}
+        width: {type: integer, description: "In pixels."}
+        height: {type: integer, description: "In pixels."}
         display_width: {type: integer, description: "With square pixels, as in a box."}
-        display_height: {type: integer}
-        files: {type: integer}
+        display_height: {type: integer, description: "With square pixels, as in a box."}
+        files: {type: integer, description: "The number of files in the series."}
         slices: {type: integer, description: The frames that searches find.}
-        bytes: {type: integer}
+        bytes: {type: integer, description: "The size of all files of the series."}
         labels: *label_values
         report: {type: string, description: Not in results and lists.}
         clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
@@ -760,8 +770,8 @@ components:
         id: *id
         name: {type: string}
         author: {type: string}
-        own: {type: boolean}
-        cases: {type: integer}
+        own: {type: boolean, description: "You are its author."}
+        cases: {type: integer, description: "The number of its entries."}
         changed_at: *time
         entries:
           type: array
