@@ -16,6 +16,7 @@ from cluster.site.markup import ROOT, code_block, folded, inline, table
 
 # The page describes these options once. A command that gives one another meaning has its own row.
 COMMON = ("config", "json", "purpose", "timeout", "verbose")
+DAEMONS = ("mo", "mu", "web", "pacs", "kce", "mcs", "scs", "coordinator", "participant")
 
 
 def reference(program):
@@ -35,6 +36,17 @@ def reference(program):
         yield from _description([program, *path], command, common)
 
 
+def daemon_reference():
+    """Yields the blocks of the daemons' page. They have few options, so each lists all its own."""
+    for program in (f"sfmedir-{role}" for role in DAEMONS):
+        root = _help(program)
+        yield f"## {program}"
+        yield from _description([program], root, [])
+        for path, command in _commands([program], root):
+            yield f"### {' '.join(path)}"
+            yield from _description(path, command, [])
+
+
 def _help(program):
     path = Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/debug") / program
     try:
@@ -46,10 +58,14 @@ def _help(program):
 
 
 def _commands(path, command):
-    for below in shown(command):
-        if below["commandName"] != "help":
-            yield path + [below["commandName"]], below
-            yield from _commands(path + [below["commandName"]], below)
+    for below in _subcommands(command):
+        yield path + [below["commandName"]], below
+        yield from _commands(path + [below["commandName"]], below)
+
+
+def _subcommands(command):
+    # A program without commands can have 'help' too.
+    return [below for below in shown(command) if below["commandName"] != "help"]
 
 
 def _arguments(command):
@@ -69,11 +85,13 @@ def _common_options(commands):
 def _description(path, command, common):
     yield inline(command["abstract"])
     arguments = _arguments(command)
-    if not shown(command):
+    if not _subcommands(command):
         yield code_block(_usage(path, arguments), "text")
     json_keys = []
+    # Each line is a paragraph, but the daemons' list of exit statuses continues after a comma.
+    discussion = re.sub(r",\n(?=\d)", ", ", command.get("discussion", ""))
     for is_indented, lines in itertools.groupby(
-            command.get("discussion", "").splitlines(), lambda line: line.startswith("  ")):
+            discussion.splitlines(), lambda line: line.startswith("  ")):
         if is_indented:
             yield code_block(textwrap.dedent("\n".join(lines)), "text")
             continue
@@ -81,7 +99,7 @@ def _description(path, command, common):
             if line.startswith("JSON: "):
                 json_keys.append(inline(line[6].upper() + line[7:]))
             else:
-                yield re.sub("^(Example|Exit codes:)", r"**\1**",
+                yield re.sub("^(Example|Exit codes:|Exit status:)", r"**\1**",
                              inline(line.replace("EXAMPLE", "Example")))
     yield _option_table([argument for argument in arguments if argument not in common])
     names = [f"`--{option['preferredName']['name']}`" for option in common if option in arguments]

@@ -19,6 +19,7 @@ from cluster.site.markup import code_block
 GENERATORS = {
     "sfmedir": lambda: commands.reference("sfmedir"),
     "sfmedir-learn": lambda: commands.reference("sfmedir-learn"),
+    "daemons": commands.daemon_reference,
     "settings": settings.reference,
     "http-api": http_api.reference,
     "python": python_api.reference,

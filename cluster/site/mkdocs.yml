@@ -95,6 +95,7 @@ nav:
       - docs/reference/command-line.md
       - docs/reference/commands.md
       - docs/reference/training-commands.md
+      - docs/reference/daemons.md
       - docs/reference/configuration.md
       - docs/reference/http-api.md
       - docs/reference/python.md
