@@ -54,8 +54,9 @@ package struct ChildProcess: Sendable {
     }
   }
 
-  /// Starts a program that confines itself, with a socket as its standard input and output. The
-  /// kernel kills it when the calling thread ends.
+  /// Starts a program that puts itself into a sandbox, such as `sfmedir-reader`. Returns the
+  /// process, and a socket that is connected to its standard input and output. The kernel kills the
+  /// process when the calling thread ends.
   package static func confined(_ program: String) throws(Failure) -> (ChildProcess, socket: Int32) {
     var ends: [Int32] = [0, 0]
     guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0

@@ -21,20 +21,21 @@ public struct Terms: Sendable {
     func terms(_ words: some Sequence<String>) -> [String] { words.map { rawValue + $0 } }
   }
 
-  /// The texts of a series as sequences of search terms in the order of their words, so that
-  /// phrases can be found in them. Each sequence is one string, joined by ``line(_:)``.
+  /// The reports, descriptions and names of a series, prepared for the search for phrases. Each
+  /// string has the normalized words (search terms) of a passage in their original order, with
+  /// spaces around each.
   public internal(set) var runs: [String] = []
   /// The search terms for what the reports state as present, without denied findings such as "no
   /// fracture". Each string has the terms of one clause, or of a part of a long clause, joined by
   /// ``line(_:)``. Invariant: each string has at most ``clauseTerms`` terms.
   public internal(set) var clauses: [String] = []
 
-  /// The largest number of search terms in one string of ``clauses``, which stands for one clause
-  /// of a report. A long clause is split into several strings.
+  /// The most normalized words (search terms) that the full-text index keeps together as one clause
+  /// of a report. A longer clause is split into several strings of ``clauses``.
   public static let clauseTerms = 24
 
-  /// Joins search terms into one string, with a space before and after each term, so that the line
-  /// of a phrase is a substring of each line that contains the phrase.
+  /// Joins normalized words (search terms) into one string, with a space before and after each. A
+  /// text then contains a phrase if the phrase's string is a substring of the text's string.
   public static func line(_ terms: some Sequence<String>) -> String { line(terms, prefix: "") }
 
   fileprivate static func line(_ words: some Sequence<String>, prefix: String) -> String {
@@ -62,9 +63,9 @@ public indirect enum TermQuery: Hashable, Sendable {
   case all([TermQuery])
   case any([TermQuery])
 
-  /// Returns where an index must look for a phrase of search terms: among the terms of a series'
-  /// descriptions and names, among those of its reports, or both. The first letter of the phrase's
-  /// first term decides.
+  /// Returns where the full-text index must look for a phrase: in the descriptions and names of a
+  /// series, in its reports, or in both. Each word of `phrase` begins with a letter that marks the
+  /// kind of text that it can match (see ``Terms``); that of the first word decides.
   public static func texts(with phrase: [String]) -> (descriptions: Bool, reports: Bool) {
     let source = phrase.first?.unicodeScalars.first.flatMap { Terms.Source(rawValue: String($0)) }
     if source == .named { return (true, false) }

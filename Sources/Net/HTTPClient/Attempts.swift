@@ -21,8 +21,8 @@ public struct Attempts {
     self.isInterrupted = isInterrupted
   }
 
-  /// Decides whether to send the request again after a response with this status. If so, blocks for
-  /// the backoff and returns true.
+  /// Decides whether to send an HTTP request again after a response with this status. If so, blocks
+  /// for the backoff and returns true.
   ///
   /// - Parameter retryAfter: the response's header field Retry-After, which sets the shortest pause
   ///   in seconds. A value in the form of a date is ignored.

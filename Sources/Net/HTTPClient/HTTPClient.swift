@@ -25,7 +25,7 @@ public final class HTTPClient: Sendable {
     /// transfer may stall within that time.
     public var timeoutSeconds = 10
     public var silenceSeconds = 10
-    /// The transfer rate below which the request counts as silent, for the limit `silenceSeconds`.
+    /// The lowest acceptable transfer rate. The request fails if it is slower for `silenceSeconds`.
     public var minimumBytesPerSecond = 1
 
     public init(_ method: String, _ url: String) {

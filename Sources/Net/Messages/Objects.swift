@@ -4,7 +4,8 @@ import Base
 public enum ObjectLimits {
   public static let files = 512
   public static let saltBytes = 16
-  /// The length of a token (a hash by which masters find objects), and of a row's id.
+  /// The length in bytes of a row's id, and of a token: a keyed hash by which masters find objects
+  /// without learning the hashed value.
   public static let tokenBytes = 16
 }
 
@@ -21,10 +22,12 @@ public enum RowLimits {
   /// The size limit, in bytes, for the encrypted labels of all single files of one object together.
   /// The object's record is sent with these labels, and must fit one RPC message.
   public static let fileLabelBytes = 544 << 10
-  /// The most rows of consent on which one study can depend. A study depends on one for each
-  /// Patient ID that it has had, so that an objection under a former id still applies.
+  /// The most rows that can decide whether one study may be shared. Such a row records a patient's
+  /// consent or objection under one Patient ID. A study has one for each Patient ID that it has
+  /// had, so that an objection under a former id still applies.
   public static let consents = 16
-  /// The most ids and keyed hashes that one call of the masters' RPC `Lookup` may ask for.
+  /// The most file ids and keyed hashes that a daemon may send in one call of the RPC `Lookup`,
+  /// which asks the masters what they have stored under them.
   public static let lookupNames = 4000
   /// The most patients, studies, series or files that one call may name, for instance to label,
   /// remove or list them.
@@ -53,14 +56,14 @@ extension SearchablePicture {
 
 extension ObjectFile {
   /// Whether the file is deleted for good: it was erased, or the time in which its removal could be
-  /// undone has passed. Its id is then empty.
+  /// undone has passed. The object's record then keeps an entry for it with an empty `fileID`.
   public var isGone: Bool { fileID.isEmpty }
 }
 
 extension ObjectRecord {
-  /// A SHA-256 that identifies the present hash codes, encoders and embeddings of the object's
-  /// pictures. A request that replaces them states the revision that it was made for, so that it
-  /// cannot overwrite a newer one.
+  /// A SHA-256 over the present hash codes, encoder ids and embeddings of the object's pictures. An
+  /// owner that replaces these values sends the digest of those that it has read. Masters make the
+  /// change only if the digest is still the same, so that no newer values are overwritten.
   public var revision: [UInt8] {
     let codes = pictures.map {
       SearchablePicture(code: $0.code, sealedEmbedding: $0.embeddingMark, encoder: $0.encoder)
@@ -68,10 +71,12 @@ extension ObjectRecord {
     return sha256(ObjectRecord(pictures: codes).encoded())
   }
 
-  /// A 16-byte digest of the parts of an uploaded record that masters can read: the ids, salts and
-  /// keyed hashes of its files, and the lengths and the last MAC of the object
-  /// (docs/formats/object.md). The site keeps it encrypted, to detect later changes. It does not
-  /// cover the pictures. The record must name all its files.
+  /// A 16-byte digest by which a site detects that masters have changed an object's record after
+  /// its upload. The owner stores it in the record's sealed summary (docs/formats/object.md).
+  ///
+  /// It covers the unencrypted fields: the ids, salts and keyed hashes of the files, and the
+  /// lengths and the last MAC of the object. It does not cover the pictures. The result is
+  /// comparable only while the record still has the ids of all its files.
   public var uploadDigest: [UInt8] {
     var readable = ObjectRecord(lastMac: lastMac, partBytes: partBytes)
     readable.files = files.map {
@@ -121,7 +126,8 @@ extension [SearchablePicture] {
   /// Returns the picture whose hash code has the lowest Hamming distance to the query's code, or
   /// nil if there are no pictures.
   ///
-  /// - Parameter codes: the query's code, masked under each version of the index key K_IDX.
+  /// - Parameter codes: the query's hash code, once for each version of the key with which stored
+  ///   codes are masked. Each picture is compared with the code of its own version.
   public func nearest(to codes: [MaskedCode]) -> SearchablePicture? {
     let distances: [Int] = map { picture in
       guard let code = picture.code,

@@ -3,7 +3,8 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case keyControl = "kce"
   case imageOwner = "mo"
   case master = "mcs"
-  /// A voter of the masters' log without a state and without clients.
+  /// The daemon that stores the masters' Raft log and votes with them, but applies no entries and
+  /// serves no clients.
   case witness
   case slave = "scs"
   case imageUser = "mu"
@@ -53,7 +54,8 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
 
 /// The rules for calls that a daemon makes in the name of a person.
 public enum Delegation {
-  /// Whether a daemon of this role may name the person of its site for whom it calls.
+  /// Whether a daemon of this role may state in a call which person of its site it is working for.
+  /// Only owners and users may.
   public static func isAllowed(to role: Role) -> Bool { role == .imageOwner || role == .imageUser }
 
   /// Returns the roles of the people for whom a daemon of this role may call with those people's

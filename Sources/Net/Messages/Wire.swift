@@ -66,9 +66,11 @@ public struct Arena: ~Copyable {
 public protocol WireMessage: WireValue, Sendable where Wire == UnsafeMutablePointer<CMessage>? {
   associatedtype CMessage
   init()
-  /// Calls protobuf-c's function that sets the descriptor and the default values.
+  /// Prepares an empty protobuf-c struct of this message type: sets its type information and the
+  /// default values of its fields.
   static func initialize(_ c: UnsafeMutablePointer<CMessage>)
-  /// Copies all fields from the C message if `arena` decodes, and to it if `arena` encodes.
+  /// Copies all fields between this Swift value and protobuf-c's struct `c`: to `c` if `arena` was
+  /// made for encoding, and from `c` if it was made for decoding.
   mutating func copyFields(_ c: inout CMessage, _ arena: borrowing Arena) throws(WireError)
 }
 

@@ -8,8 +8,9 @@ package protocol TransportOwner: AnyObject {
   func transportIsReady(_ peerURI: String?)
   /// Passes received bytes to the owner. They are valid only during the call.
   func transportReceived(_ bytes: UnsafeRawBufferPointer)
-  /// Whether the owner wants the next bytes through ``transportFill(_:)``, which saves a copy. It
-  /// does if they belong to a frame that has begun.
+  /// Whether the transport should write the next received bytes directly into the receiver's own
+  /// buffer, through ``transportFill(_:)``. That saves a copy while the rest of a partly received
+  /// message is expected.
   var transportWantsFilling: Bool { get }
   /// Lets the transport write received bytes directly into the owner's buffer. The owner passes
   /// that buffer to `read`, which returns how many bytes it wrote.

@@ -4,7 +4,8 @@ import CSystem
 /// One address at which a ``Connector`` can try to reach its server.
 package enum Endpoint: Sendable {
   case socket(sfm_address)
-  /// An address that is not a socket's, and that only its ``Connector`` can interpret.
+  /// An address without a socket, such as one in a simulated network. Only the ``Connector`` that
+  /// has returned the number knows its meaning.
   case number(Int)
 }
 
@@ -14,7 +15,8 @@ package protocol Connector: Sendable {
   var name: String { get }
   /// Finds the addresses to try, in order. Calls `done` once, on any thread.
   func endpoints(_ done: @escaping @Sendable (Result<[Endpoint], TransportError>) -> Void)
-  /// Creates a transport that connects when it is started. Called on the loop.
+  /// Creates a connection to one address of the server, which connects when it is started. Call it
+  /// on the thread of `loop`.
   func transport(to endpoint: Endpoint, on loop: EventLoop) throws(TransportError) -> ByteTransport
 }
 

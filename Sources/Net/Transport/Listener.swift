@@ -61,7 +61,8 @@ package final class Listener: DescriptorHandler, @unchecked Sendable {
     port = UInt16(clamping: sfm_local_port(descriptor))
   }
 
-  /// Begins to accept connections. Loop thread only.
+  /// Begins to accept connections, and passes each to `owner`. Call it only on the thread of the
+  /// listener's event loop.
   ///
   /// - Parameter owner: held weakly. Once it is gone, the next connection closes the listener.
   package func start(owner: any ListenerOwner) {

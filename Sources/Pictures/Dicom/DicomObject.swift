@@ -15,8 +15,8 @@ public struct DicomObject: Sendable {
     try self.init(file, isPrefix: false, inflatedLimit)
   }
 
-  /// Parses the DICOM attributes before the pixels, as far as the first bytes of a file hold them
-  /// intact.
+  /// Parses the start of a DICOM file. The result has the attributes before the pixel data, up to
+  /// the first one that is cut off or malformed.
   public init(prefix: [UInt8]) throws(DicomError) { try self.init(prefix, isPrefix: true, .max) }
 
   private init(_ file: [UInt8], isPrefix: Bool, _ inflatedLimit: Int) throws(DicomError) {

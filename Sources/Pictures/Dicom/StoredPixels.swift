@@ -2,7 +2,8 @@
 /// that writers omit. The decoding of pictures and pseudonymisation both use this type, so they
 /// agree on which bytes are the pixels.
 package struct StoredPixels: Sendable {
-  /// The photometric interpretations that can be shown.
+  /// The values of the DICOM attribute Photometric Interpretation (the colour model) that SFMedIR
+  /// can display.
   package static let interpretations = [
     "MONOCHROME1", "MONOCHROME2", "PALETTE COLOR", "RGB", "YBR_FULL", "YBR_FULL_422", "YBR_ICT",
     "YBR_RCT",

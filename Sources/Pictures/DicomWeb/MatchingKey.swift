@@ -16,8 +16,9 @@ public struct MatchingKey: Sendable {
   /// The values that a DICOM query asks for in this attribute; the attribute must match one of
   /// them. If there are none, every data set matches.
   public private(set) var values: [String]
-  /// The digits of the first and the last value, if the key matches dates or times. An open end of
-  /// a range is empty. A single date or time also has both ends.
+  /// The first and the last date or time that a DICOM query accepts for this attribute, as digits;
+  /// nil unless the condition is on dates or times. An open end of a range is empty. A query for a
+  /// single date or time sets both.
   public private(set) var ends: (first: String, last: String)?
   /// The attribute whose digits follow those of this date.
   private var time: DicomTag?

@@ -12,7 +12,8 @@ public struct EncoderConfiguration: Sendable, Equatable {
   public var layers: Int
   /// The side of the square patches into which the transformer cuts a picture, in pixels.
   public let patch: Int
-  /// The side of the grid of the stored position embeddings, in patches.
+  /// The number of patches along a side of the pictures on which the transformer was trained. The
+  /// model's file has a position embedding for each patch of that square grid.
   public let storedGrid: Int
   public let hasLayerScale: Bool
   public let epsilon: Double

@@ -4,16 +4,17 @@ import Dicom
 ///
 /// docs/formats/descriptor.md describes how each format becomes a picture.
 public struct Frame: Sendable {
-  /// The width of the upright frame with square pixels, as ``measured`` has it.
+  /// The width of the frame in pixels, after it was turned upright and its pixels were made square.
   public let width: Int
   public let height: Int
-  /// The depth of the samples of ``measured``: 8 or 16.
+  /// The number of bits, 8 or 16, of each sample in the grey picture that the hash network gets
+  /// (``measured``).
   public let bitsPerSample: Int
   /// The width of the upright frame before its pixels were made square.
   public let storedWidth: Int
   public let storedHeight: Int
-  /// The reason why searches must not return this frame, or nil if they may. A reason of the whole
-  /// file counts too.
+  /// The reason why searches must not return this frame, or nil if they may. It comes from the
+  /// frame's own attributes, or from those of its file.
   public let exclusion: Exclusion?
   public internal(set) var notes = FrameNotes()
   /// A function that computes ``values``, or nil if they are those of ``shown``.

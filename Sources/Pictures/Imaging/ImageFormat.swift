@@ -7,7 +7,8 @@ import Dicom
 public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
   case png
   case jpeg
-  /// A DICOM file. It is tested before TIFF, because its preamble may be a TIFF header.
+  /// A DICOM file. The detection of formats tries DICOM before TIFF, because the first 128 bytes of
+  /// a DICOM file may be a TIFF header.
   case dicom
   case nifti
   case tiff

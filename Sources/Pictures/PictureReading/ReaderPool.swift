@@ -18,8 +18,9 @@ import Similarity
 public final class ReaderPool: Sendable {
   /// The time limits of the confined readers, in seconds.
   public struct Limits: Sendable {
-    /// The seconds of processor time after which a file counts as expensive. Its reader then pauses
-    /// until the queue for slow files has a place.
+    /// The seconds of processor time after which the decoding of a file counts as slow. Only a few
+    /// slow files are decoded at once, so that they do not delay others: the file's reader process
+    /// pauses until it is its turn.
     public var quick = 0.2
     /// The most seconds of processor time for decoding a file of less than 256 KiB. A larger file
     /// gets a second more for each 256 KiB.

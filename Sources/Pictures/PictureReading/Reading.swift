@@ -46,8 +46,9 @@ public struct Reading: Sendable {
   public private(set) var isDamaged = false
   /// The text of the PDF that a DICOM file encapsulates, if it has one.
   public private(set) var documentText: String?
-  /// The decompressed samples of the requested DICOM frames. They are the only result of a job for
-  /// samples, and empty for other jobs.
+  /// The decompressed pixel values of the requested DICOM frames, if the job was made with
+  /// ``ReadJob/init(samplesOf:sizeBytes:keepsYBR:)``. Such a job has no other result. For all other
+  /// jobs the array is empty.
   public private(set) var samples: [UInt8] = []
   /// The encoder's output, which is the only result of a job for the encoder.
   private(set) var tokens: [Float] = []

@@ -54,8 +54,8 @@ public struct Descriptor: Sendable, Equatable {
     self = descriptor
   }
 
-  /// Creates a descriptor from the first 64 decrypted bytes. Returns nil if there are fewer, or if
-  /// one is 0x80.
+  /// Creates a descriptor from the first 64 of `bytes`, each read as a signed value. Returns nil if
+  /// there are fewer, or if one is -128.
   public init?(bytes: [UInt8]) {
     guard bytes.count >= Self.byteCount, let parts = bytes.withUnsafeBytes(Self.parts) else {
       return nil

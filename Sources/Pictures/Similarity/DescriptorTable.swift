@@ -4,7 +4,8 @@ import Base
 public struct DescriptorTable: Sendable {
   public typealias Entry = DescriptorSet.Entry
 
-  /// All pictures of the table, in the form that a search takes.
+  /// All pictures of the table with their descriptors and embeddings, as the set that a ``Search``
+  /// scans.
   public private(set) var pictures = DescriptorSet()
   /// The first position of each object. `nexts` contains the next position of the same object.
   private var firsts: [ObjectID: UInt32] = [:]

@@ -1,7 +1,8 @@
 import COpenBLAS
 
-/// Reorders results by relevance feedback: a ridge regression to 1 for the query and the examples
-/// that a person likes, and to 0 for the other examples (docs/design/search.md#examples).
+/// Reorders search results by the pictures that a person has marked as relevant or irrelevant
+/// (docs/design/search.md#examples). It scores results with a ridge regression whose target is 1
+/// for the query and the relevant pictures, and 0 for the irrelevant ones.
 public struct Feedback {
   /// A picture that a person has marked as relevant or as irrelevant for a query.
   public struct Example: Sendable {

@@ -8,7 +8,8 @@ public enum HashModelError: Error, Equatable, Sendable, CustomStringConvertible 
   /// The file does not exist, is not a regular file, is too large, or cannot be read.
   case unreadable(path: String, reason: String)
   case notANetwork(path: String, NetworkError)
-  /// The network is valid, but its codes cannot be masked and searched.
+  /// The file has a valid network, but one that the archive cannot use, for example because of the
+  /// length of its hash codes.
   case unsuitable(path: String, reason: String)
 
   public var description: String {
@@ -51,8 +52,8 @@ public struct HashModel: Sendable {
   /// The length of the model's hash codes: 8, 16, 32 or 64.
   public var codeBits: Int { network.configuration.bits }
 
-  /// Whether the model's input can be computed from the picture's standard square of 128 pixels,
-  /// its canvas. The canvas then gets the same code and descriptor as the picture itself.
+  /// Whether the network's input can be computed from a copy of a picture that was fitted into a
+  /// square of 128 pixels. If so, that copy gets the same hash code and descriptor as the original.
   public var readsCanvas: Bool { ModelInput.canvasSide % side == 0 }
 
   /// The number by which a stored code names this model: the first 8 bytes of its version.

@@ -1,6 +1,7 @@
-/// The similarity of two pictures in four levels. Their names do not suggest a probability.
+/// The similarity of two pictures in four levels, which people see with each search result. The
+/// levels are words, so that nobody takes them for the probability of a diagnosis.
 ///
-/// docs/design/search.md shows the real files on which the limits were measured.
+/// docs/design/search.md shows the real files on which the limits between them were measured.
 public enum Likeness: Sendable, CaseIterable {
   case samePicture
   case veryAlike

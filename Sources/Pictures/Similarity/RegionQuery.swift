@@ -50,8 +50,8 @@ public struct RegionQuery: Sendable {
   /// only by place and size, with boxes that people have drawn.
   public var hasPatches: Bool { !products.isEmpty }
 
-  /// The number of pictures whose regions a search compares. They are the nearest ones as whole
-  /// pictures.
+  /// The number of stored pictures in which a search looks for the query's region. It takes those
+  /// that are most similar to the query as whole pictures.
   public static let candidates = 1000
   /// The least result of ``distance(to:of:in:)`` at which a box that a person has drawn counts as
   /// unrelated to the query's region. Such a box looks different, and is several times larger or

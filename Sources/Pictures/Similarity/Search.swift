@@ -3,11 +3,12 @@ public struct Search: Sendable {
   /// The choice of the network that decides a ranking: the hash network, the encoder, or both.
   public enum Weighting: Sendable {
     case both
-    /// The descriptors decide the ranking, because labels have shown that the hash network knows
-    /// the classes.
+    /// The descriptors, which come from the hash network, decide the ranking. This is chosen if
+    /// tests on labelled pictures have shown that they find the same diagnosis or other label more
+    /// often.
     case descriptors
-    /// The embeddings decide the ranking, because the site has chosen its own encoder. The
-    /// descriptors would dilute what that encoder knows.
+    /// The embeddings decide the ranking. This is chosen if the site has installed its own encoder,
+    /// whose results would get worse if descriptors were mixed in.
     case embeddings
   }
 
@@ -31,9 +32,10 @@ public struct Search: Sendable {
 
   /// The ranked pictures of a search, and how they were ranked.
   public struct Result: Sendable {
-    /// The best picture of each patient, series or picture that was found, the nearest first.
+    /// The pictures that the search has found, the most similar first. If it has asked for one
+    /// result for each patient or series, only the most similar picture of each is listed.
     public var matches: [Match]
-    /// Whether embeddings took part in the ranking. Otherwise it is that of the descriptors.
+    /// Whether the search has compared embeddings. If not, it has ranked by descriptors alone.
     public var usesEmbeddings = false
     /// Whether the query picture seems to have been altered to mislead the encoder. The results are
     /// then ranked by descriptors alone.

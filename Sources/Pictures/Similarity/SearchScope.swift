@@ -72,9 +72,11 @@ public struct SearchScope: Sendable {
   package let planes: UInt64
 
   private let doubted: UInt8
-  /// The patient whose pictures the search leaves out, because the query is one of them.
+  /// The number of the patient whose pictures the search leaves out, or nil. It keeps the query's
+  /// own patient out of the results.
   public var omittedPatient: UInt64?
-  /// The series whose pictures the search leaves out, because the query is one of them.
+  /// The number of the series whose pictures the search leaves out, or nil. It keeps the query's
+  /// own series out of the results.
   public var omittedSeries: UInt32?
   /// The descriptors' distance from which on a doubted picture without an embedding comes last.
   private static let doubtedFrom: UInt32 = 30_000

@@ -89,12 +89,13 @@ public enum Thumbnail {
   }
 }
 
-/// A small change of the query picture, for stored pictures that are slightly rotated, scaled or
-/// shifted.
+/// A slight rotation, scaling, shift or mirroring of a query picture. A search also compares such
+/// variants of the query, so that it finds stored pictures that differ in these ways.
 package struct QueryView: Sendable {
   package var degrees = 0.0
   package var scale = 1.0
-  /// The shift of the picture to the right, in pixels of its square of 128.
+  /// The shift of the query picture to the right, in pixels after it was fitted into a square of
+  /// 128 x 128.
   package var right = 0.0
   package var down = 0.0
   /// Whether the edges are repeated around a shrunk picture. Otherwise its surroundings are black.
@@ -108,8 +109,8 @@ package struct QueryView: Sendable {
     self.down = down
   }
 
-  /// The change as the 2 x 3 affine matrix that `sfmedir_affine_view` takes, from new to old
-  /// coordinates.
+  /// The rotation, scaling, shift and mirroring as a 2 x 3 affine matrix, row by row. It maps
+  /// coordinates in the changed picture to those in the original.
   package var map: [Float] {
     let angle = degrees * .pi / 180
     let cosine = cos(angle) / scale

@@ -8,7 +8,8 @@ public struct ThumbnailMap: Sendable, Equatable {
   public let mean: [Float]
   /// The matrix that projects a centred thumbnail, in the shape [256][dimensions].
   public let matrix: [Float]
-  /// Quantization step for the bytes of a descriptor.
+  /// The number by which each output of the map is divided before it is rounded to one signed byte
+  /// of a descriptor.
   public let step: Float
   public let dimensions: Int
 

@@ -14,7 +14,8 @@ public struct ConsensusStatus: Sendable {
   public var isWitness: Bool
   public var leadership: Leadership
   public var membership: Membership
-  /// The addresses of voters in this node's configuration; see ``RaftConfiguration/addresses``.
+  /// The addresses of the voters as this node's configuration file gives them. They override the
+  /// addresses that the log records. It is nil if none are configured.
   public var configured: [NodeID: String]?
   public var last: Position
   public var commit: Index
@@ -25,8 +26,8 @@ public struct ConsensusStatus: Sendable {
   /// The progress of the other voters. Only a leader has entries here.
   public var peers: [Peer]
   public var haltReason: String?
-  /// The index up to which this voter had acknowledged entries, if it has learned that its log is
-  /// shorter than that; otherwise nil.
+  /// The index of the last log entry that this voter once confirmed to a leader, if its log has
+  /// turned out to end before that, as after a restore of an old disk. Otherwise nil.
   public var lostEntriesThrough: Index?
   /// The index up to which log entries are purged: no file of the voter's journal contains them.
   public var purgedThrough: Index = 0

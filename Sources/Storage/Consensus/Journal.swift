@@ -7,7 +7,8 @@ public struct StoredLog: Sendable, Equatable {
   public var hardState = HardState()
   public var base = LogBase()
   public var entries: [Entry] = []
-  /// The highest committed index that each voter has acknowledged, as far as this node knew.
+  /// For each voter, the index of the last committed log entry that it has confirmed storing, as
+  /// far as this node knew. A voter whose log ends before that index has lost data.
   public var acknowledged: [NodeID: Index] = [:]
 
   public init(
@@ -206,9 +207,9 @@ public final class Journal {
     }
   }
 
-  /// Compacts the voter's journal as part of its next write: drops the oldest writes, as far as
-  /// they have no log entries after `base`. The next write repeats what is still needed from them,
-  /// such as the term and the vote.
+  /// Frees the disk space of the Raft log entries up to `base`. The next write of the voter's
+  /// journal drops the oldest records that have no later entries, and stores again what is still
+  /// needed from them, such as the term and the vote.
   public func compact(to base: LogBase) {
     let count = records.prefix { $0.lastIndex <= base.position.index }.count
     guard count > 0 else { return }

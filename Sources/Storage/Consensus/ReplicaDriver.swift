@@ -3,10 +3,11 @@ import Logging
 import Raft
 import SegmentStore
 
-/// Runs one voter. One serial queue owns its ``Replica`` and its ``Journal``.
+/// Runs one voter: performs the disk writes, the messages and the work on the state machine that
+/// its Raft logic (``Replica``) asks for.
 ///
-/// ``Replica`` makes the decisions, and the driver performs them. The disk, the network and the
-/// state machine work outside that queue, and send their results to it.
+/// One serial queue owns the ``Replica`` and the ``Journal``. The disk, the network and the state
+/// machine work outside that queue, and send their results to it.
 public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Sendable {
   typealias Answer = CheckedContinuation<Result<Machine.Outcome, ConsensusFailure>, Never>
   /// The continuation of a request that has no result. It gets nil on success.
@@ -147,8 +148,9 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   /// ``status()`` shows the result.
   public func transfer(to node: NodeID?) { put(.event(.transfer(to: node))) }
 
-  /// Starts to remove the log entries up to `index` from the journal's files, unless another voter
-  /// lacks them. ``status()`` shows the result.
+  /// Starts to remove the Raft log entries up to `index` from this voter's files, so that deleted
+  /// data do not stay in them. Entries that another voter still lacks are kept. ``status()`` shows
+  /// the result.
   ///
   /// - Parameter checkpoint: the index up to which the state machine is durable; nil on a witness.
   public func purge(through index: Index, checkpoint: Index?) {

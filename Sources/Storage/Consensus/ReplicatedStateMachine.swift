@@ -6,7 +6,8 @@ import Raft
 public protocol ReplicatedStateMachine: Sendable {
   associatedtype Outcome: Sendable
 
-  /// The executor on which entries are applied fastest, or nil if any executor will do.
+  /// The Swift executor on which the caller should run ``apply(_:first:)`` to avoid changes of
+  /// threads, or nil if any executor will do.
   var taskExecutor: (any TaskExecutor)? { get }
 
   /// Applies consecutive log entries to the state. `first` is the index after the last applied one.

@@ -1,7 +1,8 @@
 /// How a ``HammingIndex`` searches its codes. All methods give the same result; tests select each
 /// of them.
 package enum CodeSearchMethod: Sendable, CaseIterable {
-  /// Uses the tables of multi-index hashing as long as they are faster than a linear scan.
+  /// Looks up parts of the query's code in hash tables (multi-index hashing), and changes to
+  /// comparing all codes when that is faster.
   case automatic
   case tablesOnly
   case scanOnly

@@ -1,17 +1,18 @@
 /// Why an encrypted file, or one of its stripes, could not be decrypted. Each stripe is a container
 /// of the cipher ``QMS1``.
 public enum ImageCipherError: Error, Equatable, Sendable, CustomStringConvertible {
-  /// The bytes do not begin with "QMS1".
+  /// The encrypted bytes do not begin with "QMS1", the mark of the cipher's format.
   case notAContainer
-  /// The container has an unknown format version.
+  /// The header of the encrypted bytes has this unknown format version.
   case unknownVersion(UInt8)
-  /// The container has unknown flags.
+  /// The header of the encrypted bytes has this unknown byte of flags.
   case unknownFlags(UInt8)
-  /// The container has fewer bytes than a header and a MAC need.
+  /// The encrypted bytes are too few for a header and a MAC.
   case truncated(containerBytes: Int)
-  /// The length in the header does not match the length of the container.
+  /// The length of the plain text that the header states does not fit the number of encrypted
+  /// bytes.
   case lengthMismatch(declaredPlaintextBytes: UInt64, containerBytes: Int)
-  /// The MAC does not match: the container was altered, or the key belongs to another file.
+  /// The MAC does not match: the encrypted bytes were altered, or the key belongs to another file.
   case sealBroken
   /// The table of stripe lengths does not fit the length of the encrypted file, or that of the
   /// plain file.

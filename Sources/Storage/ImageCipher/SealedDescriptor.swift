@@ -9,7 +9,8 @@ public final class SealedDescriptor {
   /// The kind of a picture's feature that is sealed.
   public enum Part: UInt8, Sendable {
     case descriptor = 1
-    /// The regions of a picture: the encoder's patch tokens in 8 x 8 cells, 33 bytes each.
+    /// The data by which a search compares parts of pictures: 33 bytes of the encoder's output for
+    /// each cell of an 8 x 8 grid over the picture.
     case regions = 2
     case embedding = 3
 
@@ -52,9 +53,10 @@ public final class SealedDescriptor {
   private let key: SecretBytes
   private let opener: AES256GCMOpener
 
-  /// Derives the key for the features of one object.
+  /// Creates the cipher for the descriptors, regions and embeddings of one object.
   ///
-  /// - Parameter sharedKey: the object's key that other sites may get.
+  /// - Parameter sharedKey: the key for those parts of the object that other sites may read. The
+  ///   cipher's key is derived from it.
   public init(sharedKey: SecretBytes) {
     key = sharedKey.derived(for: "SFMedIR/pictures/1")
     opener = AES256GCMOpener(key: key)

@@ -3,8 +3,8 @@ public enum Event: Sendable {
   /// Tells Raft that time has passed. It is due at least once every heartbeat interval.
   case tick
   case received(Message)
-  /// Appends commands to the log in this order. They are written and sent together. Each is
-  /// answered by `.accepted` or `.refused`.
+  /// Asks the leader to append these commands to the log in this order. They are written and sent
+  /// together. Raft answers each with the ``Action`` `.accepted` or `.refused`.
   case propose([Proposal])
   /// Requests a linearizable read. Answered by `.readable` or `.refused`.
   case read(id: UInt64)
@@ -12,7 +12,8 @@ public enum Event: Sendable {
   case persisted(number: UInt64)
   /// Reports that the state machine is durable up to this index, so the log may be compacted.
   case checkpointed(Index)
-  /// Compacts the log entries that no voter needs now, however few they are.
+  /// Asks Raft to drop the oldest log entries that no voter needs any more, even if they are fewer
+  /// than ``RaftConfiguration/compactionStep``.
   case compact
   /// A complete snapshot was received from the leader of `term`. It is not installed yet.
   case snapshotArrived(from: NodeID, term: Term, base: LogBase)
@@ -64,7 +65,7 @@ public enum Action: Sendable, Equatable {
   case installSnapshot(LogBase)
   /// Delete the received snapshot: it is not needed.
   case discardSnapshot
-  /// Compact the log on disk up to this base.
+  /// Remove the log entries up to the given position from the disk.
   case compact(LogBase)
   case leadership(Leadership)
   /// Stop the node, because its state contradicts what it promised. It ignores all further events.
@@ -83,8 +84,9 @@ public struct Persist: Sendable, Equatable {
   /// after this index are replaced.
   public var first: Index
   public var entries: [Entry]
-  /// The highest committed index that each voter has acknowledged, or nil if this write does not
-  /// store that table.
+  /// For each voter, the index of the last committed log entry that it has confirmed storing, or
+  /// nil if this write leaves the saved indices as they are. They reveal a voter that has lost
+  /// data.
   public var acknowledged: [NodeID: Index]?
 
   public init(

@@ -18,7 +18,8 @@ public typealias Term = UInt64
 /// The index of a log entry. The first entry has index 1; 0 is the position before it.
 public typealias Index = UInt64
 
-/// Time in the caller's unit, from a monotonic clock that also runs while the process is stopped.
+/// A time or a duration for Raft; daemons use milliseconds. Times must come from a monotonic clock
+/// that also runs while the process is suspended.
 public typealias Tick = UInt64
 
 /// The term and index of a log entry. The order of positions is that of Raft's election rule: the
@@ -73,8 +74,8 @@ public struct Membership: Hashable, Sendable {
   public let voters: [Voter]
   /// The voters before the change in progress; nil if there is none.
   public let previous: [Voter]?
-  /// The nodes that were removed or replaced, the latest last. Their certificates may still be
-  /// valid.
+  /// The names of former voters that were removed or replaced, the latest last. The list lets
+  /// voters refuse their messages, because their certificates may still be valid.
   public let removed: [NodeID]
   /// A number that identifies the replicated log. A recovery from a lost quorum draws a new one, so
   /// that voters of the old log can be refused.
@@ -112,11 +113,11 @@ public struct Membership: Hashable, Sendable {
     return Membership(voters, removed: removed + gone, logIdentity: logIdentity)
   }
 
-  /// Whether this node accepts messages from `node`: from voters, and from nodes in its
-  /// configuration, because a log that is behind may lack a new voter. Messages from replaced
-  /// nodes are never accepted.
+  /// Whether Raft messages from `node` are accepted. They are if it is a voter. They also are if it
+  /// is in `configured` and was never removed, because a log that is behind may lack a new voter.
   ///
-  /// - Parameter configured: nil admits all nodes that were not replaced.
+  /// - Parameter configured: the voters of this node's configuration file, with their addresses.
+  ///   Nil admits all nodes that were not removed.
   public func admits(_ node: NodeID, configured: [NodeID: String]?) -> Bool {
     if voter(node) != nil { return true }
     return !removed.contains(node) && configured.map { $0[node] != nil } ?? true

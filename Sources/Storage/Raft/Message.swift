@@ -21,8 +21,9 @@ public struct Message: Hashable, Sendable {
     case appended(Appended)
     case heartbeat(Heartbeat)
     case heartbeatAnswer(HeartbeatAnswer)
-    /// Tells the witness to start its log after this base. It takes the place of a snapshot,
-    /// because the witness has no state.
+    /// Tells the witness to drop its log and to continue after the given position, because the
+    /// leader no longer has the entries that the witness lacks. A master would get a snapshot
+    /// instead, but the witness has no state.
     case installBase(LogBase)
     /// Tells the receiver to start an election at once, because the leader transfers its leadership
     /// (Ongaro's dissertation, section 3.10).
@@ -37,8 +38,9 @@ public struct Message: Hashable, Sendable {
     public var isPreVote: Bool
     /// Whether the leader asked for this election, so that voters need not wait for its timeout.
     public var isTransfer: Bool
-    /// The highest committed index that the receiver acknowledged, as far as the candidate knows.
-    /// If the receiver's log is shorter, its disk is an older copy, and it does not vote.
+    /// The index of the last committed log entry that the receiver of this request has confirmed
+    /// storing, as far as the candidate knows. If the receiver's log is shorter, it has lost data,
+    /// and does not vote.
     public var acknowledged: Index
 
     public init(
@@ -55,8 +57,9 @@ public struct Message: Hashable, Sendable {
   public struct Vote: Hashable, Sendable {
     public var isPreVote: Bool
     public var isGranted: Bool
-    /// The highest committed index that each voter has acknowledged, as the sender knows it. The
-    /// candidate's own table may be out of date after a restart.
+    /// For each voter, the index of the last committed log entry that it has confirmed storing, as
+    /// the sender of the vote knows it. The candidate's own figures may be out of date after a
+    /// restart. They reveal a voter that has lost data.
     public var acknowledged: [NodeID: Index]
 
     public init(isPreVote: Bool, isGranted: Bool, acknowledged: [NodeID: Index] = [:]) {
@@ -97,14 +100,14 @@ public struct Message: Hashable, Sendable {
     public var matched: Index
     /// The number of the heartbeat in this term. The answer repeats it.
     public var round: UInt64
-    /// The number (``HeartbeatAnswer/stamp``) of the last answer that the leader has from the
-    /// receiver. It proves that this heartbeat was sent after that answer, so the receiver can
-    /// bound the age of its state. It is 0 if the leader cannot know what was committed at that
-    /// time.
+    /// The ``HeartbeatAnswer/stamp`` of the follower's latest answer that the leader has received.
+    /// The follower remembers when it sent that answer, so it knows that this heartbeat's commit
+    /// index is no older. It is 0 if the leader cannot know what was committed at that time.
     public var answered: UInt64
     /// The index up to which all other nodes have the log, so that the receiver may compact it.
     public var retained: Index
-    /// The highest committed index that each voter has acknowledged to any leader.
+    /// For each voter, the index of the last committed log entry that it has confirmed storing to
+    /// any leader. A voter whose log ends before its index has lost data.
     public var acknowledged: [NodeID: Index]
 
     public init(
@@ -126,8 +129,9 @@ public struct Message: Hashable, Sendable {
     /// Whether the sender is a witness whose log has reached its limit. It still accepts entries
     /// that are already proposed.
     public var isFull: Bool
-    /// A number for this answer that is never reused. A later heartbeat repeats it, which lets the
-    /// follower bound the age of its state.
+    /// A unique number for this answer. The leader repeats it in a later heartbeat, which proves
+    /// that this heartbeat is newer than the answer. So the follower knows how stale its state can
+    /// be.
     public var stamp: UInt64
 
     public init(round: UInt64, isFull: Bool = false, stamp: UInt64) {

@@ -177,7 +177,7 @@ extension Raft {
     return (now - point.tick, point.commit)
   }
 
-  /// The unique number (stamp) of this node's last answer to a heartbeat. Tests read it, and so do
-  /// bugs that the simulator injects.
+  /// The unique number (``Message/HeartbeatAnswer/stamp``) that this follower has put into its last
+  /// answer to a heartbeat. Only tests and the simulator read it.
   package var lastStamp: UInt64 { freshness.stamp }
 }

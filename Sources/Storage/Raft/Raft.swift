@@ -49,8 +49,8 @@ public struct Raft: Sendable {
   /// The `acknowledged` table as it is on disk, and the time when it may be written again.
   private var storedAcknowledged: [NodeID: Index]
   private var nextAcknowledged: Tick = 0
-  /// The index up to which this node has acknowledged entries according to other nodes, if its log
-  /// lacked them; otherwise nil.
+  /// The index of the last log entry that this node once confirmed storing, if other voters have
+  /// reported it and this node's log ended before it. That shows a loss of data. Otherwise nil.
   public internal(set) var lostEntriesThrough: Index?
   /// Whether this node's log still lacks entries that it has acknowledged. It does not vote then.
   public var hasLostEntries: Bool { lostEntriesThrough.map { $0 > log.lastIndex } ?? false }

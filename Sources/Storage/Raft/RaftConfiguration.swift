@@ -1,6 +1,7 @@
 /// The settings of the consensus. Except for `seed` they must be the same on all nodes.
 public struct RaftConfiguration: Sendable {
-  /// Computes ``Entry/mac`` for an entry that this node writes at an index.
+  /// A function that computes the authentication code (``Entry/mac``) for a new log entry at an
+  /// index. The code proves to other masters that a master wrote the entry. By default it is empty.
   public var mac: @Sendable (Entry, Index) -> [UInt8] = { _, _ in [] }
   /// The interval between a leader's heartbeats.
   public var heartbeatTicks: Tick = 40

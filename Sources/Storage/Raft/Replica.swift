@@ -1,13 +1,15 @@
-/// One node of a replicated state machine: the consensus, the requests that wait for it, and the
-/// schedule of the state machine's work.
+/// The logic of one voter around ``Raft``: it tracks the proposals and reads that wait for an
+/// answer, and decides when the state machine applies entries, flushes and writes snapshots.
 ///
-/// A value without I/O: the driver and the simulator perform its effects.
+/// It is a value without I/O. It returns each piece of work as an ``Effect``, which the daemon or
+/// the simulator performs.
 public struct Replica: Sendable {
   /// The reason why the node has halted, or nil while it runs. A halted node accepts no events.
   public private(set) var haltReason: String?
   public private(set) var raft: Raft
-  /// The last index that the state machine has applied. `raft.applied` may be ahead.
-  /// Invariant: it never decreases, and each batch begins directly after it.
+  /// The index of the last log entry that the state machine has finished applying. `raft.applied`
+  /// may be higher, because it also counts the entries that wait for the state machine.
+  /// Invariant: it never decreases, and the next entries to apply begin directly after it.
   public private(set) var applied: Index
   private var queue: ApplyQueue
   /// Proposals in the log by their index.
@@ -74,7 +76,7 @@ public struct Replica: Sendable {
   /// The report to a ``Replica`` that the state machine has applied a batch of log entries, or that
   /// other work which the replica has requested (an ``Effect``) has ended.
   public enum Completion: Sendable {
-    /// The state machine has applied all entries of the last batch.
+    /// The state machine has applied all log entries that ``Replica/nextBatch()`` returned last.
     case batch
     case commit
     /// The flush of the state machine has ended, with the last durable index, or nil after a

@@ -1,7 +1,8 @@
 import Base
 
 extension SegmentStore {
-  /// The number of bytes of payloads that a reader should hold in memory at once.
+  /// The most bytes that one call of ``readFirst(of:)`` or ``readUnverified(key:range:)`` returns
+  /// from the local disk. Callers read larger values in pieces, which bounds their memory.
   public static let pieceSizeBytes = 512 << 10
   /// The size of a piece that is read from a bucket, where each piece costs a request.
   private static let remotePieceSizeBytes = 4 << 20

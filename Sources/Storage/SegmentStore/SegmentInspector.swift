@@ -27,7 +27,8 @@ public final class SegmentInspector: Sendable {
     case value(key: [UInt8], RecordLocation)
     case tombstone(key: [UInt8], RecordLocation)
     case commit(offsetBytes: UInt64, nextSequence: UInt64)
-    /// A range of a torn write that a recovery has covered with a void record.
+    /// A byte range that a crash left incompletely written. A later start of the store has marked
+    /// it as void, so that readers skip it.
     case void(offsetBytes: UInt64, sizeBytes: UInt64)
     case damage(SegmentDamage)
   }
@@ -36,7 +37,8 @@ public final class SegmentInspector: Sendable {
   private let lock: any DiskLock
   private let store: StoreIdentifier
   private let segments: [Recovery.Candidate]
-  /// The damage that concerns the folder as a whole: a damaged manifest, or missing segments.
+  /// The damage that concerns the store's folder as a whole: segment files are missing, or the
+  /// manifest, the file that identifies the store, is damaged.
   public let damages: [SegmentDamage]
   /// The number of segments that only the bucket has. They are not read.
   public let segmentsInBucket: Int

@@ -156,18 +156,20 @@ public final class SegmentStore: Sendable {
     return try result.get()
   }
 
-  /// Starts a new segment after the writes that are queued, unless the present one is empty.
+  /// Closes the present segment file after the queued writes, and starts a new one. Does nothing if
+  /// the present file is empty.
   ///
-  /// Calls `completion` in the writer, with nil on success.
+  /// Calls `completion` on the store's writer thread, with nil on success.
   public func roll(completion: @escaping @Sendable (SegmentStoreError?) -> Void) {
     submit([PendingWrite(action: .roll, completion: .rolled(completion))])
   }
 
-  /// Removes the oldest completed (rolled) segments whose records all have sequence numbers up to
-  /// the given one.
+  /// Deletes the oldest closed segment files, as far as they have only writes with numbers up to
+  /// `sequence`. The store numbers all writes and deletions in their order.
   ///
-  /// Their keys go with them unless a later segment has a newer record. The segment that is written
-  /// to always stays. Calls `completion` in the writer with the number of removed segments.
+  /// The keys in these files disappear, unless they were written again later. The file that is
+  /// being written always stays. Calls `completion` on the store's writer thread, with the number
+  /// of deleted files.
   public func dropSegments(
     throughSequence sequence: UInt64,
     completion: @escaping @Sendable (Result<Int, SegmentStoreError>) -> Void

@@ -11,7 +11,8 @@ public enum ReadOnlyReason: Sendable, Equatable, CustomStringConvertible {
   /// fdatasync or fsync failed. The unsynchronized bytes count as lost, even if a later call
   /// succeeds, because the kernel may have marked them clean.
   case synchronizationFailed(DiskError)
-  /// A write of the recovery failed: it cuts, seals or synchronizes the last segment.
+  /// A write failed while the store was being opened, when it repairs or flushes the end of its
+  /// last segment file.
   case recoveryFailed(DiskError)
   /// Parts of the last segment are unreadable, so that nobody knows where its records end.
   case unreadableTail(segmentIdentifier: UInt64)
@@ -47,14 +48,16 @@ public enum SegmentStoreStatus: Sendable, Equatable {
 public struct SegmentDamage: Sendable, Equatable, CustomStringConvertible {
   /// The kind of damage in a segment store.
   public enum Kind: Sendable, Equatable {
-    /// The manifest was missing or damaged. It was written again, from the segments' headers.
+    /// The manifest, the file that identifies the store, was missing or damaged. It was written
+    /// again from the headers of the segment files.
     case manifest
     /// A segment's header is damaged. Its records are still verified and served.
     case segmentHeader
     /// A segment's hint file, which lists its records, is damaged. The next start reads the segment
     /// instead.
     case hints
-    /// A file with a segment's name belongs to another store or another place. It is left alone.
+    /// A file is named like a segment, but its header names another store or another segment. The
+    /// store neither uses nor deletes it.
     case foreignSegment
     /// Segment files are missing, up to the given identifier.
     case missingSegments(through: UInt64)
@@ -68,12 +71,13 @@ public struct SegmentDamage: Sendable, Equatable, CustomStringConvertible {
     case sequenceGap
     /// A valid record has a sequence number that an earlier record has. It is not served.
     case sequenceRepeated
-    /// The last batch of writes before a crash has a damaged range, with valid records of the same
-    /// batch after it. The recovery has covered that range with a void record.
+    /// The writes that were being flushed together at a crash have a damaged range, and valid
+    /// records after it. The next start has marked that range as void, so that readers skip it.
     ///
-    /// Such a batch was most likely never acknowledged (`docs/formats/segment.md`, "Batches").
+    /// These writes were most likely never acknowledged (`docs/formats/segment.md`, "Batches").
     case unprovenBatch
-    /// The record at this place is not the one that the index names.
+    /// A segment file does not have the record that the store expects at a position, for example
+    /// the record that it has noted there for a key.
     case unexpectedRecord
     /// The disk returned an error for this range.
     case unreadable(DiskError)
@@ -108,7 +112,8 @@ public enum SegmentStoreError: Error, Sendable, Equatable, CustomStringConvertib
   case payloadTooLarge(sizeBytes: Int, limitBytes: Int)
   /// A later version of this program wrote the file: the checksum is right and the version unknown.
   case unsupportedVersion(path: String, version: UInt32)
-  /// The manifest and every segment header are damaged, so that no record can be verified.
+  /// The store's random id is unknown, because the manifest file and the headers of all segment
+  /// files, which hold it, are damaged. Without that id no record can be verified.
   case identityLost(directory: String)
   case readOnly(ReadOnlyReason)
   /// Too many calls are waiting. Nothing of this call was done; try again later.

@@ -15,8 +15,8 @@ public struct SegmentStoreConfiguration: Sendable {
   /// is always accepted if none is waiting.
   public var maximumWaitingWrites = 4096
   public var maximumWaitingWriteBytes = 512 << 20
-  /// Whether opening the store reads and verifies every record, and ignores the hint files.
-  /// Otherwise damage in older segments is found by a read or a scrub.
+  /// Whether opening the store reads and verifies every record. Otherwise it reads only the saved
+  /// lists of records (hint files) of older segments, and a later read or scrub finds their damage.
   public var verifiesAtOpen = false
   /// The number of threads for blocking reads. If `maximumWaitingReads` reads wait for them,
   /// further reads fail with `.overloaded`.

@@ -20,7 +20,8 @@ public final class StoreCopy: Sendable {
     }
   }
 
-  /// A segment file as it was when the copy was opened.
+  /// The name, number and size of one segment file, at the time when the ``StoreCopy`` listed the
+  /// store's files.
   public struct File: Sendable {
     public let name: String
     public let identifier: UInt64
@@ -46,8 +47,8 @@ public final class StoreCopy: Sendable {
   public let origin: Origin
   /// The store's segment files, in the order of their identifiers.
   public let files: [File]
-  /// The number of segments that the store has moved from its folder to its bucket, so that this
-  /// copy cannot read them. It is 0 if the copy reads the bucket.
+  /// The number of segment files that exist only in the store's bucket, and so cannot be read from
+  /// its folder. It is 0 if this value reads the bucket itself.
   public let evictedSegments: Int
   /// Whether segments before the last one are missing.
   public let hasGaps: Bool
@@ -120,7 +121,8 @@ public final class StoreCopy: Sendable {
     return if case .valid(let header) = SegmentHeader.decode(bytes) { header } else { nil }
   }
 
-  /// Whether a running slave has compacted or removed the segment file since this copy was opened.
+  /// Whether a running slave has compacted or removed the segment file since this ``StoreCopy``
+  /// listed it.
   public func hasReplaced(_ file: File) -> Bool {
     if let header = Self.header(of: CountedFile(file.name, in: origin, readBytes)) {
       return header != file.header

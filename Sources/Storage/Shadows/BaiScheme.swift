@@ -13,9 +13,9 @@ import COpenSSL
 ///
 /// Shares are counted from 1. Callers have checked r, the indices and all lengths.
 public struct BaiScheme: Sendable {
-  /// The largest threshold r that the scheme supports: 8, half the order m = 16 of its smaller
-  /// matrices. Bai's condition m > 2 (r - 1) - 1 requires this bound, and so does the limit on what
-  /// fewer than r shares reveal.
+  /// The largest threshold r that the secret sharing supports: 8. The scheme cuts data into
+  /// matrices of at least 16 x 16 words, and r may be at most half that side. Bai's condition m > 2
+  /// (r - 1) - 1 for the side m requires this, as does the limit on what fewer shares reveal.
   public static let maximumThreshold = Int(FIELD65537_MAXIMUM_RANK)
 
   /// The length of the longest stripe whose blocks have m = 16. Longer stripes have m = 64; shorter
@@ -27,8 +27,8 @@ public struct BaiScheme: Sendable {
 
   public init() {}
 
-  /// Creates a scheme for test vectors. It cuts every stripe into matrices of the given order (16
-  /// or 64), and takes its random bytes from `source`.
+  /// Creates the secret sharing in a reproducible form, for test vectors. It cuts every stripe into
+  /// square matrices with the side `order` (16 or 64), and takes its random bytes from `source`.
   package init(order: Int, source: some MatrixByteSource) {
     largestWithSmallBlocks = order == 16 ? .max : -1
     makeSource = { _ in source }
@@ -135,8 +135,8 @@ extension BaiScheme {
     }
   }
 
-  /// Restores a stripe from shares in arrays, and takes their number as the threshold r. Returns
-  /// nil if the shares do not fit that threshold.
+  /// Restores a stripe of `byteCount` bytes from exactly r of its shares, where r is the threshold
+  /// with which it was split. Returns nil if the number or the lengths of the shares do not fit.
   package func stripe(
     from shares: [(index: Int, bytes: [UInt8])], byteCount: Int, objectID: ObjectID
   ) -> [UInt8]? {

@@ -1,9 +1,11 @@
 import Base
 
-/// Why an encrypted threshold could not be opened.
+/// Why an ``EncryptedThreshold``, which holds an object's threshold r and the key of its shadows'
+/// MACs, could not be parsed or decrypted.
 public enum EncryptedThresholdError: Error, Equatable, Sendable, CustomStringConvertible {
   case wrongLength(byteCount: Int)
-  /// The key, the object or the epoch is wrong, or the bytes were altered.
+  /// The MAC does not match: the bytes were altered, or were encrypted with another key, for
+  /// another object, or for another attempt to upload it.
   case notAuthentic(keyVersion: UInt32)
   /// The key is right, but the decrypted text does not have the format of a threshold.
   case unknownForm

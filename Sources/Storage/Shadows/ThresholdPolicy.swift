@@ -35,7 +35,7 @@ public struct ThresholdPolicy: Hashable, Sendable {
   /// The smallest s - r: the number of lost shadows that every object survives. Values below 1
   /// count as 1.
   public var minimumTolerance: Int
-  /// The number of slaves that are alive, which the paper calls SCS_max.
+  /// The number of slaves that are alive. It limits the number of shadows s.
   public var liveSlaveCount: Int
   /// The number of live slaves that get no shadow of an object, so that a lost shadow can be
   /// restored there.

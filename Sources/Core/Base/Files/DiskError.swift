@@ -6,7 +6,7 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
   public enum Operation: String, Sendable {
     case open, read, write, synchronize, truncate, size, examine, rename, remove, lock
     case listDirectory, createDirectory, synchronizeDirectory, freeSpace, create, replace
-    /// The operations on a process instead of a file.
+    /// Starting a process, sending it a signal, or ending it. The path names the process.
     case start, signal, end
   }
 

@@ -2,7 +2,8 @@ import Glibc
 
 /// Reads a regular file from its start, piece by piece.
 public final class FileReader: Sendable {
-  /// A good size for pieces that are sent to another process.
+  /// The recommended number of bytes for one call of ``next(_:)``, if the caller sends the file to
+  /// another process piece by piece.
   public static let pieceBytes = 256 << 10
 
   public let path: String

@@ -147,8 +147,8 @@ public struct SystemDisk: Disk {
 
   /// Locks the file at `path` and creates it if necessary. Returns nil if the lock is taken.
   ///
-  /// An existing lock file can be locked on a read-only file system too, so that its store can be
-  /// read.
+  /// An existing file can also be locked on a read-only file system, so that the data which the
+  /// lock protects can be read there.
   public func lock(_ path: String) throws(DiskError) -> (any DiskLock)? {
     let descriptor: Int32
     do {

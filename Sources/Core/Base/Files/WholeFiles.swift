@@ -58,8 +58,12 @@ extension Disk {
     return (digest.finish(), count)
   }
 
-  /// Writes a whole file atomically and durably. The methods of ``AtomicFile`` explain the
-  /// parameters.
+  /// Writes a whole file under a temporary name, and then renames it to `path`. Returns when
+  /// content and name are durable.
+  ///
+  /// - Parameters:
+  ///   - replacing: whether to replace an existing file. Otherwise, the error is EEXIST.
+  ///   - keepingPrevious: the path under which the replaced file is kept.
   public func write(
     _ bytes: [UInt8], to path: String, mode: FilePermissions = 0o600, replacing: Bool = true,
     keepingPrevious: String? = nil

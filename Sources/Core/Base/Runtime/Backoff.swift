@@ -1,4 +1,5 @@
-/// Exponential backoff with jitter. Every retry takes its delays from this type.
+/// Computes the pauses between the retries of a failed operation. They grow exponentially, and vary
+/// at random.
 public struct Backoff: Sendable {
   private let first: Duration
   private let longest: Duration

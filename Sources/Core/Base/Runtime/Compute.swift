@@ -1,5 +1,6 @@
-/// Runs arithmetic that would delay an event loop on Swift's pool, which has one thread for each
-/// processor. Work that waits, or that takes seconds, belongs in ``blocking(_:)``.
+/// Runs a computation on Swift's thread pool, so that it does not delay an event loop. The pool has
+/// one thread for each processor, so work that waits, or that takes seconds, belongs in
+/// ``blocking(_:)``.
 public func compute<Value: Sendable>(
   _ body: @escaping @Sendable () throws -> Value
 ) async throws -> Value {

@@ -33,7 +33,8 @@ public final class Runtime: Sendable {
   public static var current: Runtime { passed ?? system }
 
   public static var clock: any Clock { current.clock }
-  /// A clock that continues while the machine is suspended, for leases.
+  /// A monotonic clock that continues while the machine is suspended. Raft uses it, so that a
+  /// leader notices after a suspension that its lease has expired.
   public static var bootClock: any Clock { current.bootClock }
   public static var disk: any Disk { current.disk }
   public static var entropy: any Entropy { current.entropy }

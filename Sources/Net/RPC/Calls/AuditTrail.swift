@@ -4,10 +4,12 @@ import Messages
 public protocol AuditTrail: Sendable {
   /// Writes an event to the audit journal, and returns when it is on stable storage.
   func record(_ event: AuditEvent) async throws
-  /// Whether any daemon of the cluster has an open alarm about loss. Nothing may expire then.
+  /// Whether deleted data must be kept beyond its normal time, because some daemon of the cluster
+  /// has raised an alarm about possibly lost data that nobody has acknowledged.
   var holdsExpiry: Bool { get }
-  /// Returns the detail of this daemon's last alarm with this action, also from before a restart.
-  /// Returns nil if there is none, or if a person has acknowledged it more than `days` days ago.
+  /// Returns the explanatory text of this daemon's last alarm with the name `action` (see
+  /// ``AuditEvent/action``), also from before a restart. Returns nil if there is no such alarm, or
+  /// if a person has acknowledged it more than `days` days ago.
   func detail(ofAlarm action: String, withinDays days: Int) -> String?
 }
 

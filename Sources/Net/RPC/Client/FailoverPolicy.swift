@@ -2,8 +2,8 @@ import Base
 
 /// The limits for how often a client tries another server, or the same one again, within one call.
 public struct FailoverPolicy: Sendable {
-  /// The most attempts of one call. Moving away from an address that cannot be reached and looking
-  /// for the leader are not counted.
+  /// The most attempts of one RPC call. An attempt does not count if its server cannot be reached,
+  /// or answers that it is not the leader.
   public var maximumAttempts = 4
   public var backoff = Backoff.ofCalls
   /// How many times in a row one RPC call may follow an answer that names another server as the
@@ -11,8 +11,9 @@ public struct FailoverPolicy: Sendable {
   public var maximumRedirects = 3
   /// How often one call waits for the election of a leader.
   public var maximumLeaderWaits = 8
-  /// Whether a call that can reach none of the servers waits for a new leader and tries again, as
-  /// it does during an election. The setting applies only to a client that follows the leader.
+  /// Whether an RPC call that can reach none of the servers pauses and tries again, as it does
+  /// while they elect a leader. The setting applies only to a client that sends its calls to the
+  /// leader (``ServiceClient/Configuration/followsLeader``).
   public var waitsForLostLeader = false
   /// The capacity of the client's retry budget. Each failure takes a token and each success returns
   /// `budgetRatio` of one. Calls are repeated only while more than half of the tokens are there, so

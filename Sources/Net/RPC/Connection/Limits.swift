@@ -29,8 +29,8 @@ public struct ConnectionLimits: Sendable {
   public var keepaliveTimeoutMilliseconds: UInt64 = 10_000
   /// How long a server waits for a client to read one piece of an answer before it ends the call.
   public var slowReaderMilliseconds: UInt64 = 30_000
-  /// How long a server waits for raw bytes that a client has announced, before it requires them to
-  /// arrive at ``minimumBodyBytesPerSecond``.
+  /// The grace period for a client that has announced bulk data, such as a file's content. After
+  /// it, the server ends the call unless the data arrive at ``minimumBodyBytesPerSecond``.
   public var slowSenderMilliseconds: UInt64 = 30_000
   /// The lowest rate at which a client must send the bulk data whose size it has announced in a
   /// request. The server ends a slower call, which would keep memory and capacity from other calls.
@@ -44,7 +44,7 @@ public struct ConnectionLimits: Sendable {
   public var ageGraceMilliseconds: UInt64 = 3_600_000
   /// The age at which a server stops taking new calls on a connection whose peer has no
   /// certificate. Running calls may then continue for at most the same time again. The limit is
-  /// short, because such a peer has only one call to make.
+  /// short, because such a peer only asks the KCE for a certificate.
   public var anonymousAgeMilliseconds: UInt64 = 60_000
   /// The longest timeout of a call that a server accepts.
   public var maximumTimeoutMilliseconds: UInt64 = 3_600_000

@@ -13,9 +13,9 @@ public struct CallRecord: Sendable {
   public let sentBytes: Int
 }
 
-/// Observes every call that a server takes, for tracing or quotas.
+/// Observes every call that an RPC server takes, for tracing or quotas.
 ///
-/// All methods run on the connection's loop and must not block.
+/// All methods run on the event loop of the call's connection, and must not block.
 public protocol ServerInterceptor: Sendable {
   /// Observes the start of a call, before its handler. If it throws, the error is the call's answer
   /// and the handler does not run.

@@ -15,7 +15,8 @@ public struct ServerConfiguration: Sendable {
   public var maximumHandshakesOfNetwork = 128
   /// The most connections that one identity may have open.
   public var maximumConnectionsOfCaller = 64
-  /// The most connections of peers without a certificate, if they are admitted.
+  /// The most open connections of peers without a certificate. The limit matters only to a server
+  /// that accepts such peers, as the KCE does for joining.
   public var maximumAnonymousConnections = 64
   /// The most connections without a certificate from one IPv4 address or one /64 network of IPv6.
   public var maximumAnonymousConnectionsOfNetwork = 16
@@ -252,7 +253,8 @@ public final class Server: @unchecked Sendable {
     return group.nextLoop()
   }
 
-  /// Serves the peer of a transport that does not use a socket. Call it on the transport's loop.
+  /// Starts to serve RPC calls on a connection that has no socket, such as one within this process.
+  /// Call it on the thread of the connection's event loop.
   package func serve(_ transport: ByteTransport) {
     counters.accepted()
     adopt(transport)

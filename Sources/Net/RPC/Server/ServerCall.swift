@@ -58,11 +58,12 @@ public struct CallContext: Sendable {
     return .nanoseconds(deadlineNanoseconds > now ? Int64(deadlineNanoseconds - now) : 0)
   }
 
-  /// Asks whether the caller still waits for this call, and throws CANCELLED if not.
+  /// Pings the caller to check that it still waits for this call, and throws CANCELLED if not.
   ///
-  /// A caller may have given up unnoticed, and made later changes at another server. A handler that
-  /// asks between its reads and its conditional write overwrites none of them. This takes one round
-  /// trip. A caller that does not answer is treated as a slow sender (docs/formats/wire.md).
+  /// Use it after reading a value and before writing a change of it. Otherwise a delayed handler
+  /// could overwrite what the caller has changed through another server after it gave up. If the
+  /// ping gets no answer, the call ends like one whose data arrive too slowly
+  /// (docs/formats/wire.md).
   public func confirmCallerWaits() async throws(RPCError) {
     guard let (connection, id) = origin else { return }
     let waits = await withUnsafeContinuation { (done: UnsafeContinuation<Bool, Never>) in
@@ -77,8 +78,8 @@ public struct CallContext: Sendable {
     guard waits else { throw RPCError(.cancelled, "the caller waits no longer") }
   }
 
-  /// A copy of this context for work that is correct even if the caller has given up. Its
-  /// ``confirmCallerWaits()`` returns without asking the caller.
+  /// A copy of this call context for work that should finish even if the caller no longer waits for
+  /// the answer. On the copy, ``confirmCallerWaits()`` always succeeds without a ping.
   public var unattended: CallContext {
     var context = self
     context.origin = nil

@@ -392,8 +392,9 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     return Int32(clamping: (next - now + 999_999) / 1_000_000)
   }
 
-  /// Runs the tasks that are ready on this loop. A transport calls it between two reads, so that a
-  /// handler can take the next bytes directly. Call it only on the loop's thread.
+  /// Runs the tasks that are ready on this event loop, without waiting for the end of its current
+  /// iteration. A connection calls it between two reads from its socket, so that the task which
+  /// consumes the bytes can ask for the next ones first. Call it only on the loop's thread.
   package func runReadyJobs() {
     while !localJobs.isEmpty && runningJobs.isEmpty { runLocalJobs() }
   }

@@ -2,7 +2,8 @@
 public enum ModelField {
   /// The metadata key for the architecture and sizes of the network, as JSON.
   public static let configuration = "config"
-  /// The metadata key for the side of the input in pixels. The side is 64 if the key is missing.
+  /// The key in a model file's metadata for the side, in pixels, of the square picture that the
+  /// network takes. The side is 64 if the key is missing.
   public static let side = "input_side"
   /// The key in a model file's metadata for the lengths of the hash codes, as JSON, in the order of
   /// the network's outputs. It exists only if the network computes codes of several lengths at

@@ -18,10 +18,11 @@ public enum NetworkKind: String, Sendable, CaseIterable {
 ///
 /// Passes handle whole batches, so a call through the protocol costs nothing that can be measured.
 package protocol NetworkArchitecture: AnyObject, Sendable {
-  /// Names and shapes of the parameters in the order of the forward pass.
+  /// Returns the names and shapes of a network's parameter tensors, in the order of the forward
+  /// pass.
   ///
-  /// The first layer is `stem.0` and the output layer `head.fc`. Training adapts these two when the
-  /// number of channels or outputs changes.
+  /// The first layer must be named `stem.0` and the output layer `head.fc`. Training adapts these
+  /// two when the number of channels or outputs changes.
   static func parameters(
     of configuration: NetworkConfiguration
   ) -> [(name: String, shape: [Int])]
@@ -49,12 +50,13 @@ package protocol NetworkArchitecture: AnyObject, Sendable {
   /// The flat vector of all parameters. Call ``fold(lanes:)`` after a change.
   var values: FloatBuffer { get }
 
-  /// Updates everything that the network derives from its parameters in ``values``, on `lanes`
-  /// threads.
+  /// Recomputes the rearranged copies of the weights that the network's passes use, on `lanes`
+  /// threads. Call it after each change of the parameters in ``values``.
   func fold(lanes: Int)
 
-  /// Converts a gradient in place from the network's internal form, in which a backward pass adds
-  /// it up, into the gradient with respect to ``values``.
+  /// Converts the result of backward passes in place into the gradient with respect to the
+  /// parameters in ``values``. The passes compute it for the rearranged weights that
+  /// ``fold(lanes:)`` derives from those parameters.
   func unfold(_ gradient: UnsafeMutablePointer<Float>)
 
   /// Runs a forward pass over a batch of images, and writes the outputs in the shape [count][l].

@@ -39,7 +39,7 @@ public struct HashCode: Hashable, Sendable {
 }
 
 extension HashCode: CustomStringConvertible {
-  /// The bits as 0 and 1, starting with output 0.
+  /// The hash code as a text of the digits 0 and 1, with the lowest bit first.
   public var description: String {
     String((0..<length).map { bits >> UInt64($0) & 1 == 1 ? "1" : "0" })
   }

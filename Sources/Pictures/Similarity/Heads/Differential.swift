@@ -33,9 +33,9 @@ public struct Differential<Case> {
   private let nearest: [Case]
   private let facts: (Case) -> Facts
 
-  /// The most label values, of those that a head finds plausible for a query, for which callers
-  /// search a group of results. Each such search scans all pictures. The limit does not apply to
-  /// groups that are formed from the ranking itself, when no plausible values are given.
+  /// The most label values, such as diagnoses, for which a search looks up a separate group of
+  /// results when a head finds them plausible for the query. Each lookup scans all pictures.
+  /// Grouping the results of an ordinary ranking by their own labels has no such limit.
   public static var maximumGroups: Int { 10 }
 
   /// Prepares to group the results of a search by the values of a label; see ``places(_:among:)``.

@@ -37,8 +37,8 @@ public struct Head: Sendable {
     stated.lazy.compactMap { one in values.first { $0.lowercased() == one.lowercased() } }.first
   }
 
-  /// The most classes and pictures from which a head is fitted. These limits bound the time of a
-  /// fit and of a query. The most frequent classes are kept.
+  /// The most values of a label (classes) that a head distinguishes. If there are more, the most
+  /// frequent ones are kept. The limit bounds the time of a fit and of a query.
   public static let maximumClasses = 100
   public static let maximumPictures = 10_000
   private static let maximumAnchors = 1024

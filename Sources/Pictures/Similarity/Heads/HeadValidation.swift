@@ -7,8 +7,9 @@ public struct HeadValidation: Sendable, Equatable {
   public enum Verdict: String, Sendable {
     /// The head improves the results, so it chooses their groups.
     case head
-    /// The descriptors should rank the results: the hash network knows these classes better than
-    /// the encoder, and resists attacks.
+    /// Searches should rank by descriptors and not use the head. The hash network, from which
+    /// descriptors come, separates this label's values better than the encoder, and is harder to
+    /// mislead with a manipulated picture.
     case descriptors
     case nothing
   }
@@ -24,8 +25,9 @@ public struct HeadValidation: Sendable, Equatable {
   /// and ``verdict`` is not `descriptors`.
   public let precisionWithout: Double
   public let verdict: Verdict
-  /// The distance from the head's highest output within which the true class's output lies for 95 %
-  /// of new pictures (conformal prediction; Vovk et al., 2005).
+  /// How far a label value's score may lie below the head's highest score, and still count as
+  /// plausible. It is chosen so that the true value is plausible for 95 % of new pictures
+  /// (conformal prediction; Vovk et al., 2005).
   public let margin: Double
 
   private static let folds = 5

@@ -103,7 +103,8 @@ public struct PictureSegment: Sendable {
     }
   }
 
-  /// The segment as the bytes of its file. Take them before any removal.
+  /// This part of the search index, encoded for its file. Read the property before any picture is
+  /// removed from the segment.
   public var bytes: [UInt8] {
     var columns = Columns()
     columns.write(runs)

@@ -14,7 +14,8 @@ public struct BucketOptions: Sendable {
   /// than `leastFreeBytes`.
   public var keepLocal = Duration.seconds(3600)
   public var leastFreeBytes: UInt64 = 0
-  /// The reason why a store with an empty folder must not take over the bucket, or nil if it may.
+  /// A message that forbids a segment store with an empty folder to restore itself from the bucket.
+  /// Opening such a store then fails with this message. Nil allows the restore.
   public var objectionToRebuild: String?
   public var clock: any Clock = Runtime.clock
 
@@ -41,8 +42,8 @@ public struct BucketStatus: Sendable, Equatable {
   /// segment has waited for its upload.
   public var backlogBytes: UInt64 = 0
   public var backlogSeconds: UInt64 = 0
-  /// How far the bucket lags behind: it has all that was stored at least so long ago. The value is
-  /// `UInt64.max` if that is unknown.
+  /// The time by which the bucket lags behind the local disk: every write that is at least this old
+  /// is in the bucket. The value is `UInt64.max` if the lag is unknown.
   public var lagMilliseconds = UInt64.max
   public var requests: UInt64 = 0
   /// Why the last synchronization with the bucket failed; empty if it succeeded.
