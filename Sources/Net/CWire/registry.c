@@ -12,6 +12,7 @@
 #include "journal.pb-c.h"
 #include "kce.pb-c.h"
 #include "scs.pb-c.h"
+#include "operations.pb-c.h"
 #include "mcs.pb-c.h"
 #include "mo.pb-c.h"
 #include "mu.pb-c.h"
@@ -140,6 +141,23 @@ static const sfm_registered_message messages[] = {
   {"scs", &sfmedir__v1__block_range__descriptor},
   {"scs", &sfmedir__v1__list_blocks_reply__descriptor},
   {"scs", &sfmedir__v1__slave_status_reply__descriptor},
+  {"operations", &sfmedir__v1__slave_health__descriptor},
+  {"operations", &sfmedir__v1__repair_status__descriptor},
+  {"operations", &sfmedir__v1__cluster_status_reply__descriptor},
+  {"operations", &sfmedir__v1__upgrade_cluster_reply__descriptor},
+  {"operations", &sfmedir__v1__master_entry__descriptor},
+  {"operations", &sfmedir__v1__list_masters_reply__descriptor},
+  {"operations", &sfmedir__v1__explain_object_request__descriptor},
+  {"operations", &sfmedir__v1__explained_shadow__descriptor},
+  {"operations", &sfmedir__v1__explain_object_reply__descriptor},
+  {"operations", &sfmedir__v1__list_endangered_request__descriptor},
+  {"operations", &sfmedir__v1__endangered_object__descriptor},
+  {"operations", &sfmedir__v1__list_endangered_reply__descriptor},
+  {"operations", &sfmedir__v1__set_slave_condition_request__descriptor},
+  {"operations", &sfmedir__v1__change_slave_request__descriptor},
+  {"operations", &sfmedir__v1__set_quota_request__descriptor},
+  {"operations", &sfmedir__v1__site_usage__descriptor},
+  {"operations", &sfmedir__v1__list_sites_reply__descriptor},
   {"mcs", &sfmedir__v1__put_object_header__descriptor},
   {"mcs", &sfmedir__v1__put_object_reply__descriptor},
   {"mcs", &sfmedir__v1__has_files_request__descriptor},
@@ -174,23 +192,6 @@ static const sfm_registered_message messages[] = {
   {"mcs", &sfmedir__v1__count_codes_reply__descriptor},
   {"mcs", &sfmedir__v1__list_files_request__descriptor},
   {"mcs", &sfmedir__v1__list_files_reply__descriptor},
-  {"mcs", &sfmedir__v1__slave_health__descriptor},
-  {"mcs", &sfmedir__v1__repair_status__descriptor},
-  {"mcs", &sfmedir__v1__cluster_status_reply__descriptor},
-  {"mcs", &sfmedir__v1__upgrade_cluster_reply__descriptor},
-  {"mcs", &sfmedir__v1__master_entry__descriptor},
-  {"mcs", &sfmedir__v1__list_masters_reply__descriptor},
-  {"mcs", &sfmedir__v1__explain_object_request__descriptor},
-  {"mcs", &sfmedir__v1__explained_shadow__descriptor},
-  {"mcs", &sfmedir__v1__explain_object_reply__descriptor},
-  {"mcs", &sfmedir__v1__list_endangered_request__descriptor},
-  {"mcs", &sfmedir__v1__endangered_object__descriptor},
-  {"mcs", &sfmedir__v1__list_endangered_reply__descriptor},
-  {"mcs", &sfmedir__v1__set_slave_condition_request__descriptor},
-  {"mcs", &sfmedir__v1__change_slave_request__descriptor},
-  {"mcs", &sfmedir__v1__set_quota_request__descriptor},
-  {"mcs", &sfmedir__v1__site_usage__descriptor},
-  {"mcs", &sfmedir__v1__list_sites_reply__descriptor},
   {"mo", &sfmedir__v1__dicom_attributes__descriptor},
   {"mo", &sfmedir__v1__object_summary__descriptor},
   {"mo", &sfmedir__v1__slice_places__descriptor},
@@ -338,9 +339,9 @@ const sfm_registered_message *sfm_registered_message_at(size_t index) {
 
 static const struct { const char *message, *name; size_t case_offset; } oneofs[] = {
   {"Sfmedir__V1__Fact", "value", offsetof(Sfmedir__V1__Fact, value_case)},
+  {"Sfmedir__V1__ChangeSlaveRequest", "change", offsetof(Sfmedir__V1__ChangeSlaveRequest, change_case)},
   {"Sfmedir__V1__ReadRowsRequest", "selection", offsetof(Sfmedir__V1__ReadRowsRequest, selection_case)},
   {"Sfmedir__V1__ListRecordsRequest", "selection", offsetof(Sfmedir__V1__ListRecordsRequest, selection_case)},
-  {"Sfmedir__V1__ChangeSlaveRequest", "change", offsetof(Sfmedir__V1__ChangeSlaveRequest, change_case)},
   {"Sfmedir__V1__SubjectTarget", "name", offsetof(Sfmedir__V1__SubjectTarget, name_case)},
   {"Sfmedir__V1__TrainingQuestion", "subject", offsetof(Sfmedir__V1__TrainingQuestion, subject_case)},
   {"Sfmedir__V1__ListedItem", "item", offsetof(Sfmedir__V1__ListedItem, item_case)},

@@ -156,7 +156,7 @@ extension FormatFuzz {
     ]
     let provider = IdentityProvider(issuer: "i", clientID: "c", rolesClaim: "a.b", readers: ["r"])
     func verify(_ given: String) throws -> IDToken {
-      try IDToken(given, keys: [key], provider: provider, nonce: "n", at: 0)
+      try IDToken(given, keys: [key], provider: provider, nonce: "n", at: .earliest)
     }
     return [
       string(token) { try verify($0) },

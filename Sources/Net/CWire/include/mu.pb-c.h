@@ -11,8 +11,8 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
-#include "mcs.pb-c.h"
 #include "mo.pb-c.h"
+#include "operations.pb-c.h"
 #include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__AgeRange Sfmedir__V1__AgeRange;
