@@ -3,8 +3,9 @@ import RPC
 
 extension AuditEntry {
   static let maximumFiles = 10_000
-  /// The value of `outcome` in an audit entry that is written before a call changes anything, when
-  /// the call's result is not known yet. Such entries exist only if `audit_required` is set.
+  /// The value of an audit entry's `outcome` that means that a call has begun and has no result
+  /// yet. If the setting `audit_required` is on, a daemon writes such an entry before a call
+  /// changes anything.
   public static let begun = "BEGUN"
 
   /// The entry's action in plain words, such as "searched".

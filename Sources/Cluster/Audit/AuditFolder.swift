@@ -10,7 +10,7 @@ public struct AuditFolder: Sendable {
     self.disk = disk
   }
 
-  /// Returns the numbers of the audit journal's segments, oldest first.
+  /// Returns the numbers of the files (segments) that make up the audit journal, oldest first.
   public func numbers() throws(DiskError) -> [UInt64] {
     try disk.listDirectory(path).compactMap { name in
       UInt64(name.prefix(10)).flatMap { AuditSegment.name($0) == name ? $0 : nil }

@@ -3,7 +3,8 @@ import Messages
 import Monitoring
 import RPC
 
-/// The audit of a daemon: records calls and events, serves auditors, and exports the entries.
+/// Keeps a daemon's audit journal: records calls and events in it, lets auditors read it, and
+/// exports its entries.
 public final class AuditLog: AuditTrail {
   let node: Identity
   let settings: AuditSettings
@@ -85,8 +86,9 @@ public final class AuditLog: AuditTrail {
   }
 
   public var alarms: AlarmBoard { journal.alarms }
-  /// Whether deleted data must be kept beyond its usual time, because an alarm about a loss of data
-  /// is open at this daemon or another one. It is also true until the stored alarms have been read.
+  /// Whether deleted data must be kept beyond their usual time, because an alarm about a loss of
+  /// data is open at this daemon or another one. It is also true at the daemon's start, until the
+  /// daemon has read its alarms from disk.
   public var holdsExpiry: Bool { alarms.holdsExpiry }
 
   public func detail(ofAlarm action: String, withinDays days: Int) -> String? {

@@ -1,4 +1,6 @@
-/// The key `audit_required` and the table `[audit]` of a daemon's configuration.
+/// The settings of a daemon's audit journal: which calls it records, how long it keeps entries, and
+/// where it exports them. They come from `audit_required` and the table `[audit]` of the
+/// configuration file.
 public struct AuditSettings: Sendable, Equatable {
   /// Whether calls are recorded in the audit journal. Events are always recorded.
   public var isEnabled = true

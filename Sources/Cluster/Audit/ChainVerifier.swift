@@ -40,12 +40,15 @@ public struct ChainVerifier: Sendable {
   private var followsDamage = false
   private var place = (file: AuditSegment.name(1), offset: 0)
 
-  /// Creates a verifier that has seen no segment yet.
+  /// Creates a verifier of an audit journal's hash chain. It has seen none of the journal's files
+  /// yet.
   ///
-  /// - Parameter remembered: the tip at the last verification.
+  /// - Parameter remembered: the journal's last entry at the previous verification, if there was
+  ///   one.
   public init(remembered: ChainTip? = nil) { self.remembered = remembered }
 
-  /// The faults of the audit journal, assuming that it ends with the last added segment.
+  /// The faults that were found in the audit journal. They assume that all of the journal's files
+  /// have been added to this verifier.
   public var findings: [Finding] {
     var all = found + tails.values.sorted { $0.file < $1.file }
     if let missingStart { all.insert(missingStart.finding, at: 0) }
@@ -54,7 +57,8 @@ public struct ChainVerifier: Sendable {
     return all
   }
 
-  /// Checks the next segment of the audit journal. Add the segments oldest first.
+  /// Checks the hash chain in the next file (segment) of the audit journal. Add the files oldest
+  /// first.
   public mutating func add(_ segment: AuditSegment) {
     place = (AuditSegment.name(segment.number), 0)
     for piece in segment.pieces() where found.count + tails.count < Self.maximumFindings {

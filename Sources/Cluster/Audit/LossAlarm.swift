@@ -11,8 +11,11 @@ public final class LossAlarm: Sendable {
   /// The lowest count since the last alarm, or nil before the first check.
   private let reported = Locked<UInt64?>(nil)
 
-  /// Creates the alarm with the name `action`, for items that are kept for `undoDays` days before
-  /// they are deleted for good.
+  /// Creates an alarm that warns when a large part of an archive is due for deletion.
+  ///
+  /// - Parameters:
+  ///   - action: the alarm's name in the audit journal.
+  ///   - undoDays: the number of days for which deleted items are kept before they are destroyed.
   public init(_ action: String, undoDays: Int, audit: (any AuditTrail)?) {
     self.action = action
     self.undoDays = undoDays

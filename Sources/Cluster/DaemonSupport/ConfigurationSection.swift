@@ -126,8 +126,9 @@ extension ConfigurationSection {
     }
   }
 
-  /// Reads the addresses of interchangeable daemons, in order of preference. The setting `KEY` has
-  /// an address or a list of them, and the optional `KEY_node` has as many node names.
+  /// Reads the addresses of daemons that can replace each other, in order of preference. The
+  /// setting named `key` has an address or a list of them. The optional setting named `key` +
+  /// "_node" has a node name for each address.
   public func daemons(_ key: String) throws(ConfigurationError) -> [ServiceClient.Endpoint] {
     let nodeKey = key + "_node"
     let addresses = try oneOrMore(key)

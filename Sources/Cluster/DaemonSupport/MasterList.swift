@@ -2,10 +2,12 @@ import Base
 import Messages
 import RPC
 
-/// The masters in a client's configuration, and those that the leader has named since.
+/// The addresses of the masters that a client knows: those in its configuration, and those that it
+/// has learned from the leading master.
 ///
-/// The latter are stored in the client's state folder. So it finds the cluster even after all
-/// masters of its configuration were replaced. TLS still checks that each one is a master.
+/// Learned addresses are stored in the client's state folder. So the client finds the cluster even
+/// after all masters of its configuration were replaced. TLS still checks that each one is a
+/// master.
 public struct MasterList: Sendable {
   public let configured: [ServiceClient.Endpoint]
   private let path: String
@@ -18,11 +20,13 @@ public struct MasterList: Sendable {
     path = stateDirectory + "/masters"
   }
 
-  /// Returns the masters that the leader has named and the configuration lacks, from the state
-  /// folder. A missing or damaged file counts as empty.
+  /// Returns the masters that this client has learned from the leading master, and that its
+  /// configuration lacks. They are read from a file in the client's state folder. A missing or
+  /// damaged file counts as empty.
   public func learned() -> [ServiceClient.Endpoint] { additions(in: stored) }
 
-  /// Stores the masters of the leader's list that the configuration lacks, if they have changed.
+  /// Saves in the client's state folder the masters of `list` that the client's configuration
+  /// lacks. `list` comes from the leading master. Writes nothing if the saved masters are the same.
   public func store(_ list: ListMastersReply) throws {
     // A master that has lost its state and leads alone must not erase the others.
     guard list.masters.contains(where: { !$0.address.isEmpty }) else { return }

@@ -126,7 +126,8 @@ public final class Node: Sendable {
 
   // MARK: connections
 
-  /// Returns a dialer whose channels authenticate with this node's certificate.
+  /// Returns a factory of RPC channels to other nodes. The channels authenticate with this node's
+  /// certificate.
   public func dialer(limits: ConnectionLimits = ConnectionLimits()) -> Dialer {
     Dialer(tls: tls, group: group, logger: logger, limits: limits)
   }

@@ -35,18 +35,23 @@ public protocol NodeService: Sendable {
   /// Applies a bulletin of the KCE to the role. The daemon calls it with the stored bulletin before
   /// the start, and with each new one.
   func follow(_ bulletin: Bulletin)
-  /// Whether this node may report the bulletin as applied. Officers' commands wait for that.
+  /// Returns whether this node may tell the KCE that it has applied the bulletin. An officer's
+  /// command, such as a revocation, waits until the nodes have done so.
   func confirms(_ bulletin: Bulletin) async -> Bool
   /// Returns the names of the voters of the masters' log, sorted. The result is empty unless this
   /// node is a voter.
   func voters() async -> [String]
-  /// Returns what the leading master reports to the key control entity, or nil on all other nodes.
+  /// Returns what the leading master reports to the KCE, such as the names of the voters and
+  /// slaves. All other nodes return nil.
   ///
-  /// - Parameter erasure: the order in the last reply, which the leader carries out.
+  /// - Parameter erasure: an order to erase data for good, from the KCE's reply to the previous
+  ///   report. The leading master carries it out.
   func leaderReport(erasure: Erasure?) async -> LeaderReport?
-  /// Removes deleted bytes from the node's files, and returns sentences about what is left.
+  /// Removes the bytes of deleted data from the node's files. Returns messages for people about
+  /// what could not be removed.
   ///
-  /// - Parameter logIndex: voters purge their log up to this entry; 0: all that is committed.
+  /// - Parameter logIndex: the last entry of the masters' log that a voter purges. With 0, it
+  ///   purges all committed entries.
   func purge(through logIndex: UInt64) async throws -> [String]
 }
 
@@ -90,12 +95,14 @@ public struct NodeDaemon: Sendable {
     }
   }
 
-  /// Describes a node that joins the cluster with a token, and whose role needs a large file.
+  /// Defines a daemon that joins the cluster with a token, and that first loads a large file, such
+  /// as a model. With the option `--check`, the daemon's program only validates its configuration
+  /// and prints a summary.
   ///
-  /// - Parameter load: a function that reads the file for `--check`, and before the node joins, so
-  ///   that a wrong path is reported at once. `--check` prints its summary after "ok".
-  /// - Parameter more: a function with further tests that only `--check` runs. It returns their
-  ///   summary.
+  /// - Parameters:
+  ///   - load: reads the file, and returns its content and a text for that summary. It runs before
+  ///     the daemon joins, so that a wrong path is reported at once.
+  ///   - more: runs further tests, only for `--check`, and returns a text for the summary.
   public init<Loaded: Sendable>(
     _ role: Role, _ settings: CommonConfiguration,
     loading load: @escaping @Sendable () throws -> (Loaded, summary: String),
@@ -112,8 +119,13 @@ public struct NodeDaemon: Sendable {
     }
   }
 
-  /// Describes a node that does not join with a token: `start` obtains its certificate and starts
-  /// it. `check` returns the text that `--check` prints after "ok".
+  /// Defines a daemon that does not join the cluster with a token, but obtains its certificate
+  /// itself.
+  ///
+  /// - Parameters:
+  ///   - check: validates the configuration if the daemon's program is run with `--check`, and
+  ///     returns a summary to print.
+  ///   - start: obtains the certificate and starts the daemon.
   public init(
     _ settings: CommonConfiguration, check: @escaping @Sendable () throws -> String,
     start: @escaping @Sendable (DaemonContext) async throws -> RunningNode

@@ -25,7 +25,9 @@ public struct SiteDaemonAddress: Sendable {
   /// The daemons in the configuration. If it names none, those of the bulletin are used.
   private let named: [ServiceClient.Endpoint]
 
-  /// Reads the daemons' addresses and names from the optional settings `KEY` and `KEY_node`.
+  /// Reads from a configuration file where the site's daemons of `role` are. The optional setting
+  /// named `key` has their addresses, and the one named `key` + "_node" has their node names.
+  /// Throws if a name belongs to another site.
   public init(
     _ key: String, _ role: Role, _ file: ConfigurationFile, _ common: CommonConfiguration
   ) throws(ConfigurationError) {
@@ -37,7 +39,8 @@ public struct SiteDaemonAddress: Sendable {
     }
   }
 
-  /// Makes a channel to the configured daemons, or to those of the bulletin if none is configured.
+  /// Makes an RPC channel to the site's daemons of one role, such as its image owners. It uses the
+  /// configured addresses or, if there are none, those in the KCE's bulletin.
   public func channel(of node: Node, _ dialer: Dialer) -> Channel {
     let own = node.identity
     let bulletin = node.bulletin

@@ -18,12 +18,13 @@ public struct BlockName: Hashable, Sendable {
   public static let sequenceLimit: UInt64 = 1 << 62
 
   public let isRoot: Bool
-  /// The generation of a journal block, which begins at 0 and which each restore of the masters
-  /// raises. In the name of a root, this field is instead a digest that changes when a key is
-  /// retired or the recovery key is replaced.
+  /// A number in the name of a journal block that begins at 0, and rises each time the masters are
+  /// restored from the slaves. In the name of a root (the key store on each slave), it is instead a
+  /// digest that changes when a key is destroyed or the recovery key is replaced.
   public let generation: UInt32
   public let sequence: UInt64
-  /// The digest of a block's plain text, or of the list of a root's keys.
+  /// The digest of the named content: of the plain text for a block of the journal, and of the list
+  /// of keys for a root (the key store on each slave).
   public let digest: [UInt8]
 
   public init(isRoot: Bool = false, generation: UInt32, sequence: UInt64, digest: [UInt8]) {
@@ -33,8 +34,8 @@ public struct BlockName: Hashable, Sendable {
     self.digest = digest
   }
 
-  /// Parses the bytes of a block's name, or of its key, which begins with the name. Returns nil if
-  /// they are malformed.
+  /// Parses the name of a journal block or root. `bytes` is the name alone, or the key under which
+  /// a slave stores the block, which begins with the name. Returns nil if the bytes are malformed.
   public init?(_ bytes: [UInt8]) {
     guard bytes.count == Self.byteCount || bytes.count == Self.keyBytes,
       let kind = UInt32(bigEndian: bytes, at: 0), kind <= 1,

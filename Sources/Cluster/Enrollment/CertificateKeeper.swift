@@ -26,9 +26,11 @@ public final class CertificateKeeper: Sendable {
   private static let shortestPauseMilliseconds: UInt64 = 60_000
   private static let dayMilliseconds: UInt64 = 86_400_000
 
-  /// Creates a keeper that begins with `identity`, and gets renewed certificates from `source`.
+  /// Creates the object that keeps a member's TLS certificate valid. It begins with the certificate
+  /// in `identity`, and gets renewed ones from `source`.
   ///
-  /// - Parameter random: returns 0 to 1, to spread the renewals of several nodes.
+  /// - Parameter random: returns a number from 0 to 1. It varies the time of a renewal, so that
+  ///   nodes do not all renew at once.
   public init(
     _ identity: NodeIdentity, from source: any CertificateSource, workers: Workers,
     random: @escaping @Sendable () -> Double = { Double.random(in: 0...1, using: &Runtime.random) }
@@ -90,7 +92,8 @@ public final class CertificateKeeper: Sendable {
     }
   }
 
-  /// Reads certificate and key again. After an error the old ones stay in use.
+  /// Reads the member's TLS certificate and private key again, and uses them for new connections.
+  /// After an error the old ones stay in use.
   public func reload() throws { try install(source.load(), "certificates reloaded") }
 
   private static func use(_ credentials: Credentials, in contexts: [TLSContext]) throws {
@@ -125,7 +128,8 @@ public final class CertificateKeeper: Sendable {
       ])
   }
 
-  /// Renews the certificate whenever it is due, until the workers stop.
+  /// Starts a background job that renews the member's certificate before it expires. The job first
+  /// runs after `delay`.
   public func start(after delay: Duration = .zero) {
     workers.start(Worker("certificate", every: Self.longestWait, after: delay)) { [self] in
       .after(await renewIfDue(at: clock.wallTime()))

@@ -1,7 +1,8 @@
 import Messages
 import RPC
 
-/// The properties of a role.
+/// The fixed properties of a role in the cluster, such as master or slave: its title, its program,
+/// its place in the start order, and the keys that it gets.
 public struct RoleProfile: Sendable {
   /// The role's name in help texts.
   public let title: String

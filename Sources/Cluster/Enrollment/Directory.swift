@@ -49,8 +49,9 @@ extension Dialer {
 }
 
 extension Identity {
-  /// Returns the members that one join file admits, or nil if names or roles are invalid. Several
-  /// roles of daemons describe a machine, which gets one node named ROLE-NAME for each role.
+  /// Returns the identities of the members that one join file admits, or nil if the names or roles
+  /// are invalid. Usually there is one member. If `roles` has several roles of daemons, `name` is a
+  /// machine, and each role gets a node of its own, named ROLE-NAME.
   public static func members(cluster: String, roles: Set<Role>, name: String) -> [Identity]? {
     guard roles.count > 1, roles.isDisjoint(with: Role.people) else {
       return Identity(cluster: cluster, roles: roles, node: name).map { [$0] }

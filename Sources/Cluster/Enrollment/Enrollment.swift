@@ -3,7 +3,8 @@ import Logging
 import Messages
 import RPC
 
-/// Obtains and renews the certificate in a member's folder `identity`.
+/// Obtains a member's certificate from the KCE and renews it. The certificate is kept in the folder
+/// `identity` of the member's state folder.
 public struct Enrollment: CertificateSource {
   let store: IdentityStore
   let keyControl: KeyControlPeer
@@ -12,9 +13,10 @@ public struct Enrollment: CertificateSource {
   static let callTimeout = Duration.seconds(30)
   private static let pauseAfterFailureMilliseconds: UInt64 = 600_000
 
-  /// Creates the enrollment of the member whose files are in `stateDirectory`.
+  /// Creates the object that obtains and renews a member's certificate from the KCE at
+  /// `keyControl`. The member's files are in `stateDirectory`.
   ///
-  /// - Parameter node: the identity of a node; nil for a person.
+  /// - Parameter node: the member's identity if it is a node; nil for a person.
   public init(
     stateDirectory: String, keyControl: Address, cluster: String, node: Identity?,
     group: EventLoopGroup, logger: Logger, clock: any Clock = Runtime.clock

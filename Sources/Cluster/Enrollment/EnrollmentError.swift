@@ -9,11 +9,13 @@ public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible
   case invalidName(String)
   case malformedJoinFile(path: String, reason: String)
   case wrongJoinFile(path: String, wanted: String, found: Identity)
-  /// There is neither an identity nor a join file. The node is nil for a person.
+  /// The member has no certificate in `directory`, and no join file with which to get one. `node`
+  /// is nil if the member is a person.
   case notEnrolled(node: Identity?, directory: String)
   case unreadableIdentity(path: String, reason: String)
   case wrongIdentity(path: String, wanted: String, found: String)
-  /// The person's key file has a passphrase, and the last login has ended.
+  /// The person must log in again: a passphrase protects the file with the person's private key,
+  /// and the last login has ended.
   case loginNeeded
   case wrongPassphrase
   /// The certificate is not valid now.

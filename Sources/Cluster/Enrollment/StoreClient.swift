@@ -2,7 +2,8 @@ import Base
 import Messages
 import RPC
 
-/// The client of one `ImageOwner/Store` stream. `Item` is what the caller knows about a file.
+/// Uploads many files to an owner's daemon over one `Store` stream, and matches each answer to its
+/// file. `Item` is any value by which the caller recognizes a file, such as its path.
 public final class StoreClient<Item: Sendable>: Sendable {
   private struct State {
     var nextIndex: UInt32 = 0
@@ -17,8 +18,8 @@ public final class StoreClient<Item: Sendable>: Sendable {
   /// - Parameter call: a call on which nothing has been sent.
   public init(_ call: ClientCall<StoreHeader, StoreReply>) { self.call = call }
 
-  /// The files that were given to `send` and have no answer of their own, in the order of sending.
-  /// The owner may have stored them anyway; sending them again does no harm.
+  /// The files that were passed to `send`, and for which the owner's daemon has not answered, in
+  /// the order of sending. The daemon may have stored them anyway; sending them again does no harm.
   public var unanswered: [Item] {
     state.withLock { $0.unanswered }.sorted { $0.key < $1.key }.map(\.value)
   }

@@ -63,12 +63,12 @@ public struct FileListing: Sendable {
     return reply
   }
 
-  /// Fetches an object's record from the masters. The result has one copy of the record for each
-  /// page of the listing. Together the copies have the object's files that are not removed, in
-  /// anatomical order.
+  /// Fetches an object's record from the masters, with the object's files that are not removed. The
+  /// masters list these files in pages, in anatomical order. The result has one copy of the record
+  /// for each page, with the files of that page.
   ///
-  /// - Parameter request: says how old the answer may be, and whether the files come with their
-  ///   remainders: the data that turn a pseudonymised file back into the original.
+  /// - Parameter request: says how old the answer may be, and whether each file comes with the data
+  ///   that turn its pseudonymised form back into the original.
   public func records(of id: ObjectID, _ request: ListFilesRequest, _ context: CallContext)
     async throws -> [ObjectRecord]
   {

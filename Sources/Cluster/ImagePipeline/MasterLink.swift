@@ -77,8 +77,8 @@ public final class MasterLink: Sendable {
     if (before == nil) != (outage == nil) { changes.signal() }
   }
 
-  /// Throws ``outage`` if the masters are unreachable. First waits for their return, up to one
-  /// second after the call's arrival.
+  /// Throws the error `MastersUnreachable` during an outage of the masters. Before that, it waits
+  /// for their return until one second after the arrival of the call in `context`.
   public func require(_ context: CallContext) async throws(RPCError) {
     let seen = changes.count
     if outage == nil { return }

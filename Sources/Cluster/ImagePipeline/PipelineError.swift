@@ -11,17 +11,17 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   case undecodable(Unreadable)
   /// The file or its encrypted form is larger than the limit.
   case fileTooLarge(sizeBytes: UInt64, maximumBytes: Int)
-  /// A file name or a label violates its limits.
+  /// A file's name or one of its labels is not allowed, for example because it is too long.
   case unusableLabels(String)
   /// This node lacks a version of a key. Version 0 means that it lacks every version.
   case keyMissing(KeyName, version: UInt32)
-  /// The authentication of encrypted data failed: the bytes were changed, or this node's image key
-  /// (K_QIE) did not wrap their key. AES-GCM cannot distinguish these cases. In both, this copy of
-  /// the file is lost.
+  /// Stored data cannot be decrypted, because their authentication failed. Either the bytes were
+  /// changed, or they were encrypted under another key than this node has. AES-GCM cannot
+  /// distinguish these cases. In both, this copy of the file is lost.
   case sealBroken(String)
   /// The masters' record of the object is invalid.
   case malformedRecord(String)
-  /// The masters could not read a file's description from the shadows of its object.
+  /// The masters could not restore a file's encrypted metadata from the shadows of its object.
   case objectUnreadable
   /// The record or file belongs to another owner or identifier than the masters claim.
   case foreignRecord(String)

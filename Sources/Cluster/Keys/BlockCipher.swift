@@ -82,9 +82,9 @@ public enum BlockCipher {
 }
 
 extension [KnownKey] {
-  /// A digest of the fingerprints of these keys, without the keys that have been destroyed
-  /// (retired). A root, the key store on each slave, has this digest in its name if it holds these
-  /// keys.
+  /// A digest that identifies this set of keys without revealing them. Keys that have been
+  /// destroyed are left out. The key store on each slave (the root) has the digest of its keys in
+  /// its name.
   public var rootDigest: [UInt8] {
     BlockName.digest(of: filter { $0.state != .retired }.flatMap(\.fingerprint))
   }

@@ -66,9 +66,10 @@ public struct CollectionName: Hashable, Sendable, CustomStringConvertible {
     self.name = name
   }
 
-  /// Creates the name of the collection that a row states.
+  /// Creates the name of a collection of `site` from the text that a row stores for it.
   ///
-  /// - Parameter stated: the name as in a row, where an empty text means the default collection.
+  /// - Parameter stated: the collection's name without the site. An empty text means the site's
+  ///   default collection.
   public init(site: String, stated: String) {
     self.init(site: site, name: stated.isEmpty ? Self.defaultName : stated)
   }
@@ -134,9 +135,12 @@ extension KnownKey {
   public var name: KeyName { KeyName(kind, scope: scope) }
   public var id: KeyID { KeyID(name, version) }
 
-  /// A number that grows with each change of the key's state, so that the later of two states can
-  /// be recognized. A key is first open (in use), then closed (it takes no new data), then retired
-  /// (destroyed). If an older copy of the key store brings it back, it is closed again.
+  /// A number that grows with each change of the key's state. Of two reports about one key, the one
+  /// with the higher number is newer.
+  ///
+  /// A key is first open (in use), then closed (it encrypts no new data), then retired (destroyed).
+  /// If an older copy of the key store brings a retired key back, the key is closed again, and the
+  /// number still grows.
   public var stage: Int { Int(state.rawValue) + 2 * Int(revivals) }
 }
 
@@ -161,8 +165,8 @@ extension [KeyUsage] {
 }
 
 extension SignedInventory {
-  /// The keys that the inventory lists, or none if it cannot be decoded. The signature is not
-  /// checked.
+  /// The entries of this signed list of the cluster's keys, or none if the list cannot be decoded.
+  /// The signature is not checked.
   public var keys: [KnownKey] { (try? KeyInventory(decoding: inventory))?.keys ?? [] }
 
   /// A number that grows with every change of this signed list of the cluster's keys, so that the

@@ -20,8 +20,8 @@ public final class KeyRing: Sendable {
   public let codeSpaces: [String]
   /// The grants, which open collections to other sites. Only masters receive them.
   public let grants: [Grant]
-  /// Whether these keys open the records of the own site only in their pseudonymised form, as other
-  /// sites see them.
+  /// Whether these keys decrypt the records of the node's own site only in their pseudonymised
+  /// form, as other sites see them.
   public let opensOnlyPseudonymised: Bool
 
   /// Creates a ring from a node's keys and what it knows about the cluster's keys.
@@ -73,7 +73,8 @@ public final class KeyRing: Sendable {
     }
   }
 
-  /// Returns the fingerprint of a version of a key, or nil if the cluster has no such key.
+  /// Returns the fingerprint of a version of a key: 8 bytes that identify the key without revealing
+  /// it. Returns nil if the cluster has no such key.
   public func fingerprint(_ name: KeyName, version: UInt32) -> [UInt8]? {
     known[KeyID(name, version)]?.fingerprint
   }
@@ -107,8 +108,8 @@ public final class KeyRing: Sendable {
   /// listed as destroyed (retired).
   public func lacks(_ id: KeyID) -> Bool { (known[id]?.state ?? .retired) == .retired }
 
-  /// Whether the node belongs to the given site, which shows in its holding the key of that site's
-  /// default collection. Other sites never get this key.
+  /// Returns whether this node belongs to `site`. The test is whether the node holds the key of
+  /// that site's default collection, which other sites never get.
   public func isAt(_ site: String) -> Bool { meets(.current(.image(CollectionName(site: site)))) }
 
   public func meets(_ need: KeyNeed) -> Bool {
@@ -165,11 +166,12 @@ public final class KeyRing: Sendable {
 
 /// A key or code space that a node needs for a piece of data.
 public enum KeyNeed: Hashable, Sendable {
-  /// The need that this node holds the given version of a key.
+  /// A requirement that this node holds the given version of the named key.
   case key(KeyName, version: UInt32)
-  /// The need that this node holds any version of a key.
+  /// A requirement that this node holds at least one version of the named key.
   case current(KeyName)
-  /// The need that the cluster has the given version of a key. This node need not hold it.
+  /// A requirement that the given version of the named key exists in the cluster. This node need
+  /// not hold it.
   case version(KeyName, UInt32)
   case codeSpace(String)
 }

@@ -45,7 +45,8 @@ public final class KeySource: Sendable {
   private let clock: any Clock
   private let opensOnlyPseudonymised: Bool
 
-  /// Creates a source that begins with the keys in `ring`.
+  /// Creates the holder of a node's keys, which refreshes them when needed. It begins with the keys
+  /// in `ring`.
   ///
   /// - Parameter fetch: a function that fetches all keys of this node's role, given its present
   ///   keys.
@@ -59,8 +60,9 @@ public final class KeySource: Sendable {
     opensOnlyPseudonymised = false
   }
 
-  /// Creates a source that shares the keys and refreshes of another one, but opens only the
-  /// pseudonymised form of records. See ``KeyRing/opensOnlyPseudonymised``.
+  /// Creates a view of the node's keys in `source` that decrypts records only in their
+  /// pseudonymised form, as other sites see them. A refresh of the keys applies to both the view
+  /// and `source`.
   public init(pseudonymised source: KeySource) {
     state = source.state
     clock = source.clock
@@ -115,9 +117,10 @@ public final class KeySource: Sendable {
       + " its key store is an older copy; see the runbook restore"
   }
 
-  /// Fetches the node's keys from the KCE now. Keeps those that the KCE's key store has lost.
+  /// Fetches the node's keys from the KCE now. If the KCE has lost keys that the node holds, the
+  /// node keeps them.
   ///
-  /// - Parameter inventory: the cluster's keys according to the masters' log, if known.
+  /// - Parameter inventory: the signed list of the cluster's keys from the masters' log, if known.
   public func refresh(inventory: SignedInventory? = nil) async throws {
     let number = state.withLock { state in
       state.started += 1

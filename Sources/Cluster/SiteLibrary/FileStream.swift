@@ -13,7 +13,7 @@ package final class FileStream: @unchecked Sendable {
   private var rest: ArraySlice<File>
   private var call: ClientCall<GetFileRequest, GetFileHeader>?
   private var buffer: ArraySlice<UInt8> = []
-  /// The number of bytes of the present file that have not been read.
+  /// The number of unread bytes of the file that the stream is delivering now.
   package private(set) var leftBytes: UInt64 = 0
 
   package private(set) var storedSyntax: String?

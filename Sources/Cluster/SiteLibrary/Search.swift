@@ -13,8 +13,8 @@ package struct Search {
     /// The DICOM attributes of the match, with their texts in UTF-8.
     package var attributes: DataSet
     package let series: SeriesEntry
-    /// The matching DICOM instance. In a search for patients, studies or series, it is the middle
-    /// instance of the matching series.
+    /// The DICOM instance (file) that matches the query. If the query asks for patients, studies or
+    /// series, it is the instance in the middle of the series that matches.
     package let instance: Instance
   }
 

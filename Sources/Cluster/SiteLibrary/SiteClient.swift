@@ -9,8 +9,8 @@ package struct SiteClient: Sendable {
   private let channels: (owner: Channel, user: Channel)
   package let person: Identity
   private let purpose: String?
-  /// The time as of which this client's lists of series are valid, if one was answered from
-  /// outdated data during an outage of the masters. It is nil if all lists were current.
+  /// The time of the outdated data from which this client has received a list of series, because
+  /// the masters were unreachable. It is nil if all its lists were current.
   package let asOf = Locked<Timestamp?>(nil)
 
   /// How long calls are retried: long enough for a restart of a daemon, or an election.
@@ -103,15 +103,16 @@ package struct SiteClient: Sendable {
     }
   }
 
-  /// Records that an answer has shown the state at `time`, before an outage of the masters. Does
-  /// nothing for nil, which stands for a current answer.
+  /// Remembers that this client has received an outdated answer, because the masters were
+  /// unreachable. `time` is when the answer's data were last current. Does nothing if `time` is
+  /// nil.
   package func noteOutage(asOf time: Timestamp?) {
     guard let time else { return }
     asOf.withLock { $0 = max($0 ?? time, time) }
   }
 
-  /// Throws if a listing through this client has shown the state before an outage of the masters,
-  /// and so may lack a case.
+  /// Throws if this client has received an outdated list of series or files, because the masters
+  /// were unreachable. Such a list may be incomplete.
   package func requireCurrent() throws(RPCError) {
     if let time = asOf.withLock({ $0 }) {
       throw ListSeriesReply(asOfMilliseconds: time.milliseconds).outage
@@ -127,8 +128,9 @@ package struct SiteClient: Sendable {
     ids.isEmpty ? [] : try await list(ListSeriesRequest(ids: ids)).series
   }
 
-  /// Returns the series that represents an id of any level: among several, the largest one of the
-  /// latest study. Throws `NotStored` if there is none.
+  /// Returns the series that represents the patient, study, series or file with this id. If there
+  /// are several series, it is the one with the most slices in the latest study. Throws `NotStored`
+  /// if there is none.
   package func mainSeries(of id: [UInt8]) async throws -> CaseSummary {
     let all = try await series(of: [id]).map(CaseSummary.init)
     let searchable = all.filter { $0.series.slices > 0 }

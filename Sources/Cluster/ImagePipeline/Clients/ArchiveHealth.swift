@@ -59,8 +59,8 @@ package struct ArchiveHealth {
     return problems.contains(nil) ? nil : problems.first ?? nil
   }
 
-  /// The slaves of the cluster, except those that are being emptied for removal or are lost, and
-  /// that have no shadows any more.
+  /// The slaves that still count for the health of the archive. A slave is left out only if it
+  /// holds no shadows any more, and is either lost or being removed from the cluster.
   package var slavesInUse: [SlaveHealth] {
     (state?.slaves ?? []).filter {
       ![.draining, .lost].contains($0.condition) || $0.placedShadows > 0
@@ -88,9 +88,9 @@ package struct ArchiveHealth {
     return max(0, min(margin, Int(state.journal?.completeCopies ?? 0) - 1))
   }
 
-  /// The time since which all slaves have read and verified all their shadows: the start of the
-  /// oldest among their last full scrubs, in milliseconds since 1970. It is 0 if a slave has had
-  /// none.
+  /// The time since which every slave has read and verified all its shadows, in milliseconds since
+  /// 1970. Each slave does so in repeated passes; this is the earliest start among their last
+  /// complete passes. It is 0 if a slave has completed none.
   package var readMilliseconds: UInt64 { slavesInUse.map(\.lastFullScrubMilliseconds).min() ?? 0 }
 
 }

@@ -27,8 +27,9 @@ package struct CaseSummary: Sendable {
     return "\(digits.prefix(4))-\(digits.dropFirst(4).prefix(2))-\(digits.suffix(2))"
   }
 
-  /// The labels that describe the series, as JSON: those of its middle file, and the series' labels
-  /// whose keys that file lacks. The texts of reports are left out.
+  /// The labels that describe the series, as JSON. They are the labels of the file in the middle of
+  /// the series, plus the series' labels with other keys. The texts of medical reports are left
+  /// out.
   package var labels: JSONObject {
     let further = series.applyingLabels.filter { metadata.labels[$0.key] == nil }
     return (metadata.labels + further).filter { $0.key != Label.report }.json

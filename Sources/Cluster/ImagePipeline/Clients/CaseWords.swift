@@ -28,7 +28,8 @@ extension SeriesFilter {
 }
 
 extension PictureRemark {
-  /// The name in JSON of this warning about a picture.
+  /// The identifier that JSON output uses for this warning about a stored or searched picture, such
+  /// as "nothing_alike".
   public var key: String {
     switch self {
     case .nothingAlike: "nothing_alike"

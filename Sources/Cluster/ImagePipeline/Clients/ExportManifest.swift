@@ -98,8 +98,8 @@ package struct ExportManifest {
       + " reports, or whose pixels may show text or a face"
   }
 
-  /// Returns the short ids of the first files that a pseudonymised export lacks, as a text for
-  /// people.
+  /// Returns a text for people that names the files that were left out of a pseudonymised export.
+  /// It has the abbreviated ids of the first ten, and the number of the others.
   package static func names(ofLeftOut ids: [[UInt8]]) -> String {
     let named = ids.prefix(10).map { String($0.hex.prefix(IDPrefix.shownDigits)) }
     let more = ids.count > named.count ? " and \(ids.count - named.count) more" : ""

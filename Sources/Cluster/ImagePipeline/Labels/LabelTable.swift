@@ -9,8 +9,9 @@ package struct LabelTable {
     /// The number of the first line of the table that contributes to this row.
     package let line: Int
     package let target: LabelTarget
-    /// The level at which the labels are stored, if it is wider than the target's: with `study`, a
-    /// line that names a file labels that file's study. Otherwise the target itself is labelled.
+    /// The level (patient, study, series or file) that gets this row's labels, if it is wider than
+    /// what the row names. For example, with `study`, a row that names a file labels that file's
+    /// study. Otherwise the labels go to what the row names.
     package let level: SubjectLevel
     /// The labels to set. A label without a value removes its key.
     package var labels: [Label]
@@ -112,7 +113,8 @@ package enum LabelTarget: Hashable, Sendable {
   case uid(String)
   case accession(String)
 
-  /// The target as a text for messages.
+  /// The id, SHA-256, path, UID or accession number by which a person has named what is to be
+  /// labelled, as a text for messages.
   package var text: String {
     switch self {
     case .id(let subject): subject.bytes.hex

@@ -17,7 +17,8 @@ extension Label {
   public static let words = "diagnosis_text"
   /// The key of the label for the coding system of the diagnosis.
   public static let system = "diagnosis_system"
-  /// The key of the label for the evidence of the diagnosis.
+  /// The key of the label that says where a diagnosis comes from, such as "report", "follow-up" or
+  /// "pathology".
   public static let source = "diagnosis_source"
   /// The key of the label for the date of the diagnosis.
   public static let date = "diagnosis_date"
@@ -35,7 +36,8 @@ extension Label {
   /// The size limit of all labels of a subject. The masters accept 64 KiB for them after padding.
   static let maximumTotalBytes = 52 << 10
 
-  /// The label keys of a diagnosis and its evidence, which change together.
+  /// The keys of the labels that together state a diagnosis: the diagnosis itself and its details,
+  /// such as its source and date. These labels change together.
   public static var statementKeys: [String] { Statement.keys }
 
   /// The label keys that cannot have several values.
@@ -44,7 +46,7 @@ extension Label {
   /// Whether the label marks a frame or a part of one.
   public var hasPlace: Bool { frameNumber > 0 || box != nil }
 
-  /// Whether the label has a box, on a frame that the file has.
+  /// Returns whether the label marks a rectangle (box) on a frame, and `file` has that frame.
   public func isBox(on file: FileMetadata) -> Bool {
     box != nil && frameNumber <= max(1, file.frames)
   }
@@ -74,8 +76,9 @@ extension Label {
     UInt64(text) != nil && [8, 14].contains(text.count) && CalendarDay(text) != nil
   }
 
-  /// Creates a label from a key and a value as a person has written them. It normalizes the key, a
-  /// source and a date, and cuts a long report.
+  /// Creates a label from a key and a value as a person has written them. The key is normalized:
+  /// lower case, with underscores for spaces. The value is normalized if it is the source or the
+  /// date of a diagnosis, and cut if it is a long medical report.
   public init(writtenKey: String, value: String) {
     switch Self.key(from: writtenKey) {
     case Self.report: self.init(report: value)
@@ -86,7 +89,8 @@ extension Label {
     }
   }
 
-  /// Creates the label `report`. A text longer than ``maximumReportBytes`` is cut.
+  /// Creates the label with the key `report`, which holds the text of a medical report. A text
+  /// longer than ``maximumReportBytes`` is cut.
   public init(report text: String) {
     // Leave room for the mark of the cut, so that the text is cut only once.
     let fits = text.utf8.count <= Self.maximumReportBytes

@@ -64,9 +64,10 @@ public final class OpenedFile: Sendable {
     (keys.own ?? keys.shared).derived(for: "SFMedIR/cache/1 \(number) \(salt.hex)")
   }
 
-  /// Whether the file's salt, the 16 bytes from which its keys are derived, is itself derived from
-  /// the file's SHA-256. A daemon that copies the file into a new object then cannot exchange its
-  /// content unnoticed. Only such a file may be copied into a new object.
+  /// Whether the file's keys depend on its content. This is so if its salt, the 16 bytes from which
+  /// the keys are derived, is itself derived from the file's SHA-256. Only such a file may be
+  /// copied into a new object, because the daemon that copies it cannot exchange its content
+  /// unnoticed.
   public var isBoundToSalt: Bool { identity?.saltSeed.isEmpty == false && identity?.salt == salt }
 
   /// Whether the shadows hold anything but the file that the metadata describe.

@@ -42,9 +42,10 @@ public struct PreparedFile: Sendable {
     return labelled
   }
 
-  /// A grouping key: files of a series may be stored in one object only if their values are equal.
-  /// It is nil for a file that needs an object of its own: one without a Series Instance UID, one
-  /// that is too large for memory, one with several frames, or a DICOM rejection note.
+  /// A value that decides which files may share an object: files of a series may do so only if this
+  /// value is equal for all of them. It is nil for a file that needs an object of its own: one
+  /// without a Series Instance UID, one that is too large for memory, one with several frames, or a
+  /// DICOM rejection note.
   public var kind: [UInt8]? {
     guard spooled == nil, metadata.frames <= 1, rejectedInstances.isEmpty,
       metadata.dicom?.seriesUid.isEmpty == false

@@ -3,7 +3,8 @@ import Dicom
 import PictureReading
 import RPC
 
-/// Reads the frames of a DICOM file one at a time. The cost of one does not grow with their number.
+/// Reads the frames of a DICOM file one at a time. Reading one frame takes no more work in a file
+/// with many frames.
 public struct SingleFrames: Sendable {
   let fileBytes: Int
   /// The positions of the frames. The outer nil means that the file has not been read yet, the
@@ -43,7 +44,8 @@ extension SingleFrames {
 }
 
 extension ReaderPool {
-  /// Runs a job on a DICOM file by sending a confined reader one frame at a time.
+  /// Decodes and analyses frames of a DICOM file as `job` asks, and returns the result. The frames
+  /// are sent one at a time to a confined reader, a sandboxed process that decodes files.
   public func read(
     _ source: SingleFrames, _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {

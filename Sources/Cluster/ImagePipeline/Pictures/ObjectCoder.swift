@@ -5,7 +5,8 @@ import Messages
 import PictureReading
 import Similarity
 
-/// Computes the codes, descriptors and embeddings of a stored object again.
+/// Computes the hash codes, descriptors and embeddings of a stored object's pictures again. Its
+/// results are updates of the object's record, for the masters.
 public struct ObjectCoder: Sendable {
   /// A function that returns the object's decrypted file with the given number.
   public typealias Files = @Sendable (UInt32) async throws -> PlainFile
@@ -20,10 +21,11 @@ public struct ObjectCoder: Sendable {
     self.files = files
   }
 
-  /// Computes the hash codes and descriptors of all the object's pictures with `model`, and returns
-  /// the change for the masters. The object's record must have been fetched with its regions, the
-  /// encrypted features of the parts of each picture, because the change replaces the pictures as a
-  /// whole.
+  /// Computes the hash codes and descriptors of all the object's pictures with `model`. Returns an
+  /// update of the object's record, for the masters.
+  ///
+  /// The update replaces the pictures as a whole. So the record must have been fetched with its
+  /// regions: the encrypted data that describe the parts of each picture.
   ///
   /// Throws ``Unreadable`` if a file cannot be decoded.
   public func recoded(by model: HashModel, keys: KeyRing) async throws -> RecodedObject {
@@ -51,8 +53,9 @@ public struct ObjectCoder: Sendable {
     }
   }
 
-  /// Computes the hash code and descriptor of one frame, and returns the change that adds it to the
-  /// object as a picture. Throws ``Unreadable`` if the file cannot be decoded.
+  /// Makes one more frame of the object searchable: computes its hash code and descriptor, and
+  /// returns the update that adds them to the object's record at the masters. Throws ``Unreadable``
+  /// if the file cannot be decoded.
   public func describing(_ index: PictureIndex, by model: HashModel, keys: KeyRing) async throws
     -> RecodedObject
   {
@@ -68,9 +71,9 @@ public struct ObjectCoder: Sendable {
     )
   }
 
-  /// Computes the embeddings of the pictures in `keySlices`, and their regions: the features of the
-  /// parts of each picture. Returns the change for the masters, which also removes both from all
-  /// other pictures of the object.
+  /// Computes an embedding for each picture in `keySlices`, and the data that describe the
+  /// picture's parts (regions). Returns an update of the object's record, for the masters. The
+  /// update also removes the embeddings and regions of all other pictures of the object.
   ///
   /// A frame that cannot be decoded gets no embedding, but counts as done, so that it is not tried
   /// again and again.
@@ -111,10 +114,11 @@ public struct ObjectCoder: Sendable {
     }
   }
 
-  /// Masks an object's hash codes again, under the current version of the index key (K_IDX), and
-  /// returns the change for the masters. The record must have been fetched with its regions, the
-  /// encrypted features of the parts of each picture, because the change replaces the pictures as a
-  /// whole.
+  /// Masks an object's hash codes again, under the current version of the key for masking (K_IDX).
+  /// Returns an update of the object's record, for the masters.
+  ///
+  /// The update replaces the pictures as a whole. So `record` must have been fetched with its
+  /// regions: the encrypted data that describe the parts of each picture.
   public static func remasked(_ record: ObjectRecord, _ cipher: PictureCipher, keys: KeyRing) throws
     -> RecodedObject
   {

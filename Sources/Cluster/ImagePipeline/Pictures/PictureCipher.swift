@@ -12,8 +12,9 @@ public struct PictureCipher {
 
   package init(_ keys: ObjectKeys) { cipher = SealedDescriptor(sharedKey: keys.shared) }
 
-  /// Creates the cipher from the keys in an object's row. The record needs only its id, its site
-  /// and that row.
+  /// Creates the cipher for the descriptors and embeddings of an object's pictures. The object's
+  /// key is decrypted from its row with the node's keys in `ring`. `record` needs only its id, its
+  /// site and that row.
   public init(keysOf record: ObjectRecord, ring: KeyRing) throws(PipelineError) {
     guard let row = record.rows.first(where: { $0.name == RowName(.object, record.objectID) })
     else { throw .malformedRecord("it lacks the row of its object") }
@@ -59,8 +60,8 @@ public struct PictureCipher {
     return picture
   }
 
-  /// Encrypts a descriptor and stores it in the picture. The picture must have its masked code
-  /// already, because the seal authenticates it.
+  /// Encrypts a descriptor and stores it in the picture. The picture must already have its masked
+  /// hash code, because the encryption authenticates that code too.
   package func add(descriptor: [UInt8], to picture: inout SearchablePicture) {
     picture.sealedDescriptor = cipher.seal(
       descriptor, at: descriptorPlace(picture), entropy: Runtime.entropy)

@@ -20,7 +20,8 @@ extension SlicePlaces {
     if places.count > 1, encoded().count > Self.maximumBytes { self = Self([places[0]]) }
   }
 
-  /// Decodes the positions of the slices, one for each of the given instance numbers.
+  /// Decodes this compact list of where slices lie in the patient. Returns one position for each
+  /// slice. `instanceNumbers` has the DICOM Instance Number of each slice, in the list's order.
   package func decoded(instanceNumbers: [UInt32]) -> [SlicePlace] {
     var normal: UInt32 = 0
     var position: UInt32 = 0
@@ -51,7 +52,8 @@ extension SlicePlaces {
 }
 
 extension FileMetadata {
-  /// The position of the file in its series, if it is taken as a single slice.
+  /// Where the file lies in the patient, for ordering the slices of a series. A file with several
+  /// frames counts as one slice.
   public var filePlace: SlicePlace {
     (places ?? SlicePlaces()).decoded(instanceNumbers: [dicom?.instanceNumber ?? 0])[0]
   }
@@ -70,8 +72,8 @@ extension FileMetadata {
       instanceNumbers: Array(repeating: dicom?.instanceNumber ?? 0, count: Int(frames)))
   }
 
-  /// The order and the volumes of the frames of an enhanced multi-frame DICOM file. It is nil for
-  /// other files, whose frames are in order.
+  /// The anatomical order of the frames of an enhanced multi-frame DICOM file, and their grouping
+  /// into 3D volumes. It is nil for other files, whose frames are taken in their stored order.
   public var frameGeometry: SeriesGeometry? {
     guard frames > 1, case let places = slicePlaces, places.count == frames else { return nil }
     return SeriesGeometry(frames: places)

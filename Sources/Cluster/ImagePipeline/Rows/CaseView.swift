@@ -114,16 +114,18 @@ public final class CaseView: Sendable {
     hidden.isEmpty ? record.pictures : record.pictures.filter { !hidden.contains($0.file) }
   }
 
-  /// Returns the cipher for the descriptors, embeddings and regions of the object.
+  /// Returns the cipher for what searches compare of the object's pictures: their descriptors,
+  /// their embeddings, and the data that describe their parts.
   public func pictureCipher() -> PictureCipher { PictureCipher(joined.keys) }
 
-  /// Verifies what reading a file does not check: all rows of the object, the encrypted copies for
-  /// other sites, and the descriptors and embeddings of its pictures. Throws if anything is
-  /// damaged.
+  /// Checks an object's record for damage that reading a file would not reveal, and throws if it
+  /// finds any. It decrypts all rows of the object, the encrypted copies for other sites, and the
+  /// descriptors and embeddings of its pictures.
   ///
-  /// The record and `recordDigest` must come from a master's `ObjectSample`, because other answers
-  /// omit parts of a record. The digest shows whether the masters still have the ids and lengths
-  /// that were uploaded.
+  /// The record must be complete, as in a master's `ObjectSample`; other answers omit parts of it.
+  ///
+  /// - Parameter recordDigest: the digest of the record's ids and lengths, from the same
+  ///   `ObjectSample`. It must equal the digest that was encrypted with the object at its upload.
   public func verify(recordDigest: [UInt8], keys ring: KeyRing) throws(PipelineError) {
     if let flaw { throw flaw }
     guard recordDigest == summary.recordDigest || recordDigest.isEmpty && !hidden.isEmpty else {
@@ -147,10 +149,11 @@ public final class CaseView: Sendable {
     }
   }
 
-  /// Detects that a row has gone back in time. Returns the name of a row that `earlier`, a previous
-  /// record of this object, had in a newer version or with other content, or that is missing now.
-  /// Returns nil if there is no such row. Otherwise a master has replayed or omitted the row, or
-  /// was restored to an earlier time.
+  /// Compares the object's rows with those in `earlier`, a previous record of the same object.
+  /// Returns the name of a row that is now missing, has an older version, or has the same version
+  /// from another command. Returns nil if there is no such row.
+  ///
+  /// Such a row shows that a master has replayed or omitted it, or was restored to an earlier time.
   public func replayedRow(since earlier: ObjectRecord) -> RowName? {
     let present = Dictionary(record.rows.map { ($0.name, $0) }) { first, _ in first }
     let files = earlier.files.filter { !hidden.contains($0.number) }.map(\.fileID)
@@ -218,8 +221,9 @@ public final class CaseView: Sendable {
     return opened
   }
 
-  /// Returns the list entry of a file, with only the metadata that the record has
-  /// (``metadata(of:)``).
+  /// Returns the description of a file for a listing, with only the metadata that the object's
+  /// record has. If the object has several files, the file's name, size, digest and instance UID
+  /// are missing.
   public func summarisedEntry(of file: ObjectFile) -> FileEntry {
     var entry = FileEntry(of: file, in: record)
     entry.metadata = metadata(of: file)

@@ -31,7 +31,9 @@ public struct PlainRow: Sendable {
 }
 
 extension PlainRow {
-  /// One action of a person or a gateway that changes rows. It may need many commits.
+  /// One action of a person or a gateway that changes rows, such as setting labels. Each row that
+  /// it writes records its id, so that all its changes can be undone together, even if they took
+  /// many commits.
   public struct Command: Sendable {
     public let id: CommandID
     public let person: String
@@ -62,9 +64,11 @@ public struct RowCipher: Sendable {
     self.keys = keys
   }
 
-  /// Encrypts rows under the current keys, and returns them as a commit for the masters. A daemon
-  /// without the secret from which the site derives its ids can encrypt only the rows of consents,
-  /// lists and settings.
+  /// Encrypts rows under the current keys, and returns the request with which the masters commit
+  /// them.
+  ///
+  /// Most kinds of rows also need the secret from which the site derives its ids. A daemon without
+  /// it can encrypt only the rows of consents, lists and settings.
   public func commit(of rows: [PlainRow]) throws(PipelineError) -> RowCommit {
     let naming = try? SiteNaming(site: site, keys: keys)
     var commit = RowCommit(commitID: Runtime.entropy.bytes(16))

@@ -19,7 +19,8 @@ public struct SiteNaming: Sendable {
     case instance = 3
     case accession = 4
     case caller = 5
-    /// The DICOM attributes that a correction of an instance may change.
+    /// The kind of keyed hash that covers the DICOM attributes that may change when a corrected
+    /// version of a file is sent.
     case description = 6
     case pixels = 7
   }
@@ -88,7 +89,8 @@ public struct SiteNaming: Sendable {
   /// processes that decode files may get it.
   public var pixelDigestKey: [UInt8] { token(.pixels, "key") }
 
-  /// Returns the id of the consent row that applies to all patients with this Patient ID.
+  /// Returns the id of the row that records the consent or objection of the patients with the DICOM
+  /// Patient ID `id`.
   public func consentToken(_ id: String) -> [UInt8] { token(.consent, [Patient.id(from: id)]) }
 
   /// Returns the id of the consent row for a Patient ID that a person has typed. Throws
@@ -101,7 +103,8 @@ public struct SiteNaming: Sendable {
     return consentToken(id)
   }
 
-  /// Returns the id of the consent row of a study that names no patient.
+  /// Returns the id of the row that records the patient's consent or objection, for a study that
+  /// has no Patient ID.
   public func consentToken(unnamed study: StudyID) -> [UInt8] { token(.consent, ["", "\(study)"]) }
 
   /// Derives the key that seals what other sites learn about a series or a study.
