@@ -146,7 +146,8 @@ package final class Archive {
     }
   }
 
-  /// Ends the use of the archive: deletes its work folder and releases the lock.
+  /// Ends the reading of the archive: deletes the local folder of intermediate results, and
+  /// releases the lock on that folder.
   package func close() throws {
     findings.progress.end()
     try Runtime.disk.removeTree(workFolder)

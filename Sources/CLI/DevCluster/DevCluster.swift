@@ -234,7 +234,7 @@ package struct DevCluster: Sendable {
     }
   }
 
-  /// Starts the nodes, and returns the health of all nodes of the cluster.
+  /// Starts these daemons of the development cluster, and returns the health of all its daemons.
   @discardableResult
   package func start(
     _ nodes: [DevNode], timeout: Duration, remark: (String) -> Void

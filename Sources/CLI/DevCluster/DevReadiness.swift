@@ -7,7 +7,7 @@ import Terminal
 /// The state of one daemon of a development cluster.
 package enum DevHealth: Sendable, Equatable {
   case ok
-  /// The daemon replies, and reports this problem.
+  /// The daemon answers the check of its health, but reports the problem that the text describes.
   case problem(String)
   case silent(String)
   case stopped

@@ -47,8 +47,9 @@ package enum EncoderSource {
     return "\(cache)/sfmedir/encoder.safetensors".absolutePath
   }
 
-  /// Returns the absolute path of the encoder that the option, or else SFMEDIR_ENCODER, names.
-  /// Returns an empty string for "none", and nil if neither is set. Throws if the file is missing.
+  /// Returns the absolute path of the encoder that `option` (the value of `--encoder`), or else
+  /// SFMEDIR_ENCODER, names. Returns an empty string for "none", and nil if neither is set. Throws
+  /// if the file is missing.
   package static func chosenPath(option: String?) throws -> String? {
     guard let named = option ?? variable("SFMEDIR_ENCODER") else { return nil }
     if named == none { return "" }

@@ -27,7 +27,7 @@ package struct FirstServer {
   package static let master = (node: "mcs-1", stateDirectory: "/var/lib/sfmedir/mcs")
 
   package var isRestored: Bool { stage == .restored }
-  /// The stores that hold an archive from an earlier installation.
+  /// The stores given for this installation that already hold an archive from an earlier one.
   package var archive: [Store] { zip(stores, labels).filter { isOfArchive($1) }.map(\.0) }
   package var slaves: [String] { services.filter { $0.node.role == .slave }.map(\.node.name) }
   private var clientPath: String { ClientConfiguration.ownPath(option: nil).absolutePath }

@@ -60,7 +60,8 @@ package enum Store: Sendable, CustomStringConvertible {
     }
   }
 
-  /// The folder that belongs to the slave; nil for a bucket.
+  /// The path of the subfolder `sfmedir` in the store's folder, in which the slave keeps its data.
+  /// It is nil if the store is a bucket.
   package var folder: String? {
     if case .folder(let path) = self { "\(path)/\(Self.ownPart)" } else { nil }
   }

@@ -1,4 +1,5 @@
-/// A statement, in plain sentences, of the failures that one server with these stores survives.
+/// Sentences that tell the installing person which failures a cluster on one server survives, given
+/// the folders and buckets (stores) of its slaves.
 package struct Survival {
   package let lines: [String]
 

@@ -75,11 +75,11 @@ public struct PresenceHistory: Sendable {
   public struct Finding: Sendable, Codable {
     public var image: String
     public var operations: Int
-    /// The number of uploads and removals whose outcome is unknown.
+    /// The number of uploads and removals of one file whose outcome the client never learned.
     public var unknown: Int
     public var verdict: Verdict
-    /// The operations that no sequential order explains. The list is empty unless the verdict is
-    /// `violated`.
+    /// The clients' operations on one file whose answers no sequential order of the operations
+    /// explains. The list is empty unless the check has found that the history is not linearizable.
     public var unplaced: [Line]
   }
 

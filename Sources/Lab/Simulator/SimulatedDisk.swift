@@ -69,13 +69,16 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
   }
 
   // MARK: controls for tests
-  /// The number of changing operations so far, which is also the number that the next one gets.
+  /// The number of operations so far that change the simulated disk, such as writes. They are
+  /// numbered from 0, so this is also the number that the next one gets.
   public var operations: Int { locked { operationCount } }
   /// The number of synchronizations of files that have begun so far.
   public var synchronizations: Int { locked { synchronizationCount } }
-  /// Makes the operation with this number fail with the `errno` value `code`.
+  /// Makes one operation of the simulated disk fail with the `errno` value `code`. Operations that
+  /// change the disk are numbered from 0.
   public func fail(operation: Int, code: Int32) { locked { faults[operation] = code } }
-  /// Makes the power fail at the operation with this number, so that it and all later ones fail.
+  /// Makes the simulated disk lose power at one operation, so that this and all later ones fail.
+  /// Operations that change the disk are numbered from 0.
   public func cutPower(atOperation operation: Int) { locked { cutAt = operation } }
   /// Whether the power was cut. Then every change and every opening of a file fails; continue with
   /// the disk that ``afterCrash(_:_:)`` returns.
@@ -93,7 +96,8 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
     locked { beforeSynchronize = body }
   }
   public func content(_ path: String) -> [UInt8]? { locked { names[path]?.content } }
-  /// Creates or overwrites a file durably, without counting an operation.
+  /// Creates or overwrites a file durably. This does not count among the simulated disk's numbered
+  /// operations, at which tests inject faults.
   public func setContent(_ path: String, _ bytes: [UInt8]) {
     locked {
       let node = names[path] ?? Node()
@@ -103,7 +107,8 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
       durableNames[path] = node
     }
   }
-  /// Removes a file durably, without counting an operation.
+  /// Removes a file durably. This does not count among the simulated disk's numbered operations, at
+  /// which tests inject faults.
   public func removeFile(_ path: String) {
     locked {
       names[path] = nil
@@ -112,7 +117,8 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
   }
   public var paths: [String] { locked { names.keys.sorted() } }
 
-  /// Returns a copy with the same files, all synchronized.
+  /// Returns a copy of the simulated disk with the same files. All their bytes count as
+  /// synchronized, so they survive a power failure.
   public func copy() -> SimulatedDisk {
     let result = SimulatedDisk()
     locked {

@@ -3,7 +3,7 @@ import Consensus
 import Raft
 import SegmentStore
 
-/// A simulation of the masters' consensus under faults, with two data nodes, a witness and their
+/// A simulation of the masters' consensus under faults, with two masters, a witness and their
 /// clients.
 ///
 /// The real `Raft`, ``Replica`` and `Journal` run in one thread on simulated clocks, disks and
@@ -16,7 +16,8 @@ public struct Simulation {
     /// The simulated time within which the cluster must recover after the faults have ended.
     public var recoveryMilliseconds: UInt64 = 20_000
     public var clients = 4
-    /// The number of registers that the simulated clients read and write.
+    /// The number of registers, single replicated values, that the simulated clients read and
+    /// write.
     public var registers: UInt64 = 3
     /// The bug to inject, or nil for none.
     public var mutant: SimulationMutant?

@@ -74,7 +74,8 @@ public struct SimulationBatch: Sendable {
     }.filter { $0.seeds > 0 }.sorted { ($1.seeds, $0.kind.rawValue) < ($0.seeds, $1.kind.rawValue) }
   }
 
-  /// Returns the command line that repeats the run in which a violation occurred.
+  /// Returns the command line that repeats the simulation in which a check has failed. `mutant` is
+  /// the bug that was injected into it, if any.
   public static func replay(
     _ violation: Simulation.Violation, mutant: SimulationMutant? = nil
   ) -> String {
@@ -82,7 +83,8 @@ public struct SimulationBatch: Sendable {
       + (mutant.map { " --mutant \($0.rawValue)" } ?? "")
   }
 
-  /// A summary of the batch for people, in three lines.
+  /// A summary of the simulations of all seeds for people, in three lines: the numbers of failed
+  /// checks, of operations and of faults.
   public var text: String {
     """
     \(seeds) seeds, \(violations.count) violations, \(rounded(seedsPerSecond)) seeds/s

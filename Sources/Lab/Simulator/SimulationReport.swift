@@ -4,9 +4,10 @@ extension Simulation {
   /// The counts of operations, elections and faults in one or more simulations of the consensus.
   public struct Report: Equatable, Sendable {
     public var operations = 0
-    /// The number of operations whose client gave up without an answer.
+    /// The number of simulated reads and writes whose client gave up without an answer.
     public var unknownOperations = 0
-    /// The number of reads for which a follower claimed that its state was recent enough.
+    /// The number of simulated reads that a Raft follower answered in place of the leader, because
+    /// it claimed that its state was recent enough.
     public var staleReads = 0
     public var commits: Index = 0
     public var elections = 0
@@ -33,17 +34,18 @@ extension Simulation {
       case lostCommit = "lost_commit"
       /// A node's term or commit index has decreased.
       case wentBack = "went_back"
-      /// Two nodes' logs agree in an entry, but differ in an earlier one.
+      /// The Raft logs of two nodes agree in an entry, but differ in an earlier one.
       case logMatching = "log_matching"
       /// The state machines of two nodes differ after they have applied the same log entries.
       case state
       /// The history of the clients' operations on a register is not linearizable.
       case history
-      /// The state from which a follower would answer a read was older than the follower claimed.
+      /// A Raft follower has offered to answer a read from a state that was older than it claimed.
       case staleness
       /// A node has halted, although its simulated disk has kept all synchronized data.
       case halt
-      /// A node cannot start from its disk, or starts from a corrupted one.
+      /// A simulated voter cannot restart from its disk, or restarts although the disk is
+      /// corrupted.
       case start
       /// The cluster has not recovered in time after the faults have ended.
       case recovery

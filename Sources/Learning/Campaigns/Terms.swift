@@ -22,13 +22,14 @@ public struct Terms: Sendable, Equatable {
     case model(String)
   }
 
-  /// How the coordinator combines the participants' updates: a secure sum, a median or a trimmed
+  /// How the coordinator combines the participants' changes of a network's parameters after a round
+  /// of training: by a secure sum, which hides each single change, by a median, or by a trimmed
   /// mean.
   public enum Aggregation: Sendable, Equatable {
     case secure
     case median
-    /// Combines the updates by each parameter's mean without the `trim` largest and the `trim`
-    /// smallest values.
+    /// Combines the participants' changes of each parameter by their mean, without the `trim`
+    /// largest and the `trim` smallest changes.
     case trimmed(trim: Int)
 
     public var name: String {
@@ -57,8 +58,8 @@ public struct Terms: Sendable, Equatable {
     public let rounds: Int
     public let work: LocalWork
     public let isAdversarial: Bool
-    /// The Nesterov momentum with which the coordinator applies mean updates, 0 to 0.999. It and
-    /// ``averageDecay`` are passed to ``CommonModel``.
+    /// The Nesterov momentum, 0 to 0.999, with which the coordinator applies the mean of the
+    /// participants' parameter changes to the shared network after each round; see ``CommonModel``.
     public let serverMomentum: Double
     public let averageDecay: Double
     /// The stage's training settings that have no property of their own, such as the learning rate,
@@ -103,13 +104,13 @@ public struct Terms: Sendable, Equatable {
   public static let maximumStepsWithOneClass = 16
 
   public let bytes: [UInt8]
-  /// The SHA-256 of the terms' exact ``bytes``.
+  /// The SHA-256 of the JSON file that states the terms of the campaign.
   public let digest: [UInt8]
   /// The campaign's name: 1 to 63 of the characters a-z, 0-9 and -, so it can name a folder.
   public let name: String
   public let purpose: String
   public let contact: String
-  /// The last day of training, as YYYY-MM-DD.
+  /// The last day on which the campaign may train, as YYYY-MM-DD.
   public let ends: String
   /// The end of the last day of training in UTC, in milliseconds since 1970.
   public let endsAtMilliseconds: UInt64
@@ -133,8 +134,8 @@ public struct Terms: Sendable, Equatable {
   /// no single result is revealed. It is nil if the terms use the default; see
   /// ``minimumParticipants(accepted:)``.
   public let minimumParticipants: Int?
-  /// The names of the participants that must all have accepted the terms before round 1. May be
-  /// empty.
+  /// The names of the participants that must all have accepted the campaign's terms before its
+  /// first round of training. The list may be empty.
   public let participants: [String]
   public let weightCap: Int
   /// The largest Euclidean length of a participant's change of the parameters in the first round of

@@ -2,20 +2,23 @@
 ///
 /// The trainer parses untrusted pictures, so the daemon must not rely on the ranges of the numbers.
 public enum TrainerReply: TrainerMessage {
-  /// The trainer has confined itself. `missing` names the protections that this kernel lacks.
+  /// The trainer process has restricted its own access to the system, and accepts jobs. `missing`
+  /// names the restrictions that this Linux kernel does not support.
   case ready(missing: [String])
-  /// The progress of the running job, sent about once a second.
+  /// The trainer process reports the progress of its running job, about once a second.
   case progress(TrainerProgress)
-  /// The job has halted after a `pause`. A training job has written its checkpoint.
+  /// The trainer process has halted its job, as the request `pause` has asked. A job that trains
+  /// has written its checkpoint.
   case paused
   case scanned([PictureIdentity])
   case checked(PictureReport)
   case judged(Judgement)
-  /// A round is trained. The raw bytes of the message are the update: the trained parameters minus
-  /// the common ones, not clipped.
+  /// The trainer process has finished a round of federated training. The raw bytes after the
+  /// message are the trained parameters minus those with which the round began. This change is not
+  /// yet scaled down to the round's limit.
   case trained(TrainedRound)
   case evaluated(SiteFigures)
-  /// The job has failed. The reason names no picture and no patient.
+  /// The job of the trainer process has failed. The reason names no picture and no patient.
   case failed(reason: String)
 
   public static let maximumHeaderBytes = 64 << 20
@@ -62,10 +65,12 @@ public struct TrainerProgress: Codable, Sendable, Equatable {
 /// A summary of the pictures that a site has for training: counts by class, problems and speed.
 public struct PictureReport: Codable, Sendable, Equatable {
   public var classes: [String] = []
-  /// The number of training pictures for each of the ``classes``, without held-out pictures.
+  /// The number of a site's training pictures in each of the ``classes``. Pictures that the site
+  /// keeps out of training, to judge models with, do not count.
   public var training: [Int] = []
   public var heldOut: [Int] = []
-  /// The number of pictures with the same pixels as an earlier one. They are not left out.
+  /// The number of a site's pictures that have the same pixels as an earlier one. Training does not
+  /// leave them out.
   public var duplicates = 0
   /// The number of a site's pictures that training leaves out because they have no label, or a
   /// label that is none of the classes to learn.
@@ -94,10 +99,11 @@ public struct PictureReport: Codable, Sendable, Equatable {
 /// pictures that the site keeps out of training.
 public struct Judgement: Codable, Sendable, Equatable {
   public var objects = false
-  /// The number of held-out pictures that were used as queries, or 0 if the site cannot measure
-  /// retrieval.
+  /// The number of pictures that a site has used as queries to judge a model. It keeps these
+  /// pictures out of training. The number is 0 if the site cannot measure retrieval.
   public var queries = 0
-  /// The sum of the average precisions of all queries with held-out pictures.
+  /// The sum of the average precisions of the queries with which a site has judged a model. The
+  /// queries are pictures that the site keeps out of training.
   public var precisionSum = 0.0
   /// The number of queries whose retrieval was also measured under an adversarial attack. This is
   /// done only for the final model of a stage of training; otherwise the number is 0.
@@ -142,7 +148,8 @@ public struct SiteFigures: Codable, Sendable, Equatable {
   /// each query towards another class, as in `sfmedir-lab model eval`. Results of the query's true
   /// class count as relevant.
   public var attacked = 0.0
-  /// The mAP@100 that chance gives, measured with shuffled hash codes.
+  /// The mean average precision of the first 100 results (mAP@100) that chance gives, measured with
+  /// shuffled hash codes.
   public var chance = 0.0
 
   public init() {}

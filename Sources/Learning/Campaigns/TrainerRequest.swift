@@ -3,29 +3,33 @@
 /// The first request is `setup`. Jobs follow, one at a time. A job is answered by any number of
 /// `progress` replies, and then by its result or `failed`. To cancel a job, kill the process.
 public enum TrainerRequest: TrainerMessage {
-  /// Configures and confines the trainer. Answered by `ready`, or by `failed` and the end of the
-  /// process.
+  /// Gives the trainer process its folders and limits, to which it then restricts itself. The
+  /// trainer replies `ready`, or replies `failed` and exits.
   case setup(TrainerSetup)
-  /// A job that reads the folder of pictures again. Other jobs use the pictures that the last
-  /// `scan` found, and scan only if there was none. Answered by `scanned`.
+  /// Asks the trainer process to read the site's folder of pictures again. The reply is `scanned`.
+  /// Other jobs use the pictures that the last scan has found, and scan only if there was none.
   case scan
-  /// Leaves out pictures from the next job on, and replaces the previous list. Not answered.
-  /// - Parameter files: values of ``PictureIdentity/file``.
+  /// Tells the trainer process to leave out the pictures of these files from its next job on.
+  /// `files` has their SHA-256 in hexadecimal, and replaces the previous list. There is no reply.
   case exclude(files: [String])
-  /// A job that counts the pictures. With the bytes of terms, it also checks their recipes. Without
-  /// terms, every label is a class. Answered by `checked`.
+  /// Asks the trainer process to count the site's pictures by class. The reply is `checked`. If
+  /// `terms` has the JSON file of a campaign's terms, the trainer also checks the training settings
+  /// in it. If `terms` is nil, every label is a class.
   case check(terms: [UInt8]?)
-  /// A job that decides whether the site objects to the common model. The message's raw bytes are
-  /// the common parameters. Answered by `judged`.
+  /// Asks the trainer process whether the site objects to the campaign's present model, because it
+  /// retrieves worse than earlier ones. The raw bytes after the message are the model's parameters.
+  /// The reply is `judged`.
   case judge(TrainerRound)
-  /// A job that trains a round. The message's raw bytes are the common parameters. Answered by
-  /// `trained`. If it is repeated, even after a kill, it gives the same update.
+  /// Asks the trainer process to train for one round of a campaign. The raw bytes after the message
+  /// are the parameters to start from. The reply is `trained`. A repeated request gives the same
+  /// result, even if the process was killed in between.
   case train(TrainerRound)
-  /// A job that measures a model's retrieval quality. The message's raw bytes are the model file.
-  /// Answered by `evaluated`.
+  /// Asks the trainer process to measure a model's retrieval quality. The raw bytes after the
+  /// message are the model file. The reply is `evaluated`.
   case evaluate
-  /// Halts the running job within one batch, and later jobs too, until `resume`. A training job
-  /// writes a checkpoint first. A job that halts sends `paused`.
+  /// Asks the trainer process to halt its running job within one batch, and later jobs too, until
+  /// the request `resume`. A job that trains writes a checkpoint first. A job that halts sends
+  /// `paused`.
   case pause
   case resume
 
@@ -56,7 +60,8 @@ public struct TrainerSetup: Codable, Sendable, Equatable {
   /// A map from the site's labels to the names of classes. A label without an entry is taken as the
   /// name of a class.
   public var classOfLabel: [String: String]
-  /// An existing folder for the trainer alone. It gets a subfolder with the name of each campaign.
+  /// The path of an existing folder that only the trainer process uses. It gets a subfolder with
+  /// the name of each campaign.
   public var workFolder: String
   public var cores: Int
   public var memoryMiB: Int

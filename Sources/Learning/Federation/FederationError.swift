@@ -1,7 +1,8 @@
 import Base
 import Messages
 
-/// A refusal by a participant or by the coordinator, or the reason why a round failed.
+/// An error in a round of federated training: a participant or the coordinator refuses a message,
+/// or the round has failed.
 public struct FederationError: MalformedBytesError, Equatable, Sendable, CustomStringConvertible {
   public let reason: Reason
   public let text: String
@@ -22,12 +23,13 @@ func require(
   if !condition { throw FederationError(reason, text()) }
 }
 
-/// A report that a participant did not follow the protocol of a round.
+/// A report that a participant did not follow the protocol that sums the participants' results in a
+/// round of federated training.
 public struct Fault: Equatable, Sendable {
   public let participant: String
   public let reason: Reason
-  /// The participant that claims the fault, which may lie, or nil if the coordinator saw the fault
-  /// itself.
+  /// The name of the participant that accuses another one of breaking the protocol, or nil if the
+  /// coordinator has seen that itself. An accusing participant may lie.
   public var reporter: String?
 }
 

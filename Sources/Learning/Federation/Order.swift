@@ -4,11 +4,12 @@ import Base
 /// campaign, the round and the model, and sets the limits for summing the participants' results.
 /// The initializers reject invalid values.
 public struct Order: Equatable, Sendable {
-  /// Whether the coordinator sees only the sum of the updates, or each update.
+  /// Whether the coordinator of a federated training sees only the sum of the participants'
+  /// parameter changes, or each participant's change.
   public enum Mode: UInt8, Sendable {
     case secure = 1
-    /// The coordinator sees each participant's update unmasked, as a median or a trimmed mean
-    /// requires.
+    /// The coordinator sees each participant's change of the parameters unmasked, as a median or a
+    /// trimmed mean of these changes requires.
     case plain = 2
   }
 
@@ -96,7 +97,8 @@ public struct Order: Equatable, Sendable {
   /// the stage's final model and sum their measurements.
   public var isClosing: Bool { parameters == 0 }
 
-  /// The length in bytes of the message in which a participant uploads its update and statistics.
+  /// The length in bytes of the message in which a participant uploads its change of the network's
+  /// parameters, and its statistics, after a round of training.
   public var uploadBytes: Int { SumMessage.headerBytes + vectorBytes }
 
   /// Returns the digest by which the coordinator names the starting point of a round of training

@@ -7,26 +7,29 @@ import Base
 /// It has no clock, disk or socket. The caller offers each participant ``request(for:)`` until the
 /// participant has answered, so lost messages and restarts need no further handling.
 public struct Round: Sendable {
-  /// How a round combines the participants' updates.
+  /// How the coordinator combines the participants' parameter changes in a round of federated
+  /// training: by a secure sum, a median or a trimmed mean.
   public enum Aggregation: Equatable, Sendable {
     case secure, median
-    /// Combines the updates by each parameter's mean without this many largest and smallest values.
+    /// Combines the participants' changes of each parameter by their mean, without this many of the
+    /// largest and this many of the smallest changes.
     case trimmed(Int)
 
     public var mode: Order.Mode { self == .secure ? .secure : .plain }
   }
 
-  /// The step that a round has reached.
+  /// The step that a round of federated training has reached at the coordinator.
   public enum Phase: String, Sendable {
     case ordered, training, joining, sharing, uploading, agreeing, opening
     case done, failed, rolledBack
   }
 
-  /// How a round has ended.
+  /// How a round of federated training has ended.
   public enum Outcome: Equatable, Sendable {
     case done(Aggregate)
     case failed(FederationError)
-    /// The round ends without a result, because enough participants object to its common model.
+    /// The round of training ends without a result, because enough participants object to the model
+    /// with which it began. The campaign returns to an earlier model.
     case rolledBack
   }
 
@@ -44,25 +47,30 @@ public struct Round: Sendable {
     public let session: Int
   }
 
-  /// An input to a round. The caller must have authenticated the participants' names.
+  /// An input to the coordinator's state machine for a round of federated training. The caller must
+  /// have authenticated the names of the participants in it.
   public enum Event: Sendable {
-    /// A participant has judged the round's common model, and may object to it. Only its first
-    /// verdict counts.
+    /// A participant has tested the model with which this round of training begins. `objects` is
+    /// true if it finds that the model has become worse. Only a participant's first verdict counts.
     case verdict(from: String, objects: Bool)
     case message(from: String, [UInt8])
-    /// A participant has left the round, which no longer waits for it. If it has uploaded its
-    /// update, that update stays in the sum.
+    /// The participant with this name has left the round of training, so the coordinator no longer
+    /// waits for it. If it has uploaded its change of the parameters, that change stays in the sum.
     case withdrew(String)
     case expired(Timer)
   }
 
-  /// Something that the caller must do for a round. It performs the actions in their order.
+  /// Something that the coordinator's daemon must do after its state machine for a round of
+  /// training has handled an event. The daemon performs the actions in their order.
   public enum Action: Equatable, Sendable {
-    /// Write and synchronize a ``SavedRound`` before answering the call or offering a request.
+    /// The coordinator's daemon must write the state of the round of training (a ``SavedRound``) to
+    /// disk and flush it, before it sends anything more to a participant.
     case save
     case fault(Fault)
     case entered(Phase)
-    /// Start this timer in place of the previous one, and report its end as the event `expired`.
+    /// The coordinator's daemon must start this timer for the participants' answers, in place of
+    /// the previous one. When the time is over, it passes the event `expired` to the round of
+    /// training.
     case startTimer(Timer)
     case ended(Outcome)
   }
@@ -134,7 +142,8 @@ public struct Round: Sendable {
     }
   }
 
-  /// The timer of the step that the round now waits for, or nil if the round has ended.
+  /// The timer that limits the coordinator's present wait for the participants' answers, or nil if
+  /// the round of training has ended.
   public var timer: Timer? {
     let limit: Timer.Limit? =
       switch phase {
@@ -158,8 +167,8 @@ public struct Round: Sendable {
   /// of the round.
   public var awaited: [String] { participants.filter(awaits) }
 
-  /// Returns the message that a participant must answer now, or nil if the round does not wait for
-  /// it.
+  /// Returns the coordinator's message that the participant `name` must answer now, or nil if the
+  /// round of training does not wait for that participant.
   public func request(for name: String) -> [UInt8]? {
     guard participants.contains(name), awaits(name) else { return nil }
     let request: (kind: SumMessage.Kind, body: [UInt8])? =
@@ -172,8 +181,9 @@ public struct Round: Sendable {
     return request.map { SumMessage.bytes($0.kind, order: order, session: session, body: $0.body) }
   }
 
-  /// Applies an event, and returns the actions that the caller must perform. A repeated event gives
-  /// no actions. If this throws, the round is unchanged.
+  /// Advances the coordinator's round of training by an event, such as a participant's answer, and
+  /// returns the actions that the caller must perform. A repeated event gives no actions. If this
+  /// throws, the round is unchanged.
   public mutating func step(_ event: Event) throws(FederationError) -> [Action] {
     let before = (phase: phase, timer: timer, faults: faults.count)
     let isChanged = try apply(event)

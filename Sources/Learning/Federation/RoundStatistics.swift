@@ -2,7 +2,7 @@
 /// those of one participant, or the sums of all. Participants upload them with their parameter
 /// changes, so both are summed together.
 public struct RoundStatistics: Equatable, Sendable {
-  /// The retrieval quality that queries with held-out pictures have measured.
+  /// A model's retrieval quality, measured with queries whose pictures were kept out of training.
   public struct Precision: Equatable, Sendable {
     public var queries: Int
     /// The sum of the queries' average precisions over their first 100 results.
@@ -94,33 +94,37 @@ public struct RoundStatistics: Equatable, Sendable {
   }
 }
 
-/// The result of a round: the combined update, who has contributed to it, and the summed
-/// statistics.
+/// The result of a round of federated training: the combined change of the network's parameters,
+/// the participants that have contributed to it, and the sums of their statistics.
 public struct Aggregate: Equatable, Sendable {
-  /// The weighted mean, the median or the trimmed mean of the updates, with one value for each
-  /// parameter.
+  /// The combined change of each of the network's parameters in a round of training: the weighted
+  /// mean, the median or the trimmed mean of the participants' changes.
   public let mean: [Float]
-  /// The names of the participants whose updates are in this result, in sorted order.
+  /// The sorted names of the participants whose parameter changes are in the result of this round
+  /// of training.
   public let counted: [String]
   package let statisticSums: [UInt32]
 
-  /// The sums of the participants' statistics. Participants state these figures themselves, and the
-  /// coordinator cannot check them.
+  /// The sums of the participants' figures for a round of training, such as their numbers of
+  /// pictures. Participants state these figures themselves, and the coordinator cannot check them.
   public var statistics: RoundStatistics {
     RoundStatistics(sums: statisticSums, participants: counted.count)
   }
 
-  /// The mean Euclidean norm of the participants' updates before they were clipped.
+  /// The mean Euclidean length of the participants' parameter changes in a round of training,
+  /// before changes that exceed the round's limit were scaled down.
   public var meanNorm: Double {
     Double(statisticSums[RoundStatistics.normIndex]) / RoundStatistics.normUnit
       / Double(counted.count)
   }
 
-  /// The number of participants' updates that were scaled down to the round's norm bound.
+  /// The number of participants whose change of the parameters was scaled down, because its
+  /// Euclidean length exceeded the limit for this round of training.
   public var clipped: Int { min(counted.count, Int(statisticSums[RoundStatistics.clippedIndex])) }
 
-  /// Returns the norm to which the next round clips updates: twice this round's mean norm, but
-  /// within a factor of two of the `last` bound.
+  /// Returns the limit for the Euclidean length of a participant's parameter change in the next
+  /// round of training. It is twice the mean length in this round, but within a factor of two of
+  /// the `last` limit.
   public func nextNormBound(after last: Float) -> Float {
     let bound = min(max(Float(2 * meanNorm), last / 2), last * 2)
     return min(max(bound, Order.normBounds.lowerBound), Order.normBounds.upperBound)

@@ -48,7 +48,8 @@ public struct SavedRound: Equatable, Sendable {
     }
   }
 
-  /// Rebuilds the round from this saved state. Throws if the state is inconsistent.
+  /// Rebuilds the coordinator's state machine for a round of training from this saved state. Throws
+  /// if the state is inconsistent.
   public func restored() throws(FederationError) -> Round {
     let order = try Order(bytes: state.order)
     var round = try Round(

@@ -1,22 +1,25 @@
 import Base
 import Secrets
 
-/// The public-key operations that a secure sum needs. The simulator replaces them with fast
-/// imitations.
+/// The public-key operations of the secure sum, the protocol that adds the participants' training
+/// results without revealing any single one. The simulator replaces them with fast imitations.
 public protocol SumCryptography: Sendable {
-  /// Returns the public node key, 65 bytes, for a private key.
+  /// Returns the public key, 65 bytes, that belongs to a participant's private signing key.
   func nodeKey(of secret: SecretBytes) throws(FederationError) -> [UInt8]
-  /// Signs a text with a private node key, and returns the signature of 64 bytes.
+  /// Signs a text with a participant's private signing key, and returns the signature of 64 bytes.
   func sign(_ text: [UInt8], with secret: SecretBytes) throws(FederationError) -> [UInt8]
   func isValid(_ signature: [UInt8], for text: [UInt8], nodeKey: [UInt8]) -> Bool
-  /// Derives a KEM key pair from a seed of 32 bytes, and returns its public key of 1216 bytes.
+  /// Derives a key pair for encryption (by a key encapsulation mechanism, KEM) from a seed of 32
+  /// bytes, and returns its public key of 1216 bytes.
   func kemKey(seed: [UInt8]) throws(FederationError) -> [UInt8]
-  /// Encrypts a text for the holder of a KEM key. The result is 1136 bytes longer than `text`.
+  /// Encrypts a text for the participant whose public encryption key is `kemKey`. The result is
+  /// 1136 bytes longer than `text`.
   func seal(_ text: [UInt8], to kemKey: [UInt8], info: [UInt8]) throws(FederationError) -> [UInt8]
   func open(_ sealed: [UInt8], seed: [UInt8], info: [UInt8]) -> [UInt8]?
 }
 
-/// The lengths, in bytes, of the keys, signatures and seeds of the secure sum.
+/// The lengths, in bytes, of the keys, signatures and seeds in the protocol that sums the
+/// participants' training results without revealing any single one.
 package enum SumLength {
   package static let nodeKey = 65
   package static let signature = 64
@@ -27,8 +30,9 @@ package enum SumLength {
   static let shareDigest = 16
 }
 
-/// The real cryptography of the secure sum: ECDSA with P-256 and SHA-256 for signatures, and HPKE
-/// (RFC 9180) with X-Wing, HKDF-SHA256 and AES-256-GCM for sealing.
+/// The real cryptography of the protocol that sums the participants' training results securely:
+/// ECDSA with P-256 and SHA-256 for signatures, and HPKE (RFC 9180) with X-Wing, HKDF-SHA256 and
+/// AES-256-GCM for sealing.
 public struct StandardCryptography: SumCryptography {
   public init() {}
 

@@ -10,8 +10,9 @@ public struct SumMessage: Sendable {
   package enum Kind: UInt8, Sendable {
     case join = 1
     case share, upload, agree, open
-    /// A participant's answer to an `upload` request if the shares from another participant are
-    /// invalid.
+    /// A participant declines the coordinator's request to upload its training result. Participants
+    /// send each other parts (shares) of the secrets that mask their results, and one that it has
+    /// received is invalid.
     case refuse
   }
 

@@ -37,29 +37,34 @@ public struct SumParticipant: Sendable {
     }
   }
 
-  /// An input to a participant's side of a round.
+  /// An input to a participant's state machine for the rounds of a federated training.
   public enum Event: Sendable {
-    /// An order starts a new round and wipes the last one. The caller must have checked the model,
-    /// and the order's numbers of parameters and statistics.
+    /// The coordinator has started a new round of training with this message. The participant
+    /// erases its state of the last round. The caller must have checked the round's model, and the
+    /// numbers of parameters and statistics that the message states.
     case order(Order)
-    /// The training has produced this update, with the statistics of ``RoundStatistics/words``.
-    /// Only the first such event of a round counts.
+    /// The site has finished its training for this round. `update` is its change of the network's
+    /// parameters, and `statistics` comes from ``RoundStatistics/words``. Only the first such event
+    /// of a round counts.
     case trained(update: [Float], statistics: [UInt32])
-    /// The coordinator has sent a request, as made by ``Round/request(for:)``. A repeated request
-    /// gets the same answer.
+    /// The coordinator has sent a message of the protocol that sums the participants' training
+    /// results; see ``Round/request(for:)``. A repeated message gets the same answer.
     case request([UInt8])
-    /// Wipes all secrets. The participant takes no further part in this round.
+    /// The participant erases its secrets for the current round of training, and takes no further
+    /// part in that round.
     case wipe
   }
 
-  /// Something that the caller must do for the participant. It performs the actions in their order.
+  /// Something that a participant's daemon must do after its state machine for a round of training
+  /// has handled an event. The daemon performs the actions in their order.
   public enum Action: Equatable, Sendable {
-    /// Write ``SumParticipant/bytes`` to disk and flush them. If that fails, return to the value
-    /// before the step and send nothing (invariant M4).
+    /// The daemon must write the participant's state (``SumParticipant/bytes``) to disk and flush
+    /// it. If that fails, the daemon must return to the state before the event, and send nothing
+    /// (invariant M4 of docs/design/federation.md).
     case save
     case send([UInt8])
-    /// Upload this message, which has the update and is ``Order/uploadBytes`` long, to the
-    /// coordinator.
+    /// The daemon must upload this message to the coordinator. It has the participant's change of
+    /// the network's parameters, and is ``Order/uploadBytes`` long.
     case upload([UInt8])
   }
 
@@ -125,8 +130,9 @@ public struct SumParticipant: Sendable {
     return roster.names(of: counted)
   }
 
-  /// Applies an event, and returns the actions that the caller must perform. If this throws, the
-  /// participant is unchanged.
+  /// Advances a participant's round of training by an event, such as a request of the coordinator,
+  /// and returns the actions that the caller must perform. If this throws, the participant's state
+  /// is unchanged.
   public mutating func step(
     _ event: Event, _ context: Context
   ) throws(FederationError) -> [Action] {

@@ -4,9 +4,11 @@ import TrainingSteps
 /// A model file whose parameters were converted to another precision, usually 16-bit floats, with a
 /// measurement of how the conversion has changed the hash codes of sample pictures.
 public struct CompactModel: Sendable {
-  /// The bytes of the complete model file in the chosen precision.
+  /// The bytes of the complete model file, after its parameters were converted to another
+  /// precision, such as 16-bit floats.
   public let bytes: [UInt8]
-  /// The number of pictures whose hash codes were compared before and after the conversion.
+  /// The number of pictures whose hash codes were compared before and after the model's parameters
+  /// were converted to a lower precision.
   public let pictures: Int
   /// The indices of the compared pictures whose hash codes differ after the model's parameters were
   /// converted to a lower precision.

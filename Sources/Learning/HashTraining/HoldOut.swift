@@ -1,6 +1,6 @@
 import Base
 
-/// Selects the pictures that a participant of a federation never trains on.
+/// Selects the pictures that a participant keeps out of federated training, to judge models with.
 public enum HoldOut {
   /// The share of its patients that a participant keeps out of training, to judge models with.
   public static let participantShare = 0.1

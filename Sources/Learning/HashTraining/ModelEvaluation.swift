@@ -14,7 +14,8 @@ public struct ModelEvaluation: Sendable {
     public var ks = [1, 5, 10, 20, 50, 100, 200, 500, 1000]
     /// The adversarial attack to run on the queries, or nil to skip the attacks.
     public var attack: HashAttack? = HashAttack()
-    /// Whether to run the untargeted attack too, which moves a query away from its own class.
+    /// Whether the evaluation also runs an untargeted adversarial attack, which moves a query's
+    /// hash code away from its own class. The targeted attack moves it towards another class.
     public var attacksAwayToo = true
     /// The number of queries to attack, drawn at random, or nil to attack all.
     public var attackedQueries: Int?
@@ -25,8 +26,8 @@ public struct ModelEvaluation: Sendable {
     public var lanes = 2
     /// A callback that receives the completed fraction of an attack, on any thread.
     public var attackProgress: @Sendable (Double) -> Void = { _ in }
-    /// A check for cancellation, called before each step of an attack. If it returns true, the
-    /// evaluation throws a `CancellationError`.
+    /// A function that says whether to cancel the evaluation. It is called before each step of an
+    /// adversarial attack. If it returns true, the evaluation throws a `CancellationError`.
     public var isCancelled: @Sendable () -> Bool = { false }
 
     public init() {}
@@ -46,7 +47,8 @@ public struct ModelEvaluation: Sendable {
     /// The retrieval scores of the queries that were chosen for the attack, measured on their
     /// unchanged pictures.
     public var clean: RetrievalScores
-    /// The retrieval scores after the attack, where items with the query's true label are relevant.
+    /// The retrieval scores of queries after an adversarial attack on them. A result counts as
+    /// relevant if it has the query's true class.
     public var trueLabel: RetrievalScores
     /// The success of a targeted attack (t-MAP): the retrieval scores if results of the class that
     /// the attacker wanted count as relevant. It is nil for an attack that only moves queries away
@@ -58,17 +60,18 @@ public struct ModelEvaluation: Sendable {
   public var queries: Int
   /// The number of pictures in the database that the queries search.
   public var database: Int
-  /// The attack that this evaluation has run, or nil if it has run none.
+  /// The adversarial attack that this evaluation has run on its queries, or nil if it has run none.
   public var attack: HashAttack?
   public var seed: UInt64
   public var clean: RetrievalScores
-  /// The result of the attack towards the code of another class, which is drawn uniformly. Nil if
-  /// no attack has run.
+  /// The retrieval scores under an adversarial attack that moves each query's hash code towards
+  /// that of another, randomly drawn class. The value is nil if no attack has run.
   public var targeted: Attacked?
-  /// The result of the attack away from the code of the query's own class, or nil if it has not
-  /// run.
+  /// The retrieval scores under an adversarial attack that moves each query's hash code away from
+  /// that of its own class, or nil if this attack has not run.
   public var nontargeted: Attacked?
-  /// The scores after a random permutation of the queries' codes: the level of chance.
+  /// The retrieval scores that chance gives, measured after the hash codes were shuffled among the
+  /// queries.
   public var shuffled: RetrievalScores
   public var queryCodes: LabelledCodes
   public var storedCodes: LabelledCodes

@@ -27,7 +27,8 @@ public struct ModelFile: Sendable {
   /// An earlier model from which a model's training has started, directly or through other models.
   /// Fields whose values are unknown are empty.
   public struct Ancestor: Codable, Sendable, Equatable {
-    /// The SHA-256 of the ancestor's model file in hexadecimal.
+    /// The SHA-256, in hexadecimal, of the file of an earlier model from which a training has
+    /// started.
     public var digest = ""
     public var dataset = ""
     /// How the pictures of this earlier model were split into training and test sets: "group" keeps
@@ -62,7 +63,8 @@ public struct ModelFile: Sendable {
     ]
   }
 
-  /// Encodes a list of ancestors as JSON, for the metadata field ``ModelField/ancestors``.
+  /// Encodes the list of the earlier models from which a model's training has started as JSON, for
+  /// the model file's metadata field ``ModelField/ancestors``.
   public static func text(of ancestors: [Ancestor]) throws -> String {
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.sortedKeys]
@@ -83,8 +85,8 @@ public struct ModelFile: Sendable {
   /// trained together.
   public let heads: [Int]
 
-  /// Creates a model. `heads` has the code length of each output head; nil means one head with all
-  /// outputs.
+  /// Creates a model of a hash network. The network has one output layer for each length of hash
+  /// code, and `heads` lists these lengths in bits. If it is nil, all outputs form one code.
   public init(
     configuration: NetworkConfiguration, parameters: [Float], metadata: [String: String],
     heads: [Int]? = nil
@@ -150,8 +152,8 @@ public struct ModelFile: Sendable {
     }
   }
 
-  /// Throws if outputs are NaN or infinite. Their signs would still give codes, but meaningless
-  /// ones.
+  /// Throws if any of a hash network's outputs is NaN or infinite. The signs of such outputs would
+  /// still give hash codes, but meaningless ones.
   public static func checkAreNumbers(_ outputs: [Float]) throws {
     if !outputs.allSatisfy(\.isFinite) {
       throw ModelFileError.unusable("its outputs of these pictures are not finite numbers")
@@ -185,7 +187,8 @@ public struct ModelFile: Sendable {
     return try model.safetensors(precision: precision, metadata: metadata)
   }
 
-  /// Returns a copy of the model with only the output head at this index of ``heads``.
+  /// Returns a copy of the model that computes only one length of hash code: the one at this index
+  /// of ``heads``, the list of the model's code lengths.
   public func head(_ index: Int) throws -> ModelFile {
     let ranges = ParameterLayout(configuration).entries.map { entry in
       Self.isOfHead(entry.name) ? Self.range(ofHead: index, of: heads, in: entry) : entry.range
@@ -195,8 +198,8 @@ public struct ModelFile: Sendable {
       parameters: ranges.flatMap { parameters[$0] }, metadata: metadata)
   }
 
-  /// Returns a copy of the model with only the output head for codes of this length, or nil if it
-  /// has none.
+  /// Returns a copy of the model that computes only hash codes of `bits` bits, or nil if the model
+  /// has no output layer for that length.
   public func head(bits: Int) throws -> ModelFile? {
     try heads.firstIndex(of: bits).map { try head($0) }
   }

@@ -63,7 +63,7 @@ public enum PictureFolderError: Error, Sendable, Equatable, CustomStringConverti
   }
 }
 
-/// A folder of pictures with their classes and their split.
+/// A folder of pictures with their classes, split into pictures for training and for testing.
 ///
 /// There are four layouts:
 /// - `manifest.csv` with the columns path, class, split and, for the random protocol, random_split;
@@ -71,7 +71,7 @@ public enum PictureFolderError: Error, Sendable, Equatable, CustomStringConverti
 /// - folders `train/CLASS/` and `test/CLASS/`;
 /// - folders `CLASS/`. Their pictures are shuffled with the seed, and four fifths are for training.
 public struct PictureFolder: Sendable {
-  /// One picture of a folder: its path, its class, and its side of the split.
+  /// One picture of a folder: its path, its class, and whether it is for training or for testing.
   public struct Picture: Sendable, Equatable {
     /// The picture's path, relative to the folder of pictures.
     public let path: String

@@ -16,7 +16,7 @@ public struct RecipeSettings: Sendable {
     public let write: @Sendable (inout RecipeSettings, String) -> Bool
   }
 
-  /// The recipe for training without adversarial attacks.
+  /// The hyperparameters for training on unchanged pictures, without adversarial attacks.
   public var recipe = TrainingRecipe()
   public var layerScale = 0.5
   private var attackSteps = 3

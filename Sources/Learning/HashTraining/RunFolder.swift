@@ -8,12 +8,14 @@ public enum RunFolderError: Error, Sendable, Equatable, CustomStringConvertible 
   case damagedCheckpoint(path: String, reason: String)
   case damagedLog(path: String, reason: String)
   case locked(path: String)
-  /// The checkpoint in the run's folder belongs to a training with other options.
+  /// A training cannot resume, because the checkpoint in its folder was written with the options
+  /// `theirs`, and this training has the options `ours`.
   case otherTraining(theirs: String, ours: String)
   /// The checkpoint has the same options as this training, but other pictures or initial
   /// parameters.
   case otherOrigin(what: String)
-  /// The folder contains a training, and resuming was not requested.
+  /// The folder at `path` has the files of an earlier training, and resuming that training was not
+  /// requested.
   case inUse(path: String)
 
   public var description: String {

@@ -7,7 +7,7 @@ import TrainingSteps
 /// among clients, which simulate the sites of a federated training. It is Algorithm 1 of the paper
 /// with all clients in one process.
 public struct TrainingPlan: Sendable {
-  /// A part of the training with its own recipe.
+  /// A part of a training: a number of epochs that use the same hyperparameters.
   public struct Stage: Sendable {
     public var name: String
     /// The number of epochs of this stage of training: the passes over the pictures of each
@@ -26,10 +26,11 @@ public struct TrainingPlan: Sendable {
   /// The width and height of the network's input in pixels.
   public var side: Int
   public var stages: [Stage]
-  /// The number of simulated clients of a federation. With 1, training uses all pictures without a
-  /// federation.
+  /// The number of sites that a training on one machine simulates, to imitate a federated training.
+  /// With 1, the network is trained on all pictures together.
   public var clients = 1
-  /// Fraction of the clients that take part in a round. At least one takes part.
+  /// The fraction of the simulated sites that train in each round of a federated training. At least
+  /// one site trains.
   public var fraction = 1.0
   /// The number of epochs that each simulated site (client) trains in a round, before the sites'
   /// results are averaged.
@@ -38,11 +39,12 @@ public struct TrainingPlan: Sendable {
   /// pictures (FedAvg, McMahan et al., 2017). If false, all sites count equally (line 27 of the
   /// paper's algorithm).
   public var weighted = true
-  /// The concentration of the Dirichlet distribution that assigns the pictures of each class to
-  /// clients; smaller values are more uneven. Nil distributes the pictures evenly.
+  /// How unevenly each class's pictures are divided among the simulated sites of a federated
+  /// training, as the concentration of a Dirichlet distribution. Smaller values are more uneven.
+  /// Nil divides the pictures evenly.
   public var labelSkew: Double?
-  /// The momentum with which the mean of the clients' updates is applied after each round; see
-  /// ``Campaigns/CommonModel``.
+  /// The momentum with which the mean of the simulated sites' parameter changes is applied to the
+  /// shared network after each round of training; see ``Campaigns/CommonModel``.
   public var serverMomentum = 0.0
   public var layerScale: Float = 0.5
   public var seed: UInt64 = 1

@@ -7,7 +7,7 @@ import TrainingSteps
 /// The losses, learning rate and speed of one epoch of training, as the run's log records them.
 public struct EpochReport: Sendable, Codable, Equatable {
   public var stage: String
-  /// The number of the epoch within its stage, counted from 1.
+  /// The number of the epoch within its stage of training, counted from 1.
   public var epoch: Int
   public var epochs: Int
   public var client: Int

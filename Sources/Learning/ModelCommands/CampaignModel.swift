@@ -19,9 +19,9 @@ package struct CampaignModel: Sendable {
 
   package var parameterCount: Int { plan.parameterCount }
 
-  /// Returns the parameters with which the campaign begins: random ones, or those of a parent
-  /// model.
-  /// - Parameter parent: the model file that `begins_with` names, or nil for a seed.
+  /// Returns the network's parameters with which a campaign begins: random ones, or those of an
+  /// existing model. `parent` has the bytes of the model file that the campaign's terms name in
+  /// `begins_with`, or is nil if they name a random seed.
   package func firstParameters(parent: [UInt8]?) throws -> [Float] {
     if case .seed(let seed) = plan.terms.beginsWith {
       return HashNetwork.initialParameters(plan.configuration, layerScale: layerScale, seed: seed)

@@ -44,8 +44,8 @@ extension ModelFile {
     }
   }
 
-  /// Reads a model file, and returns the model with only the output head for codes of `bits` bits.
-  /// If `bits` is nil, the file must have a single head.
+  /// Reads a model file, and returns a model that computes only hash codes of `bits` bits. If
+  /// `bits` is nil, the file must have a single length of code.
   package static func read(_ path: String, bits: Int?) throws -> ModelFile {
     let model = try read(path).model
     if let bits { return try model.only(bits: bits, path) }
@@ -57,8 +57,8 @@ extension ModelFile {
     return model
   }
 
-  /// Returns the model with only the output head for codes of `bits` bits. Throws an error that
-  /// names `path` if there is none.
+  /// Returns a copy of the model that computes only hash codes of `bits` bits. Throws an error that
+  /// names the model's file `path` if the model lacks that length.
   package func only(bits: Int, _ path: String) throws -> ModelFile {
     guard let head = try head(bits: bits) else {
       throw CommandFailure(

@@ -2,7 +2,8 @@ import Base
 import DevCluster
 import Terminal
 
-/// The figures of a benchmark: all of them in a JSON line, and those with a name in a table.
+/// Collects the figures of a benchmark for printing. The output as JSON has all figures; the table
+/// for people has only those that were added with a display name.
 package struct BenchReport {
   private var figures = JSONObject()
   package var table = Table([.init("figure"), .init("value", .right), .init("unit")])

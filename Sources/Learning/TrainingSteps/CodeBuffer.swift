@@ -9,7 +9,7 @@ import DeepHash
 public struct CodeBuffer: Sendable {
   public let bits: Int
   public let labels: [Int]
-  /// Number of images in each class.
+  /// The number of training pictures in each class.
   public let counts: [Int]
   /// h = tanh f of each image, in units of 2^-21: [image][l].
   private var units: [Int32]

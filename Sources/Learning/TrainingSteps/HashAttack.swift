@@ -85,8 +85,9 @@ public struct HashAttack: Sendable, Equatable {
     }
   }
 
-  /// Returns the derivative of the attack's objective with respect to one output of the network.
-  /// `code` is the wanted sign of that output, +1 or -1.
+  /// Returns the derivative of the function that an adversarial attack maximises, with respect to
+  /// one output of the hash network. `code` is the sign that the attack wants for that output, +1
+  /// or -1. The attack approximates the sign by tanh(`alpha` * `output`).
   package static func slope(_ output: Float, code: Float, alpha: Float) -> Float {
     let value = tanh(alpha * output)
     let s = value * code

@@ -6,23 +6,27 @@ import Glibc
 public struct HashLoss: Sendable {
   /// The choice of the loss on clean pictures (L_ori in the paper).
   public enum Original: String, Sendable, CaseIterable {
-    /// The pairwise loss of deep polarized hashing, as in SAAT: the mean of (h_i u_j / l - s_ij)^2.
-    /// Here h_i is a code of the batch, u_j a stored code of the set, l the code length, and s_ij
-    /// is +1 for the same class and otherwise -1.
+    /// A loss that makes the hash codes of two pictures agree if they have the same class, and
+    /// differ otherwise: the mean of (h_i u_j / l - s_ij)^2. Here h_i is the code of a picture of
+    /// the batch, u_j the stored code of a training picture, l the code length, and s_ij is +1 for
+    /// the same class and otherwise -1. The published method SAAT uses it.
     case pairwise
-    /// The binary cross-entropy between twice the network's output f and the class code c (Yuan et
-    /// al., CSQ, 2020): the mean of log(1 + exp(-2 f c)).
+    /// The binary cross-entropy between twice the network's output f and the hash code c that it
+    /// should learn for the picture's class (Yuan et al., CSQ, 2020): the mean of log(1 + exp(-2 f
+    /// c)).
     case central
   }
 
   /// The choice of the adversarial loss (L_adl in the paper), which keeps the code of an attacked
   /// image close to that of its class.
   public enum Adversarial: String, Sendable, CaseIterable {
-    /// The negative mean, over the bits, of the class code times the attacked image's code: -(1/l)
-    /// M h(x*) in the paper's Eq. 3.
+    /// A loss that keeps the hash code h(x*) of an adversarially attacked picture close to the code
+    /// M of its class: the negative mean of their product over the l bits, -(1/l) M h(x*) in the
+    /// paper's Eq. 3.
     case mainstay
-    /// The binary cross-entropy between the attacked image's outputs and its class code, as in
-    /// `Original.central`. Its gradient does not vanish when an attack succeeds.
+    /// The binary cross-entropy between the network's outputs for an adversarially attacked picture
+    /// and the hash code of the picture's class. The gradient of this loss does not vanish when an
+    /// attack succeeds.
     case central
   }
 
@@ -36,7 +40,8 @@ public struct HashLoss: Sendable {
 
   public init() {}
 
-  /// The terms of a batch's loss, each before its weight, and their weighted total.
+  /// The parts of a batch's training loss, and their weighted total. The unweighted parts are the
+  /// losses on clean and on attacked pictures, for quantization, and for the balance of the bits.
   public struct Terms: Sendable, Equatable, Codable {
     public var original = 0.0
     public var adversarial = 0.0

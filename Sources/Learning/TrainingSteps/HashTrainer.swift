@@ -20,7 +20,8 @@ public final class HashTrainer {
   private var average: [Float]
   /// The range of each head among the network's outputs.
   let headOutputs: [Range<Int>]
-  /// The latest codes of the training pictures, in one buffer for each output head of the network.
+  /// The hash codes that the network has last computed for the training pictures, in one buffer for
+  /// each code length that it learns.
   package internal(set) var buffers: [CodeBuffer]
   /// The hash code that the network should learn for each class (M in the paper), for each of its
   /// code lengths (output heads): [head][class][bit]. In a federated training, the caller sets the
@@ -158,11 +159,12 @@ public final class HashTrainer {
 
   public var batchesPerEpoch: Int { images.count / recipe.batchSize }
 
-  /// The moving average of the parameters, or the parameters if there is no average.
+  /// The moving average of the network's parameters over the training steps, or the present
+  /// parameters if the training keeps no average.
   public var averagedParameters: [Float] { average.isEmpty ? network.parameters : average }
 
-  /// Sets the network to the common parameters at the start of a federation's round. The
-  /// optimizer's moments stay.
+  /// Starts a round of federated training: sets the network to the parameters that all sites share.
+  /// The optimizer keeps its running averages of the gradient.
   public func beginRound(_ parameters: [Float]) {
     network.setParameters(parameters)
     origin = recipe.proximity > 0 ? parameters : []
@@ -181,9 +183,10 @@ public final class HashTrainer {
   /// parameters.
   public struct State: Sendable {
     public var steps: Int
-    /// The vectors of the state by name. The optimizer's moments `first` and `second`, and the
-    /// moving `average`, have a value for each parameter, or are empty if not used. Each output
-    /// head N has `buffer.N`, [image][bit], and `codes.N`, [class][bit].
+    /// The vectors that a training needs to resume, by name. The optimizer's moments `first` and
+    /// `second`, and the parameters' moving `average`, have a value for each parameter, or are
+    /// empty if not used. The code length with index N has `buffer.N`, the pictures' latest hash
+    /// codes as [image][bit], and `codes.N`, the classes' target codes as [class][bit].
     public var vectors: [String: [Float]]
   }
 

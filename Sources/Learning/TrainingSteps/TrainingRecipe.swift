@@ -3,33 +3,37 @@ public struct TrainingRecipe: Sendable {
   /// The rule that chooses the hash code that the network should learn for each class (M in the
   /// paper). It also decides which codes training keeps for the single pictures (u in the paper).
   public enum ClassCodeRule: String, Sendable, CaseIterable {
-    /// The class codes are computed from the network's codes after every batch (paper, Algorithm
-    /// 1). Warm-up epochs use equidistant codes.
+    /// The hash code that the network should learn for each class is computed again after every
+    /// batch, from the network's codes for the pictures (paper, Algorithm 1). The first epochs use
+    /// fixed codes that lie far apart instead.
     case refreshed
-    /// The class codes are computed once from the network's codes, at the start of the stage. Each
-    /// picture's stored code is the code of its class.
+    /// The hash code that the network should learn for each class is computed once, from the
+    /// network's codes at the start of a stage of training. The losses then use that code in place
+    /// of each picture's own latest code.
     case frozen
-    /// The classes get fixed codes with the largest possible distances between them; see
-    /// ``ClassCodes/equidistant(classes:bits:)``.
+    /// The network learns a fixed hash code for each class, with the largest possible distances
+    /// between these codes; see ``ClassCodes/equidistant(classes:bits:)``.
     case equidistant
-    /// The classes get the fixed codewords of a code space; see ``TrainingRecipe/codewords``. Codes
-    /// of networks that are trained with them can be compared.
+    /// The network learns for each class the fixed hash code that a code space gives it; see
+    /// ``TrainingRecipe/codewords``. Codes of networks that are trained for one code space can be
+    /// compared.
     case codewords
   }
 
-  /// The length in bits of each hash code that is trained. Each has its own output head on one
-  /// shared trunk.
+  /// The length in bits of each hash code that the network learns. Each length has its own output
+  /// layer, and all share the layers before it.
   public var heads = [16]
   public var batchSize = 32
   public var optimizer = Optimizer.Kind.adamW
   public var weightDecay = 0.05
   public var schedule = LearningRateSchedule()
-  /// Largest norm of the gradient. Longer gradients are scaled down.
+  /// The largest Euclidean norm of a training step's gradient. Longer gradients are scaled down.
   public var clipNorm = 5.0
   /// The probability that training skips the network's last block. It decreases linearly towards
   /// the first block (stochastic depth, Huang et al., 2016).
   public var dropPath = 0.05
-  /// Decay per step of the moving average of the parameters, or 0 for no average.
+  /// The factor by which the moving average of the network's parameters decays in each training
+  /// step, or 0 to keep no average.
   public var averageDecay = 0.0
   public var augmentation = Augmentation()
   public var loss = HashLoss()

@@ -70,8 +70,8 @@ package actor CatalogueIndex {
   /// Applies a message of the masters' stream of changes to the index. Applying a message twice has
   /// no effect. In a database, a message is one transaction.
   ///
-  /// - Returns: the new progress, or nil if another daemon has changed the database since
-  ///   ``refresh()``. Nothing was applied then.
+  /// - Returns: the new progress, or nil if another daemon has changed the index in PostgreSQL
+  ///   since ``refresh()``. Nothing was applied then.
   package func apply(_ message: ObjectChanges, keys: KeyRing, watch: ReplayWatch = ReplayWatch())
     throws -> IndexProgress?
   {
@@ -216,8 +216,9 @@ package actor CatalogueIndex {
     return entry
   }
 
-  /// Returns the encoded row versions that this index knows for each object in a message. The index
-  /// that replaces this one uses them to detect rows that masters send in an older version.
+  /// Returns, for each object in a message from the masters, the encoded version numbers of its
+  /// rows as this index knows them. When a new index is filled to replace this one, it uses them to
+  /// notice that masters send a row in an older version than before.
   package func versions(ofObjectsIn message: ObjectChanges) throws -> [ObjectID: [UInt8]] {
     try message.changes.compactMap { ObjectID($0.objectID) }.reduce(into: [:]) {
       $0[$1] = try engine.entry(of: $1)?.versions
@@ -230,8 +231,8 @@ package actor CatalogueIndex {
     return catalogue
   }
 
-  /// Updates the summaries of all series whose objects have changed. The next read would otherwise
-  /// do this first.
+  /// Updates the catalogue's description of each series whose objects have changed. The next read
+  /// of the catalogue would otherwise do this first.
   package func commit() throws { _ = try committed() }
 
   // MARK: Checkpoints

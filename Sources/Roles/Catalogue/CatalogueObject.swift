@@ -9,8 +9,8 @@ package struct CatalogueObject: Sendable {
   package let id: ObjectID
   let isOwn: Bool
   let layout: ObjectLayout
-  /// The description that all files of the object share, in the form of one entry of a list of
-  /// files. It has no file id and no labels of single files.
+  /// The metadata and labels that all files of the object share, in the form that describes one
+  /// file in lists. The value has no file id and no labels of single files.
   package private(set) var common: FileEntry
   /// The labels that are set on single files, by file id.
   private(set) var fileLabels: [FileID: [Label]] = [:]

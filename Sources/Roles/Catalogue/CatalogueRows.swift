@@ -2,7 +2,8 @@ import Base
 import ImagePipeline
 import Messages
 
-/// One series in a page that the catalogue returns, with its number and its position in the list.
+/// One series in a page of a list from the catalogue: its description, the number by which the
+/// catalogue identifies it, and its position in the list.
 package struct SeriesRow: Sendable {
   package let number: UInt32
   /// The sort key of the series among all series, which is above 0. The next page starts after it.

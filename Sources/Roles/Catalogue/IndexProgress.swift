@@ -20,7 +20,8 @@ package struct IndexProgress: Codable, Sendable {
     package var withoutPictures = 0
     /// The number of pictures whose descriptors cannot be decrypted.
     package var unreadablePictures: UInt64 = 0
-    /// The number of records that do not open, or that have a picture that cannot be decrypted.
+    /// The number of records in the index that cannot be decrypted, or that have a picture whose
+    /// descriptor cannot be decrypted.
     package var unreadableRecords = 0
     /// The number of records that cannot be opened completely, by the name of their site.
     package var unopened: [String: Int] = [:]

@@ -10,10 +10,11 @@ package struct LabelLedger: Codable, Sendable {
   /// The version of the labels with one key. A head must be fitted again when the stamp of its key
   /// changes.
   package struct Stamp: Codable, Equatable, Sendable {
-    /// A number that changes whenever a label with this key is set, changed or removed.
+    /// A number that changes whenever a label with one key, such as `diagnosis`, is set, changed or
+    /// removed. Each label key has its own number.
     package var revision: UInt64 = 0
-    /// A number that changes whenever a file loses its label with this key. A head that was fitted
-    /// before must then be discarded.
+    /// A number that changes whenever a file loses its label with one key, such as `diagnosis`. A
+    /// head that was fitted for that key before must then be discarded.
     package var withdrawals: UInt64 = 0
   }
 

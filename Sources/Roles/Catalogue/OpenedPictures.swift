@@ -9,8 +9,8 @@ package struct SearchedPictures: Sendable {
   let source: CandidateSource
   package var scope: SearchScope
 
-  /// Fetches the candidates that are needed to rank the `count` nearest patients, series or
-  /// pictures, and returns a search over them.
+  /// Fetches from the index the pictures that may be among the `count` patients, series or pictures
+  /// nearest to `query`. Returns a search that ranks these pictures.
   package func search(
     for query: DescriptorQuery, _ encoded: Search.Encoded?, count: Int, of unit: ResultUnit,
     examples: [Feedback.Example] = []

@@ -2,8 +2,8 @@ import Glibc
 
 /// The limits on memory, concurrency and removals in the daemon of an image owner.
 public struct ImageOwnerLimits: Sendable {
-  /// The size of the largest uploaded file that is held in memory, in bytes. Larger files are
-  /// spooled.
+  /// The size of the largest uploaded file that is held in memory, in bytes. Larger files wait on
+  /// disk, encrypted, until they are stored.
   public var wholeFileBytes = 256 << 20
   /// The folder in which uploaded files above `wholeFileBytes` wait, encrypted, until they are
   /// stored.

@@ -13,7 +13,8 @@ public struct SealSplit: Sendable {
   let folder: String
   let isUnattended: Bool
 
-  /// Describes a split into `shares` shares, any `needed` of which yield the seal key.
+  /// Describes how the seal key, which encrypts the KCE's key store, is split into `shares` parts
+  /// for officers. Any `needed` of these shares yield the key.
   ///
   /// Precondition: 2 <= `needed` <= `shares` <= ``maximumShares``.
   ///
@@ -121,8 +122,9 @@ extension KeyControlConfiguration {
     return ""
   }
 
-  /// Opens the key store, and lists its keys and certificate authorities without their values.
-  /// `shares` has the paths of officers' shares; without any, the configured seal key is used.
+  /// Opens the key store, and lists its keys and certificate authorities without their values. The
+  /// store is encrypted under the seal key. `shares` has the paths of officers' parts of that key;
+  /// if it is empty, the configuration gives the key.
   public func keys(shares: [String]) throws -> [KeySummary] {
     try openStore(shares: shares).contents.summary(at: Runtime.clock.wallTime())
   }

@@ -34,8 +34,8 @@ public struct KeyControlConfiguration: Sendable, Equatable {
 
   /// Reads the settings of the key control entity from its configuration file.
   ///
-  /// - Parameter credentials: The daemon's systemd credentials. If they have a seal key, it is used
-  ///   instead of the configured file.
+  /// - Parameter credentials: The daemon's systemd credentials. If they have the key that encrypts
+  ///   the key store (the seal key), it is used instead of the configured file.
   public init(
     _ file: ConfigurationFile, credentials: ServiceCredentials = ServiceCredentials()
   ) throws(ConfigurationError) {

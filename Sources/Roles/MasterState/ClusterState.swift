@@ -28,8 +28,8 @@ package actor ClusterState: ReplicatedStateMachine {
 
   private static let markInterval: UInt64 = 64
   private static let maximumMarks = 128
-  /// A signal for the calls that wait for changes. It fires when objects have changed, and when
-  /// grants may have changed.
+  /// A signal that wakes the clients' calls that wait at this master for changes of objects. It
+  /// fires when objects have changed, and when grants of collections may have changed.
   package nonisolated let news = Broadcast()
   private var index = SearchIndex()
   /// Counts the installed snapshots. A new value ends the filling of the old search index.
@@ -103,7 +103,8 @@ package actor ClusterState: ReplicatedStateMachine {
     waitingForIndex = []
   }
 
-  /// Whether the search index is completely filled, so that a search need not wait.
+  /// Whether the master has read all hash codes into its index in memory, so that a search need not
+  /// wait.
   package var canSearch: Bool { index.isWhole }
 
   package func appliedIndex() throws -> UInt64 { try machine.appliedIndex() }
@@ -333,8 +334,8 @@ package actor ClusterState: ReplicatedStateMachine {
 
   // MARK: Snapshots
 
-  /// Makes a last change to the state, makes it durable, and closes the file for good. The change
-  /// bypasses the replicated log.
+  /// Makes a last change to the master's state, makes it durable, and closes the state's SQLite
+  /// file for good. The change bypasses the replicated log.
   package func finish(_ change: @Sendable (StateMachine) throws(DatabaseError) -> Void) throws {
     try change(machine)
     try machine.checkpoint()

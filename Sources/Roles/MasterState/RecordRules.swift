@@ -4,8 +4,8 @@ import Keys
 import Messages
 import RPC
 
-/// Checks the records that image owners send against fixed limits, because the log, the index and
-/// every list carry a record for years.
+/// Checks the records that image owners send against fixed limits of size and form. The limits
+/// matter because masters store a record for years, and send it with every list of objects.
 package enum RecordRules {
   static let maximumSummaryBytes = 96 << 10
   static let maximumPictures = 64
@@ -206,8 +206,8 @@ package enum RecordRules {
 
   // MARK: Keys and code spaces of the cluster
 
-  /// Returns the code spaces of the pictures' hash codes, and the versions of the index key with
-  /// which these codes are masked. The cluster must have all of them.
+  /// Returns what the cluster must have to use these pictures' hash codes: their code spaces, and
+  /// the versions of the key that masks them (the index key).
   package static func needs(of pictures: [SearchablePicture]) -> [KeyNeed] {
     pictures.compactMap(\.code).flatMap {
       [KeyNeed.codeSpace($0.codeSpace), .version(.index, $0.indexKeyVersion)]

@@ -29,9 +29,10 @@ package struct SlaveRoster: Sendable, Equatable {
     configured.filter { !removed.contains($0.node) && recorded[$0.node] != $0 }
   }
 
-  /// Returns the slaves that a master uses, by name: those of the roster, overlaid with the entries
-  /// of its configuration file that differ from what the log has recorded. Edits count at once, so
-  /// an operator can correct all addresses without a running cluster.
+  /// Returns the slaves that a master uses, by name: those in the masters' replicated state,
+  /// overlaid with the entries of its configuration file that differ from what the log has
+  /// recorded. Edits count at once, so an operator can correct all addresses without a running
+  /// cluster.
   package func members(with configured: [SlaveAddress]) -> [String: SlaveAddress] {
     slaves.merging(unrecorded(of: configured).map { ($0.node, $0) }) { $1 }
   }

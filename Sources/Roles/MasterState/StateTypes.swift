@@ -32,8 +32,9 @@ package struct StoredObject: Sendable, Equatable {
 /// An upload that has begun, and is neither committed nor aborted. The epoch numbers the attempts
 /// to upload one object.
 package struct PendingUpload: Hashable, Sendable {
-  /// The id as the log has it. It is checked only when the upload commits, and the sweep must also
-  /// abort an upload with a malformed id.
+  /// The id of the object that is being uploaded, as unchecked bytes from the masters' log. The id
+  /// is checked only when the upload commits, and the sweep must also abort an upload with a
+  /// malformed id.
   package var objectID: [UInt8]
   package var epoch: UInt32
 
@@ -133,7 +134,8 @@ extension LogOutcome {
 
   package var reason: Reason? { Reason(rawValue: reasonName) }
 
-  /// Throws the refusal as an `RPCError` if the state machine has refused the command.
+  /// Throws an `RPCError` if this outcome says that the masters' state has refused the log entry's
+  /// command. Otherwise does nothing.
   package func check() throws(RPCError) {
     guard status != 0 else { return }
     throw RPCError(StatusCode(rawValue: status) ?? .unknown, message, reason: reason)

@@ -11,9 +11,11 @@ public struct MaintenanceConfiguration: Sendable {
   public var scrubBytesPerSecond = 4 << 20
   /// The interval between the starts of two scrub passes, each of which verifies all stored bytes.
   public var scrubInterval = Duration.seconds(7 * 24 * 3600)
-  /// The fraction of a segment's bytes (0.05 to 1) that must be garbage before it is compacted.
+  /// The fraction (0.05 to 1) of a slave's append-only file (a segment) that must be deleted data
+  /// before the slave compacts that file: it copies the live data, and deletes the file.
   public var garbageFraction = 0.5
-  /// The limit for the bytes that compaction reads and writes per second; 0 for no limit.
+  /// The limit for the bytes per second that a slave reads and writes to free the space of deleted
+  /// data in its files (compaction); 0 for no limit.
   public var compactionBytesPerSecond = 32 << 20
   /// The free space in bytes at which a store that ran out of space accepts writes again.
   public var freeBytesToReopen: UInt64 = 1 << 30

@@ -6,8 +6,9 @@ import Enrollment
 package enum StoredKey: Equatable {
   /// The key of a numbered part of the shadow or block with this name. A block has only part 0.
   case part(Int, of: [UInt8])
-  /// The key of the marker which says that a shadow or block was deleted, at this running time of
-  /// the slave. The marker's payload is the date.
+  /// The key of the entry which records that a slave has deleted the shadow or journal block with
+  /// this name. `runningSeconds` is the total time for which the slave had run until then. The
+  /// entry's value is the date.
   case deletion(of: [UInt8], runningSeconds: UInt64)
 
   /// The size of the parts into which a slave cuts a shadow, to store each under a key of its own.
@@ -21,7 +22,8 @@ package enum StoredKey: Equatable {
   static let markerPrefix = [UInt8](repeating: 0xff, count: 8)
   static let partPrefix = [UInt8](repeating: 0xff, count: SlaveService.nameBytes + 1)
 
-  /// Parses a key of a slave's segment store. Returns nil if no kind of key has this length.
+  /// Parses the key under which a slave stores a part of a shadow, a journal block or the note of a
+  /// deletion. Returns nil if none of these keys has the length of `bytes`.
   package init?(_ bytes: [UInt8]) {
     let shadow = SlaveService.nameBytes
     switch bytes.count {

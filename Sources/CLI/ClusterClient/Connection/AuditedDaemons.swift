@@ -18,8 +18,8 @@ extension ClusterConnection {
   /// daemon's audit journal, so that the next verification notices a rewritten journal.
   package var auditTipsFolder: String { "\(configuration.stateDirectory)/audit-tips" }
 
-  /// Lists the daemons whose audit journals this person can ask for. Each failure names daemons
-  /// that may be missing from the list.
+  /// Lists the daemons whose audit journals the person who runs the command can ask for. `failures`
+  /// has the errors in finding them; each names daemons that may be missing from the list.
   package func auditedDaemons(
     timeout: Duration
   ) async -> (daemons: [AuditedDaemon], failures: [CommandFailure]) {

@@ -14,7 +14,7 @@ package struct ClientConfiguration: Sendable {
   package var stateDirectory: String
   package var joinFile: String?
   package var keyControl: Address
-  /// The daemons of the site's image owner, in order of preference. `imageUsers` is ordered alike.
+  /// The addresses of the site's owner daemons, in the order in which a command tries them.
   package var imageOwners: [ServiceClient.Endpoint]
   package var imageUsers: [ServiceClient.Endpoint]
   package var gateway: Address?
@@ -129,7 +129,8 @@ package struct ClientConfiguration: Sendable {
       group: group, logger: logger)
   }
 
-  /// Returns the TOML lines `KEY` (addresses) and `KEY_node` (node names) for these daemons.
+  /// Returns the lines of `cli.toml` that name these daemons: the setting `key` with their
+  /// addresses, and the same name followed by `_node` with their node names.
   package static func lines(_ key: String, _ daemons: [ServiceClient.Endpoint]) -> [String] {
     let settings = [
       (key, daemons.map { "\($0.address)" }), (key + "_node", daemons.compactMap(\.node)),

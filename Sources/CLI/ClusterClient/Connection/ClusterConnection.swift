@@ -102,7 +102,8 @@ package final class ClusterConnection: Sendable {
   /// The event loop of the connections. Tasks that mostly make calls are fastest there.
   package var executor: any TaskExecutor { group.nextLoop() }
 
-  /// The daemon of this role that the configuration names, or the leading master.
+  /// Returns the value through which a command calls the daemon of this role that `cli.toml` names.
+  /// For the role of a master, the calls go to the leader.
   package func remote(_ role: Role) throws -> Remote {
     switch role {
     case .master: Remote(cluster: self, role: role, route: .leader(try master()))

@@ -3,8 +3,8 @@ import Messages
 import RPC
 import Terminal
 
-/// The leading master and its consensus status. It has its own channel, because each node answers
-/// consensus calls for itself.
+/// The master that leads now: its Raft status, and a connection to exactly that master. Calls about
+/// the consensus need this connection, because each master answers them only for itself.
 package struct Leader: Sendable {
   package let status: ConsensusStatusReply
   package let remote: Remote

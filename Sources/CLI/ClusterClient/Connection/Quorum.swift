@@ -4,12 +4,14 @@ import RPC
 /// The daemons that must confirm a change at the key control entity before its command succeeds.
 /// Each quorum is so large that the promotion of a standby does not lose the change.
 package enum Quorum: Sendable {
-  /// One running daemon must confirm. That daemon sends a revocation back to a key control entity
-  /// that has lost it.
+  /// One running daemon must confirm that it has applied a change of the key control entity. If the
+  /// change is a revocation, that daemon sends it back to a key control entity that has lost it.
   case anyDaemon
-  /// One master must confirm, so that a restore from the slaves has the change.
+  /// One master must confirm that it has applied a change of the key control entity, so that a
+  /// restore from the slaves has the change.
   case durable
-  /// Every master must confirm, because one that has missed the change would still serve the files.
+  /// Every master must confirm that it has applied a change of the key control entity. A master
+  /// that has missed the change would still serve files to which the change ends access.
   case allMasters
 
   /// Returns the names of the daemons whose confirmation is still awaited, or an empty list if the

@@ -16,8 +16,8 @@ package struct SiteExport {
   /// import must upload them after the ordinary files (`items`), because a rejection note among
   /// them prevents the storing of the files that it rejects.
   package private(set) var notes: [UploadItem] = []
-  /// A failure for each file that the manifest names but the folder lacks, and for each study that
-  /// cannot be imported.
+  /// A failure for each file that the export's list of files (its manifest) names but its folder
+  /// lacks, and for each study that cannot be imported.
   package private(set) var missing: [CommandFailure] = []
   package private(set) var labels: [LabelRow] = []
   package private(set) var withheldPatients: [String] = []

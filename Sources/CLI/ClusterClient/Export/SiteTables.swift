@@ -36,7 +36,8 @@ package struct SiteTables {
     self.lists = lists.sorted { $0.listID.lexicographicallyPrecedes($1.listID) }
   }
 
-  /// The number of list entries whose files are not in the export, such as cases of other sites.
+  /// The number of entries in the site's lists of cases whose files are not in the export, such as
+  /// cases of other sites.
   package var foreignEntries: Int {
     lists.flatMap(\.entries).count { digests[$0.fileID] == nil }
   }
@@ -52,7 +53,7 @@ package struct SiteTables {
       .subtracting(placing.map(\.entry.studyID))
   }
 
-  /// The contents of the CSV files, by file name.
+  /// The contents of the CSV tables of a site's export, by file name.
   package var texts: [String: [UInt8]] {
     let patients = objections.sorted().map { [$0, ""] }
     return [

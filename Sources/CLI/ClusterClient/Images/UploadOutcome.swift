@@ -9,7 +9,8 @@ package struct UploadOutcome: Sendable {
     case stored(StoreReply)
     /// The owner had the file already, so it was not sent.
     case alreadyStored(StoreReply)
-    /// Another file of this upload with the same bytes is stored.
+    /// The file was not sent, because another file of the same upload has the same bytes and is
+    /// stored.
     case duplicate(of: String)
     /// The file was found in a folder and skipped for its format, such as a program or a DICOMDIR.
     case notAnImage(String)

@@ -9,8 +9,9 @@ package struct LabelRow: Equatable, Sendable {
   /// Where the row was read, such as "labels.csv line 7". Empty for labels from the command line.
   package var origin = ""
   package var target: LabelTarget
-  /// The level at which the labels are set. For example, if `target` names a file and the level is
-  /// `study`, the file's study gets the labels. With `unspecified`, the target itself gets them.
+  /// Whether the labels are set on a patient, study, series or file. For example, if the row's
+  /// `target` names a file and the level is `study`, the file's study gets the labels. With
+  /// `unspecified`, the target itself gets them.
   package var level = SubjectLevel.unspecified
   /// Whether the labels come from an export, so that the owner stores their statement unranked.
   var isVerbatim = false

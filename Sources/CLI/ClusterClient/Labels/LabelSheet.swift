@@ -12,8 +12,9 @@ package struct LabelSheet {
   }
 
   package private(set) var files = 0
-  /// The number that stands for each patient in the sheet's column `group`, by a text that
-  /// identifies the patient. Numbers count from 1, and all files of a patient get the same one.
+  /// A number for each patient, by a text that identifies the patient. The CSV file of exported
+  /// labels has this number in its column `group`, for all files of the patient. Numbers count from
+  /// 1.
   package private(set) var groups: [String: Int] = [:]
   private var rows: [Row] = []
 

@@ -5,7 +5,8 @@ import Messages
 import RPC
 import Terminal
 
-/// The outcome of applying one ``LabelRow``: the ids that it names and has changed, or its failure.
+/// The outcome of setting the labels of one ``LabelRow``: the ids of the patients, studies, series
+/// or files that the row has matched and changed, or the reason why it has failed.
 package struct LabelResult: Sendable {
   /// The ids of the patients, studies, series or files that the ``LabelRow`` has matched.
   /// `changedIDs` has the subset whose labels have changed.

@@ -2,26 +2,28 @@ import Base
 import Federation
 import Glibc
 
-/// The processor time and the traffic of one session of federated aggregation, with real
-/// cryptography.
+/// The processor time and the traffic that it takes to combine the participants' results of one
+/// round of federated training, with real cryptography.
 ///
 /// The times include the serialization of each state that must be saved, but no disk and no
 /// network.
 public struct SumCost: Sendable {
-  /// The processor time and the traffic of one participant in a session.
+  /// The processor time and the traffic that one participant needs while the results of a round of
+  /// federated training are combined.
   public struct Participant: Sendable {
     public var seconds = 0.0
     public var sentBytes = 0
-    /// The bytes of all requests from the coordinator. The download of the common model is not
-    /// counted.
+    /// The bytes of all requests that a participant receives from the coordinator while a round's
+    /// training results are combined. The download of the model is not counted.
     public var receivedBytes = 0
   }
 
   public private(set) var coordinatorSeconds = 0.0
   public private(set) var participants: [Participant]
 
-  /// Runs and measures one session in this thread: the median if `isMedian` is set, else the secure
-  /// sum. Throws if the round fails.
+  /// Combines made-up training results of `count` participants once, in this thread, and measures
+  /// the cost. Uses the median if `isMedian` is set, and otherwise the secure sum, which hides each
+  /// single result. Throws if that fails.
   public init(participants count: Int, parameters: Int, isMedian: Bool) throws {
     participants = Array(repeating: Participant(), count: count)
     let sites = try SumSites(

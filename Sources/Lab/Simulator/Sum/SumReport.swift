@@ -53,10 +53,11 @@ extension SumSimulation {
       case quorum = "C4"
       /// A round of training failed although enough participants were honest, or it never ended.
       case progress
-      /// A round was rolled back although too few participants objected, or was not rolled back
-      /// although enough did.
+      /// A round of training was taken back although too few participants objected to its model, or
+      /// was not taken back although enough did.
       case veto
-      /// The coordinator blamed a participant that had given no wrong shares.
+      /// The coordinator has blamed a participant for sending wrong parts (shares) of the secrets
+      /// that mask training results, although that participant had sent none.
       case blame
       /// The simulation itself has thrown an unexpected error.
       case simulator

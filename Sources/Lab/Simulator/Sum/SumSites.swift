@@ -6,7 +6,8 @@ import Federation
 package struct SumSites {
   package static let weightCap = 2000
 
-  /// The context of each site's participant, in the order of the sites' numbers and names.
+  /// The name, private key and consent of each made-up site's participant, in the order of the
+  /// sites' numbers.
   package var contexts: [SumParticipant.Context] = []
   package let aggregation: Round.Aggregation
   private let consent: Consent
@@ -34,15 +35,16 @@ package struct SumSites {
   /// Returns the name of the site with this number, such as "mo-07".
   package static func name(_ site: Int) -> String { site < 10 ? "mo-0\(site)" : "mo-\(site)" }
 
-  /// Returns made-up statistics of a round for the site with this number. Each site has another
-  /// weight.
+  /// Returns made-up figures of a round of training, such as the loss, for the site with this
+  /// number. Each site gets another weight in the mean of the sites' results.
   package static func statistics(of site: Int) -> RoundStatistics {
     RoundStatistics(
       weight: 700 + 13 * site, steps: 93, loss: Double(site) - 4, clean: .init(queries: 10, sum: 9),
       attacked: .init(queries: 4, sum: 1), pictures: [300, 400])
   }
 
-  /// Returns the coordinator's order for a round with all sites. `model` selects the digest of a
+  /// Returns the coordinator's message that starts a round of training with all made-up sites.
+  /// `parameters` is the number of the network's parameters, and `model` selects the digest of a
   /// made-up model.
   package func order(round: Int = 1, parameters: Int, model: UInt8 = 0) throws -> Order {
     try Order(
@@ -68,8 +70,8 @@ package struct SumSites {
 }
 
 extension [SumParticipant.Action] {
-  /// The message that a participant sends with the last of these actions, or nil if that action
-  /// sends none.
+  /// The message that a participant sends to the coordinator if the last action in this list is to
+  /// send or upload one; otherwise nil.
   package var message: [UInt8]? {
     switch last {
     case .send(let bytes), .upload(let bytes): bytes
@@ -78,7 +80,8 @@ extension [SumParticipant.Action] {
   }
 }
 
-/// A fast and insecure substitute for the cryptography of the secure sum, for simulations.
+/// A fast and insecure substitute, for simulations, for the signatures and the encryption with
+/// which participants sum their training results.
 ///
 /// It binds texts to keys as signatures and seals do, at the cost of one hash. It hides nothing.
 package struct ImitatedCryptography: SumCryptography {

@@ -5,11 +5,11 @@
 public enum AveragePrecision {
   /// The choice of the number by which average precision divides its sum of precisions.
   public enum Convention: String, Sendable, CaseIterable {
-    /// Divides by the number of relevant results among the first k, as papers on deep hashing do
-    /// (`cal_map` of SAAT). The average precision is 0 if there are none.
+    /// Average precision divides its sum of precisions by the number of relevant items among the
+    /// first k results, as papers on deep hashing do. It is 0 if there are none.
     case hashing
-    /// Divides by the smaller of k and the number of relevant items in the database, as is usual in
-    /// information retrieval.
+    /// Average precision of the first k results divides its sum of precisions by the smaller of k
+    /// and the number of all relevant items, as is usual in information retrieval.
     case retrieval
   }
 

@@ -7,10 +7,12 @@ import TrainingSteps
 /// If neighbouring slices of one person are on both sides of a split, this baseline is almost
 /// perfect.
 public struct NearestPixels: Sendable {
-  /// The share of the queries whose nearest picture has the same class.
+  /// The share of the queries whose nearest picture, by the distance of the pixels, has the query's
+  /// class.
   public private(set) var accuracy = 0.0
-  /// The retrieval scores of the ranking by pixels, for each length k of the result list. Only
-  /// identical pictures have equal distances, so `tieAware` is simply a copy of `retrieval`.
+  /// The retrieval scores when pictures are ranked by the distance of their pixels, for each length
+  /// k of the result list. Only identical pictures have equal distances, so the score that allows
+  /// for ties (`tieAware`) is a copy of the ordinary one (`retrieval`).
   public private(set) var cuts: [RetrievalScores.Cut]
 
   public func cut(_ k: Int) -> RetrievalScores.Cut? { cuts.first { $0.k == k } }

@@ -20,16 +20,19 @@ public struct LabelledCodes: Sendable {
   }
 }
 
-/// How well codes retrieve relevant items. An item is relevant if it has the label of the query.
+/// How well a ranking by hash codes finds the pictures that are relevant to a query. A picture is
+/// relevant if it has the query's class.
 public struct RetrievalScores: Sendable {
   /// The retrieval scores of the first k results, as means over all queries.
   public struct Cut: Sendable {
     public let k: Int
-    /// The mAP@k as papers on hashing compute it: each query's sum of precisions is divided by its
-    /// number of relevant results. A keyed hash of the item's index breaks ties.
+    /// The mean average precision of the first k results (mAP@k) as papers on hashing compute it:
+    /// each query's sum of precisions is divided by its number of relevant results. A keyed hash of
+    /// the item's index breaks ties.
     public var hashing = 0.0
-    /// The mAP@k as information retrieval computes it: the divisor is the smaller of k and the
-    /// number of relevant items. A keyed hash of the item's index breaks ties.
+    /// The mean average precision of the first k results (mAP@k) as information retrieval computes
+    /// it: the divisor is the smaller of k and the number of relevant items. A keyed hash of the
+    /// item's index breaks ties.
     public var retrieval = 0.0
     /// The mean average precision of the first k results (mAP@k), as the expected value over all
     /// orders of items with equal Hamming distance. Its divisor is that of ``retrieval``.

@@ -225,8 +225,8 @@ package struct SearchNetworks: Sendable {
 
   var spread: Double { encoder?.spread ?? 1 }
 
-  /// Combines the networks. `cache` is a folder that keeps embeddings for later runs, and attacked
-  /// pictures.
+  /// Combines a hash network and an optional encoder for the evaluation of a search. `cache` is a
+  /// folder that keeps embeddings for later runs, and adversarially attacked pictures.
   package init(model: HashModel, encoder: Encoder?, cache: String?) {
     self.model = model
     self.encoder = encoder

@@ -39,11 +39,12 @@ package struct SearchEvaluation: Sendable {
     package let name: String
     package let (pictures, queries): (Int, Int)
     package let head: Head?
-    /// The value of each measurement that applies to this set of pictures.
+    /// The value of each measurement of the search's quality that applies to this data set.
     package let figures: [Figure: Double]
   }
 
-  /// The numbers of queries that the evaluation runs for each set of pictures.
+  /// The numbers of queries that an evaluation of the search runs for each data set: ordinary ones,
+  /// those with changed copies of a picture, and adversarial ones.
   package struct Effort: Sendable {
     package var queries = 1000
     /// The number of queries of each data set that are repeated with changed, cropped and mirrored

@@ -15,8 +15,8 @@ package struct ShortlistRecall {
   /// million. The candidates still include the wanted number of patients. They are too few for the
   /// check for adversarial queries, so that check is off, also in the exact scan.
   package private(set) var scaled = 0.0
-  /// The mean number of embeddings that the second stage of a search reads, with the short lists of
-  /// candidates that ``scaled`` is measured with.
+  /// The mean number of embeddings that the second stage of a search reads, if the first stage
+  /// keeps only the fraction of the pictures that it would keep of a hospital's 7.6 million.
   package private(set) var scaledReads = 0.0
 
   /// The number of pictures in a hospital's archive: 400,000 series of 19 key slices.

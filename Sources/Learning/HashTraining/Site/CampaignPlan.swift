@@ -9,7 +9,8 @@ public struct CampaignPlan: Sendable {
   public let terms: Terms
   public let configuration: NetworkConfiguration
   public let parameterCount: Int
-  /// The training recipe of each stage of the campaign, without the participant's seed.
+  /// The hyperparameters of each stage of the campaign's training. They lack the random seed, which
+  /// each participant sets itself.
   public let recipes: [TrainingRecipe]
   public let layerScale: Float
 

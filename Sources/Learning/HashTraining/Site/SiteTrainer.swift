@@ -17,15 +17,17 @@ public final class SiteTrainer {
   private var planned: CampaignPlan?
   private var lastNetwork: TrainableNetwork?
 
-  /// Creates a trainer. `defaults` supplies the training settings that a stage of the terms lacks.
+  /// Creates the trainer that does a participant's jobs. `defaults` supplies the training settings
+  /// that a campaign's terms do not state.
   public init(setup: TrainerSetup, control: JobControl, defaults: RecipeSettings = .init()) {
     self.setup = setup
     self.control = control
     self.defaults = defaults
   }
 
-  /// Performs a request, and returns the reply with its raw bytes. An error becomes the reply
-  /// `failed`. Returns nil for `exclude`, which has no reply.
+  /// Performs a request of the participant's daemon. Returns the reply, and the raw bytes that
+  /// follow it, such as trained parameters. `bulk` has the raw bytes that followed the request. An
+  /// error becomes the reply `failed`. Returns nil for `exclude`, which has no reply.
   public func answer(
     _ request: TrainerRequest, bulk: [UInt8] = []
   ) -> (reply: TrainerReply, bulk: [UInt8])? {

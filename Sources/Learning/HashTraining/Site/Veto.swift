@@ -9,12 +9,14 @@ package struct Veto: Codable, Sendable {
   /// How large a loss of retrieval quality must be for a participant to object to a model.
   package enum Strictness: Sendable {
     case strict
-    /// The participant objects only if one round loses half of the model's lead over chance.
+    /// A participant objects to a campaign's model only if one round of training has lost half of
+    /// the amount by which the model's mean average precision exceeded that of chance.
     case lenient
     case off
   }
 
-  /// A held-out picture that served as a query, and its average precision with the judged model.
+  /// One query with which a participant tests a campaign's model: a picture that was kept out of
+  /// training, and the average precision of its results.
   package struct Query {
     let id: String
     let patient: [UInt8]

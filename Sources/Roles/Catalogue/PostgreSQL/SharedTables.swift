@@ -5,8 +5,10 @@ import RPC
 import Similarity
 import Words
 
-/// The PostgreSQL schema with the index of one site, for one set of models and word lists. Searches
-/// and maintenance have connections of their own, so that lists of series never wait for them.
+/// The PostgreSQL schema in which the user daemons of a site keep their index of series and
+/// descriptors. Other models or other lists of words for the text search get another schema.
+/// Searches and maintenance have connections of their own, so that lists of series never wait for
+/// them.
 package final class SharedTables: Sendable {
   private let database: IndexDatabase
   private let schema: String

@@ -29,7 +29,8 @@ package struct RestoredKeyStore: Sendable {
 
   package var cluster: String { contents.state.cluster }
 
-  /// The number of the archive's format that the root states. A root of format 1 states 0.
+  /// The version of the archive's storage format, as the root on the slaves states it. For version
+  /// 1 the value is 0.
   package var format: UInt32 { contents.state.format }
 
   /// The keys of the restored key store, except the keys of the certificate authorities and the key

@@ -10,22 +10,25 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
 {
   case file(DiskError)
   case sealKey(SealKeyError)
-  /// A reseal has no new seal key, because the configured command prints the present one.
+  /// The key store cannot be encrypted under a new key, because the configured command that should
+  /// print the new key prints the present one.
   case sameSealKey
   case truncated(path: String)
   case notAKeyStore(path: String)
   case unknownVersion(path: String, UInt8)
-  /// The key store at `path` was encrypted with another seal key than the given one.
+  /// The key store at `path` was encrypted under another key than the one given to open it.
   case sealedKey(path: String)
   case altered(path: String)
   /// The key store decrypts correctly, but its content is invalid: a faulty program wrote it.
   case malformed(path: String, reason: String)
   case wrongCluster(path: String, wanted: String, found: String)
   case malformedShare(path: String)
-  /// The share at `path` belongs to another seal key than that of this key store.
+  /// The file at `path` is an officer's part (a share) of another key than the one that encrypts
+  /// this key store.
   case foreignShare(path: String)
   case sharesNeeded(needed: Int, given: Int)
-  /// No daemon in the state folder at `path` waits for shares of the seal key.
+  /// No KCE with the state folder at `path` is waiting for officers to send their parts (shares) of
+  /// the key that encrypts its key store.
   case notWaiting(path: String)
   /// Another process has locked the state folder at `path`.
   case inUse(path: String)

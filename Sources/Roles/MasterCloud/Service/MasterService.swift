@@ -337,8 +337,8 @@ public final class MasterService: Sendable {
     await duties.report(erasure: erasure)
   }
 
-  /// Transfers the leadership to another master before the server drains, so that clients need not
-  /// wait for an election.
+  /// Transfers the leadership to another master before this one shuts down, so that clients need
+  /// not wait for an election. Transfers nothing if this master is alone or does not lead.
   public func handOver() async {
     // The calls that wait for changes would delay the stop.
     defer { state.news.signal() }

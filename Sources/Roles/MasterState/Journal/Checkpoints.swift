@@ -50,9 +50,9 @@ package struct Checkpoints: StateTable {
       [Stage.loose.value, .number(sequence)])
   }
 
-  /// Returns the places of the features that the leader must read from the slaves for the next step
-  /// of the checkpoint. They fill one block. The list is empty unless the checkpoint is copying
-  /// features.
+  /// Returns where the journal has the next features that the running checkpoint must copy, about
+  /// as many as fill one block. The leader must read them from the slaves. The list is empty unless
+  /// a checkpoint is copying features.
   package func nextFeatures() throws -> [FeaturePlace] {
     guard try database.meta("checkpoint_kind") == FactKind.features.rawValue else { return [] }
     var places: [FeaturePlace] = []

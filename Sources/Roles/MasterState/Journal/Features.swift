@@ -51,8 +51,8 @@ package struct FeaturePlace: Sendable {
       value: read.map { .features($0) })
   }
 
-  /// Returns the features in `bytes`, or nil unless their length and digests match those that the
-  /// state has stored for this place.
+  /// Checks `bytes`, which were read from the journal as the features of an object. Returns the
+  /// features, or nil unless their length and digests match those in the masters' state.
   package func verified(_ bytes: [UInt8]) -> FeaturesFact? {
     let features = FeaturesFact(regionsStart: UInt32(outline.regionsStart), content: bytes)
     return bytes.count == range.count

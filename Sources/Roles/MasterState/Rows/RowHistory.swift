@@ -69,8 +69,9 @@ package struct RowHistory: StateTable {
     let number: Int64
   }
 
-  /// Returns whether applying `forget` would delete any replaced version of a row. That log entry
-  /// deletes versions that have expired or that a retired key has sealed.
+  /// Returns whether the log entry `forget` would delete anything. Such an entry deletes former
+  /// versions of rows that have expired, or that are sealed under a key which is being taken out of
+  /// use.
   package func hasVersions(for forget: ForgetHistory) throws -> Bool {
     try !versions(for: forget, limit: 1).isEmpty
   }

@@ -4,7 +4,8 @@ import Keys
 import Messages
 import SQLite
 
-/// A position in the history of changed objects.
+/// A position in the masters' history of changes to objects: the index of a log entry, and a hash
+/// that tells this log from that of another or a restored cluster.
 package struct ChangeMark: Equatable, Sendable {
   /// The index of the log entry that made the change, or 0 before the first change.
   package var index: UInt64 = 0
@@ -17,10 +18,12 @@ package struct ChangeMark: Equatable, Sendable {
 /// records up to date. The position says whether the client next receives a part of the initial
 /// list of all objects, or the changes after that list.
 package enum ChangeCursor: Equatable, Sendable {
-  /// The reader receives all objects with an id above `after`, in the order of ids, and then the
-  /// changes since the mark. If `after` is nil, the list begins with the first object.
+  /// A client that copies the masters' records next receives the objects with an id above `after`,
+  /// in the order of ids, and then the changes after the position `since`. If `after` is nil, the
+  /// list begins with the first object.
   case objects(after: ObjectID?, since: ChangeMark)
-  /// The reader receives the changes after the mark, up to the log index `through`.
+  /// A client that copies the masters' records next receives the changes of objects after the
+  /// position `since`, up to the log index `through`.
   case changes(since: ChangeMark, through: UInt64)
 
   /// This position in the stream of changed objects as a protobuf message, which a client stores
@@ -43,7 +46,8 @@ package struct ChangePage: Sendable {
   /// Whether this is the last page of the stream of changed objects: with it the client has all
   /// changes that were committed when it began to read.
   package var isLast = false
-  /// Whether the page belongs to the initial list of all objects, and not to the changes after it.
+  /// Whether this page belongs to the list of all objects with which a client begins its copy of
+  /// the masters' records. Otherwise the page has later changes.
   package var isListing = false
   /// The number of files in each collection now, without removed files.
   package var files: [CollectionName: UInt64] = [:]

@@ -95,12 +95,14 @@ package struct ErasureTable: StateTable {
       [Self.value(order), .blob(parent), .blob(id)])
   }
 
-  /// Returns whether all files that the order covers are erased from the masters' state.
+  /// Returns whether all files that an officers' order to erase files covers are erased from the
+  /// masters' state.
   package func isComplete(_ order: ErasureOrder) throws(DatabaseError) -> Bool {
     try database.hasRow("orders WHERE number = ?", [Self.value(order)])
   }
 
-  /// Returns the numbers of the erasure orders that the state has completed, the newest first.
+  /// Returns the numbers of the officers' orders to erase files that the masters' state has
+  /// completed, the newest first.
   package func numbers(limit: Int = .max) throws(DatabaseError) -> [UInt64] {
     try database.all(
       "SELECT number FROM orders ORDER BY number DESC LIMIT ?", [.integer(Int64(limit))]

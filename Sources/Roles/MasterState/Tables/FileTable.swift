@@ -15,8 +15,9 @@ package struct FileTable: StateTable {
   package struct Copy: Sendable {
     package let objectID: ObjectID
     package let site: String
-    /// The file of this copy. It keeps its id even after its removal has become final, because an
-    /// erasure order can still name it to erase its bytes.
+    /// The entry of one stored copy of a file in its object. The entry keeps the file's id even
+    /// after a removal can no longer be undone, because officers can still name that id to erase
+    /// the bytes.
     package let file: ObjectFile
   }
 

@@ -14,8 +14,9 @@ package struct ObjectEntry: Sendable, Equatable {
   package let id: ObjectID
   package let site: String
   let storedAtMilliseconds: UInt64
-  /// The id of the series as bytes. A restore takes the ids of series, studies and patients from
-  /// the journal unchecked, and those of missing rows are empty.
+  /// The id of the object's series, as bytes that need not be a valid id. A restore copies the ids
+  /// of series, studies and patients from the journal without checking them. An id is empty if the
+  /// row that states it is missing.
   package let series: [UInt8]
   /// The tokens in the object's record, by which an owner can look it up.
   let tokens: [[UInt8]]

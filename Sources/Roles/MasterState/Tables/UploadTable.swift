@@ -134,8 +134,8 @@ protocol CheckedUpload {
 }
 
 extension RowCommit {
-  /// Returns 16 bytes that identify this commit among those of all sites, so that a repeated commit
-  /// takes effect only once.
+  /// Returns 16 bytes that identify this request to write rows among the requests of all sites, so
+  /// that a repeated request takes effect only once.
   package func requestID(at site: String) -> [UInt8] {
     Array(sha256(commitID + site.utf8).prefix(16))
   }
