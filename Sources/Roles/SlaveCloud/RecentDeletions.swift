@@ -9,6 +9,8 @@ struct RecentDeletions {
   private var names: [[UInt8]] = []
   /// The number of deletions before the first name.
   private var forgotten: UInt64 = 0
+  /// The value of `forgotten` at the last call of ``claimAudit()``.
+  private var audited: UInt64 = 0
 
   init(capacity: Int = 200_000) { self.capacity = capacity }
 
@@ -18,6 +20,13 @@ struct RecentDeletions {
     let count = names.count - capacity / 2
     names.removeFirst(count)
     forgotten += UInt64(count)
+  }
+
+  /// Returns whether deletions were forgotten since the last call. One audit covers all of them.
+  mutating func claimAudit() -> Bool {
+    let isNeeded = audited < forgotten
+    audited = forgotten
+    return isNeeded
   }
 
   func page(after position: [UInt8], limit: Int) -> ListShadowsReply {

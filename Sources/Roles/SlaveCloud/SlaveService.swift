@@ -382,7 +382,7 @@ public final class SlaveService: Sendable {
       var reply = deletions.withLock { $0.page(after: request.after, limit: limit) }
       reply.names = reply.names.filter(segments.trash.contains)
       // A thief may have hidden a deletion behind many others. Only an audit finds it then.
-      if reply.hasGap { segments.requestAudit() }
+      if reply.hasGap, deletions.withLock({ $0.claimAudit() }) { segments.requestAudit() }
       return reply
     }
     var names = [[UInt8]]()

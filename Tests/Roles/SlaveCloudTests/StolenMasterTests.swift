@@ -134,7 +134,10 @@ import Testing
     let flood = repeatElement(name(of: id), count: 200_000)
     slave.service.deletions.withLock { $0.add(flood) }
     #expect(try await slave.call(SlaveCloudMethods.listShadows, request).hasGap)
-    #expect(await slave.service.status().instance != before)
+    let after = await slave.service.status().instance
+    #expect(after != before)
+    #expect(try await slave.call(SlaveCloudMethods.listShadows, request).hasGap)
+    #expect(await slave.service.status().instance == after, "one audit covers the gap")
   }
 
   @Test func theMarkAndThePowerOfAThiefEndWithItsRevocation() async throws {
