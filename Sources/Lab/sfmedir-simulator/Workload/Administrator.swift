@@ -91,7 +91,9 @@ struct Administrator {
     // version.
     let isInUse = rotated.contains { $0.integer("version") == version - 1 }
     await sfmedir.insist("admin keys retire \(key) \(version - 1)") {
-      $0.isGone || isInUse && $0.lines.last?.string("reason") == "KeyIsCurrent"
+      // The key is listed once it is destroyed. An open alarm may hold its purge until the end.
+      $0.isGone || !$0["key"].isEmpty
+        || isInUse && $0.lines.last?.string("reason") == "KeyIsCurrent"
     }
   }
 
