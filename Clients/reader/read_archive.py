@@ -333,9 +333,11 @@ def main():
     parser.add_argument("--out", type=Path, required=True, help="a new or empty folder")
     parser.add_argument("slaves", type=Path, nargs="+", metavar="SLAVE_FOLDER")
     arguments = parser.parse_args()
-    out = arguments.out
+    out = arguments.out.resolve()
     os.umask(0o077)  # The output is not encrypted.
     try:
+        require(not any(out.is_relative_to(slave.resolve()) for slave in arguments.slaves),
+                f"{out} lies in a slave's folder")
         require(not any(out.glob("*")), f"{out} is not empty")
         decoding.message_classes()  # A missing protoc must not look like a damaged root.
         sheets = [path.read_text("ascii", errors="ignore") for path in arguments.sheet]

@@ -160,6 +160,16 @@ def test_a_wrong_sheet_is_refused(tmp_path):
 
 
 @pytest.mark.short
+def test_nothing_is_written_into_a_slaves_folder(tmp_path):
+    slaves = copy_of_slaves(tmp_path)
+    (tmp_path / "link").symlink_to(slaves[0])
+    done = read_archive(tmp_path / "link/out", slaves)
+    assert done.returncode == 2
+    assert "lies in a slave's folder" in done.stderr
+    assert not (slaves[0] / "out").exists()
+
+
+@pytest.mark.short
 def test_a_split_key_takes_all_its_sheets(tmp_path):
     whole = bytes.fromhex("".join(re.findall(r"\d: (\w{4} \w{4} \w{4})", SHEET.read_text())))
     # Each byte's polynomial is K + 0x80 x, which has these values at 2 and 3.
