@@ -33,10 +33,10 @@ def refused_headers(environment):
         with failure("PERMISSION_DENIED", message=refusal):
             connection.unary(FORBIDDEN, environment.message("ShadowNames"))
         with failure("INVALID_ARGUMENT"):
-            connection.unary(ECHO, request, timeout=0, patience=60)
+            connection.unary(ECHO, request, timeout=0, local_timeout=60)
         # The method is checked before the deadline.
         with failure("UNIMPLEMENTED"):
-            connection.unary(UNKNOWN, empty, timeout=0, patience=60)
+            connection.unary(UNKNOWN, empty, timeout=0, local_timeout=60)
         with failure("INVALID_ARGUMENT"):
             connection.unary(ECHO, request, timeout=3600.001)
         connection.unary(ECHO, request, timeout=3600.000999)
@@ -96,7 +96,7 @@ def deadline_exceeded(environment):
             connection.unary(HANGING, empty, timeout=0.2)
         # The client waits for longer here, so the server must enforce the deadline.
         with failure("DEADLINE_EXCEEDED"):
-            connection.unary(HANGING, empty, timeout=0.2, patience=60)
+            connection.unary(HANGING, empty, timeout=0.2, local_timeout=60)
         environment.check(connection)
 
 

@@ -159,10 +159,10 @@ class Session:
         hello = self.schemas.message("Hello")(protocol_version=version, **self.limits._asdict())
         self.write(HELLO, 0, hello.SerializeToString())
 
-    def open(self, name, timeout, patience=None, stream=None, metadata=()):
+    def open(self, name, timeout, local_timeout=None, stream=None, metadata=()):
         """Opens a call.
 
-        `timeout` is sent to the server, in seconds. `patience` is how long this side waits; by
+        `timeout` is sent to the server, in seconds. `local_timeout` is how long this side waits; by
         default the same. Methods that are not in the schemas use empty messages.
         """
         if self.closed or self.go_away:
@@ -178,8 +178,8 @@ class Session:
             metadata=[entry(key=key, value=value) for key, value in metadata])
         method = self.schemas.methods.get(name) or Method(
             name, self.schemas.message("Empty"), self.schemas.message("Empty"))
-        patience = timeout if patience is None else patience
-        call = Call(self, stream, method, time.monotonic() + patience)
+        local_timeout = timeout if local_timeout is None else local_timeout
+        call = Call(self, stream, method, time.monotonic() + local_timeout)
         self.highest = stream
         self.calls[stream] = call
         self.write(HEADER, stream, header.SerializeToString())

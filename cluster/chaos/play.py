@@ -188,7 +188,7 @@ class Play:
         )
         if undo is None:
             self.cluster.erase_at_once()
-        self.cluster.start(self._patience(START_SECONDS))
+        self.cluster.start(self._scaled(START_SECONDS))
         self.first_term = self.cluster.term()
         self.history = History(self.folder)
 
@@ -338,14 +338,14 @@ class Play:
 
     # Expectations
 
-    def _patience(self, seconds):
+    def _scaled(self, seconds):
         return float(seconds) * self.stage.patience
 
     def _expect(self, what, look, seconds, **options):
         """The scenario continues after a missed expectation."""
         began = time.monotonic()
         try:
-            wait_for(what, look, seconds=self._patience(seconds), **options)
+            wait_for(what, look, seconds=self._scaled(seconds), **options)
         except Failure as problem:
             self.result.problems.append(str(problem))
         else:
@@ -378,7 +378,7 @@ class Play:
             daemon.start()
         self.workload.stop()
         began = time.monotonic()
-        self.cluster.wait_until_well(self._patience(SETTLE_SECONDS))
+        self.cluster.wait_until_well(self._scaled(SETTLE_SECONDS))
         self.note(f"  all agree after {time.monotonic() - began:.2f} s")
         self.result.elections = self.cluster.term() - self.first_term
 

@@ -15,7 +15,7 @@ CALL_SECONDS = 4
 # One call stores all files before the first fault.
 FIRST_UPLOAD_SECONDS = 60
 # An upload retries after temporary errors. A call hangs if it exceeds its timeout by this time.
-PATIENCE_SECONDS = 21
+GRACE_SECONDS = 21
 OWN, SHARED = 2, 4
 # No client writes these again, so no later call can hide their loss.
 UNTOUCHED = 1
@@ -136,7 +136,7 @@ class Caller:
                 check=False,
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
-                timeout=seconds + PATIENCE_SECONDS,
+                timeout=seconds + GRACE_SECONDS,
             )
         except subprocess.TimeoutExpired as hung:
             text = f"no result after {hung.timeout:.0f} s: {hung.stderr or b''!r}"

@@ -78,7 +78,7 @@ viewing: python ## test the cache and a lost link, and measure beside Orthanc; S
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/viewing
 
-archive: python ## test undo, alarms, leaving, guides and all doors; ARGUMENTS=--vendors=DIR STEPS=short
+archive: python ## test undo, alarms, leaving, guides, APIs; ARGUMENTS=--vendors=DIR STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) $(if $(filter short,$(STEPS)),,nftables)
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/archive

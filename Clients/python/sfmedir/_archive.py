@@ -72,7 +72,7 @@ class Archive:
 
     def __init__(self, connection: Connection):
         self._http = connection
-        self.person: dict[str, Any] = connection.patiently(
+        self.person: dict[str, Any] = connection.retrying(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
         connection.add_stand_ins(self.person.get("stand_ins", []))
 
@@ -236,7 +236,7 @@ class Archive:
             raise FileExistsError(f"{folder} is not empty")
         folder.mkdir(0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryFile(dir=folder) as file:
-            left_out = self._http.patiently(lambda: self._download(ids, pseudonymised, file))
+            left_out = self._http.retrying(lambda: self._download(ids, pseudonymised, file))
             zipfile.ZipFile(file).extractall(folder)
         manifest = read_manifest(folder / "manifest.csv")
         for path, expected in manifest[manifest.problem == ""][["path", "sha256"]].values:

@@ -12,7 +12,7 @@ from urllib.request import getproxies, proxy_bypass
 
 import httpx
 
-PATIENCE_SECONDS = 60
+RETRY_SECONDS = 60
 # docs/design/web.md#trying-again
 BUSY = (408, 429, 500, 502, 503, 504)
 _Value = TypeVar("_Value")
@@ -81,9 +81,9 @@ class Connection:
                 headers = {"Content-Type": "application/octet-stream"}
                 return checked(
                     self.client.request(method, path, content=content, headers=headers, **more))
-        return self.patiently(attempt)
+        return self.retrying(attempt)
 
-    def patiently(self, attempt: Callable[[], _Value], seconds: float = PATIENCE_SECONDS) -> _Value:
+    def retrying(self, attempt: Callable[[], _Value], seconds: float = RETRY_SECONDS) -> _Value:
         deadline, pause = None, 0.25
         self._attempt.silences = 0
         while True:

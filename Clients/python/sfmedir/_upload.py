@@ -52,7 +52,7 @@ class Upload:
             path: [ids | {"outcome": "already_stored"}] if ids else []
             for path, ids in zip(paths, self._stored(paths))}
         new = [path for path in answers if not answers[path]]
-        for answer in self._http.patiently(lambda: self._post(new)) if new else []:
+        for answer in self._http.retrying(lambda: self._post(new)) if new else []:
             answers[new[answer["index"]]].append(answer)
         for path in new:
             if "problem" in answers[path][-1] or self._carried_labels(path):

@@ -107,7 +107,7 @@ package struct DevReadiness: Sendable {
 
   /// How long a daemon may report a problem before the wait ends: long enough for an election and
   /// the first contact with the slaves on a busy machine.
-  private static let problemPatience = Duration.seconds(15)
+  private static let problemGracePeriod = Duration.seconds(15)
 
   static func waitUntilReady(
     _ node: DevNode, _ processes: DevProcesses, _ deadline: Instant,
@@ -120,7 +120,7 @@ package struct DevReadiness: Sendable {
       let now = clock.now
       if case .problem = health {
         let since = firstProblem ?? now
-        if now - since > problemPatience { return health }
+        if now - since > problemGracePeriod { return health }
         firstProblem = since
       }
       if processes.running(node) == nil {

@@ -19,7 +19,7 @@ struct HubFile: Sendable {
     return try await withTaskCancellationHandler {
       try await blocking {
         var file = HubFile()
-        var attempts = client.attempts(patience: .seconds(120))
+        var attempts = client.attempts(backoffBudget: .seconds(120))
         while true {
           do throws(HTTPClient.Failure) {
             try file.receiveRest(of: url, with: client, maximumBytes, progress)

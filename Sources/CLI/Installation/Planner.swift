@@ -91,8 +91,8 @@ package struct Planner: Sendable {
       "cluster": cluster, "state_directory": stateDirectory, "join_file": joinFile,
       "key_control": keyControl,
     ])
-    let doors = [Role.gateway, .web, .participant].flatMap { daemons($0.rawValue, $0) }
-    return Self.text([["# \(comment)"], common, siteDaemons, doors, list("masters", .master)])
+    let frontEnds = [Role.gateway, .web, .participant].flatMap { daemons($0.rawValue, $0) }
+    return Self.text([["# \(comment)"], common, siteDaemons, frontEnds, list("masters", .master)])
   }
 
   private func keys(of node: PlannedNode) -> [String] {

@@ -122,7 +122,7 @@ public struct Enrollment: CertificateSource {
     let reply: JoinReply
     do {
       reply = try await keyControl.call(
-        KeyControlMethods.join, request, .stranger(authorityPEM: file.authorityPEM),
+        KeyControlMethods.join, request, .anonymous(authorityPEM: file.authorityPEM),
         Self.callTimeout)
     } catch {
       throw .refused(operation: "admit \(file.identity.node)", RPCError(answering: error))
@@ -148,7 +148,7 @@ public struct Enrollment: CertificateSource {
       // Show the certificate if possible, because callers without one share few connections.
       let tls: TLSContext =
         try stored.certificate.isValid(at: Runtime.clock.wallTime())
-        ? .client(credentials) : .stranger(authorityPEM: credentials.authorityPEM)
+        ? .client(credentials) : .anonymous(authorityPEM: credentials.authorityPEM)
       reply = try await keyControl.call(KeyControlMethods.renew, request, tls, timeout)
     } catch {
       throw .refused(operation: "renew the certificate", RPCError(answering: error))

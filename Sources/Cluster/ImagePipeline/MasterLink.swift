@@ -20,7 +20,7 @@ public final class MasterLink: Sendable {
   public static let longestOutage = Duration.seconds(24 * 3600)
   /// How long after its arrival a call waits for the end of an outage, because the masters may have
   /// just returned.
-  private static let patience = Duration.seconds(1)
+  private static let maximumWait = Duration.seconds(1)
 
   public init() {}
 
@@ -83,7 +83,7 @@ public final class MasterLink: Sendable {
     let seen = changes.count
     if outage == nil { return }
     let waited = Instant.now - Instant(nanoseconds: context.arrivalNanoseconds)
-    await changes.wait(after: seen, atMost: Self.patience - waited)
+    await changes.wait(after: seen, atMost: Self.maximumWait - waited)
     if let outage { throw outage }
   }
 

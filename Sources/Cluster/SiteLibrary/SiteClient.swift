@@ -14,7 +14,7 @@ package struct SiteClient: Sendable {
   package let asOf = Locked<Timestamp?>(nil)
 
   /// How long calls are retried: long enough for a restart of a daemon, or an election.
-  private static let patience = Duration.seconds(15)
+  private static let retryWindow = Duration.seconds(15)
 
   package init(channels: (owner: Channel, user: Channel), person: Identity, purpose: String?) {
     self.channels = channels
@@ -164,7 +164,7 @@ package struct SiteClient: Sendable {
   /// Runs a call, and repeats it for up to 15 seconds while the daemon is unavailable or
   /// overloaded. All methods that the web server or the gateway may call can be repeated.
   package static func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
-    let deadline = Instant.now + Self.patience
+    let deadline = Instant.now + Self.retryWindow
     return try await Backoff(first: .milliseconds(100), longest: .seconds(1)).run(body) {
       guard let error = $0 as? RPCError, Instant.now < deadline else { return false }
       if [.queueFull, .overloaded, .tooManyCalls].contains(error.reason) { return true }

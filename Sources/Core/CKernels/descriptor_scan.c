@@ -148,13 +148,13 @@ void sfmedir_block_minima(const uint32_t *p, const float *e, const uint8_t *mark
   for (size_t block = 0; block < block_count; block++, minima += 3) {
     const words mark = __builtin_convertvector(((const block_marks *)marks)[block], words);
     const keys excluded = (keys)(mark == SFMEDIR_PICTURE_EXCLUDED);
-    const keys doubted = (keys)(mark != SFMEDIR_PICTURE_ADMITTED);
+    const keys penalised = (keys)(mark != SFMEDIR_PICTURE_ADMITTED);
     const floats descriptors = __builtin_convertvector((words)((const keys *)p)[block], floats);
     const floats embeddings = ((const floats *)e)[block];
     // The bits of a positive float rise with its value.
     const keys fused = (keys)(embeddings * embeddings * (descriptors + 20));
     minima[0] = (uint16_t)(__builtin_reduce_min((keys)descriptors | excluded) >> 16);
     minima[1] = (uint16_t)(__builtin_reduce_min(fused | excluded) >> 16);
-    minima[2] = (uint16_t)(__builtin_reduce_min((keys)embeddings | doubted) >> 16);
+    minima[2] = (uint16_t)(__builtin_reduce_min((keys)embeddings | penalised) >> 16);
   }
 }

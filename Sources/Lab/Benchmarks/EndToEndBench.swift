@@ -99,7 +99,7 @@ struct EndToEndBench: Sendable {
     output.remark("uploading \(Units.count(items.count, "file"))")
     let uploader = Uploader(
       target: ImageOwnerTarget(try connection.remote(.imageOwner)),
-      concurrency: Self.concurrency, patience: .zero)
+      concurrency: Self.concurrency, retryWindow: .zero)
     let before = processorSeconds()
     let start = SystemClock().monotonicNanoseconds()
     let outcomes = await uploader.run(items)

@@ -106,18 +106,18 @@ private final class ContinuousWriters: Sendable {
   var acknowledged: [UInt64] { record.withLock { $0.acknowledged } }
 
   /// Waits until a write that began after `moment` is acknowledged, and returns the time of that
-  /// acknowledgement. Both times are monotonic nanoseconds. Throws after `patienceSeconds`.
-  func firstWrite(after moment: UInt64, patienceSeconds: Double) async throws -> UInt64 {
+  /// acknowledgement. Both times are monotonic nanoseconds. Throws after `timeoutSeconds`.
+  func firstWrite(after moment: UInt64, timeoutSeconds: Double) async throws -> UInt64 {
     record.withLock {
       $0.awaitsAfter = moment
       $0.found = nil
     }
-    let deadline = moment + UInt64(patienceSeconds * 1e9)
+    let deadline = moment + UInt64(timeoutSeconds * 1e9)
     while clock.monotonicNanoseconds() < deadline {
       if let found = record.withLock({ $0.found }) { return found }
       try await Task.sleep(for: .milliseconds(2))
     }
-    throw CommandFailure(.temporary, "no write was acknowledged for \(Int(patienceSeconds)) s")
+    throw CommandFailure(.temporary, "no write was acknowledged for \(Int(timeoutSeconds)) s")
   }
 
   /// The longest time between two acknowledgements while `body` runs, in nanoseconds.
@@ -135,7 +135,7 @@ struct FailoverBench: Sendable {
   let output: Output
 
   private static let writers = 4
-  private static let patienceSeconds = 60.0
+  private static let timeoutSeconds = 60.0
   private let clock = SystemClock()
 
   func run(kills: Int, transfers: Int, loadSeconds: Double) async throws -> FailoverFigures {
@@ -189,7 +189,7 @@ struct FailoverBench: Sendable {
     try ProcessTable.signal(process, SIGKILL)
     let killed = clock.monotonicNanoseconds()
     let found = try await writers.firstWrite(
-      after: killed, patienceSeconds: Self.patienceSeconds)
+      after: killed, timeoutSeconds: Self.timeoutSeconds)
     // The process is already dead; this call removes its file in the cluster's folder `run`.
     _ = try cluster.processes.kill(node)
     _ = try cluster.processes.start(node)
@@ -215,7 +215,7 @@ struct FailoverBench: Sendable {
   private func waitUntilAllFollow() async throws {
     let connection = try await cluster.connect()
     let voters = cluster.plan.nodes(.master) + cluster.plan.nodes(.witness)
-    let deadline = clock.monotonicNanoseconds() + UInt64(Self.patienceSeconds * 1e9)
+    let deadline = clock.monotonicNanoseconds() + UInt64(Self.timeoutSeconds * 1e9)
     while !(await follow(voters, connection)) {
       guard clock.monotonicNanoseconds() < deadline else {
         throw CommandFailure(.temporary, "a voter did not recover in time")

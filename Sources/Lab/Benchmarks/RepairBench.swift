@@ -86,7 +86,7 @@ struct RepairBench: Sendable {
   private static let concurrency = 4
   private static let resultCount = 5
   /// The time that the repair may take before the benchmark fails.
-  private static let patienceSeconds = 3600.0
+  private static let timeoutSeconds = 3600.0
   private let clock = SystemClock()
 
   /// Writes `count` synthetic pictures into a folder, and returns them as items for an upload.
@@ -140,10 +140,10 @@ struct RepairBench: Sendable {
           detection = seconds()
         }
         if detection > 0, try await isDone(status, connection) { break }
-        guard seconds() < Self.patienceSeconds else {
+        guard seconds() < Self.timeoutSeconds else {
           throw CommandFailure(
             .temporary,
-            "not repaired after \(Int(Self.patienceSeconds)) s: "
+            "not repaired after \(Int(Self.timeoutSeconds)) s: "
               + (status.repair ?? RepairStatus()).text)
         }
         output.remark("repair: " + (status.repair ?? RepairStatus()).text)

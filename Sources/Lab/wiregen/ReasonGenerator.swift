@@ -59,7 +59,7 @@ struct ReasonGenerator {
         }
 
         /// How long repeating the call can help. Nil if its status and deadline decide.
-        public var patience: Duration? {
+        public var retryWindow: Duration? {
           switch self {
       \(cases { $0.retrySeconds.map { ".seconds(\($0))" } })
           default: nil

@@ -149,7 +149,7 @@ actor Coordinator {
 
   /// Returns the participant's view when its sequence differs from that of the request.
   func follow(
-    _ request: FollowRequest, as name: String, atMost patience: Duration
+    _ request: FollowRequest, as name: String, atMost maximumWait: Duration
   ) async throws -> CampaignView {
     let entry = try entry(request.campaign)
     entry.followers.removeValue(forKey: name)?.wait.finish()
@@ -160,7 +160,7 @@ actor Coordinator {
     let (ended, wait) = AsyncStream<Void>.makeStream()
     entry.followers[name] = Follower(ticket: ticket, sequence: request.sequence, wait: wait)
     let timer = Task {
-      try await Runtime.clock.sleep(for: patience)
+      try await Runtime.clock.sleep(for: maximumWait)
       wait.finish()
     }
     for await _ in ended {}

@@ -50,8 +50,8 @@ final class FederationService: Sendable {
       try await changeConsent(.leave(context.identity.node), in: request.campaign, context)
     }
     unary(&router, FederationMethods.follow) { [self] request, context in
-      let patience = max(.zero, min(Self.longestFollow, context.remaining - .seconds(1)))
-      return try await coordinator.follow(request, as: context.identity.node, atMost: patience)
+      let maximumWait = max(.zero, min(Self.longestFollow, context.remaining - .seconds(1)))
+      return try await coordinator.follow(request, as: context.identity.node, atMost: maximumWait)
     }
   }
 

@@ -31,7 +31,7 @@ final class HTTPExchange: Sendable {
   private let socket: Int32
   /// The longest wait of the connection's thread for the handler. Handlers have shorter deadlines
   /// of their own.
-  private static let patienceSeconds = 3600
+  private static let timeoutSeconds = 3600
 
   init(socket: Int32) { self.socket = socket }
 
@@ -150,7 +150,7 @@ final class HTTPExchange: Sendable {
   /// Blocks until `body` returns a value. Returns nil if the exchange is broken, or if the client
   /// is gone.
   private func wait<Value>(for body: (inout State) -> Value?) -> Value? {
-    for _ in 0..<Self.patienceSeconds {
+    for _ in 0..<Self.timeoutSeconds {
       let deadline = SystemClock().monotonicNanoseconds() + 1_000_000_000
       let outcome: Value?? = state.wait(untilNanoseconds: deadline) { state in
         state.isBroken ? .some(nil) : body(&state).map { .some($0) }

@@ -73,11 +73,11 @@ package final class HTTPServer: ListenerOwner, Sendable {
     }
   }
 
-  /// Stops listening, waits at most `patience` for running handlers, and then closes all
+  /// Stops listening, waits at most `gracePeriod` for running handlers, and then closes all
   /// connections.
-  package func drain(for patience: Duration) async {
+  package func drain(for gracePeriod: Duration) async {
     loop.execute { [self] in listener.close() }
-    let deadline = Instant.now + patience
+    let deadline = Instant.now + gracePeriod
     repeat {
       // The last answer needs a moment to reach its socket.
       do { try await Runtime.clock.sleep(for: .milliseconds(20)) } catch { break }

@@ -4,7 +4,7 @@ import Base
 /// (docs/design/web.md#trying-again).
 public struct Attempts {
   private let isInterrupted: () -> Bool
-  private var patience: Duration
+  private var backoffBudget: Duration
   private var failures = 0
 
   /// The most attempts for each HTTP status. A server that says it is busy gets more attempts than
@@ -15,9 +15,9 @@ public struct Attempts {
 
   /// Creates the counter for one request.
   ///
-  /// - Parameter patience: the longest sum of all pauses.
-  init(patience: Duration, isInterrupted: @escaping () -> Bool) {
-    self.patience = patience
+  /// - Parameter backoffBudget: the longest sum of all pauses.
+  init(backoffBudget: Duration, isInterrupted: @escaping () -> Bool) {
+    self.backoffBudget = backoffBudget
     self.isInterrupted = isInterrupted
   }
 
@@ -40,9 +40,9 @@ public struct Attempts {
   private mutating func pause(limit: Int, atLeast least: Duration) -> Bool {
     failures += 1
     guard failures < limit, case var left = max(least, Self.backoff.delay(afterFailures: failures)),
-      left <= patience
+      left <= backoffBudget
     else { return false }
-    patience -= left
+    backoffBudget -= left
     while left > .zero, !isInterrupted() {
       Runtime.clock.block(for: min(left, Self.step))
       left -= Self.step

@@ -86,7 +86,7 @@ public final class HTTPClient: Sendable {
   public func fetch(_ request: Request, maximumBytes: Int) throws(Failure) -> (
     status: Int, body: [UInt8]
   ) {
-    var attempts = attempts(patience: .seconds(request.timeoutSeconds) / 2)
+    var attempts = attempts(backoffBudget: .seconds(request.timeoutSeconds) / 2)
     while true {
       do throws(Failure) {
         var body: [UInt8] = []
@@ -105,10 +105,10 @@ public final class HTTPClient: Sendable {
   }
 
   /// Returns a retry counter for a caller of ``send(_:receive:finish:)``, which itself sends only
-  /// once. `patience` is the longest sum of all pauses.
-  public func attempts(patience: Duration) -> Attempts {
+  /// once. `backoffBudget` is the longest sum of all pauses.
+  public func attempts(backoffBudget: Duration) -> Attempts {
     let before = interruptions.withLock { $0 }
-    return Attempts(patience: patience) { self.interruptions.withLock { $0 } != before }
+    return Attempts(backoffBudget: backoffBudget) { self.interruptions.withLock { $0 } != before }
   }
 
   /// Sends a request once, passes the response's body to `receive`, and returns the result of

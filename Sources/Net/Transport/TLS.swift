@@ -128,7 +128,7 @@ public final class TLSContext: Sendable {
   /// - Parameter authorityPEM: the certificate authority that the client trusts. It may have
   ///   expired, if the server's chain leads to it through a valid newer authority that it has
   ///   signed.
-  public static func stranger(authorityPEM: String) throws(TLSError) -> TLSContext {
+  public static func anonymous(authorityPEM: String) throws(TLSError) -> TLSContext {
     try TLSContext(
       server: false, credentials: nil, authorityPEM: authorityPEM, verify: SFM_TLS_VERIFY_REQUIRED)
   }

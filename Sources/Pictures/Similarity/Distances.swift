@@ -134,7 +134,7 @@ struct Distances {
 
   /// Applies the rules that postpone or exclude a picture.
   private func demoted(_ key: UInt32, at position: Int, _ order: Order) -> UInt32 {
-    guard scope.hasDoubts || order == .withoutEmbedding else { return key }
+    guard scope.hasPenalties || order == .withoutEmbedding else { return key }
 
     let place = owner(position).place
     if order == .withoutEmbedding, key >= Self.copyBelow,

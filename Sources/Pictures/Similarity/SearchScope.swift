@@ -71,37 +71,37 @@ public struct SearchScope: Sendable {
   /// pictures whose ``SeriesPlace/plane`` is n are admitted.
   package let planes: UInt64
 
-  private let doubted: UInt8
+  private let penalisedTraits: UInt8
   /// The number of the patient whose pictures the search leaves out, or nil. It keeps the query's
   /// own patient out of the results.
   public var omittedPatient: UInt64?
   /// The number of the series whose pictures the search leaves out, or nil. It keeps the query's
   /// own series out of the results.
   public var omittedSeries: UInt32?
-  /// The descriptors' distance from which on a doubted picture without an embedding comes last.
-  private static let doubtedFrom: UInt32 = 30_000
+  /// The descriptors' distance at or above which a penalised picture without an embedding is last.
+  private static let penaltyThreshold: UInt32 = 30_000
 
   /// Creates a filter that lets a search compare only the pictures of the given series and
   /// anatomical planes. Nil admits all series, or all planes.
-  /// - Parameter doubted: a mask of the flags in ``SeriesPlace/traits``, such as that for another
-  ///   region of the body. A picture with one of these flags comes last if it is far from the
-  ///   query.
-  public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, doubted: UInt8 = 0) {
+  /// - Parameter penalisedTraits: a mask of the flags in ``SeriesPlace/traits``, such as that for
+  ///   another region of the body. A picture with one of these flags comes last if it is far from
+  ///   the query.
+  public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, penalisedTraits: UInt8 = 0) {
     self.series = series
     self.planes = planes?.reduce(0) { $0 | 1 << UInt64($1) } ?? .max
-    self.doubted = doubted
+    self.penalisedTraits = penalisedTraits
   }
 
   var admitsAll: Bool {
     series == nil && planes == .max && omittedPatient == nil && omittedSeries == nil
   }
-  func doubts(_ place: SeriesPlace) -> Bool { place.traits & doubted != 0 }
+  func isPenalised(_ place: SeriesPlace) -> Bool { place.traits & penalisedTraits != 0 }
 
-  var hasDoubts: Bool { doubted != 0 }
+  var hasPenalties: Bool { penalisedTraits != 0 }
 
   func postpones(_ place: SeriesPlace, _ distance: UInt32, embeddings: Float?) -> Bool {
-    guard doubts(place) else { return false }
-    guard let embeddings else { return distance >= Self.doubtedFrom }
+    guard isPenalised(place) else { return false }
+    guard let embeddings else { return distance >= Self.penaltyThreshold }
     return Likeness(distance: Int(distance), embeddings: embeddings) == .hardlyAlike
   }
 

@@ -278,7 +278,7 @@ package actor CatalogueIndex {
     guard let store = try (engine as? EmbeddedEngine)?.store else { return }
     for number in store.segmentsWithRemovals {
       try Task.checkCancellation()
-      try store.dissolve(number)
+      try store.compact(number)
       await Task.yield()
     }
   }
@@ -291,7 +291,8 @@ package actor CatalogueIndex {
     return SearchedPictures(
       source: try engine.candidates,
       scope: SearchScope(
-        series: series, planes: condition.planes, doubted: condition.doubted.rawValue))
+        series: series, planes: condition.planes,
+        penalisedTraits: condition.penalisedTraits.rawValue))
   }
 
   /// Returns the descriptors and embeddings of an object's searchable pictures.

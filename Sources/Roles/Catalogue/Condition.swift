@@ -24,7 +24,7 @@ package struct Condition: Sendable {
   /// checks each slice.
   private(set) var planes: Set<UInt8>?
   /// The traits for which a ranking puts a picture last, unless it is alike enough.
-  private(set) var doubted: Traits = []
+  private(set) var penalisedTraits: Traits = []
 
   static let lastDate: UInt32 = 99_999_999
   private static let maximumBytes = 4096
@@ -49,7 +49,7 @@ package struct Condition: Sendable {
     try require(
       !filter.labels.contains { $0.key == Label.report && !$0.value.isEmpty },
       "a report can be found only by its words")
-    if filter.modalities.contains("") { doubted = .noModality }
+    if filter.modalities.contains("") { penalisedTraits = .noModality }
     let lists: [(Facet.Kind, [String])] = [
       (.modality, filter.modalities), (.plane, filter.planes), (.bodyPart, filter.bodyParts),
       (.sex, filter.sexes), (.collection, filter.collections), (.patient, filter.patients),
@@ -91,7 +91,7 @@ package struct Condition: Sendable {
   /// everything below it. Does nothing if the query states no region.
   package mutating func prefer(regionOf query: DicomAttributes) {
     let own = Traits(query).intersection([.head, .belowHead])
-    if !own.isEmpty { doubted.formUnion(own == .head ? .belowHead : .head) }
+    if !own.isEmpty { penalisedTraits.formUnion(own == .head ? .belowHead : .head) }
   }
 
   /// Returns a condition that also requires this Series Instance UID and this site.

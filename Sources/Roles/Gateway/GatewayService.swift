@@ -181,7 +181,7 @@ package final class GatewayService: NodeService {
         guard draft.content.sizeBytes <= header.fileBytes else { throw wrongSize }
       }
       guard draft.content.sizeBytes == header.fileBytes else { throw wrongSize }
-      try await call.send(services.refill.send(draft.content, to: archive))
+      try await call.send(services.verifyingSender.send(draft.content, to: archive))
     }
   }
 

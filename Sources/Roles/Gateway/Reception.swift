@@ -30,9 +30,9 @@ final class Reception: Sendable {
   private let services: Services
   private let ports = Locked<[Port]>([])
   /// Connections that are not admitted, oldest first.
-  private let strangers = Locked<[(association: Association, host: String)]>([])
+  private let unadmitted = Locked<[(association: Association, host: String)]>([])
 
-  static let maximumStrangers = 64
+  static let maximumUnadmitted = 64
   private static let requestTimeout = Duration.seconds(10)
 
   private var context: GatewayContext { services.context }
@@ -70,7 +70,7 @@ final class Reception: Sendable {
     makeRoom()
     let association = Association(transport, timeout: context.settings.timeout)
     // All unlisted hosts count as one.
-    strangers.withLock { $0.append((association, context.settings.lists(host: host) ? host : "")) }
+    unadmitted.withLock { $0.append((association, context.settings.lists(host: host) ? host : "")) }
     let id = ObjectIdentifier(association)
     transport.onOver = { [self] in forget(id) }
     if transport.owner == nil { forget(id) }
@@ -78,13 +78,13 @@ final class Reception: Sendable {
   }
 
   private func forget(_ id: ObjectIdentifier) {
-    strangers.withLock { $0.removeAll { ObjectIdentifier($0.association) == id } }
+    unadmitted.withLock { $0.removeAll { ObjectIdentifier($0.association) == id } }
   }
 
   /// Drops the oldest connection of the host that has the most.
   private func makeRoom() {
-    let waiting = strangers.withLock { $0 }
-    guard waiting.count >= Self.maximumStrangers else { return }
+    let waiting = unadmitted.withLock { $0 }
+    guard waiting.count >= Self.maximumUnadmitted else { return }
     Dictionary(grouping: waiting, by: \.host).values.max { $0.count < $1.count }?[0]
       .association.drop()
   }

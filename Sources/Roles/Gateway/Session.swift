@@ -9,7 +9,7 @@ struct Services: Sendable {
   let forwarder: Forwarder
   let queries: SimilarQueries
   let commitments: Commitments
-  let refill: Refill
+  let verifyingSender: VerifyingSender
   let readers: Readers?
 
   init(_ context: GatewayContext, readers: Readers?) {
@@ -18,7 +18,7 @@ struct Services: Sendable {
     forwarder = Forwarder(context)
     queries = SimilarQueries(context)
     commitments = Commitments(context, forwarder)
-    refill = Refill(context)
+    verifyingSender = VerifyingSender(context)
   }
 }
 
@@ -70,7 +70,7 @@ struct Session: Sendable {
     }
     guard classUID == SOPClass.verification || SOPClass.isStorage(classUID) else { return nil }
     // A copy can be compared only if its pixels are encoded as before, or not at all.
-    let awaited = services.refill.awaitedSyntaxes(from: title)
+    let awaited = services.verifyingSender.awaitedSyntaxes(from: title)
     let preferred = awaited.isEmpty ? [] : awaited + TransferSyntax.plain
     if let syntax = preferred.first(where: syntaxes.contains) { return syntax }
     // Senders name the syntax of their file first. Many offer the retired big endian without using
@@ -172,7 +172,7 @@ struct Session: Sendable {
       guard services.queries.hasRoom else { return .outOfResources }
       services.queries.add(
         try draft.commit(.query, title: title, instanceUID: uid), object, over: association)
-    } else if !services.refill.claims(draft, command, from: title) {
+    } else if !services.verifyingSender.claims(draft, command, from: title) {
       // If the UIDs differ, the PACS would ask for a commitment under one UID, and the object would
       // have another.
       guard header?.string(.instanceUID) ?? uid == uid,

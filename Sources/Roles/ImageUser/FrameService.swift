@@ -60,7 +60,7 @@ struct FrameService {
       let frame = await cache.folder.read(name(in: file.view.id), key: file.description.cacheKey)
         .flatMap(Frame.init)
     {
-      try await user.sightings.note([id], of: file.view, access)
+      try await user.accessReporter.note([id], of: file.view, access)
       return frame
     }
     let (file, frames) = try await user.openFrames.open(id, access)

@@ -53,7 +53,7 @@ public final class ImageUser: Sendable {
   let cache: ObjectCache
   let watch: ChangeWatch
   let readAhead = ReadAhead()
-  let sightings: Sightings
+  let accessReporter: CacheAccessReporter
   let openFrames = OpenFrames()
   /// The revision of the cache up to which the index has all changes.
   private let indexedRevision = Locked<UInt64>(0)
@@ -88,7 +88,7 @@ public final class ImageUser: Sendable {
     self.keyControl = keyControl
     mainIndex = nil
     link = MasterLink()
-    sightings = Sightings()
+    accessReporter = CacheAccessReporter()
     framesInMemory = AdmissionGate(
       name: "frames in memory", places: 256, bytes: 512 << 20, queueLimit: 256)
     conversions = AdmissionGate(name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
@@ -152,7 +152,7 @@ public final class ImageUser: Sendable {
     alarms = main.alarms
     damage = main.damage
     opener = main.opener
-    sightings = main.sightings
+    accessReporter = main.accessReporter
     queries = main.queries
     lists = main.lists
     settings = main.settings
@@ -189,7 +189,7 @@ public final class ImageUser: Sendable {
   /// Starts the user's background workers. They read the index from disk, keep the index, the heads
   /// and the cache up to date between queries, raise alarms, and delete expired queries.
   public func start(on workers: Workers) {
-    workers.start(Worker("index", every: .seconds(5), wakeOn: cache.doubts)) { [self] in
+    workers.start(Worker("index", every: .seconds(5), wakeOn: cache.reviewWakeup)) { [self] in
       openFrames.removeExpired()
       readAhead.removeExpired()
       _ = try await heads(of: followMasters())
@@ -201,7 +201,7 @@ public final class ImageUser: Sendable {
     link.start(on: workers, every: .milliseconds(20)) { [self] in
       try await watch.listen(to: master, within: $0, waits: $1)
     }
-    sightings.start(on: workers, to: master)
+    accessReporter.start(on: workers, to: master)
     damage.start(on: workers)
     opener.start(on: workers)
     models.encoder?.watch(on: workers)

@@ -91,7 +91,7 @@ private struct UserService: NodeService {
   }
 
   func stop() async {
-    _ = try? await user.link.run { try await user.sightings.send(to: user.master) }
+    _ = try? await user.link.run { try await user.accessReporter.send(to: user.master) }
   }
 
   func collect(into metrics: inout MetricsPage) {

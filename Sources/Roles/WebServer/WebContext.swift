@@ -12,13 +12,13 @@ final class WebContext: Sendable {
   let logins: LoginStore
   let siteLogins: SiteLogins
   let provider: ProviderClient
-  let visitors: Visitors
+  let accessAudit: AccessAudit
   let audit: any AuditTrail
   let logger: Logger
   /// The origins of the site's other web servers, if they differ from this one's.
   let standIns = Locked<[String]>([])
   let usage = Locked(Usage())
-  let running = WaitingLines(
+  let running = ConcurrencyLimiter(
     name: "requests of one person", places: Dispatcher.maximumOfPerson, queueLimit: 224)
   /// Limits the memory for JSON bodies.
   let bodies = AdmissionGate(name: "request bodies", places: 64, bytes: 32 << 20, queueLimit: 256)
@@ -42,7 +42,7 @@ final class WebContext: Sendable {
     self.stateDirectory = stateDirectory
     logins = try LoginStore(
       path: stateDirectory + "/logins", idleMilliseconds: settings.idleMilliseconds, clock: clock)
-    visitors = Visitors(audit: audit, clock: clock)
+    accessAudit = AccessAudit(audit: audit, clock: clock)
     siteLogins = SiteLogins(cache: logins, site: site, clock: clock)
     provider = ProviderClient(
       callbackURL: settings.url + "/auth/callback", clock: clock, fetch: fetch)

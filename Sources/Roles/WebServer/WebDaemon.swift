@@ -82,7 +82,7 @@ private struct WebService: NodeService {
       return .idle
     }
     workers.start(Worker("refusals", every: .seconds(10))) { [web] in
-      try await web.visitors.flush()
+      try await web.accessAudit.flush()
       return .idle
     }
     server.start()
@@ -103,7 +103,7 @@ private struct WebService: NodeService {
   func stop() async {
     // If saving fails, only the times of last use are lost.
     try? await web.logins.save()
-    try? await web.visitors.flush()
+    try? await web.accessAudit.flush()
     web.site.close()
   }
 

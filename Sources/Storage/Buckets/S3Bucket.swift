@@ -194,7 +194,7 @@ public final class S3Bucket: Bucket {
     _ request: HTTPClient.Request,
     receive: (Int, UnsafeRawBufferPointer, UInt64) -> Bool = { _, _, _ in true }
   ) throws(BucketError) -> Reply {
-    var attempts = client.attempts(patience: .seconds(20))
+    var attempts = client.attempts(backoffBudget: .seconds(20))
     var renewals = 0
     while true {
       var signed = request

@@ -7,7 +7,7 @@ import Raft
 public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   /// A check of the log entries that another voter has sent. It throws if they must not enter this
   /// node's log.
-  public typealias Screen = @Sendable (Message.Append, _ sender: Identity) async throws -> Void
+  public typealias Validator = @Sendable (Message.Append, _ sender: Identity) async throws -> Void
 
   private let driver: ReplicaDriver<Machine>
   private let links: PeerLinks
@@ -16,7 +16,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   private let maximumSnapshotBytes: UInt64
   private let marks: @Sendable () async throws -> [StateMark]
   private let alarms: @Sendable () -> [String]
-  private let screen: Screen
+  private let validator: Validator
   private let isReceiving = Locked(false)
 
   /// Creates the consensus service of one voter.
@@ -31,10 +31,11 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     driver: ReplicaDriver<Machine>, links: PeerLinks, highestLevel: UInt32, directory: String,
     maximumSnapshotBytes: UInt64 = 256 << 30,
     marks: @escaping @Sendable () async throws -> [StateMark] = { [] },
-    alarms: @escaping @Sendable () -> [String] = { [] }, screen: @escaping Screen = { _, _ in }
+    alarms: @escaping @Sendable () -> [String] = { [] },
+    validator: @escaping Validator = { _, _ in }
   ) {
     self.alarms = alarms
-    self.screen = screen
+    self.validator = validator
     self.driver = driver
     self.links = links
     self.highestLevel = highestLevel
@@ -170,7 +171,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
         return message
       }
       for case .append(let append) in messages.map(\.body) {
-        try await screen(append, call.context.identity)
+        try await validator(append, call.context.identity)
       }
       driver.receive(messages)
     }

@@ -7,10 +7,10 @@ import Testing
 
 @Suite(.calls) struct LeaderTests {
   /// The number of attempts, and the error of the last one.
-  private func outlast(_ errors: [RPCError], for patience: Duration) async -> (Int, RPCError?) {
+  private func outlast(_ errors: [RPCError], for retryWindow: Duration) async -> (Int, RPCError?) {
     var attempts = 0
     do {
-      try await Leader.outlastElections(for: patience) {
+      try await Leader.outlastElections(for: retryWindow) {
         attempts += 1
         if attempts <= errors.count { throw errors[attempts - 1] }
       }

@@ -107,10 +107,10 @@ private struct InterruptedOwner: UploadTarget {
   }
 
   private func uploader(
-    _ owner: FakeOwner, concurrency: Int = 1, patience: Duration = .seconds(600)
+    _ owner: FakeOwner, concurrency: Int = 1, retryWindow: Duration = .seconds(600)
   ) -> Uploader<FakeOwner> {
     Uploader(
-      target: owner, concurrency: concurrency, patience: patience,
+      target: owner, concurrency: concurrency, retryWindow: retryWindow,
       backoff: Backoff(first: .zero, longest: .zero), verdict: { _ in .store })
   }
 
@@ -145,7 +145,7 @@ private struct InterruptedOwner: UploadTarget {
     ])
     let progress = Locked(ProgressState())
     let uploader = Uploader(
-      target: owner, concurrency: 4, patience: .seconds(600),
+      target: owner, concurrency: 4, retryWindow: .seconds(600),
       backoff: Backoff(first: .zero, longest: .zero),
       verdict: { _ in .store },
       progress: { change in progress.withLock { change(&$0) } })
@@ -169,7 +169,7 @@ private struct InterruptedOwner: UploadTarget {
   @Test func unreachableOwnersStopTheUpload() async throws {
     let items = try items(Dictionary(uniqueKeysWithValues: (10..<20).map { ("f\($0)", "\($0)") }))
     let owner = FakeOwner(breaks: ["f12": .max])
-    let outcomes = await uploader(owner, patience: .zero).run(items)
+    let outcomes = await uploader(owner, retryWindow: .zero).run(items)
     #expect(
       statuses(outcomes)
         == ["stored", "stored", "failed"] + Array(repeating: "not_tried", count: 7))

@@ -37,7 +37,7 @@ import Testing
     #expect(wrong.series == right.series && wrong.study == right.study)
   }
 
-  @Test func aReusedSeriesUIDOrStudyLabelJoinsNoStrangers() throws {
+  @Test func aReusedSeriesUIDOrStudyLabelJoinsNoUnrelatedFiles() throws {
     #expect(
       try lineage(study: "1", series: "23").series != lineage(study: "12", series: "3").series)
     #expect(try lineage(study: "1", series: "2").series != lineage(study: "9", series: "2").series)

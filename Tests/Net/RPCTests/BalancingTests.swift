@@ -146,7 +146,7 @@ import Testing
     for endpoint in 0..<3 {
       balancer.end(balancer.begin(at: endpoint), .unreachable, now: 1, &random)
     }
-    #expect(!balancer.hasHope(besides: []))
+    #expect(!balancer.hasCandidate(besides: []))
     let chosen = Set((0..<100).map { _ in balancer.pick(avoiding: [], &random) })
     #expect(chosen == [0, 1, 2])
     // A success makes the address ready.

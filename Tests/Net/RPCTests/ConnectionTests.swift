@@ -35,7 +35,7 @@ import Testing
     #expect(late?.code == .unavailable || late?.code == .unauthenticated)
 
     let anonymous = harness.channel(
-      tls: try .stranger(authorityPEM: harness.authority.certificatePEM))
+      tls: try .anonymous(authorityPEM: harness.authority.certificatePEM))
     #expect(await statusError(anonymous) != nil)
   }
 
@@ -76,7 +76,7 @@ import Testing
     let unknown = await failure { try await harness.channel().unary(nobody) }
     #expect(unknown?.code == .unimplemented)
     let anonymous = harness.channel(
-      tls: try .stranger(authorityPEM: harness.authority.certificatePEM))
+      tls: try .anonymous(authorityPEM: harness.authority.certificatePEM))
     #expect(await statusError(anonymous)?.code == .unauthenticated)
   }
 

@@ -73,7 +73,7 @@ import Testing
       limits: .init { $0.anonymousAgeMilliseconds = 1000 }, allowsAnonymousClients: true,
       configure: { $0.maximumAnonymousConnections = 2 },
       routes: { _ in })
-    let tls = try TLSContext.stranger(authorityPEM: harness.authority.certificatePEM)
+    let tls = try TLSContext.anonymous(authorityPEM: harness.authority.certificatePEM)
     let peers = try (0..<3).map { _ in try RawPeer(harness, tls: tls) }
     for peer in peers { await peer.send(helloFrame()) }
     // One is refused, unless an earlier one was closed already. All are closed in the end.

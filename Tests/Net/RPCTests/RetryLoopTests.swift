@@ -12,7 +12,7 @@ import Testing
       metadata: [])
   }
 
-  private let impatient = Backoff(first: .milliseconds(1), longest: .milliseconds(1))
+  private let shortBackoff = Backoff(first: .milliseconds(1), longest: .milliseconds(1))
 
   private func attempts(
     _ backoff: Backoff, atMost limit: Int = .max, seconds: UInt64, failingWith errors: [RPCError]
@@ -38,12 +38,12 @@ import Testing
       away, RPCError(.aborted, "conflict"),
       RPCError(.overloaded, "busy"),
     ]
-    #expect(await attempts(impatient, seconds: 3600, failingWith: passing) == (4, nil))
+    #expect(await attempts(shortBackoff, seconds: 3600, failingWith: passing) == (4, nil))
     for error in [
       RPCError(.invalidArgument, "no"), RPCError(.resourceExhausted, "no"),
       RPCError(.deadlineExceeded, "no"), RPCError(.dataLoss, "no"), RPCError(.cancelled, "no"),
     ] {
-      #expect(await attempts(impatient, seconds: 3600, failingWith: [error]) == (1, error))
+      #expect(await attempts(shortBackoff, seconds: 3600, failingWith: [error]) == (1, error))
     }
   }
 
@@ -54,7 +54,7 @@ import Testing
       .ofCalls, seconds: 3600, failingWith: Array(repeating: few, count: 1000))
     #expect(error == few && count > 1)
     let halted = RPCError(.unavailable, "stopped", reason: .halted)
-    #expect(await attempts(impatient, seconds: 3600, failingWith: [halted]) == (1, halted))
+    #expect(await attempts(shortBackoff, seconds: 3600, failingWith: [halted]) == (1, halted))
   }
 
   @Test func anElectionDoesNotLengthenLaterPauses() async {
@@ -66,7 +66,8 @@ import Testing
   @Test func attemptsAndDeadlineLimitTheRetries() async {
     let away = RPCError(.unavailable, "away")
     let always = Array(repeating: away, count: 1000)
-    #expect(await attempts(impatient, atMost: 3, seconds: 3600, failingWith: always) == (3, away))
+    #expect(
+      await attempts(shortBackoff, atMost: 3, seconds: 3600, failingWith: always) == (3, away))
     let slow = Backoff(first: .seconds(60), longest: .seconds(60))
     #expect(await attempts(slow, seconds: 1, failingWith: always) == (1, away))
   }

@@ -6,7 +6,7 @@ import Testing
 
 /// What operators can ask a running cluster, and short ids.
 @Suite(.calls, .serialized) struct InspectionTests {
-  @Test func statusNamesOpenAlarmsAndDeadDoors() async throws {
+  @Test func statusNamesOpenAlarmsAndDeadFrontEnds() async throws {
     let options = TestCluster.oneMaster + [TestCluster.withWeb, "--pacs"]
     try await TestCluster.run(slaves: 3, options: options) { cluster in
       #expect(try await cluster.require(["sfmedir status --wait 60"]).hasPrefix("can store:"))

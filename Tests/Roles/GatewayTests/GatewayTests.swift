@@ -162,7 +162,7 @@ import Testing
 
   @Test func silentConnectionsTakeNoPlaceOfAnAssociation() async throws {
     try await Hospital.run("maximum_associations = 1") { hospital in
-      let silent = try (0..<Reception.maximumStrangers + 5).map { _ in
+      let silent = try (0..<Reception.maximumUnadmitted + 5).map { _ in
         try PlainClient(port: hospital.address.port)
       }
       try await hospital.call { _ in
@@ -247,13 +247,13 @@ import Testing
     }
   }
 
-  @Test func aRefillFindsADamagedCopyAndDoesNotStoreIt() async throws {
+  @Test func aVerifiedSendFindsADamagedCopyAndDoesNotStoreIt() async throws {
     try await Hospital.run { hospital in
       let services = hospital.gateway.services
       func send(_ object: DataSet, _ syntax: String) async throws -> Bool {
         let draft = try Spool.Draft(in: services.context.spool)
         try draft.append(object.file(transferSyntax: syntax))
-        return try await services.refill.send(
+        return try await services.verifyingSender.send(
           draft.content, to: services.context.settings.archives[0]
         ).sameBytes
       }

@@ -36,10 +36,10 @@ import Testing
   @Test(arguments: [Role.gateway, .web]) func aSpentBudgetStaysSpentAtANewOwner(role: Role)
     async throws
   {
-    let door = try fixture.called(by: role, "door")
-    for sex in ["F", "M"] { try await door.store(slice(1, [.sex: sex])) }
+    let frontEnd = try fixture.called(by: role, "door")
+    for sex in ["F", "M"] { try await frontEnd.store(slice(1, [.sex: sex])) }
     for set in [slice(1, [.sex: "O"]), note] {
-      #expect(await door.refusal(set.file())?.reason == .tooManyRemovals)
+      #expect(await frontEnd.refusal(set.file())?.reason == .tooManyRemovals)
     }
     #expect(alarms == ["too many removals"])
     // A new daemon knows as little as a restarted one.

@@ -27,10 +27,10 @@ import Testing
     ]
     #expect(replies.map(\.files) == [1, 1, 1, 2, 2, 3, 3, 3])
     #expect(replies.indices.filter { !replies[$0].hasChanged } == [1, 4])
-    let stranger = await refusalOf {
+    let unknown = await refusalOf {
       try await fixture.label(.accession("A-0815"), ["f": "7"], patients: ["other"])
     }
-    #expect(stranger?.reason == .notStored)
+    #expect(unknown?.reason == .notStored)
     for name: SubjectTarget.Name in [.uid("1.9"), .accession("B"), .id(Array(0..<16))] {
       #expect(await refusalOf { try await fixture.label(name, ["f": "7"]) }?.reason == .notStored)
     }

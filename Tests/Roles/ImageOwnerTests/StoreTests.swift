@@ -203,8 +203,8 @@ import Testing
 
   @Test func otherSitesAndOtherRolesAreRefused() async throws {
     let id = try await fixture.store(TestImages.png()).fileID
-    let stranger = try fixture.called(by: .uploader, "north/person")
-    #expect(await refusalOf { try await stranger.remove(id) }?.reason == .otherSite)
+    let outsider = try fixture.called(by: .uploader, "north/person")
+    #expect(await refusalOf { try await outsider.remove(id) }?.reason == .otherSite)
     #expect(
       try await fixture.called(by: .imageUser, "mu-1").refusal(TestImages.png(1))?.code
         == .permissionDenied)

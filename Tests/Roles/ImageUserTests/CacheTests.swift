@@ -187,7 +187,7 @@ extension UserFixture {
     let fixture = try await UserFixture.caching(site: "north", network: network)
     let id = try await fixture.store(scan(1, patient: 1), into: "research")
     for _ in 0..<3 { _ = try await fixture.frame(.id(id.bytes)) }
-    try await fixture.user.sightings.send(to: fixture.user.master)
+    try await fixture.user.accessReporter.send(to: fixture.user.master)
     #expect(
       fixture.master.requests(MasterCloudMethods.reportResults) == [
         .init(fileIDs: [id.bytes], fromCache: true)

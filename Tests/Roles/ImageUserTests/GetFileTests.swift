@@ -50,15 +50,15 @@ import Testing
   }
 
   @Test func filesOpenOnlyWithTheirKey() async throws {
-    let stranger = try UserFixture(keys: TestImages.keys(seed: 5))
-    let id = try await stranger.store(TestImages.png())
-    let wrong = await stranger.refusalOfGet(id.bytes)
+    let otherKeys = try UserFixture(keys: TestImages.keys(seed: 5))
+    let id = try await otherKeys.store(TestImages.png())
+    let wrong = await otherKeys.refusalOfGet(id.bytes)
     #expect((wrong?.code, wrong?.reason) == (.dataLoss, .sealBroken))
     // The row names version 2 of its key.
-    stranger.master.alter(id) { for at in $0.rows.indices { $0.rows[at].sealed[4] = 2 } }
-    let missing = await stranger.refusalOfGet(id.bytes)
+    otherKeys.master.alter(id) { for at in $0.rows.indices { $0.rows[at].sealed[4] = 2 } }
+    let missing = await otherKeys.refusalOfGet(id.bytes)
     #expect((missing?.code, missing?.reason) == (.failedPrecondition, .keyMissing))
-    await stranger.stop()
+    await otherKeys.stop()
   }
 
   @Test func opensOldAndNewKeyVersions() async throws {

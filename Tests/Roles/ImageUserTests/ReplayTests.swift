@@ -84,7 +84,7 @@ extension UserFixture {
     #expect(try await fixture.alarms() == ["rows replayed"])
   }
 
-  @Test(arguments: [false, true]) func noDoorShowsAPatientWhoseObjectionIsOmitted(afterDamage: Bool)
+  @Test(arguments: [false, true]) func noCallShowsAPatientWhoseObjectionIsOmitted(afterDamage: Bool)
     async throws
   {
     try await exportWithoutNames()

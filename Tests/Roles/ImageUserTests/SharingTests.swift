@@ -53,10 +53,10 @@ import Testing
 
   @Test func aReaderOfAnotherSiteIsRefused() async throws {
     let fixture = try UserFixture(network: network)
-    let stranger = try network.channel(
+    let outsider = try network.channel(
       to: fixture.server.address, of: .imageUser, as: .reader, "north/person")
     let error = await rpcError {
-      try await stranger.unary(ImageUserMethods.userStatus, Empty(), fixture.options)
+      try await outsider.unary(ImageUserMethods.userStatus, Empty(), fixture.options)
     }
     #expect(error?.reason == .otherSite)
     await fixture.stop()

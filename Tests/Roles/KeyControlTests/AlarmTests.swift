@@ -35,7 +35,7 @@ import Testing
   @Test func theSealKeyAppointsOnlyTheFirstOfficersWithoutAnAlarm() async throws {
     for (role, name) in [(Role.officer, "max"), (.reader, "rita"), (.officer, "thief")] {
       #expect(try await alarms() == [])
-      _ = try await fixture.stranger().join(
+      _ = try await fixture.anonymous().join(
         Requests.join(fixture.token(role, name), Fixture.identity(role, name)))
     }
     try await fixture.restart()

@@ -130,8 +130,8 @@ final class Fixture: Sendable {
       certificatePEM: leaf.pem, privateKeyPEM: key.pem, authorityPEM: authority.certificate.pem)
   }
 
-  func stranger() throws -> Channel {
-    channel(try TLSContext.stranger(authorityPEM: authority().certificate.pem))
+  func anonymous() throws -> Channel {
+    channel(try TLSContext.anonymous(authorityPEM: authority().certificate.pem))
   }
 
   func token(_ role: Role, _ node: String, seconds: UInt64 = 3600, clock: ManualClock? = nil) throws

@@ -67,7 +67,7 @@ import Testing
 
   @Test func aTokenWorksOnce() async throws {
     let token = try fixture.token(.slave, "scs-1")
-    let channel = try fixture.stranger()
+    let channel = try fixture.anonymous()
     let reply = try await channel.join(Requests.join(token, node))
     #expect(Certificate(der: reply.certificate)?.uri == node.uri)
     let error = await failure { try await channel.join(Requests.join(token, node)) }
@@ -82,7 +82,7 @@ import Testing
     let wins = await withTaskGroup(of: Bool.self) { group in
       for request in requests {
         group.addTask {
-          guard let channel = try? fixture.stranger() else { return false }
+          guard let channel = try? fixture.anonymous() else { return false }
           defer { channel.close() }
           return (try? await channel.join(request)) != nil
         }
@@ -107,7 +107,7 @@ import Testing
     let ahead = ManualClock()
     ahead.advance(seconds: 365 * 86_400)
     let token = try fixture.token(.slave, "scs-1", clock: ahead)
-    let channel = try fixture.stranger()
+    let channel = try fixture.anonymous()
     let error = await failure { try await channel.join(Requests.join(token, node)) }
     #expect(error?.reason == .badToken)
     #expect(try fixture.audited("the token for \(node) was made while the clock was ahead") == 1)
@@ -116,7 +116,7 @@ import Testing
 
   @Test func aTokenIsForOneRoleAndNode() async throws {
     let token = try fixture.token(.slave, "scs-1")
-    let channel = try fixture.stranger()
+    let channel = try fixture.anonymous()
     for (role, name) in [(Role.slave, "scs-2"), (.master, "scs-1"), (.keyControl, "scs-1")] {
       let other = try Fixture.identity(role, name)
       let error = await failure { try await channel.join(Requests.join(token, other)) }
@@ -130,7 +130,7 @@ import Testing
   @Test func anExpiredOrUnknownTokenIsRefused() async throws {
     let token = try fixture.token(.slave, "scs-1", seconds: 60)
     fixture.clock.advance(seconds: 60)
-    let channel = try fixture.stranger()
+    let channel = try fixture.anonymous()
     let expired = await failure { try await channel.join(Requests.join(token, node)) }
     #expect(expired?.code == .permissionDenied)
     #expect(try fixture.audited("the token for \(node) has expired") == 1)
@@ -147,7 +147,7 @@ import Testing
   @Test func failedJoinsAreLimitedAndBlockNoMember() async throws {
     let good = try fixture.token(.slave, "scs-1")
     let bad = Requests.join(SecretBytes([UInt8](repeating: 7, count: 32)), node)
-    let channel = try fixture.stranger()
+    let channel = try fixture.anonymous()
     for _ in 0..<KeyControlService.failedJoins {
       #expect(await failure { try await channel.join(bad) }?.code == .permissionDenied)
     }
@@ -163,12 +163,12 @@ import Testing
   @Test func aServerOfAnotherAuthorityIsRefused() async throws {
     let token = try fixture.token(.slave, "scs-1")
     let other = try TestAuthority(cluster: Fixture.cluster)
-    let channel = fixture.channel(try TLSContext.stranger(authorityPEM: other.certificatePEM))
+    let channel = fixture.channel(try TLSContext.anonymous(authorityPEM: other.certificatePEM))
     let error = await failure { try await channel.join(Requests.join(token, node)) }
     #expect(error?.code == .unauthenticated)
     #expect(error?.message.contains("certificate refused") == true, "\(String(describing: error))")
     // The token was not sent.
-    _ = try await fixture.stranger().join(Requests.join(token, node))
+    _ = try await fixture.anonymous().join(Requests.join(token, node))
   }
 
   @Test func theJoinFileMustNameThisNode() async throws {

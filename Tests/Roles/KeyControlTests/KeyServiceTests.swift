@@ -51,10 +51,10 @@ import Testing
       let error = await failure { try await fixture.fetch(role, node) }
       #expect(error?.code == .permissionDenied, "\(role)")
     }
-    let stranger = try fixture.stranger()
+    let anonymous = try fixture.anonymous()
     let request = FetchKeysRequest(recipientKey: KeyDelivery.Recipient().publicKey)
     let error = await failure {
-      try await stranger.unary(KeyControlMethods.fetchKeys, request, options)
+      try await anonymous.unary(KeyControlMethods.fetchKeys, request, options)
     }
     #expect(error?.code == .unauthenticated)
     await fixture.stop()
@@ -181,7 +181,7 @@ import Testing
     let reply = try await channel.unary(TrustMethods.createToken, request, options)
     #expect(reply.expiresAtMilliseconds == fixture.clock.wallMilliseconds() + 600_000)
     let node = try Fixture.identity(.reader, "anna")
-    _ = try await fixture.stranger().join(Requests.join(SecretBytes(reply.token), node))
+    _ = try await fixture.anonymous().join(Requests.join(SecretBytes(reply.token), node))
     let changes: [@Sendable (inout CreateTokenRequest) -> Void] = [
       { $0.roles = "mcs,witness" }, { $0.roles = "king" }, { $0.roles = "reader,mcs" },
       { $0.name = "MU 7" }, { $0.name = "" },
@@ -301,7 +301,7 @@ import Testing
     let fixture = try await Fixture()
     let token = try fixture.token(.imageUser, "mu-1")
     let node = try Fixture.identity(.imageUser, "mu-1")
-    _ = try await fixture.stranger().join(Requests.join(token, node))
+    _ = try await fixture.anonymous().join(Requests.join(token, node))
     _ = try await fixture.fetch(.imageUser, "mu-1")
     let secrets = try fixture.contents().secrets
     let text = fixture.log.text.lowercased()

@@ -39,10 +39,10 @@ import Testing
     let fixture = try await Fixture(rules)
     let first = try await fixture.root()
     let request = try CertificateRequest.der(for: rules.identity("mo-1"), key: rules.key("mo-1"))
-    try await fixture.stranger().call(KeyControlMethods.renew, .init(certificateRequest: request))
+    try await fixture.anonymous().call(KeyControlMethods.renew, .init(certificateRequest: request))
     #expect(try await fixture.root().key == first.key)
     let slave = try Fixture.identity(.slave, "scs-1")
-    _ = try await fixture.stranger().join(Requests.join(fixture.token(.slave, "scs-1"), slave))
+    _ = try await fixture.anonymous().join(Requests.join(fixture.token(.slave, "scs-1"), slave))
     #expect(try await fixture.root().name.sequence > first.name.sequence)
     for role in [Role.slave, .witness, .imageOwner, .operator] {
       #expect(await failure { try await fixture.root(as: role) }?.code == .permissionDenied)

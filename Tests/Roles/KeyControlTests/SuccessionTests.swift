@@ -116,8 +116,8 @@ import Testing
     outdated.authorityPEM = expired.certificate.pem
     #expect(try await fixture.channel(.client(outdated)).refusal(TrustMethods.report) != nil)
     let foreign = try Rules(daysAgo: 30 * 365).contents.authority(at: .earliest).certificate.pem
-    let stranger = try fixture.channel(.stranger(authorityPEM: foreign))
-    #expect(await stranger.refusal(KeyControlMethods.renew)?.isAnswer == false)
+    let anonymous = try fixture.channel(.anonymous(authorityPEM: foreign))
+    #expect(await anonymous.refusal(KeyControlMethods.renew)?.isAnswer == false)
   }
 
   @Test func aDateIsSteadyOverRestartsUntilItJumps() throws {

@@ -69,7 +69,7 @@ import Testing
       TrustMethods.createToken, token("reader", "spy"))
     try await decide(TrustMethods.revokeMember, MemberRequest(name: "ida"))
     let request = Requests.join(SecretBytes(made.token), try Fixture.identity(.reader, "spy"))
-    #expect(await failure { try await fixture.stranger().join(request) }?.reason == .badToken)
+    #expect(await failure { try await fixture.anonymous().join(request) }?.reason == .badToken)
   }
 
   @Test func aThiefWhoRenewedIsLockedOutAndTheNameGetsANewKey() async throws {
@@ -90,7 +90,7 @@ import Testing
     }
     let request = RenewRequest(
       certificateRequest: CertificateRequest.der(for: node, key: try fixture.key(of: "mu-1")))
-    let error = try await fixture.stranger().refusal(KeyControlMethods.renew, request)
+    let error = try await fixture.anonymous().refusal(KeyControlMethods.renew, request)
     #expect(error?.reason == .revoked)
   }
 

@@ -188,14 +188,14 @@ import Testing
   }
 
   @Test func anOwnerReachesAllObjectsOfItsSiteAndNoOthers() async throws {
-    let stranger = try harness.channel(.imageOwner, "north/mo-1")
+    let outsider = try harness.channel(.imageOwner, "north/mo-1")
     let colleague = try harness.channel(.imageOwner, "mo-2")
     for rows in [[object.removal], object.commit.rows] {
-      #expect(await rpcError { try await stranger.commit(rows) }?.reason == .rowChanged)
+      #expect(await rpcError { try await outsider.commit(rows) }?.reason == .rowChanged)
     }
     try await colleague.remove(object)
     let names = [object.id, object.fileID, object.consent]
-    for (caller, count) in [(stranger, 0), (colleague, 1)] {
+    for (caller, count) in [(outsider, 0), (colleague, 1)] {
       let lists = try await [
         caller.collect(MasterCloudMethods.lookup, .init(names: names)).flatMap(\.records),
         caller.ask(MasterCloudMethods.listFiles, .init(removed: true, names: names)).records,

@@ -92,10 +92,10 @@ import Testing
     #expect(
       try await harness.channel(.imageOwner, "mo-2").ask(MasterCloudMethods.commit, commit) == first
     )
-    let stranger = try harness.channel(.imageOwner, "north/mo-1")
-    #expect(try await stranger.rows(.kind(.consent)) == [])
-    try await stranger.ask(MasterCloudMethods.commit, commit)
-    #expect(try await stranger.rows(.kind(.consent)) == commit.rows)
+    let outsider = try harness.channel(.imageOwner, "north/mo-1")
+    #expect(try await outsider.rows(.kind(.consent)) == [])
+    try await outsider.ask(MasterCloudMethods.commit, commit)
+    #expect(try await outsider.rows(.kind(.consent)) == commit.rows)
   }
 
   @Test func usersReadAndWriteOnlyListsAndSettings() async throws {
@@ -186,13 +186,13 @@ import Testing
 
   @Test func idsOfAllKindsAreCompletedAndExplained() async throws {
     let person = try harness.channel(.operator, "ada")
-    let stranger = try harness.channel(.imageOwner, "north/mo-1")
+    let outsider = try harness.channel(.imageOwner, "north/mo-1")
     for id in [object.id, object.patient, object.study, object.series, ids[3]] {
       let request = CompletionRequest(digits: String(id.hex.prefix(12)))
       for caller in [person, north, harness.owner] {
         #expect(try await caller.ask(MasterCloudMethods.completeID, request).ids == [id])
       }
-      #expect(try await stranger.ask(MasterCloudMethods.completeID, request).ids == [])
+      #expect(try await outsider.ask(MasterCloudMethods.completeID, request).ids == [])
       #expect(
         try await person.ask(MasterCloudMethods.explainObject, .init(id: id)).record?.objectID
           == object.id)

@@ -19,7 +19,7 @@ import Testing
 
   private func feed(isDispensable: Bool) -> ShadowFeed {
     ShadowFeed(
-      codec, shadowCount: 3, patience: .init(ifDispensable: .zero, atMost: .seconds(300)),
+      codec, shadowCount: 3, stallTimeouts: .init(ifDispensable: .zero, atMost: .seconds(300)),
       read: { secret[$0] }, isDispensable: { _ in isDispensable })
   }
 

@@ -9,7 +9,7 @@ import Testing
 @testable import WebServer
 
 @Suite(.calls) struct APITests {
-  @Test func strangersGetOnlyThePageAndTheLogin() async throws {
+  @Test func anonymousClientsGetOnlyThePageAndTheLogin() async throws {
     let site = try WebFixture()
     var answered: [String] = []
     for route in Route.all where await ![401, 404].contains(site.ask(route.name).status) {

@@ -135,7 +135,7 @@ import Testing
     #expect(audited("used a login").last == "from 192.0.2.7: token n")
     #expect(await site.revoke(token, session) == 204)
     for _ in 0..<200 { #expect(await status(from: "192.0.2.8") == 401) }
-    try await site.web.visitors.flush()
+    try await site.web.accessAudit.flush()
     #expect(audited("requests refused") == ["200 from 192.0.2.8: an unknown or ended login"])
     await site.stop()
   }

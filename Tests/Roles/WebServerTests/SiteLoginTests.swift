@@ -86,7 +86,7 @@ import Testing
     for server in [first, second] { await server.stop() }
   }
 
-  @Test func strangersWithWrongTokensCauseFewCalls() async throws {
+  @Test func clientsWithWrongTokensCauseFewCalls() async throws {
     let site = try WebFixture()
     let token = await site.token(try await site.logIn(by: site.link()))
     for number in 0..<200 {

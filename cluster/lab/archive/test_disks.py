@@ -31,14 +31,14 @@ def full(folder):
 
 
 class Work:
-    """Uses each door, and remembers what was acknowledged."""
+    """Uses each interface, and remembers what was acknowledged."""
 
     def __init__(self, lab, sites):
         self._lab, self._sites = lab, sites
         self.files, self.instances, self.lists = {}, set(), []
 
     def attempt(self, name):
-        """Returns the doors that have failed."""
+        """Returns the interfaces that have failed."""
         sites, folder = self._sites, self._lab.folder()
         code, lines, _ = sites.run("upload", *[noise_png(folder / f"{n}.png") for n in range(8)])
         self.files |= {line["file_id"]: Path(line["path"]).read_bytes()
@@ -56,7 +56,7 @@ class Work:
             self.instances.add(series[0].SOPInstanceUID)
         if not codes["list"]:
             self.lists.append(name)
-        return [door for door, code in codes.items() if code]
+        return [interface for interface, code in codes.items() if code]
 
     def is_stored(self):
         folder = self._lab.folder() / "export"

@@ -1,4 +1,4 @@
-"""Whole exports of scanners are the same through every door, and at both sites.
+"""Whole exports of scanners are the same through every interface, and at both sites.
 
 --vendors names a folder with exports of MR or CT scanners, for example the folders `In` of the
 public repositories dcm_qa_decubitus, dcm_qa_fmap, dcm_qa_nih and dcm_qa_philips_dwi of neurolabusc.
@@ -11,7 +11,7 @@ import hashlib
 
 import pytest
 
-from cluster.lab.archive import doors
+from cluster.lab.archive import interfaces
 from cluster.lab.dicom.objects import decoded, depth_of, encoded, exported_files, patient
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.harness import timed
@@ -35,14 +35,14 @@ class Export:
 
 
 class Filled:
-    """A cluster that has got the export through one door, and shares it with a second site."""
+    """A cluster that has got the export through one interface, and shares it with a second site."""
 
     def __init__(self, lab, export, way_in):
         self.sites = Sites(lab, mo=RULES)
         north = self.sites.north
         seconds, _ = timed(way_in, lab, self.sites, export)
-        self.home = doors.Reader(lab, self.sites, None, self.sites.home)
-        self.away = doors.Reader(lab, self.sites, north, self.sites.away)
+        self.home = interfaces.Reader(lab, self.sites, None, self.sites.home)
+        self.away = interfaces.Reader(lab, self.sites, north, self.sites.away)
         self.files = self.sites.lines("file", "ls", "--files")
         self.uids = {file["file_id"]: file["dicom"]["instance_uid"] for file in self.files}
         self._export = export
@@ -82,7 +82,7 @@ def export(options):
 @pytest.fixture(scope="module")
 def first(export, shared_lab):
     """The cluster with which the others are compared."""
-    return Filled(shared_lab, export, doors.by_command)
+    return Filled(shared_lab, export, interfaces.by_command)
 
 
 @pytest.fixture(scope="module")
@@ -121,7 +121,7 @@ def test_the_other_site_gives_the_same_answers_about_vendors(first, answers):
     assert shared and first.answers(first.away) == shared
 
 
-@pytest.mark.parametrize("way", doors.Reader.WAYS)
+@pytest.mark.parametrize("way", interfaces.Reader.WAYS)
 def test_vendors_leave_unchanged_at_home_and_with_their_pixels_elsewhere(export, first, way):
     export.assert_originals(getattr(first.home, way)())
     files = getattr(first.away, way)()
@@ -142,7 +142,7 @@ def _values(data):
 
 
 def test_vendors_reach_a_pacs(lab, export, first):
-    summary, files = doors.send_to_pacs(lab, first.sites)
+    summary, files = interfaces.send_to_pacs(lab, first.sites)
     received = {one.SOPInstanceUID: one for one in map(decoded, files)}
     assert received.keys() == export.instances.keys()
     for original in map(decoded, first.home.get()):
@@ -153,10 +153,10 @@ def test_vendors_reach_a_pacs(lab, export, first):
 
 
 @pytest.mark.parametrize(
-    "way_in", [doors.by_zip, doors.by_python, doors.by_stow, doors.by_gateway])
+    "way_in", [interfaces.by_zip, interfaces.by_python, interfaces.by_stow, interfaces.by_gateway])
 def test_vendors_are_the_same_through_each_way_in(lab, export, first, answers, way_in):
     other = Filled(lab, export, way_in)
-    compared = _data_set if way_in is doors.by_gateway else bytes
+    compared = _data_set if way_in is interfaces.by_gateway else bytes
     export.assert_originals(other.home.get(), compared)
     assert other.answers(other.home) == answers
     assert other.answers(other.away) == first.answers(first.away)

@@ -67,7 +67,7 @@ def dicom_files(charset, codec, name, number):
             made.PixelData += raw + raw
         shared.append(encoded(made))
     code = attributes(CodeValue=number, CodingSchemeDesignator="DCM")
-    doubtful = [one(AnatomicRegionSequence=[code]), one(PixelData=raw.ljust(8192))]
+    borderline = [one(AnatomicRegionSequence=[code]), one(PixelData=raw.ljust(8192))]
     padded = raw.ljust(48)
     for tag, vr in [(0x00080008, "CS"), (0x00180022, "CS"), (0x00200011, "IS"), (0x00180050, "DS"),
                     (0x00081150, "UI"), (0x00281201, "OW"), (0x00189087, "FD"), (0x00181310, "US")]:
@@ -76,8 +76,8 @@ def dicom_files(charset, codec, name, number):
             made[tag] = pydicom.dataelem.RawDataElement(
                 pydicom.tag.Tag(tag), vr, 48, value, 0, False, True)
             made.set_original_encoding(False, True, made._character_set)
-            doubtful.append(made)
-    return shared, [encoded(made) for made in doubtful]
+            borderline.append(made)
+    return shared, [encoded(made) for made in borderline]
 
 
 def _chunk(name, content):

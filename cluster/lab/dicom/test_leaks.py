@@ -27,20 +27,20 @@ def test_a_planted_name_or_id_reaches_no_other_site(sites, charset, codec, name,
     root, token = sites.login(sites.north, ["reader"])
     client = web.http(root, token)
     forms = written_forms(codec, name, number)
-    dicoms, doubtful = dicom_files(charset, codec, name, number)
+    dicoms, borderline = dicom_files(charset, codec, name, number)
     pictures, staying = picture_files(f"{name} {number}".encode(codec))
     files = {f"{name} {number}.{ending}": file for ending, file in (pictures | staying).items()}
-    files |= {f"{name} {number} {n}.dcm": file for n, file in enumerate(dicoms + doubtful)}
+    files |= {f"{name} {number} {n}.dcm": file for n, file in enumerate(dicoms + borderline)}
     ids = sites.share(files, "--label", f"note={name}")
     for image, (path, file) in zip(ids, files.items()):
         assert sites.get(image) == file, f"{path} has changed at home"
         there = sites.get(image, sites.north)
         counts["planted"] += 1
         if there is None:
-            assert file in doubtful or file in staying.values(), f"{path} is not shared"
+            assert file in borderline or file in staying.values(), f"{path} is not shared"
             continue
         assert not any(form in there for form in forms), f"{path} names the patient"
-        assert file in doubtful or np.array_equal(_pixels(there), _pixels(file)), path
+        assert file in borderline or np.array_equal(_pixels(there), _pixels(file)), path
         counts["shared"] += 1
     seen = json.dumps(sites.lines("file", "ls", "--all", config=sites.north)).encode()
     for study in client.get(f"{root}/studies").json():

@@ -1,4 +1,4 @@
-"""A researcher learns no name, id or true date through any door (docs/design/research.md)."""
+"""A researcher learns no name, id or true date by any interface (docs/design/research.md)."""
 
 import json
 import warnings
@@ -64,11 +64,11 @@ def contents(folder):
 
 
 @pytest.mark.parametrize("charset, codec, name, number", PEOPLE, ids=[one[1] for one in PEOPLE])
-def test_planted_names_pass_no_door(sites, rita, lab, charset, codec, name, number):
-    clean, doubtful = dicom_files(charset, codec, name, number)
+def test_planted_names_pass_no_interface(sites, rita, lab, charset, codec, name, number):
+    clean, borderline = dicom_files(charset, codec, name, number)
     pictures, staying = picture_files(f"{name} {number}".encode(codec))
     files = {f"{name} {number}.{ending}": file for ending, file in (pictures | staying).items()}
-    files |= {f"{name} {number} {n}.dcm": file for n, file in enumerate(clean + doubtful)}
+    files |= {f"{name} {number} {n}.dcm": file for n, file in enumerate(clean + borderline)}
     ids = sites.share(files, "--label", f"note={name}", "--label", f"report={name} {number}")
     folder = lab.folder()
     rita.seen.clear()

@@ -115,7 +115,7 @@ def test_an_idle_association_is_released(lab, sites):
     assert association.is_released
 
 
-def _refill(lab, sites, originals, accepted, change):
+def _send_verified(lab, sites, originals, accepted, change):
     """Returns exit code and output for each original. The PACS changes what it returns."""
     def move(event):
         copy = change(changed(archive.received[-1]))
@@ -140,8 +140,8 @@ def _transcode(copy):
 @pytest.mark.parametrize(
     "accepted, change", [(LOSSLESS, changed), (PLAIN[1:], changed), (LOSSLESS, _transcode)],
     ids=["unchanged", "implicit only", "transcoded"])
-def test_a_refill_is_proven_in_any_lossless_syntax(lab, sites, accepted, change):
-    results = _refill(lab, sites, [scan(syntax=kind) for kind in LOSSLESS], accepted, change)
+def test_a_send_is_verified_in_any_lossless_syntax(lab, sites, accepted, change):
+    results = _send_verified(lab, sites, [scan(syntax=kind) for kind in LOSSLESS], accepted, change)
     assert [code for code, _ in results] == [0] * len(LOSSLESS), results
 
 
@@ -149,8 +149,9 @@ def test_a_refill_is_proven_in_any_lossless_syntax(lab, sites, accepted, change)
     ({"PatientName": "Other"}, "(0010,0010)"),
     ({"PixelData": picture().tobytes()}, "the pixels differ"),
 ], ids=["name", "pixels"])
-def test_a_refill_names_what_the_archive_has_changed(lab, sites, values, text):
-    [(code, output)] = _refill(lab, sites, [scan()], LOSSLESS, lambda copy: changed(copy, **values))
+def test_a_verified_send_names_what_the_archive_has_changed(lab, sites, values, text):
+    [(code, output)] = _send_verified(
+        lab, sites, [scan()], LOSSLESS, lambda copy: changed(copy, **values))
     assert code and text in output and "delete" not in output, output
 
 

@@ -128,9 +128,9 @@ class Load:
             join("the load", thread, COMMAND_SECONDS)
 
     def wait_for_calls(self, count):
-        goals = {door: len(times) + count for door, times in self.seconds.items()}
+        goals = {client: len(times) + count for client, times in self.seconds.items()}
         wait_for("further calls", lambda: all(
-            len(self.seconds[door]) >= goal for door, goal in goals.items()), seconds=300)
+            len(self.seconds[client]) >= goal for client, goal in goals.items()), seconds=300)
 
     @property
     def longest(self):
@@ -138,22 +138,22 @@ class Load:
 
     def __str__(self):
         calls = sum(map(len, self.seconds.values()))
-        waits = ", ".join(f"{door} {max(times):.1f} s" for door, times in self.seconds.items())
+        waits = ", ".join(f"{client} {max(times):.1f} s" for client, times in self.seconds.items())
         return f"{len(self.failures)} of {calls} calls failed; the longest: {waits}"
 
-    def _repeat(self, door, store, *others):
+    def _repeat(self, client, store, *others):
         while not self._ends.wait(0.5):
-            path = noise_png(self._folder / f"{door[:4]}-{len(self.seconds[door])}.png", 64)
+            path = noise_png(self._folder / f"{client[:4]}-{len(self.seconds[client])}.png", 64)
             for work in (store, *others):
-                self.seconds[door].append(timed(lambda: self._attempt(door, work, path))[0])
+                self.seconds[client].append(timed(lambda: self._attempt(client, work, path))[0])
             self.stored.append(path)
 
-    def _attempt(self, door, work, path):
+    def _attempt(self, client, work, path):
         try:
             work(path)
         except Exception as problem:
             self.failures.append(problem)
-            print(f"  {door}: {str(problem)[-500:]}")
+            print(f"  {client}: {str(problem)[-500:]}")
 
     def _command_line(self):
         ids = {}

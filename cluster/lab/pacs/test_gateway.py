@@ -148,7 +148,7 @@ def test_a_study_that_orthanc_forwards_is_stored_once(hospital, gateway, samples
     assert hospital.file_ids() == before
 
 
-def test_an_interrupted_refill_gives_an_empty_orthanc_everything(lab, hospital, gateway):
+def test_an_interrupted_send_gives_an_empty_orthanc_everything(lab, hospital, gateway):
     if hospital.instances() < SLICES:
         send_unchanged(gateway, hospital.new_study()[1])
         gateway.drain()

@@ -28,11 +28,11 @@ package struct Leader: Sendable {
   }
 
   /// Repeats `attempt` while it fails only because the leader has changed. On a busy machine that
-  /// can happen between any two calls. No attempt begins after `patience` has elapsed.
+  /// can happen between any two calls. No attempt begins after `retryWindow` has elapsed.
   static func outlastElections<Value>(
-    for patience: Duration, _ attempt: () async throws -> Value
+    for retryWindow: Duration, _ attempt: () async throws -> Value
   ) async throws -> Value {
-    let deadline = Instant.now + patience
+    let deadline = Instant.now + retryWindow
     return try await Backoff(first: .milliseconds(20), longest: .milliseconds(500)).run(attempt) {
       guard let error = $0 as? RPCError, Instant.now < deadline else { return false }
       return error.reason == .notLeader || error.reason == .leadershipChanges

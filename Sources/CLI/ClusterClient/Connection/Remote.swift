@@ -73,8 +73,8 @@ package struct Remote: Sendable {
     -> Value
   {
     // A site may have no second owner's or user's daemon, so wait for a restart.
-    let patience = Duration.seconds(role == .imageOwner || role == .imageUser ? 10 : 0)
-    let deadline = Instant.now + min(patience, timeouts.small)
+    let retryWindow = Duration.seconds(role == .imageOwner || role == .imageUser ? 10 : 0)
+    let deadline = Instant.now + min(retryWindow, timeouts.small)
     var takeovers = if case .channel(let channel) = route, channel.hasStandIns { 2 } else { 0 }
     while true {
       do { return try await body() } catch let error as RPCError {

@@ -9,7 +9,7 @@ package struct EmbeddingWait {
 
   /// How long to wait without progress. The slowest series has 32 key slices, and its embedding
   /// waits for uploads.
-  private static let patience = Duration.seconds(300)
+  private static let stallTimeout = Duration.seconds(300)
 
   package init(owner: Remote, output: Output) {
     self.owner = owner
@@ -21,7 +21,7 @@ package struct EmbeddingWait {
     defer { line.end() }
     var last: UInt64?
     var changedAt = Instant.now
-    while .now < changedAt + Self.patience {
+    while .now < changedAt + Self.stallTimeout {
       // The daemon or its master may be restarting.
       let status = try? await owner.call(ImageOwnerMethods.ownerStatus, Empty(), seconds: 10)
       if let status, !status.master.isEmpty {

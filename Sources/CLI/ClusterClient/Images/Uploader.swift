@@ -9,7 +9,7 @@ import Terminal
 package struct Uploader<Target: UploadTarget>: Sendable {
   private let target: Target
   private let concurrency: Int
-  private let patience: Duration
+  private let retryWindow: Duration
   private let backoff: Backoff
   private let progress: @Sendable ((inout ProgressState) -> Void) -> Void
   private let verdict: @Sendable (UploadItem) throws -> FolderRule.Verdict
@@ -18,9 +18,9 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   private static var batchBytes: UInt64 { 1 << 30 }
 
   /// Creates an uploader with at most `concurrency` streams. Failed calls are repeated until no
-  /// file has got an answer for the duration `patience`.
+  /// file has got an answer for the duration `retryWindow`.
   package init(
-    target: Target, concurrency: Int, patience: Duration = .seconds(10),
+    target: Target, concurrency: Int, retryWindow: Duration = .seconds(10),
     backoff: Backoff = Backoff(first: .milliseconds(250), longest: .seconds(2)),
     verdict: @escaping @Sendable (UploadItem) throws -> FolderRule.Verdict = { try $0.verdict() },
     progress: @escaping @Sendable ((inout ProgressState) -> Void) -> Void = { _ in }
@@ -28,7 +28,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     precondition(concurrency >= 1, "\(concurrency) streams at once")
     self.target = target
     self.concurrency = concurrency
-    self.patience = patience
+    self.retryWindow = retryWindow
     self.backoff = backoff
     self.progress = progress
     self.verdict = verdict
@@ -119,7 +119,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     guard let first = files.first else { return }
     let replies: [StoreReply]
     do {
-      let deadline = Instant.now + patience
+      let deadline = Instant.now + retryWindow
       replies = try await backoff.run {
         try await target.check(files.map(\.digest))
       } shouldRetry: {
@@ -176,7 +176,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
           deadline = nil
           return true
         }
-        let end = deadline ?? .now + patience
+        let end = deadline ?? .now + retryWindow
         deadline = end
         return (error as? RPCError).map(RetryRules.isTransient) == true && .now < end
       }

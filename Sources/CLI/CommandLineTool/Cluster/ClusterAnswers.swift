@@ -48,19 +48,20 @@ struct ClusterAnswers {
   }
 
   var lines: [String] {
-    func answer(_ problem: String?, doubt: String?) -> String {
-      problem.map { "NO, \($0)" } ?? doubt.map { "yes, but \($0)" } ?? "yes"
+    func answer(_ problem: String?, warning: String?) -> String {
+      problem.map { "NO, \($0)" } ?? warning.map { "yes, but \($0)" } ?? "yes"
     }
     let closed = report.daemons.filter {
       [.gateway, .web].contains($0.role) && !$0.works && report.isAtOwnSite($0)
     }
     let names = closed.map(\.name).joined(separator: ", ")
-    let doors = closed.isEmpty ? nil : "perhaps not through \(names)"
+    let frontEndWarning = closed.isEmpty ? nil : "perhaps not through \(names)"
     let hasIndex = report.daemons.contains { $0.status?.indexCompleteMilliseconds ?? 0 > 0 }
     let outage = report.state == nil && hasIndex ? "; the own cases are found for a day" : ""
+    let findWarning = health.findWarning ?? frontEndWarning
     return [
-      "can store:       \(answer(health.storeProblem, doubt: doors))",
-      "can find:        \(answer(health.findProblem, doubt: health.findDoubt ?? doors))" + outage,
+      "can store:       \(answer(health.storeProblem, warning: frontEndWarning))",
+      "can find:        \(answer(health.findProblem, warning: findWarning))" + outage,
       "safe:            \(safety)",
       "all bytes read:  \(reading)",
     ]

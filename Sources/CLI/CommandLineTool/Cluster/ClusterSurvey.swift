@@ -7,7 +7,7 @@ import RPC
 enum ClusterSurvey {
   /// How long the first calls to the clouds may take if the site's link seems down. Further calls
   /// get `graceAfterCut`.
-  private static let patienceAfterCut = Duration.milliseconds(1400)
+  private static let timeoutAfterCut = Duration.milliseconds(1400)
   private static let graceAfterCut = Duration.milliseconds(200)
 
   /// Asks all daemons that concern the person, and returns their state. With `isHasty`, a daemon
@@ -23,7 +23,7 @@ enum ClusterSurvey {
     async let users = cluster.configuration.imageUsers.concurrentMap {
       await node($0, .imageUser, ImageUserMethods.userStatus, cluster, timeout)
     }
-    async let doors = doors(cluster, timeout)
+    async let frontEnds = frontEnds(cluster, timeout)
     let start = Instant.now
     // The calls read files, and a new task does not inherit the executor of the command.
     let clouds = Task {
@@ -40,7 +40,7 @@ enum ClusterSurvey {
     let reached = await (owners + users).compactMap(\.status?.master)
     let isCut = !reached.isEmpty && reached.allSatisfy(\.isEmpty)
     if isCut {
-      try? await Runtime.clock.sleep(for: max(.zero, start + patienceAfterCut - .now))
+      try? await Runtime.clock.sleep(for: max(.zero, start + timeoutAfterCut - .now))
       clouds.cancel()
     }
     let answers = await withTaskCancellationHandler {
@@ -61,7 +61,7 @@ enum ClusterSurvey {
     }
     report.daemons += answers.masters
     report.state = answers.state
-    report.daemons += await comparingModels(owners + users) + doors
+    report.daemons += await comparingModels(owners + users) + frontEnds
     report.slaves = await (isOperator ? report.state?.slaves ?? [] : []).concurrentMap { slave in
       let daemon = DaemonReport(
         role: .slave, address: slave.address, node: slave.node, isUsed: slave.condition != .lost)
@@ -79,14 +79,14 @@ enum ClusterSurvey {
     return report
   }
 
-  /// Returns the cluster's state, and fetches it again if a doubtful slave is silent. The leader
+  /// Returns the cluster's state, and fetches it again if a suspected slave is silent. The leader
   /// tolerates two missed answers of a slave, and each status call makes it ask the slave again.
   private static func confirmedState(
     of report: ClusterReport, _ cluster: ClusterConnection, _ timeout: Duration
   ) async -> ClusterStatusReply? {
     let silent = report.slaves.filter { $0.channel == nil }.map(\.node)
-    let doubtful = report.state?.slaves.filter { $0.reachable && !$0.message.isEmpty } ?? []
-    guard doubtful.contains(where: { silent.contains($0.node) }) else { return report.state }
+    let suspected = report.state?.slaves.filter { $0.reachable && !$0.message.isEmpty } ?? []
+    guard suspected.contains(where: { silent.contains($0.node) }) else { return report.state }
     let states = await [1, 2].concurrentMap { _ in await state(cluster, timeout) }
     return states.compactMap { $0 }.min {
       $0.slaves.count(where: \.reachable) < $1.slaves.count(where: \.reachable)
@@ -94,7 +94,7 @@ enum ClusterSurvey {
   }
 
   /// Returns the state of the gateway, web server and participant that the configuration names.
-  private static func doors(_ cluster: ClusterConnection, _ timeout: Duration) async
+  private static func frontEnds(_ cluster: ClusterConnection, _ timeout: Duration) async
     -> [DaemonReport]
   {
     let configuration = cluster.configuration
@@ -103,11 +103,13 @@ enum ClusterSurvey {
       (.web, configuration.web, configuration.webNode),
       (.participant, configuration.participant, configuration.participantNode),
     ]
-    return await named.concurrentMap { door -> DaemonReport? in
-      guard let address = door.address else { return nil }
-      var daemon = DaemonReport(role: door.role, address: "\(address)", node: door.node ?? "")
+    return await named.concurrentMap { frontEnd -> DaemonReport? in
+      guard let address = frontEnd.address else { return nil }
+      var daemon = DaemonReport(
+        role: frontEnd.role, address: "\(address)", node: frontEnd.node ?? "")
       await daemon.inspect(
-        cluster.channel(to: address, role: door.role, node: door.node, limits: .survey), timeout)
+        cluster.channel(to: address, role: frontEnd.role, node: frontEnd.node, limits: .survey),
+        timeout)
       return daemon
     }.compactMap { $0 }
   }
@@ -191,15 +193,15 @@ enum ClusterSurvey {
       return daemons
     }
     if newest?.problem == nil { cluster.remember(voters) }
-    var strangers = daemons.filter { daemon in
+    var nonVoters = daemons.filter { daemon in
       daemon.isReachable && !voters.contains { $0.node == daemon.node }
     }
-    if cluster.configuration.learnedRoles.contains(.master) { strangers = [] }
-    for index in strangers.indices {
-      strangers[index].problem = "it is no voter of this cluster: stop it, or add it"
+    if cluster.configuration.learnedRoles.contains(.master) { nonVoters = [] }
+    for index in nonVoters.indices {
+      nonVoters[index].problem = "it is no voter of this cluster: stop it, or add it"
     }
     let sorted = voters.filter { !$0.witness } + voters.filter(\.witness)
-    return await strangers
+    return await nonVoters
       + sorted.concurrentMap {
         voter -> DaemonReport in
         if let asked = daemons.first(where: { $0.node == voter.node }) { return asked }

@@ -77,9 +77,9 @@ struct StatusCommand: ClusterCommand {
         // Waiting closes no alarm.
         let isSettled = report.works && report.allVotersHave(commitIndex ?? 0)
         // A master that has just started, or a slave, is audited within seconds.
-        var patience = report.awaitsOnlyAudits ? connection.timeouts.small : .zero
-        if report.awaitsReports { patience = min(connection.timeouts.small, .seconds(4)) }
-        if isSettled || Instant.now >= deadline + patience {
+        var gracePeriod = report.awaitsOnlyAudits ? connection.timeouts.small : .zero
+        if report.awaitsReports { gracePeriod = min(connection.timeouts.small, .seconds(4)) }
+        if isSettled || Instant.now >= deadline + gracePeriod {
           if workers {
             printWorkers(report, output)
           } else {

@@ -44,7 +44,7 @@ package struct ArchiveHealth {
   /// A warning that some files may be unreadable, or nil if nothing suggests that. There is a
   /// warning if the alarm "files unreadable" is open, or if more slaves fail than the cluster
   /// tolerates.
-  package var findDoubt: String? {
+  package var findWarning: String? {
     if alarms.contains("files unreadable") {
       return "some files did not open; see the alarms"
     }

@@ -34,9 +34,9 @@ void sfmedir_sketch_distances(const int8_t *blocks, size_t block_count, size_t p
                               const float *squares, const int16_t *weights, float scale,
                               float offset, float *distances);
 
-enum { SFMEDIR_PICTURE_EXCLUDED = 0, SFMEDIR_PICTURE_DOUBTED = 1, SFMEDIR_PICTURE_ADMITTED = 2 };
+enum { SFMEDIR_PICTURE_EXCLUDED = 0, SFMEDIR_PICTURE_PENALISED = 1, SFMEDIR_PICTURE_ADMITTED = 2 };
 
 // Writes three minima for each block of 16 pictures: p, e^2 (p + 20), and the e of those that are
-// not doubted. Each is the upper half of a float, or 0xFFFF if no picture counts.
+// not penalised. Each is the upper half of a float, or 0xFFFF if no picture counts.
 void sfmedir_block_minima(const uint32_t *p, const float *e, const uint8_t *marks,
                           size_t block_count, uint16_t *minima);

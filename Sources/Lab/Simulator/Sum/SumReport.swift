@@ -4,7 +4,7 @@ extension SumSimulation {
   /// A bug that the simulation of federated rounds can inject. There is one for each invariant of
   /// docs/design/federation.md.
   public enum Mutant: String, CaseIterable, Sendable {
-    case reusesUpdate, signsTwoSets, opensAllSeeds, uploadsBeforeSaving, acceptsStrangers
+    case reusesUpdate, signsTwoSets, opensAllSeeds, uploadsBeforeSaving, acceptsSybils
     case savesWithoutSum, addsRepeatedUpload, acceptsLateUpload, closesWithTooFew
 
     /// The check of the simulation that must find this injected bug.
@@ -14,7 +14,7 @@ extension SumSimulation {
       case .signsTwoSets: .oneSet
       case .opensAllSeeds: .neededShares
       case .uploadsBeforeSaving: .savedFirst
-      case .acceptsStrangers: .acceptedOnly
+      case .acceptsSybils: .acceptedOnly
       case .savesWithoutSum: .exactSum
       case .addsRepeatedUpload: .addedOnce
       case .acceptsLateUpload: .noLateUpload

@@ -5,19 +5,19 @@ import Federation
 extension SumSimulation {
   /// The index of the made-up site that the participants have not accepted; nil if the coordinator
   /// is honest.
-  var stranger: Int? { isHostile ? sites.count - 1 : nil }
+  var sybil: Int? { isHostile ? sites.count - 1 : nil }
 
   func attack() throws {
     tally("hostile_rounds")
     for site in sites.indices {
-      if let stranger, mutant != .acceptsStrangers {
-        federation.contexts[site].consent.participants[SumSites.name(stranger)] = nil
+      if let sybil, mutant != .acceptsSybils {
+        federation.contexts[site].consent.participants[SumSites.name(sybil)] = nil
       }
       while sites[site].memory.stage == .ordered { try train(site) }
     }
     var requests: [[UInt8]] = []
     for session in 1...3 {
-      let chosen = sites.indices.filter { $0 == stranger ? chance(4) : !chance(6) }
+      let chosen = sites.indices.filter { $0 == sybil ? chance(4) : !chance(6) }
       guard chosen.count >= 3 else { continue }
       var puppet = try federation.round(round.order, inviting: chosen)
       puppet.session = session

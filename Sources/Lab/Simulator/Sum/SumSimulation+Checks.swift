@@ -14,7 +14,7 @@ extension SumSimulation {
   private func twoThirds(of count: Int) -> Int { count - count / 3 }
 
   func checkSent(_ bytes: [UInt8], by site: Int, for requestBytes: [UInt8]) throws {
-    guard site != stranger else { return }
+    guard site != sybil else { return }
     let name = SumSites.name(site)
     let request = try SumMessage(requestBytes, order: round.order)
     let answer = try SumMessage(bytes, order: round.order)
@@ -31,7 +31,7 @@ extension SumSimulation {
       let roster = try Roster(bytes: Array(request.body), order: round.order)
       sites[site].roster = roster
       try check(
-        roster.count >= 3 && roster.entries.allSatisfy { $0.name != stranger.map(SumSites.name) },
+        roster.count >= 3 && roster.entries.allSatisfy { $0.name != sybil.map(SumSites.name) },
         .acceptedOnly, "\(name) shared its seeds with \(roster.entries.map(\.name))")
     case .upload:
       try check(sites[site].upload ?? bytes == bytes, .oneUpload, "\(name) made a second upload")

@@ -628,7 +628,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   }
 
   /// How long repeating the call can help. Nil if its status and deadline decide.
-  public var patience: Duration? {
+  public var retryWindow: Duration? {
     switch self {
     case .mastersUnreachable: .seconds(1)
     case .notEnoughSlaves: .seconds(3)

@@ -63,12 +63,12 @@ struct Balancer {
   func isReady(_ endpoint: Int) -> Bool { endpoints[endpoint].condition == .ready }
 
   /// True if the address is ready or has never been used.
-  private func isHopeful(_ endpoint: Int) -> Bool {
+  private func isCandidate(_ endpoint: Int) -> Bool {
     isReady(endpoint) || endpoints[endpoint].generation == 0
   }
 
-  func hasHope(besides tried: [Int]) -> Bool {
-    endpoints.indices.contains { isHopeful($0) && !tried.contains($0) }
+  func hasCandidate(besides tried: [Int]) -> Bool {
+    endpoints.indices.contains { isCandidate($0) && !tried.contains($0) }
   }
 
   /// The address for the next attempt of a call that has tried the addresses in `tried`.
@@ -78,7 +78,7 @@ struct Balancer {
     // If no address is ready, an ejected one gets the call: it may be back, and otherwise the error
     // says why it is not.
     func rank(_ endpoint: Int) -> Int {
-      let rank = isReady(endpoint) ? 0 : isHopeful(endpoint) ? 2 : 4
+      let rank = isReady(endpoint) ? 0 : isCandidate(endpoint) ? 2 : 4
       return tried.contains(endpoint) ? rank + (strictly ? 6 : 1) : rank
     }
     var best = Int.max

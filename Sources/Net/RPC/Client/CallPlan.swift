@@ -133,7 +133,7 @@ struct CallPlan {
       // An election is over only when the new leader has committed its first entry.
       return seekLeader(nil, error, now, &core)
     }
-    if RetryRules.mayMove(error), core.balancer.hasHope(besides: tried) {
+    if RetryRules.mayMove(error), core.balancer.hasCandidate(besides: tried) {
       let other = core.balancer.pick(avoiding: tried, strictly: true, &core.random)
       return start(now, at: other, &core)
     }

@@ -10,7 +10,7 @@ import Messages
 public enum RetryRules {
   /// Whether the error is temporary, so that a later attempt of the call may succeed.
   public static func isTransient(_ error: RPCError) -> Bool {
-    guard error.reason?.patience != .zero else { return false }
+    guard error.reason?.retryWindow != .zero else { return false }
     return switch error.code {
     case .unavailable, .aborted: true
     case .resourceExhausted:
@@ -53,7 +53,7 @@ extension CallContext {
   ///
   /// The last error is thrown if this call's deadline leaves no time for another attempt, because
   /// it tells more than DEADLINE_EXCEEDED would. It is also thrown once its reason has lasted for
-  /// the time that ``Reason/patience`` allows.
+  /// the time that ``Reason/retryWindow`` allows.
   ///
   /// - Parameter attempts: the most attempts, which keeps short the work that a person waits for.
   ///   The limit does not apply to the error that a server is not the leader.
@@ -68,7 +68,9 @@ extension CallContext {
       failures += 1
       if failures >= attempts, error.notLeader == nil { return nil }
       if error.reason != lasting.reason { lasting = (error.reason, .now) }
-      if let patience = error.reason?.patience, lasting.since + patience <= .now { return nil }
+      if let retryWindow = error.reason?.retryWindow, lasting.since + retryWindow <= .now {
+        return nil
+      }
       failuresSinceElection = error.notLeader == nil ? failuresSinceElection + 1 : 0
       let delays = error.notLeader == nil ? backoff : .ofElections
       let pause = delays.delay(afterFailures: failuresSinceElection)

@@ -139,11 +139,12 @@ extension Connection {
     watch.checkNanoseconds = .max
     watch.checkTimer = nil
     let now = loop.nowNanoseconds()
-    let patience = limits.slowReaderMilliseconds * 1_000_000
+    let timeoutNanoseconds = limits.slowReaderMilliseconds * 1_000_000
     var next = UInt64.max
     for stream in streams.all where !stream.isFinished {
       let blockedUntil =
-        stream.blockedSinceNanoseconds == .max ? .max : stream.blockedSinceNanoseconds + patience
+        stream.blockedSinceNanoseconds == .max
+        ? .max : stream.blockedSinceNanoseconds + timeoutNanoseconds
       if stream.deadlineNanoseconds <= now {
         timedOut(stream)
       } else if blockedUntil <= now {

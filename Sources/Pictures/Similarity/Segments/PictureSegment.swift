@@ -95,7 +95,8 @@ public struct PictureSegment: Sendable {
       marks.update(repeating: UInt8(SFMEDIR_PICTURE_EXCLUDED))
       var isAny = false
       for run in runs where !run.isRemoved && scope.admits(run.place, patient: run.patient) {
-        let mark = scope.doubts(run.place) ? SFMEDIR_PICTURE_DOUBTED : SFMEDIR_PICTURE_ADMITTED
+        let mark =
+          scope.isPenalised(run.place) ? SFMEDIR_PICTURE_PENALISED : SFMEDIR_PICTURE_ADMITTED
         marks[run.slots].update(repeating: UInt8(mark))
         isAny = true
       }

@@ -12,7 +12,7 @@ final class PictureStore {
   private let folder: IndexFolder?
   private let damage: IndexDamage
   private var recent = DescriptorTable()
-  /// The segments by their numbers. A dissolved segment leaves a gap, which a later one fills.
+  /// The segments by their numbers. A compacted segment leaves a gap, which a later one fills.
   private var segments: [StoredSegment?] = []
   private var places: [ObjectID: (segment: Int32, run: Int32)] = [:]
   private var nextAttempt = Instant.now
@@ -44,7 +44,7 @@ final class PictureStore {
     segments[number]?.segment.remove(run: Int(place.run))
     // After a failure the segment stays, and `damage` has the cause.
     if 2 * (segments[number]?.segment.removedPictures ?? 0) > PictureSegment.capacity {
-      try? dissolve(number)
+      try? compact(number)
     }
   }
 
@@ -54,7 +54,7 @@ final class PictureStore {
   }
 
   /// Moves the remaining pictures of a segment to the recent ones.
-  func dissolve(_ number: Int) throws {
+  func compact(_ number: Int) throws {
     guard let stored = segments[number] else { return }
     for picture in try damage.watching(stored.keptPictures) {
       places[picture.object] = nil

@@ -12,12 +12,12 @@ final class ObjectCache: Sendable {
   let folder: CacheFolder
   let known: Locked<KnownObjects>
   /// Wakes the index worker when the folder has an object that has changed.
-  let doubts = Wakeup()
+  let reviewWakeup = Wakeup()
   private let site: String
   private let keys: KeySource
   /// The changed objects of the folder that were not yet checked against the catalogue, with their
   /// revisions.
-  private let doubted = Locked<[ObjectID: UInt64]>([:])
+  private let pendingReview = Locked<[ObjectID: UInt64]>([:])
 
   private static let blockBytes = 512 << 10
   private static let keyUse = "SFMedIR/cache/1"
@@ -39,25 +39,25 @@ final class ObjectCache: Sendable {
   /// - Parameter ids: the objects, or nil for all.
   func noteChanges(of ids: [ObjectID]?) {
     known.withLock { $0.forget(ids) }
-    doubt(ids ?? folder.objects)
+    markForReview(ids ?? folder.objects)
   }
 
-  private func doubt(_ ids: [ObjectID]) {
+  private func markForReview(_ ids: [ObjectID]) {
     let cached = ids.filter(folder.has)
-    doubted.withLock { [revision] in for id in cached { $0[id] = revision } }
-    if !cached.isEmpty { doubts.signal() }
+    pendingReview.withLock { [revision] in for id in cached { $0[id] = revision } }
+    if !cached.isEmpty { reviewWakeup.signal() }
   }
 
   /// Removes the changed objects that are gone or withheld, or have lost a file.
   ///
   /// - Parameter index: has all changes up to the revision.
   func review(by index: CatalogueIndex, through revision: UInt64) async throws {
-    for (id, changedAt) in doubted.withLock({ $0 }) where changedAt <= revision {
+    for (id, changedAt) in pendingReview.withLock({ $0 }) where changedAt <= revision {
       let object = try await index.objects([id])[0]
       if object?.common.withheld != false || object?.hasAllFiles == false {
         await folder.remove(id)
       }
-      doubted.withLock { if $0[id] == changedAt { $0[id] = nil } }
+      pendingReview.withLock { if $0[id] == changedAt { $0[id] = nil } }
     }
   }
 
@@ -81,7 +81,7 @@ final class ObjectCache: Sendable {
       known.withLock { $0.isUnchanged(id, since: revision) }
     }
     await folder.write(entries, if: isUnchanged)
-    doubt(Set(entries.map(\.name.object)).filter { !isUnchanged($0) })
+    markForReview(Set(entries.map(\.name.object)).filter { !isUnchanged($0) })
   }
 
   // MARK: Records
@@ -160,7 +160,7 @@ final class ObjectCache: Sendable {
   /// Returns the saved list of an own object, or the saved record of one file. Both may be
   /// outdated.
   func savedRecords(of object: ObjectID, file: FileID? = nil) async -> [ObjectRecord] {
-    guard doubted.withLock({ $0[object] == nil }),
+    guard pendingReview.withLock({ $0[object] == nil }),
       let (name, key) = savedName(of: object, file: file),
       let bytes = await folder.read(name, key: key.derived(for: Self.keyUse))
     else { return [] }

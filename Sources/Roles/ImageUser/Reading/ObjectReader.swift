@@ -41,7 +41,7 @@ struct ObjectReader: Sendable {
     }
     let needsContent = withContents && !cache.hasContent(of: id)
     if !needsContent, let found = try await confirmed({ $0.file(id) }) {
-      try await user.sightings.note([id], of: found.view, onlyMetadata: !withContents, access)
+      try await user.accessReporter.note([id], of: found.view, onlyMetadata: !withContents, access)
       return try await SealedBatch(
         FetchedFile(found.file, in: .success(found.view), wantsContent: withContents), access)
     }
@@ -54,7 +54,7 @@ struct ObjectReader: Sendable {
     let batch = try await fetch(alike, withContents: needsContent)
     if needsContent { return batch }
     if let view = try? batch.files[0].view.get() {
-      try await user.sightings.note([id], of: view, access)
+      try await user.accessReporter.note([id], of: view, access)
     }
     return try await SealedBatch(
       FetchedFile(batch.files[0].file, in: batch.files[0].view, wantsContent: true), access)
@@ -120,7 +120,7 @@ struct ObjectReader: Sendable {
     try await orSaved {
       if usesCache, let pages = try await confirmed({ $0.pages(of: object) }) {
         for page in pages {
-          try await user.sightings.note(
+          try await user.accessReporter.note(
             page.record.files.compactMap { FileID($0.fileID) }, of: page, onlyMetadata: true, access
           )
         }

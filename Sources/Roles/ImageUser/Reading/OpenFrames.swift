@@ -35,7 +35,7 @@ final class OpenFrames: Sendable {
       var file = try await access.fetch(id, withContent: false)
       // The id may name another copy now, perhaps of another site.
       if file.view.id == recent.object {
-        try await access.user.sightings.note([id], of: file.view, access)
+        try await access.user.accessReporter.note([id], of: file.view, access)
         file.content = recent.content
         recent.end = .now + Self.life
         keep(recent)

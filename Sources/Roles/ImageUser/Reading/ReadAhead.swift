@@ -18,7 +18,7 @@ final class ReadAhead: Sendable {
   private static let maximumViewers = 8
   /// The time for which a viewer waits for a file that is being fetched, before it fetches the file
   /// itself.
-  private static let patience = Duration.seconds(2)
+  private static let maximumWait = Duration.seconds(2)
 
   private static let readyBytes = 32 << 20
   private static let readyLife = Duration.seconds(30)
@@ -46,9 +46,9 @@ final class ReadAhead: Sendable {
 
   var isIdle: Bool { state.withLock { $0.viewers == 0 } }
 
-  /// Waits until the file is no longer being fetched, at most for `patience`.
+  /// Waits until the file is no longer being fetched, at most for `maximumWait`.
   func wait(for file: FileID) async {
-    let deadline = Instant.now + Self.patience
+    let deadline = Instant.now + Self.maximumWait
     while case let seen = arrivals.count, state.withLock({ $0.fetching.contains(file) }),
       .now < deadline, !Task.isCancelled
     {

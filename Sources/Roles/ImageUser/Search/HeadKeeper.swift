@@ -18,7 +18,7 @@ actor HeadKeeper {
   /// The earliest start of the next fit. Fits take at most a fifth of a processor, even while
   /// labels keep arriving.
   private var nextFit = Instant.now
-  private static let patience = Duration.seconds(2)
+  private static let maximumWait = Duration.seconds(2)
 
   /// Returns the present heads, and starts the fits that are due. A head never outlives the removal
   /// of one of its pictures.
@@ -31,7 +31,7 @@ actor HeadKeeper {
   {
     let pooled = models.pooledHeads
     guard let encoder = models.encoder else { return ([], []) }
-    let deadline = Instant.now + Self.patience
+    let deadline = Instant.now + Self.maximumWait
     while true {
       let stamps = await index.labelStamps.filter { key, _ in !pooled.contains { $0.key == key } }
       fits = fits.filter { $1.stamp.withdrawals == stamps[$0]?.withdrawals }

@@ -27,21 +27,21 @@ struct NodeReports: Sendable {
   mutating func record(_ report: NodeReport, from node: String) {
     /// Shortens a text to printable ASCII. It ends up in receipts, where a line feed could forge a
     /// line.
-    func tamed(_ text: String) -> String {
+    func sanitised(_ text: String) -> String {
       String(
         decoding: text.utf8.prefix(300).map { (32..<127).contains($0) ? $0 : UInt8(ascii: "?") },
         as: UTF8.self)
     }
     var purge = report.purge ?? PurgeResult()
     purge.remarks =
-      purge.remarks.prefix(8).map(tamed)
+      purge.remarks.prefix(8).map(sanitised)
       + (purge.remarks.count > 8 ? ["and more; see its log"] : [])
     var verdict = report.verdict ?? NodeVerdict()
-    verdict.problem = tamed(verdict.problem)
-    verdict.alarms = verdict.alarms.prefix(20).map { String(tamed($0).prefix(40)) }
+    verdict.problem = sanitised(verdict.problem)
+    verdict.alarms = verdict.alarms.prefix(20).map { String(sanitised($0).prefix(40)) }
     entries[node] = Entry(
-      sequence: report.sequence, address: tamed(report.address), purge: purge,
-      purgeProblem: tamed(report.purgeProblem), verdict: verdict,
+      sequence: report.sequence, address: sanitised(report.address), purge: purge,
+      purgeProblem: sanitised(report.purgeProblem), verdict: verdict,
       at: now)
   }
 

@@ -58,8 +58,8 @@ extension KeyControlService {
     } catch let error as RPCError where error.reason == .standbyBehind {
       throw error
     } catch {
-      // Only failures count against the limit, so strangers cannot lock out a member with a token
-      // or a key.
+      // Only failures count against the limit, so anonymous callers cannot lock out a member with
+      // a token or a key.
       let source = context.caller?.uri ?? context.network
       guard limiter.isOpen(to: source) else {
         throw RPCError(

@@ -37,7 +37,7 @@ public struct MasterConfiguration: Sendable {
 
   func consensus(tagging keys: KeySource) -> RaftConfiguration {
     var tagging = consensus
-    tagging.mac = { EntryScreen.mac($0, at: $1, keys.ring) }
+    tagging.mac = { EntryValidator.mac($0, at: $1, keys.ring) }
     return tagging
   }
 }

@@ -16,7 +16,7 @@ struct FeatureReader: Sendable {
   }
 
   /// How long to wait for a slave before the next one is asked too.
-  private static let patience = Duration.seconds(1)
+  private static let hedgeDelay = Duration.seconds(1)
 
   /// Returns the features at each place, or nil for those that no slave has. Throws UNAVAILABLE if
   /// a slave that may have them does not answer.
@@ -61,7 +61,7 @@ struct FeatureReader: Sendable {
             }
           }
           group.addTask {
-            try await Runtime.clock.sleep(for: Self.patience)
+            try await Runtime.clock.sleep(for: Self.hedgeDelay)
             return .late(node)
           }
         }

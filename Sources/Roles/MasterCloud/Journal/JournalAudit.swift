@@ -35,7 +35,7 @@ final class JournalAudit: Sendable {
 
   /// The open case that a slave has a later root than this master, which no primary KCE has
   /// confirmed or refuted yet.
-  private struct Doubt {
+  private struct UnconfirmedRoot {
     /// The time for which this master has tried to judge the root.
     private(set) var age = Duration.zero
     private var lastAttempt = Instant.now
@@ -69,13 +69,13 @@ final class JournalAudit: Sendable {
   let findings = Locked<[String: Finding]>([:])
   /// The keys of each slave's first roots at its last comparison.
   private let firstRoots = Locked<[String: Set<[UInt8]>]>([:])
-  private let doubts = Locked<[String: Doubt]>([:])
+  private let unconfirmedRoots = Locked<[String: UnconfirmedRoot]>([:])
   private let lastAlarms = Locked<[String: Instant]>([:])
 
   private static let maximumListed = 2_000_000
   /// The time for which a replaced primary KCE may not know of the promotion.
   private static let promotionTime = Duration.seconds(30)
-  private static let longestDoubt = Duration.seconds(3600)
+  private static let confirmationTimeout = Duration.seconds(3600)
   private static let page = 2000
   /// The time for which one comparison copies blocks. The next comparison continues a long copy, so
   /// that the other slaves need not wait.
@@ -270,30 +270,30 @@ final class JournalAudit: Sendable {
       root = (try? await roots.fetch()) ?? root
       isJudged = later.isEmpty
     }
-    var doubt = doubts.withLock { $0[slave.node] } ?? Doubt()
-    doubt.countAttempt()
-    if !later.isEmpty, roots.hasStandby, doubt.age < Self.promotionTime { isJudged = false }
+    var unconfirmed = unconfirmedRoots.withLock { $0[slave.node] } ?? UnconfirmedRoot()
+    unconfirmed.countAttempt()
+    if !later.isEmpty, roots.hasStandby, unconfirmed.age < Self.promotionTime { isJudged = false }
     if !listed.contains(root.key) {
       try await slave.put([root])
       if try await !slave.restore([root.key]).isEmpty {
-        doubt.restoredKey = root.key
+        unconfirmed.restoredKey = root.key
         if firstRoots.withLock({ $0[slave.node]?.contains(root.key) == true }) {
-          doubt.restoredFirstKeys.insert(root.key)
+          unconfirmed.restoredFirstKeys.insert(root.key)
         }
         // The next calls may fail.
-        doubts.withLock { $0[slave.node] = doubt }
+        unconfirmedRoots.withLock { $0[slave.node] = unconfirmed }
         // The leader may have replaced it since the listing.
         let new = try await Set(slave.list(after: []).keys).subtracting(listed)
         if new.contains(where: isLater) { isJudged = false }
       }
     }
-    let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots, &doubt)
-    doubts.withLock { $0[slave.node] = isJudged ? nil : doubt }
-    if isJudged, doubt.provesDeletion(given: root) {
+    let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots, &unconfirmed)
+    unconfirmedRoots.withLock { $0[slave.node] = isJudged ? nil : unconfirmed }
+    if isJudged, unconfirmed.provesDeletion(given: root) {
       await raise(
         "journal deleted", "\(slave.node) had deleted a root; see the runbook voter-stolen")
     }
-    if !later.isEmpty, isJudged || doubt.age > Self.longestDoubt {
+    if !later.isEmpty, isJudged || unconfirmed.age > Self.confirmationTimeout {
       let remark = isJudged ? "than the key control entity" : "that no primary KCE confirms"
       await raise(
         "false journal", "\(slave.node) has a later root \(remark); see the runbook restore")
@@ -317,12 +317,12 @@ final class JournalAudit: Sendable {
     return isJudged
   }
 
-  /// Undeletes the first root of each set of keys, adds the undeleted ones to `doubt`, and returns
-  /// the keys of all first roots. They must stay, because a stolen KCE could write garbage as later
-  /// roots.
+  /// Undeletes the first root of each set of keys, adds the undeleted ones to `unconfirmed`, and
+  /// returns the keys of all first roots. They must stay, because a stolen KCE could write garbage
+  /// as later roots.
   private func keepFirstRoots(
     on slave: SlaveJournal, _ listed: Set<[UInt8]>, upTo root: SealedBlock, from roots: RootSource,
-    _ doubt: inout Doubt
+    _ unconfirmed: inout UnconfirmedRoot
   ) async throws -> Set<[UInt8]> {
     var first = firstRoots.withLock { $0[slave.node] ?? [] }
     if !first.isSubset(of: listed) {
@@ -330,7 +330,7 @@ final class JournalAudit: Sendable {
       let generation = ((try? await roots.fetch()) ?? root).name.generation
       let gone = first.subtracting(listed).filter { BlockName($0)?.generation == generation }
       let restored = try await slave.restore(gone.inOrder)
-      doubt.restoredFirstKeys.formUnion(restored)
+      unconfirmed.restoredFirstKeys.formUnion(restored)
       first = first.intersection(listed).union(restored)
     }
     var lowest: [[UInt8]: UInt64] = [:]

@@ -11,7 +11,7 @@ final class RootSender: Sendable {
 
   /// How long `hasSent` waits for the slaves. It is short, because the next revocation waits
   /// meanwhile.
-  private static let patience = Duration.milliseconds(200)
+  private static let maximumWait = Duration.milliseconds(200)
 
   init(_ sender: BlockSender) { self.sender = sender }
 
@@ -41,7 +41,7 @@ final class RootSender: Sendable {
     let seen = progress.count
     if sender.holders.isEmpty || sentSerial.withLock({ $0 }) >= serial { return true }
     requests.signal()
-    await progress.wait(after: seen, atMost: Self.patience)
+    await progress.wait(after: seen, atMost: Self.maximumWait)
     return sentSerial.withLock { $0 } >= serial
   }
 }

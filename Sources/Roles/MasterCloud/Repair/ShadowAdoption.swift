@@ -21,37 +21,38 @@ struct ShadowAdoption: Sendable {
 
   private static let page = 500
   /// The time for which a slave may send shadows that are none of the missing ones.
-  private static let patience = Duration.seconds(5)
+  private static let timeBudget = Duration.seconds(5)
 
   /// Searches the slaves for moved shadows of these objects, and records their new places. Returns
   /// whether it has adopted one. The next survey retries what fails.
   func adopt(for ids: [ObjectID]) async throws -> Bool {
     var hasAdopted = false
     // Repairs wait meanwhile, so a slave that fails or stalls is not asked again.
-    var patience = slaves.availability().filter { [.good, .leaving].contains($1) }.mapValues { _ in
-      Self.patience
+    var timeBudget = slaves.availability().filter { [.good, .leaving].contains($1) }.mapValues {
+      _ in
+      Self.timeBudget
     }
     for start in stride(from: 0, to: ids.count, by: Self.page) {
       let objects = try await state.sharings(of: Array(ids[start...].prefix(Self.page)))
-      for (slave, var left) in patience where left > .zero {
+      for (slave, var left) in timeBudget where left > .zero {
         try Task.checkCancellation()
         do {
           if try await adopt(for: objects, on: slave, &left) { hasAdopted = true }
         } catch { left = .zero }
-        patience[slave] = left
+        timeBudget[slave] = left
       }
     }
     return hasAdopted
   }
 
-  private func adopt(for objects: [ObjectSharing], on slave: String, _ patience: inout Duration)
+  private func adopt(for objects: [ObjectSharing], on slave: String, _ timeBudget: inout Duration)
     async throws -> Bool
   {
     let names = objects.map { ShadowName(id: $0.objectID.bytes, site: $0.site, slave: slave) }
     let ids = Dictionary(zip(names.map(\.prefix), objects.map(\.objectID))) { first, _ in first }
     var hasAdopted = false
     for name in try await state.unknown(slaves.find(names, on: slave), on: slave)
-    where patience > .zero {
+    where timeBudget > .zero {
       guard let id = ids[Array(name.prefix(ShadowName.prefixBytes))],
         let object = try await state.object(id),
         let sharing = try? await OpenedSharing(object, keys: keys)
@@ -62,7 +63,7 @@ struct ShadowAdoption: Sendable {
       let began = Instant.now
       guard let old = try await reader.identify(name, on: slave, among: missing, sharing)
       else {
-        patience -= .now - began
+        timeBudget -= .now - began
         continue
       }
       // Use one command. A usual move has two, and after a crash between them the sweep would
@@ -72,7 +73,7 @@ struct ShadowAdoption: Sendable {
         name: name, adopted: true)
       // The state refuses it while the slave has another shadow of the object.
       guard try await log.propose(.beginMove(move)).status == 0 else { continue }
-      bad.forgive(old.name, on: old.slave)
+      bad.retractLoss(old.name, on: old.slave)
       hasAdopted = true
       logger.notice(
         "adopted a shadow that had moved",

@@ -113,7 +113,7 @@ struct SlaveAudit: Sendable {
       SlaveCloudMethods.restoreShadows, ShadowNames(names: Array(missing)),
       CallOptions(timeout: .seconds(30)))
     let lost = missing.subtracting(restored?.names ?? [])
-    for name in missing.subtracting(lost) { bad.forgive(name, on: slave) }
+    for name in missing.subtracting(lost) { bad.retractLoss(name, on: slave) }
     result.restored += missing.count - lost.count
     result.missing += lost.count
     for name in lost {

@@ -110,9 +110,9 @@ public final class MasterService: Sendable {
     journal = JournalKeeper(
       sender: blocks, log: log, leadership: leadership, trail: audit,
       mastersFollow: voter.mastersFollow)
-    let screen = Self.makeScreen(configuration, state, keys, bulletin, audit)
+    let validator = Self.makeValidator(configuration, state, keys, bulletin, audit)
     consensus = Self.makeConsensus(
-      configuration, voter, state, directory: directory, screen: screen, restores: restores,
+      configuration, voter, state, directory: directory, validator: validator, restores: restores,
       comparison: comparison, keys: keys)
     let activeUploads = ActiveSet<PendingUpload>()
     let activeMoves = ActiveSet<PendingMove>()
@@ -219,21 +219,21 @@ public final class MasterService: Sendable {
 
   private static func makeConsensus(
     _ configuration: MasterConfiguration, _ voter: ConsensusNode<ClusterState>,
-    _ state: ClusterState, directory: String, screen: EntryScreen, restores: RestoreGuard,
+    _ state: ClusterState, directory: String, validator: EntryValidator, restores: RestoreGuard,
     comparison: StateComparison, keys: KeySource
   ) -> ConsensusService<ClusterState> {
     ConsensusService(
       driver: voter.driver, links: voter.links, highestLevel: configuration.highestLevel,
       directory: directory, marks: { await state.marks() },
-      alarms: { [screen.alarm, restores.alarm, comparison.alarm, keys.alarm] },
-      screen: screen.check)
+      alarms: { [validator.alarm, restores.alarm, comparison.alarm, keys.alarm] },
+      validator: validator.check)
   }
 
-  private static func makeScreen(
+  private static func makeValidator(
     _ configuration: MasterConfiguration, _ state: ClusterState, _ keys: KeySource,
     _ bulletin: Locked<Bulletin?>, _ audit: (any AuditTrail)?
-  ) -> EntryScreen {
-    EntryScreen(
+  ) -> EntryValidator {
+    EntryValidator(
       keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit,
       applied: { try await state.read { try $0.runningTime() } })
   }

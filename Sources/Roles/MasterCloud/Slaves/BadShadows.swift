@@ -49,7 +49,7 @@ final class BadShadows: Sendable {
 
   /// Removes a name and takes back its loss, because the slave had not lost the shadow: it had
   /// moved, or was undeleted.
-  func forgive(_ name: [UInt8], on slave: String) {
+  func retractLoss(_ name: [UInt8], on slave: String) {
     state.withLock { state in
       guard state.names[slave]?.remove(name) != nil, let losses = state.losses[slave] else {
         return

@@ -14,7 +14,7 @@ actor ShadowFeed {
   static let backlogBytes = backlogSteps * stepBytes
 
   /// How long a slave with a full backlog may take no piece.
-  struct Patience {
+  struct StallTimeouts {
     var ifDispensable = Duration.seconds(3)
     var atMost = Duration.seconds(30)
   }
@@ -29,7 +29,7 @@ actor ShadowFeed {
   private let codec: ShadowCodec
   private let read: @Sendable (Range<Int>) async throws -> ArraySlice<UInt8>
   private let isDispensable: @Sendable (Set<Int>) -> Bool
-  private let patience: Patience
+  private let stallTimeouts: StallTimeouts
   private let drop: AsyncStream<Int>.Continuation
   private let room = Wakeup()
   private var unsplit: Range<Int>
@@ -40,14 +40,14 @@ actor ShadowFeed {
   ///
   /// - Parameter isDispensable: whether the upload can do without the shadows at these offsets.
   init(
-    _ codec: ShadowCodec, shadowCount: Int, patience: Patience = Patience(),
+    _ codec: ShadowCodec, shadowCount: Int, stallTimeouts: StallTimeouts = StallTimeouts(),
     read: @escaping @Sendable (Range<Int>) async throws -> ArraySlice<UInt8>,
     isDispensable: @escaping @Sendable (Set<Int>) -> Bool
   ) {
     self.codec = codec
     self.read = read
     self.isDispensable = isDispensable
-    self.patience = patience
+    self.stallTimeouts = stallTimeouts
     unsplit = codec.layout.stripes
     waiting = Array(repeating: [], count: shadowCount)
     (dropped, drop) = AsyncStream.makeStream()
@@ -103,7 +103,7 @@ actor ShadowFeed {
     let began = Instant.now
     while let late = waiting.firstIndex(where: { $0?.count ?? 0 >= Self.backlogSteps }) {
       let lost = Set(waiting.indices.filter { waiting[$0] == nil } + [late])
-      let limit = isDispensable(lost) ? patience.ifDispensable : patience.atMost
+      let limit = isDispensable(lost) ? stallTimeouts.ifDispensable : stallTimeouts.atMost
       let left = limit - (.now - began)
       if left > .zero {
         await room.wait(atMost: left, on: Runtime.clock)

@@ -57,7 +57,7 @@ struct ShadowReader: Sendable {
     async throws -> [[Shadow]]
   {
     var objects = initial
-    var patience = hedgeAfter
+    var hedgeDelay = hedgeAfter
     // A child task without arrivals means that nothing has arrived for a while.
     await withTaskGroup(of: [(object: Int, position: Int, arrival: Arrival)].self) { group in
       var isWatching = false
@@ -69,7 +69,7 @@ struct ShadowReader: Sendable {
           objects[object].takeReads().map { (object: object, position: $0.position, read: $0.read) }
         }
         for (slave, asked) in Dictionary(grouping: asked, by: \.read.placement.slave) {
-          if slaves.bucket(of: slave) != nil { patience = hedgeAfter + Self.bucketLatency }
+          if slaves.bucket(of: slave) != nil { hedgeDelay = hedgeAfter + Self.bucketLatency }
           group.addTask(executorPreference: try? slaves.channel(to: slave).executor) {
             let arrivals = await read(
               asked.map(\.read), on: slave, recordsFaults: recordsFaults, within: context)
@@ -78,8 +78,8 @@ struct ShadowReader: Sendable {
         }
         if !isWatching, objects[..<end].contains(where: \.canHedge) {
           isWatching = true
-          group.addTask { [patience] in
-            try? await Runtime.clock.sleep(for: patience)
+          group.addTask { [hedgeDelay] in
+            try? await Runtime.clock.sleep(for: hedgeDelay)
             return []
           }
         }

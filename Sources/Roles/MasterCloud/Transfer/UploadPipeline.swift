@@ -107,15 +107,15 @@ struct UploadPipeline: Sendable {
 
   // MARK: Writing shadows
 
-  private static let patience = Duration.seconds(1)...Duration.seconds(10)
+  private static let gracePeriod = Duration.seconds(1)...Duration.seconds(10)
   private static let writeTimeout = Duration.seconds(30)
-  private static let patienceFactor = 4
+  private static let gracePeriodFactor = 4
 
   private enum WriteEvent: Sendable {
     case stored(offset: Int)
     case failed(offset: Int, RPCError)
     /// The time for slow slaves is over.
-    case patienceEnded
+    case gracePeriodEnded
     /// The feed has given up on a slave; nil if the upload has ended.
     case dropped(offset: Int?)
     case timedOut
@@ -144,8 +144,8 @@ struct UploadPipeline: Sendable {
     let began = Instant.now
     var stored: Set<Int> = []
     var failures: [Int: RPCError] = [:]
-    var isPatienceOver = false
-    var isHopeless = false
+    var isGracePeriodOver = false
+    var isQuorumLost = false
     await withTaskGroup(of: WriteEvent.self) { group in
       @Sendable func nextDrop() async -> WriteEvent {
         .dropped(offset: await feed.dropped.first { _ in true })
@@ -161,27 +161,27 @@ struct UploadPipeline: Sendable {
         case .stored(let offset):
           stored.insert(offset)
           guard stored.count == (placements.count + 1) / 2 else { break }
-          let patience = Self.patience(since: began)
-          group.addTask { await Self.event(.patienceEnded, after: patience) }
+          let gracePeriod = Self.gracePeriod(since: began)
+          group.addTask { await Self.event(.gracePeriodEnded, after: gracePeriod) }
         case .failed(let offset, let error): failures[offset] = failures[offset] ?? error
         case .dropped(let offset):
           guard let offset else { break waiting }
           failures[offset] = .slowSlave
           slaves.reportWrite(to: placements[offset].slave, failure: RPCError.slowSlave.message)
           group.addTask(operation: nextDrop)
-        case .patienceEnded:
-          isPatienceOver = true
+        case .gracePeriodEnded:
+          isGracePeriodOver = true
           group.addTask { await Self.event(.timedOut, after: Self.writeTimeout) }
         case .timedOut: break waiting
         }
         // Do not receive the rest of a large object in vain.
-        isHopeless =
+        isQuorumLost =
           !sealed.isInMemory && !isEnough(all.subtracting(failures.keys), placements, sharing)
-        if isHopeless { break }
+        if isQuorumLost { break }
         if stored.count + failures.count == placements.count { break }
         // Stop waiting for slow slaves if the object is safe without them, or if another attempt
         // can use other slaves. Otherwise they have until the calls time out.
-        if isPatienceOver,
+        if isGracePeriodOver,
           isEnough(stored, placements, sharing) || canAvoidOthers(than: stored, placements, failed)
         {
           break
@@ -192,7 +192,7 @@ struct UploadPipeline: Sendable {
     }
     if let failure = await feed.failure { throw failure }
     return try missing(
-      placements, sharing, stored: stored, failures: failures, blamesOthers: !isHopeless, context)
+      placements, sharing, stored: stored, failures: failures, blamesOthers: !isQuorumLost, context)
   }
 
   /// The placements without a shadow. Throws if they are too many.
@@ -222,9 +222,9 @@ struct UploadPipeline: Sendable {
   }
 
   /// How long to wait for the slower half of the slaves.
-  private static func patience(since began: Instant) -> Duration {
+  private static func gracePeriod(since began: Instant) -> Duration {
     let elapsed = Instant.now - began
-    return min(max(patience.lowerBound, elapsed * patienceFactor), patience.upperBound)
+    return min(max(gracePeriod.lowerBound, elapsed * gracePeriodFactor), gracePeriod.upperBound)
   }
 
   private static func event(_ event: WriteEvent, after time: Duration) async -> WriteEvent {

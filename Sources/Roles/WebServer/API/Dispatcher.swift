@@ -184,7 +184,7 @@ struct Dispatcher {
       web.standIn(asking: request) != nil
       || route.name == "GET /api/downloads/{id}" && web.standIns.withLock { !$0.isEmpty }
     if request.path.hasPrefix("/api/"), Self.isFromOtherOrigin(request), !mayBeOfStandIn {
-      web.visitors.refuse(request, "a page of another origin")
+      web.accessAudit.refuse(request, "a page of another origin")
       throw Problem(403, "Pages of other origins may not use this API.")
     }
     switch route.handler {
@@ -218,7 +218,7 @@ struct Dispatcher {
       try context.site.requireCurrent()
       throw error
     } catch let problem as Problem where problem.status == 403 {
-      context.web.visitors.refuse(context.request, of: context.login.person, problem.detail)
+      context.web.accessAudit.refuse(context.request, of: context.login.person, problem.detail)
       throw problem
     }
     if let time = context.site.asOf.withLock({ $0 }) {

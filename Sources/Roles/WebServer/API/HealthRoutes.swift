@@ -35,7 +35,7 @@ struct HealthRoutes {
     return HTTPResponse(json: [
       "store_problem": .string(health.storeProblem ?? ""),
       "find_problem": .string(health.findProblem ?? ""),
-      "find_doubt": .string(health.findDoubt ?? ""), "slaves_may_fail": JSONValue(health.margin),
+      "find_doubt": .string(health.findWarning ?? ""), "slaves_may_fail": JSONValue(health.margin),
       "safe_until": time(state.journal?.safeUntilMilliseconds ?? 0),
       "all_read_at": time(health.readMilliseconds),
       "slaves": .list(state.slaves.map(Self.json)), "backlogs": .object(backlogs),

@@ -30,7 +30,7 @@ struct LoginRoutes {
     guard let login else {
       // A page without a session asks for it at each start.
       if !bearer.isEmpty, request.path != "/api/session" || bearer.hasPrefix(Logins.tokenPrefix) {
-        web.visitors.refuse(
+        web.accessAudit.refuse(
           request, of: web.logins.formerPerson(secret: bearer), "an unknown or ended login")
       }
       throw Problem(
@@ -38,7 +38,7 @@ struct LoginRoutes {
         advice: "Log in again. Scripts need a valid token as 'Authorization: Bearer TOKEN'."
           + " A token ends 7 days after its person's last login.")
     }
-    do { try await web.visitors.admit(request, of: login) } catch { throw Problem(error) }
+    do { try await web.accessAudit.admit(request, of: login) } catch { throw Problem(error) }
     return login
   }
 
@@ -73,7 +73,7 @@ struct LoginRoutes {
       guard let link = logins.find(.link, secret: given, at: now, prolongs: false),
         link.parent.isEmpty != isViewer
       else {
-        web.visitors.refuse(request, "an unknown or used link")
+        web.accessAudit.refuse(request, "an unknown or used link")
         throw Problem(
           401, "This link has been used, or is older than five minutes.", advice: "Make a new one.")
       }
@@ -110,7 +110,7 @@ struct LoginRoutes {
   private func standIn(for request: HTTPRequest) async throws -> HTTPResponse {
     let secret = Self.bearer(of: request)
     guard await web.siteLogins.session(secret: secret, prolongs: false)?.parent == [] else {
-      web.visitors.refuse(request, "an unknown or ended login")
+      web.accessAudit.refuse(request, "an unknown or ended login")
       throw Problem(401, "This server does not know the session.")
     }
     var response = HTTPResponse(status: 204)
@@ -163,11 +163,11 @@ struct LoginRoutes {
     guard let provider = web.logins.provider, let attempt = request.cookie(cookieName("attempt")),
       web.provider.isState(values["state"] ?? "", of: attempt)
     else {
-      web.visitors.refuse(request, "a login that has not begun here")
+      web.accessAudit.refuse(request, "a login that has not begun here")
       return failure("attempt")
     }
     guard let code = values["code"] else {
-      web.visitors.refuse(request, "the provider has answered \(values["error"] ?? "no code")")
+      web.accessAudit.refuse(request, "the provider has answered \(values["error"] ?? "no code")")
       return failure("refused")
     }
     do {
@@ -194,7 +194,7 @@ struct LoginRoutes {
       response.fields["Set-Cookie"] = cookie("attempt", "", "Lax") + "; Max-Age=0"
       return response
     } catch {
-      web.visitors.refuse(request, RPCError(answering: error).message)
+      web.accessAudit.refuse(request, RPCError(answering: error).message)
       return failure("provider", error)
     }
   }

@@ -7,7 +7,7 @@ import RPC
 /// The client's side of OpenID Connect: the code flow with PKCE (RFC 7636).
 ///
 /// An attempt is a cookie with a time and a random text. State, nonce and verifier are derived from
-/// it, so strangers who start logins take no memory.
+/// it, so anonymous clients that start logins take no memory.
 final class ProviderClient: Sendable {
   /// Makes an HTTP request, and returns the status and the body. It may block.
   typealias Fetch =
@@ -36,7 +36,8 @@ final class ProviderClient: Sendable {
   /// Limits the calls to the provider, because anyone can make this server call it.
   private let gate = AdmissionGate(
     name: "calls to the provider", places: 16, bytes: 1, queueLimit: 512)
-  private let lines = WaitingLines(name: "logins of one address", places: 2, queueLimit: 128)
+  private let limiter = ConcurrencyLimiter(
+    name: "logins of one address", places: 2, queueLimit: 128)
 
   static let attemptSeconds: UInt64 = 900
 
@@ -47,7 +48,7 @@ final class ProviderClient: Sendable {
     self.fetch = fetch
   }
 
-  /// Whether a failure may be logged. Strangers can cause them at any rate.
+  /// Whether a failure may be logged. Anonymous clients can cause them at any rate.
   func mayWarn() -> Bool { warnings.withLock { $0.take(at: clock.now) } }
 
   /// Throws `ProviderFailed` unless the provider describes itself.
@@ -95,7 +96,7 @@ final class ProviderClient: Sendable {
       !$0.isEmpty
     }
     let address = peer.contains(".") ? peer : network.joined(separator: ":")
-    let leave = try await lines.enter(address)
+    let leave = try await limiter.enter(address)
     defer { leave() }
     return try await body()
   }

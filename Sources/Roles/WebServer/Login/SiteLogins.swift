@@ -56,10 +56,10 @@ final class SiteLogins: Sendable {
     return cache.find(.session, secret: secret, prolongs: prolongs)
   }
 
-  /// Fetches the links and sessions of the other servers for a visitor who is not known yet.
+  /// Fetches the links and sessions of the other servers for a client that is not known yet.
   func lookUp() async {
     let before = freshUntil.withLock { $0 }
-    // If strangers use up the lookups, wait for one of theirs, which serves this visitor too.
+    // If other clients use up the lookups, wait for one of theirs, which serves this client too.
     for _ in 0..<15 where cache.sharesSessions && freshUntil.withLock({ $0 }) == before {
       if lookups.withLock({ $0.take(at: clock.now) }) {
         try? await sync()

@@ -84,10 +84,10 @@ async function send(origin, method, path, { json, file, signal, token, read }, s
   throw new Problem(await response.json().catch(() => fallback), response);
 }
 
-export const get = (path, signal) => patiently(() => request("GET", path, { signal }), signal, 8);
+export const get = (path, signal) => retrying(() => request("GET", path, { signal }), signal, 8);
 
 // Repeats a request that has failed for a passing reason, such as the restart of a server.
-export async function patiently(attempt, signal, seconds = 30) {
+export async function retrying(attempt, signal, seconds = 30) {
   const deadline = Date.now() + 1000 * seconds;
   for (let pause = 250; ; pause = Math.min(2 * pause, 4000)) {
     try {

@@ -1,5 +1,5 @@
 // Changes of many cases as one command, their undo, and the history of a case.
-import { get, newCommand, patiently, request, session } from "/api.js";
+import { get, newCommand, retrying, request, session } from "/api.js";
 import {
   ask,
   button,
@@ -52,7 +52,7 @@ export async function changeAll(cases, verb, send, signal, report) {
     report(`${at.toLocaleString("en")} of ${counted(ids.length, "case")}`);
     try {
       const part = ids.slice(at, at + CASES_PER_REQUEST);
-      for (const result of (await patiently(() => send(part, command), signal)).results) {
+      for (const result of (await retrying(() => send(part, command), signal)).results) {
         problem = result.problem?.detail || result.remark || problem;
         if (!result.problem) done += 1;
       }

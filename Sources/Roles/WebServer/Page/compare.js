@@ -1,5 +1,5 @@
 // A case in the viewer: alone, as one of a list, or beside the query that has found it.
-import { get, patiently, request, session } from "/api.js";
+import { get, retrying, request, session } from "/api.js";
 import { ageAndSex, card, description, kind, labelText, sliceOf, thumbnail } from "/cases.js";
 import { askBoxLabel, details } from "/details.js";
 import {
@@ -372,7 +372,7 @@ class Search {
     const json = { queries: [Object.fromEntries(only(parameters, ["id", "query", "series"]))] };
     fill(this.right, loading("Searching"));
     const search = async () => {
-      const { searches } = await patiently(
+      const { searches } = await retrying(
         () => request("POST", `search?${options}`, { json, signal }),
         signal,
       );

@@ -1,5 +1,5 @@
 // Files from the reader's machine: to search with them, or to store them.
-import { newCommand, patiently, request, session } from "/api.js";
+import { newCommand, retrying, request, session } from "/api.js";
 import {
   $,
   button,
@@ -155,7 +155,7 @@ async function middleSlices(all, signal) {
     parts.push(length, start);
   }
   const options = { file: new Blob(parts), signal };
-  const ranked = await patiently(() => request("POST", "middle", options), signal);
+  const ranked = await retrying(() => request("POST", "middle", options), signal);
   const tried = ranked.files.slice(0, QUERY_ATTEMPTS).map((at) => files[at]);
   if (count === all.length) return { tried, series: ranked.series.map((at) => files[at]) };
   // A sample lacks slices, so the folder of its best file is read again.
@@ -277,7 +277,7 @@ class Upload {
     });
     try {
       const options = { file: new Blob(pieces), signal };
-      const { files } = await patiently(() => request("POST", `files?${query}`, options), signal);
+      const { files } = await retrying(() => request("POST", `files?${query}`, options), signal);
       for (const answer of files) this.take(answer, parts[answer.index].file);
     } catch (error) {
       if (signal.aborted) return;

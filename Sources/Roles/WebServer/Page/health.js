@@ -71,16 +71,16 @@ function answers(state) {
     answer("Can store", store ? "bad" : "good", store ? "No" : "Yes", store),
     find
       ? answer("Can find", "bad", "No", find)
-      : answer("Can find", state.find_doubt ? "doubt" : "good", "Yes", state.find_doubt),
+      : answer("Can find", state.find_doubt ? "warning" : "good", "Yes", state.find_doubt),
     state.safe_until
-      ? answer("Safe", margin && !hasLoss ? "good" : "doubt", safety, [
+      ? answer("Safe", margin && !hasLoss ? "good" : "warning", safety, [
           time("up to ", state.safe_until),
           hasLoss && "; but an alarm about loss is open",
         ])
-      : answer("Safe", "doubt", "Unknown"),
+      : answer("Safe", "warning", "Unknown"),
     state.all_read_at
       ? answer("All bytes read", "good", "Yes", time("those stored before ", state.all_read_at))
-      : answer("All bytes read", "doubt", state.slaves.length ? "Not yet" : "Unknown"),
+      : answer("All bytes read", "warning", state.slaves.length ? "Not yet" : "Unknown"),
   ];
 }
 

@@ -1,5 +1,5 @@
 // Pictures from the server, kept in memory. The browser's own cache would write them to disk.
-import { patiently, request } from "/api.js";
+import { retrying, request } from "/api.js";
 
 const MAXIMUM_BYTES = 600e6;
 const SLICES_AHEAD = 6;
@@ -14,7 +14,7 @@ function cached(path, read) {
   let entry = cache.get(path);
   cache.delete(path);
   if (!entry) {
-    const fetch = () => patiently(() => request("GET", path, { read }), null, 8);
+    const fetch = () => retrying(() => request("GET", path, { read }), null, 8);
     entry = { bytes: 0, promise: withQuery(path.split("/")[1], fetch) };
     entry.promise.then(
       (picture) => admit(path, entry, picture),
@@ -42,7 +42,7 @@ const queries = new Map();
 // Sends a dropped file to the user's daemon, and returns the id of the query.
 export async function keepQuery(file, signal) {
   const options = { file: await file.open(), signal };
-  const { id } = await patiently(() => request("POST", "queries", options), signal);
+  const { id } = await retrying(() => request("POST", "queries", options), signal);
   queries.set(id, file);
   return id;
 }

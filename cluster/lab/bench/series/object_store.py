@@ -37,9 +37,9 @@ class ObjectStore:
         (folder / "CAs").mkdir(parents=True)
         certificate(folder, HOST)
         shutil.copy(folder / "public.crt", folder / "CAs")
-        patience = urllib3.Retry(120, backoff_factor=0.5, backoff_max=0.5, status_forcelist=[503])
+        retries = urllib3.Retry(120, backoff_factor=0.5, backoff_max=0.5, status_forcelist=[503])
         pool = urllib3.PoolManager(
-            maxsize=CALLS_AT_ONCE, ca_certs=folder / "public.crt", retries=patience, timeout=60)
+            maxsize=CALLS_AT_ONCE, ca_certs=folder / "public.crt", retries=retries, timeout=60)
         self._client = minio.Minio(
             f"{HOST}:{PORTS[0]}", access_key="bench", secret_key=self._password,
             region="us-east-1", http_client=pool)

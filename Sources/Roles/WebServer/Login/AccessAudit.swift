@@ -5,12 +5,12 @@ import RPC
 
 /// Records the addresses of clients, and the refusals that reach no daemon.
 ///
-/// Refusals are counted in memory and written by ``flush()``, so that strangers cannot fill the
-/// journal or make a login wait for it.
-final class Visitors: Sendable {
+/// Refusals are counted in memory and written by ``flush()``, so that anonymous clients cannot
+/// fill the journal or make a login wait for it.
+final class AccessAudit: Sendable {
   private let audit: any AuditTrail
   private let clock: any Clock
-  /// The counts of refusals, by the person's URI (empty for strangers), and then by cause and
+  /// The counts of refusals, by the person's URI (empty if anonymous), and then by cause and
   /// address.
   private let refusals = Locked<[String: [String: Int]]>([:])
   /// The logins and addresses whose use the audit has recorded in this hour.
@@ -48,7 +48,7 @@ final class Visitors: Sendable {
     }
   }
 
-  /// Writes one entry for each person, and one for all strangers.
+  /// Writes one entry for each person, and one for all anonymous clients.
   func flush() async throws {
     for (person, counts) in refusals.withLock({ exchange(&$0, with: [:]) }) {
       let detail = counts.sorted { $0.value > $1.value }.map { "\($1) \($0)" }.joined(

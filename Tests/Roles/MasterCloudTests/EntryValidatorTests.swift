@@ -11,10 +11,10 @@ import Testing
 @testable import MasterState
 
 /// What an honest master takes from a stolen voter.
-@Suite(.calls, .teardown) struct EntryScreenTests {
+@Suite(.calls, .teardown) struct EntryValidatorTests {
   private let authority: TestAuthority
   private let trail = CapturedAudit()
-  private let screen: EntryScreen
+  private let validator: EntryValidator
   private let clock = ManualClock()
   private let applied: Locked<RunningTime>
 
@@ -23,7 +23,7 @@ import Testing
     let applied = Locked(
       RunningTime(milliseconds: 100 * 86_400_000, dateMilliseconds: clock.wallMilliseconds()))
     self.applied = applied
-    screen = EntryScreen(
+    validator = EntryValidator(
       keys: .unchanging(.master()), bulletin: Locked(authority.bulletin()), undoDays: 14,
       audit: trail, clock: clock, applied: { applied.withLock { $0 } })
   }
@@ -32,7 +32,7 @@ import Testing
     let append = Message.Append(
       previous: Position(term: 1, index: index - 1), entries: [entry], commit: 0)
     let sender = try authority.identity(role, "thief")
-    return await (try? screen.check(append, from: sender)) != nil
+    return await (try? validator.check(append, from: sender)) != nil
   }
 
   private func entry(_ command: LogCommand.Command, at time: UInt64 = 0) -> Entry {
@@ -44,20 +44,22 @@ import Testing
   @Test(arguments: [Payload.command([]), .membership(Membership([Voter(id: "a", role: .data)]))])
   func aWitnessOnlyPassesOnWhatAMasterWroteAtThatPosition(payload: Payload) async throws {
     let plain = Entry(term: 1, payload: payload)
-    let mac = EntryScreen.mac(plain, at: 8, .master())
+    let mac = EntryValidator.mac(plain, at: 8, .master())
     #expect(try await takes(Entry(term: 1, payload: payload, mac: mac), from: .witness))
     #expect(try await takes(Entry(term: 2, payload: .nothing), from: .witness))
-    #expect(screen.alarm == "" && trail.events == [])
+    #expect(validator.alarm == "" && trail.events == [])
     for (forged, index) in [
       (plain, 8), (Entry(term: 1, payload: payload, mac: mac), 9),
       (Entry(term: 2, payload: payload, mac: mac), 8),
       (Entry(term: 1, payload: .command([1]), mac: mac), 8),
       (Entry(term: 1, payload: payload, mac: Array(mac.prefix(4))), 8),
-      (Entry(term: 1, payload: payload, mac: EntryScreen.mac(plain, at: 8, .master(seed: 8))), 8),
+      (
+        Entry(term: 1, payload: payload, mac: EntryValidator.mac(plain, at: 8, .master(seed: 8))), 8
+      ),
     ] as [(Entry, Index)] {
       #expect(try await !takes(forged, at: index, from: .witness))
     }
-    #expect(screen.alarm.contains("thief") && trail.events.map(\.isAlarm) == [true])
+    #expect(validator.alarm.contains("thief") && trail.events.map(\.isAlarm) == [true])
   }
 
   @Test func anEarlyErasureNeedsTheOfficersSignatures() async throws {

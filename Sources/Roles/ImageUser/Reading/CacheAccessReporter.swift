@@ -5,7 +5,7 @@ import RPC
 
 /// Reports to the masters' audit who has got another site's files from the cache. That site cannot
 /// read this daemon's audit journal.
-final class Sightings: Sendable {
+final class CacheAccessReporter: Sendable {
   private struct Viewer: Hashable {
     let person: Identity?
     let purpose: String?

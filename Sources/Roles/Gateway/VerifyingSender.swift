@@ -7,7 +7,7 @@ import RPC
 /// Stores an object in a PACS, moves it back, and compares the copy.
 ///
 /// The copy never becomes a case: a damaged PACS must not replace the original.
-final class Refill: Sendable {
+final class VerifyingSender: Sendable {
   private struct Key: Hashable {
     let title: String
     let instanceUID: String

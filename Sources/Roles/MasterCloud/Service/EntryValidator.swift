@@ -11,7 +11,7 @@ import Raft
 ///
 /// The other two voters may commit such an entry. Then this master falls behind, and raises an
 /// alarm.
-final class EntryScreen: Sendable {
+final class EntryValidator: Sendable {
   private static let macBytes = 16
   private static let hour: UInt64 = 3_600_000
 
