@@ -13,7 +13,7 @@ package struct FirstServer {
 
   private let machine: Machine
   private let stores: [Store]
-  private let labels: [StoreLabel?]
+  private let markers: [StoreMarker?]
   /// The command line that the person has given. An installation continues only with the same one.
   private let request: String
   private let id: String
@@ -28,7 +28,7 @@ package struct FirstServer {
 
   package var isRestored: Bool { stage == .restored }
   /// The stores given for this installation that already hold an archive from an earlier one.
-  package var archive: [Store] { zip(stores, labels).filter { isOfArchive($1) }.map(\.0) }
+  package var archive: [Store] { zip(stores, markers).filter { isOfArchive($1) }.map(\.0) }
   package var slaves: [String] { services.filter { $0.node.role == .slave }.map(\.node.name) }
   private var clientPath: String { ClientConfiguration.ownPath(option: nil).absolutePath }
 
@@ -45,9 +45,9 @@ package struct FirstServer {
     let progress = try Self.progress(of: request)
     id = progress?.id ?? Runtime.entropy.bytes(8).hex
     stage = progress?.stage
-    labels = try stores.map { try $0.label() }
+    markers = try stores.map { try $0.marker() }
     planner = Planner(
-      cluster: cluster ?? labels.compactMap { $0?.cluster }.first ?? "",
+      cluster: cluster ?? markers.compactMap { $0?.cluster }.first ?? "",
       keyControl: Address(host: machine.host, port: Role.keyControl.port))
     if cluster != nil, let store = archive.first {
       throw CommandFailure(
@@ -61,8 +61,8 @@ package struct FirstServer {
     try Store.test(stores)
   }
 
-  private func isOfArchive(_ label: StoreLabel?) -> Bool {
-    label.map { $0.installation != id } ?? false
+  private func isOfArchive(_ marker: StoreMarker?) -> Bool {
+    marker.map { $0.installation != id } ?? false
   }
 
   private static func progress(of request: String) throws -> (id: String, stage: Stage)? {
@@ -90,7 +90,7 @@ package struct FirstServer {
       throw CommandFailure(
         .notFound, "none of these stores has an archive", advice: "'sfmedir init' makes a new one")
     }
-    let known = labels.compactMap { $0 }
+    let known = markers.compactMap { $0 }
     guard Set(known.map(\.node)).count == known.count, Set(known.map(\.cluster)).count == 1 else {
       throw CommandFailure(
         .usage,
@@ -112,11 +112,11 @@ package struct FirstServer {
   }
 
   private mutating func plan(avoiding names: [String]) {
-    let taken = names + labels.compactMap { $0?.node }
+    let taken = names + markers.compactMap { $0?.node }
     var free = (1...).lazy.map { "scs-\($0)" }.filter { !taken.contains($0) }.makeIterator()
     let slaves = stores.indices.map {
       Service(
-        labels[$0]?.node ?? free.next()!, .slave, host: machine.host, instance: $0 + 1,
+        markers[$0]?.node ?? free.next()!, .slave, host: machine.host, instance: $0 + 1,
         store: stores[$0])
     }
     let roles: [Role] = stores.isEmpty ? [] : [.master, .imageOwner, .imageUser, .gateway, .web]
@@ -134,8 +134,8 @@ package struct FirstServer {
     stage = new
   }
 
-  /// Begins the installation: marks each new store with a ``StoreLabel`` that names its cluster and
-  /// slave, and writes and returns the configuration of the key control entity.
+  /// Begins the installation: marks each new store with a ``StoreMarker`` that names its cluster
+  /// and slave, and writes and returns the configuration of the key control entity.
   ///
   /// - Parameter restored: the KCE's recovered state, if this is a restore. It gives the KCE's
   ///   settings, and the names that no new slave may get.
@@ -145,9 +145,9 @@ package struct FirstServer {
     plan(avoiding: restored?.names ?? [])
     if let restored { planner.policy = restored.settings }
     if stage == nil { try advance(to: .begun) }
-    for place in stores.indices where labels[place] == nil {
+    for place in stores.indices where markers[place] == nil {
       try stores[place].put(
-        StoreLabel(cluster: planner.cluster, node: slaves[place], installation: id))
+        StoreMarker(cluster: planner.cluster, node: slaves[place], installation: id))
     }
     try await services[0].prepare()
     try services[0].configure(with: planner)

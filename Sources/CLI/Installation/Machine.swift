@@ -72,10 +72,10 @@ package final class Machine {
       members[0].cluster, for: services,
       keyControl: try ConfigurationFile(path: path, text: files[0].settings).address("key_control"))
     for service in services { try checkIsFree(service, in: planner.cluster) }
-    // A present slave that only gets a new key leaves the label of its store as it is.
-    let needsLabel = takesOver || !services.contains { $0.node.role == .slave && $0.isConfigured }
-    let label = try files.first { needsLabel && $0.identity.role == .slave }.flatMap { file in
-      try store.map { try self.label(for: $0, of: file, takesOver: takesOver) }
+    // A present slave that only gets a new key leaves the marker of its store as it is.
+    let needsMarker = takesOver || !services.contains { $0.node.role == .slave && $0.isConfigured }
+    let marker = try files.first { needsMarker && $0.identity.role == .slave }.flatMap { file in
+      try store.map { try self.marker(for: $0, of: file, takesOver: takesOver) }
     }
     var remarks: [String] = []
     for (service, file) in zip(services, files) {
@@ -83,7 +83,7 @@ package final class Machine {
       if [.master, .witness].contains(service.node.role), !service.isConfigured {
         remarks += try await prepareVoter(service, bulletin, &planner)
       }
-      if let label { try service.node.store?.put(label) }
+      if let marker { try service.node.store?.put(marker) }
       try await service.prepare()
       try service.configure(with: planner)
     }
@@ -117,12 +117,12 @@ package final class Machine {
     }
   }
 
-  /// Tests the store of a joining slave, and returns its new label.
-  private func label(for store: Store, of file: JoinFile, takesOver: Bool) throws -> StoreLabel {
-    let own = StoreLabel(
+  /// Tests the store of a joining slave, and returns its new marker.
+  private func marker(for store: Store, of file: JoinFile, takesOver: Bool) throws -> StoreMarker {
+    let own = StoreMarker(
       cluster: file.identity.cluster, node: file.identity.node,
       installation: file.token.withBytes { Array(sha256(sha256($0)).prefix(8)).hex })
-    if let found = try store.label(), found != own {
+    if let found = try store.marker(), found != own {
       // Two clusters may use the same names, so only a person can decide whose store this is.
       let isSameName = (found.cluster, found.node) == (own.cluster, own.node)
       guard isSameName, takesOver else {

@@ -7,7 +7,7 @@ import Terminal
 
 /// The file in a store that names its cluster and slave, so that no installation overwrites
 /// another. It has no secret.
-package struct StoreLabel: Equatable, Sendable {
+package struct StoreMarker: Equatable, Sendable {
   package let cluster: String
   package let node: String
   /// The random name of the installation that has taken the store.
@@ -22,7 +22,7 @@ package enum Store: Sendable, CustomStringConvertible {
   case bucket(BucketSettings)
 
   private static let ownPart = "sfmedir"
-  private static let labelName = "label.json"
+  private static let markerName = "label.json"
   /// The name of the object that a slave writes into its bucket first.
   private static let claimName = "owner"
 
@@ -75,14 +75,14 @@ package enum Store: Sendable, CustomStringConvertible {
     return "\(status.st_dev)"
   }
 
-  /// Reads the label that says whose store this is, or returns nil if the store is unused. Throws
-  /// if the store has an archive without a label.
-  package func label() throws -> StoreLabel? {
-    if let object = try read(Self.labelName).flatMap({ JSONObject(parsing: $0) }),
+  /// Reads the marker that says whose store this is, or returns nil if the store is unused. Throws
+  /// if the store has an archive without a marker.
+  package func marker() throws -> StoreMarker? {
+    if let object = try read(Self.markerName).flatMap({ JSONObject(parsing: $0) }),
       let cluster = object.string("cluster"), Identity.isName(cluster),
       let node = object.string("node"), Identity.isNodeName(node)
     {
-      return StoreLabel(
+      return StoreMarker(
         cluster: cluster, node: node, installation: object.string("installation") ?? "")
     }
     guard try hasSegments() else { return nil }
@@ -109,12 +109,12 @@ package enum Store: Sendable, CustomStringConvertible {
     }
   }
 
-  func put(_ label: StoreLabel) throws {
+  func put(_ marker: StoreMarker) throws {
     let object: JSONObject = [
-      "cluster": .string(label.cluster), "node": .string(label.node),
-      "installation": .string(label.installation),
+      "cluster": .string(marker.cluster), "node": .string(marker.node),
+      "installation": .string(marker.installation),
     ]
-    try write(Array((object.line + "\n").utf8), as: Self.labelName)
+    try write(Array((object.line + "\n").utf8), as: Self.markerName)
   }
 
   /// Checks that each store works, by writing, reading and deleting a small test file. Throws if

@@ -35,8 +35,8 @@ enum Beginnings {
     let stems = (1...endingLetters).map { String(word.dropLast($0)) }.filter { $0.count >= 3 }
       .flatMap {
         [
-          TermQuery.clause([Terms.Source.affirmed.terms([$0])]),
-          .phrase(Terms.Source.described.terms([$0])),
+          TermQuery.clause([SearchTerms.Source.affirmed.terms([$0])]),
+          .phrase(SearchTerms.Source.described.terms([$0])),
         ]
       }
     let longer: [TermQuery] =
@@ -44,7 +44,7 @@ enum Beginnings {
     return [prefix(word, of: .affirmed), prefix(word, of: .unlisted)] + longer
   }
 
-  private static func prefix(_ word: String, of source: Terms.Source) -> TermQuery {
+  private static func prefix(_ word: String, of source: SearchTerms.Source) -> TermQuery {
     .prefix(source.rawValue + word)
   }
 }

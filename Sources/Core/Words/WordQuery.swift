@@ -9,7 +9,7 @@ public struct WordQuery {
   private(set) var dependsOnDenials = false
 
   /// A prepared test for each required condition.
-  private(set) var tests: [(Terms) -> Bool] = []
+  private(set) var tests: [(SearchTerms) -> Bool] = []
 
   private var isExcluding = false
   private var isAlternative = false
@@ -100,7 +100,7 @@ public struct WordQuery {
   private mutating func add(literal text: String) {
     let words = Word.all(in: text).map(\.text)
     if words.isEmpty { return }
-    add(.any([Terms.Source.literal, .unlisted].map { .phrase($0.terms(words)) }))
+    add(.any([SearchTerms.Source.literal, .unlisted].map { .phrase($0.terms(words)) }))
   }
 
   private mutating func add(finding range: Range<Int>, _ readings: [Passage]) {
@@ -128,7 +128,7 @@ public struct WordQuery {
       written[written.count - 1].append(readings[0].words[at].text)
     }
     let anywhere = written.map { words in
-      TermQuery.any([Terms.Source.unlisted, .described].map { .phrase($0.terms(words)) })
+      TermQuery.any([SearchTerms.Source.unlisted, .described].map { .phrase($0.terms(words)) })
     }
     var seen: Set<TermQuery> = []
     var alternatives = stemmed.filter { seen.insert($0).inserted }
@@ -136,9 +136,9 @@ public struct WordQuery {
     if readings.contains(where: { passage in
       range.contains { passage.meanings[$0].isIn(.deniesAtTheEnd) }
     }) {
-      alternatives.append(.phrase(Terms.Source.literal.terms(written.joined())))
+      alternatives.append(.phrase(SearchTerms.Source.literal.terms(written.joined())))
     }
-    let unlisted = TermQuery.any(written.map { .phrase(Terms.Source.unlisted.terms($0)) })
+    let unlisted = TermQuery.any(written.map { .phrase(SearchTerms.Source.unlisted.terms($0)) })
     add(.any(alternatives + [written.count == 1 ? unlisted : .all([unlisted] + anywhere)]))
     dependsOnDenials = true
   }
@@ -174,8 +174,8 @@ public struct WordQuery {
   /// example, "CT nodule" finds a CT whose report affirms a nodule.
   private static func alternatives(_ phrases: [[String]], inDescriptionsAlone: Bool) -> [TermQuery]
   {
-    let affirmed = phrases.map(Terms.Source.affirmed.terms)
-    let described = phrases.map { TermQuery.phrase(Terms.Source.described.terms($0)) }
+    let affirmed = phrases.map(SearchTerms.Source.affirmed.terms)
+    let described = phrases.map { TermQuery.phrase(SearchTerms.Source.described.terms($0)) }
     var all: [TermQuery] = [.clause(affirmed)] + (inDescriptionsAlone ? [.all(described)] : [])
     for count in phrases.indices.dropFirst().prefix(describedWords) {
       all.append(.all(described.prefix(count) + [.clause(Array(affirmed.dropFirst(count)))]))

@@ -16,7 +16,7 @@ public final class WordReader {
   private var foreignWords: Set<String> = []
   /// A cache of the meaning of each word in each language. Stemming takes longer than all else.
   private var meanings: [String: [Language.Meaning]] = [:]
-  private var recentReports: [String: Terms] = [:]
+  private var recentReports: [String: SearchTerms] = [:]
   private var recentDescriptions: [[String]: [String]] = [:]
   private var recentEvidence: [String: [Quotations]] = [:]
 
@@ -63,18 +63,18 @@ public final class WordReader {
   ///   - names: the patient's name and id, and the accession number.
   public func terms(
     descriptions: [String], reports: [String], hasReport: Bool = false, names: String = ""
-  ) -> Terms {
-    var terms = Terms()
+  ) -> SearchTerms {
+    var terms = SearchTerms()
     if !names.isEmpty {
       terms.runs = Beginnings.spellings(of: names).map {
-        Terms.Source.named.line(Word.all(in: $0).map(\.text))
+        SearchTerms.Source.named.line(Word.all(in: $0).map(\.text))
       }
     }
     if recentReports.count + recentDescriptions.count > Self.maximumRecent { forgetTexts() }
     for text in reports {
       let own =
         recentReports[text]
-        ?? parts(of: text).reduce(into: Terms()) { terms, report in
+        ?? parts(of: text).reduce(into: SearchTerms()) { terms, report in
           terms.runs.append(report.literal(report.passage.words.indices))
           terms.clauses += report.clauses.flatMap { Self.terms(of: $0, in: report.passage) }
         }
@@ -88,7 +88,7 @@ public final class WordReader {
       size += line.utf8.count
       return size <= Self.maximumTermBytes
     }
-    return Terms(runs: terms.runs.filter(fits), clauses: terms.clauses.filter(fits))
+    return SearchTerms(runs: terms.runs.filter(fits), clauses: terms.clauses.filter(fits))
   }
 
   /// Returns the passages of a series' reports that match the required conditions of a query.
@@ -104,7 +104,7 @@ public final class WordReader {
     var evidence = Evidence(
       isLiteral: query.dependsOnDenials && parts.contains { !$0.report.isListed })
     for matches in query.tests {
-      let context = matches(Terms(runs: described)) ? [] : described
+      let context = matches(SearchTerms(runs: described)) ? [] : described
       let piece = parts.reduce(String?.none) {
         $0 ?? $1.first(in: context, triesClauses: query.dependsOnDenials, that: matches)
       }
@@ -140,11 +140,15 @@ public final class WordReader {
     /// Returns the text of the first clause or sentence that matches.
     ///
     /// - Parameter context: the runs of the descriptions.
-    func first(in context: [String], triesClauses: Bool, that matches: (Terms) -> Bool) -> String? {
+    func first(in context: [String], triesClauses: Bool, that matches: (SearchTerms) -> Bool)
+      -> String?
+    {
       let range =
-        (triesClauses ? clauses : []).first { matches(Terms(runs: context, clauses: $0.lines)) }?
+        (triesClauses ? clauses : []).first {
+          matches(SearchTerms(runs: context, clauses: $0.lines))
+        }?
         .range
-        ?? sentences.first { matches(Terms(runs: context + [$0.line])) }?.range
+        ?? sentences.first { matches(SearchTerms(runs: context + [$0.line])) }?.range
       return range.map(report.passage.text)
     }
   }
@@ -199,7 +203,8 @@ public final class WordReader {
     }
 
     func literal(_ range: Range<Int>) -> String {
-      (isListed ? Terms.Source.literal : .unlisted).line(passage.words[range].lazy.map(\.text))
+      (isListed ? SearchTerms.Source.literal : .unlisted).line(
+        passage.words[range].lazy.map(\.text))
     }
   }
 
@@ -268,8 +273,10 @@ public final class WordReader {
     // The value of "her2=negative" denies nothing.
     let affirmed = words.indices.filter { votes[$0] == readings.count || words.count == 1 }
       .filter { at in withFindings || !readings.contains { $0.meanings[at].isFinding } }
-    return readings.reduce(into: [Terms.Source.literal.line(words.map(\.text))]) { runs, passage in
-      let run = Terms.Source.described.line(passage.terms(of: passage.content(of: affirmed)[...]))
+    return readings.reduce(into: [SearchTerms.Source.literal.line(words.map(\.text))]) {
+      runs, passage in
+      let run = SearchTerms.Source.described.line(
+        passage.terms(of: passage.content(of: affirmed)[...]))
       if !runs.contains(run) { runs.append(run) }
     }
   }
@@ -279,7 +286,7 @@ public final class WordReader {
     if content.isEmpty { return [] }
     return stride(from: 0, to: max(1, content.count - clauseWords / 2), by: clauseWords / 2).map {
       let terms = passage.terms(of: content[$0...].prefix(clauseWords))
-      return Terms.Source.affirmed.line(terms.prefix(Terms.clauseTerms))
+      return SearchTerms.Source.affirmed.line(terms.prefix(SearchTerms.clauseTerms))
     }
   }
 }

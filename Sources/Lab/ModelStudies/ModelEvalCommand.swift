@@ -83,7 +83,7 @@ struct ModelEvalCommand: ToolCommand {
   /// The evaluation of one model at one code length.
   struct Row: Sendable {
     var path: String
-    /// The model, reduced to the head of the evaluated code length.
+    /// The model, reduced to the projection of the evaluated code length.
     var model: ModelFile
     var digest: String
     var split: SplitProtocol
@@ -147,10 +147,10 @@ struct ModelEvalCommand: ToolCommand {
     let wanted = bits.flatMap { NumberList.numbers($0) }
     let tasks = try models.map { path -> Task in
       let (file, bytes) = try ModelFile.read(path)
-      do { try file.head(0).checkMakesCodes() } catch {
+      do { try file.withProjection(0).checkMakesCodes() } catch {
         throw CommandFailure(.badInput, "\(path): \(error)")
       }
-      let lengths = file.heads.filter { wanted?.contains($0) ?? true }
+      let lengths = file.codeLengths.filter { wanted?.contains($0) ?? true }
       if lengths.isEmpty {
         output.remark("\(path) makes codes with \(file.lengths), none of which is in --bits")
       }
@@ -177,7 +177,7 @@ struct ModelEvalCommand: ToolCommand {
       for remark in remarks { output.remark("\(task.path): \(printable(remark))") }
       for length in task.lengths {
         if Interruption.happened { throw CancellationError() }
-        guard let model = try task.file.head(bits: length) else { continue }
+        guard let model = try task.file.withProjection(bits: length) else { continue }
         let line = ProgressLine(output, messageInterval: .seconds(30))
         var options = options
         options.measuresPixels = pictures.nearest == nil

@@ -3,8 +3,8 @@ import Consensus
 import Raft
 import SegmentStore
 
-/// A node of a simulated cluster: the real ``Replica`` and `Journal` on a simulated disk, with a
-/// small state machine.
+/// A node of a simulated cluster: the real ``Replica`` and `WriteAheadLog` on a simulated disk,
+/// with a small state machine.
 final class SimulatedNode {
   let id: NodeID
   let role: Voter.Role
@@ -12,7 +12,7 @@ final class SimulatedNode {
   /// The number of this node's process. It rises with each start and stop, and events for an
   /// earlier process are ignored.
   var incarnation = 0
-  var journal: Journal?
+  var writeAheadLog: WriteAheadLog?
   /// The node's consensus, or nil while its process is down.
   var replica: Replica?
   /// The state in memory.
@@ -34,7 +34,7 @@ final class SimulatedNode {
   var pausedUntil: UInt64 = 0
   /// Whether the disk is lost for good, so that another node replaces this one.
   var isLost = false
-  /// Whether the journal has a flipped bit, so that the node must refuse to start.
+  /// Whether the write-ahead log has a flipped bit, so that the node must refuse to start.
   var isCorrupted = false
   /// The term and commit index that the `Ledger` checked last; nil for a new process.
   var checked: (term: Term, commit: Index)?
@@ -47,8 +47,8 @@ final class SimulatedNode {
   let clockStart: UInt64
   var clockJumps: UInt64 = 0
 
-  /// The journal's last result. Its completion runs inside `performWaitingWrites`.
-  let completion = Locked<Result<Journal.Written, SegmentStoreError>?>(nil)
+  /// The write-ahead log's last result. Its completion runs inside `performWaitingWrites`.
+  let completion = Locked<Result<WriteAheadLog.Written, SegmentStoreError>?>(nil)
 
   static let directory = "/log"
 
@@ -62,13 +62,13 @@ final class SimulatedNode {
     disk = SimulatedDisk()
     machine = RegisterMachine(base: LogBase(membership: membership))
     storedMachines = [machine]
-    _ = try Journal.create(
+    _ = try WriteAheadLog.create(
       directory: Self.directory, disk: disk, cluster: "simulated", node: id, membership: membership,
       configuration: Self.storeConfiguration(id))
   }
 
   static func storeConfiguration(_ id: NodeID) -> SegmentStoreConfiguration {
-    var configuration = Journal.configuration(isStepped: true)
+    var configuration = WriteAheadLog.configuration(isStepped: true)
     // Small segments are rolled and dropped within a short run.
     configuration.maximumSegmentSizeBytes = 4096
     let name = Array(id.name.utf8)
@@ -84,8 +84,8 @@ final class SimulatedNode {
     clockStart + clockJumps + UInt64(Int64(time) + Int64(time) * clockDrift / 1_000_000)
   }
 
-  /// Starts a process from the journal and the newest stored state. Throws if the node cannot start
-  /// from its disk.
+  /// Starts a process from the write-ahead log and the newest stored state. Throws if the node
+  /// cannot start from its disk.
   func start(
     at time: UInt64, configuration: RaftConfiguration,
     replicaConfiguration: Replica.Configuration = .init(), mutant: SimulationMutant?
@@ -94,12 +94,12 @@ final class SimulatedNode {
     isFlushPlanned = false
     checked = nil
     completion.withLock { $0 = nil }
-    var (journal, stored) = try Journal.open(
+    var (writeAheadLog, stored) = try WriteAheadLog.open(
       directory: Self.directory, disk: disk, cluster: "simulated", node: id,
       configuration: Self.storeConfiguration(id))
     machine = storedMachines[storedMachines.count - 1]
     storedMachines = [machine]
-    stored = try journal.reconcile(stored, with: role == .witness ? nil : machine.base)
+    stored = try writeAheadLog.reconcile(stored, with: role == .witness ? nil : machine.base)
     mutant?.forget(&stored, role: role)
     let applied =
       role == .witness
@@ -110,13 +110,13 @@ final class SimulatedNode {
       base: stored.base, entries: stored.entries, acknowledged: stored.acknowledged,
       applied: applied, now: clock(time))
     replica = Replica(raft, configuration: replicaConfiguration)
-    self.journal = journal
+    self.writeAheadLog = writeAheadLog
   }
 
   /// Ends the process. The next one finds everything that was written.
   func stop() {
     replica = nil
-    journal = nil
+    writeAheadLog = nil
     proposed = []
     outgoingSnapshot = nil
     arrivedSnapshot = nil

@@ -69,7 +69,7 @@ extension Simulation {
     }
   }
 
-  /// Makes an unscheduled checkpoint and rewrites the journal, as an erasure does.
+  /// Makes an unscheduled checkpoint and rewrites the write-ahead log, as an erasure does.
   private mutating func purge(_ node: SimulatedNode) throws {
     if node.role == .data {
       node.checkpoint()
@@ -127,7 +127,7 @@ extension Simulation {
     }
   }
 
-  /// Flips a bit in the middle of the journal while the node is stopped.
+  /// Flips a bit in the middle of the write-ahead log while the node is stopped.
   private mutating func corrupt(_ node: SimulatedNode) {
     // Only the last write can be torn, so damage before it must be found. Ending the process leaves
     // the mark after it intact.

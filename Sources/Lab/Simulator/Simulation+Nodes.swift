@@ -26,7 +26,7 @@ extension Simulation {
         crash(node, losesPower: true)
         return
       }
-      guard node.isCorrupted, error is JournalDamage else {
+      guard node.isCorrupted, error is WriteAheadDamage else {
         throw violation(.start, "\(id) cannot start: \(error)")
       }
       log("\(id) refuses its journal: \(error)")
@@ -79,11 +79,11 @@ extension Simulation {
       case .send(let message): send(message)
       case .persist(let persist): write(persist, at: node)
       case .compact(let base):
-        node.journal!.compact(to: base)
+        node.writeAheadLog!.compact(to: base)
         if profile.faults.contains(.fullDisk) && !isRecovering && chance(10) { fillDisk(of: node) }
         planFlush(node)
       case .rewrite(let base, let entries):
-        node.journal!.rewrite(base, entries)
+        node.writeAheadLog!.rewrite(base, entries)
         report.faults["rewrite", default: 0] += 1
         if chance(30) { node.disk.cutPower(atOperation: node.disk.operations + Int(draw(0...30))) }
         planFlush(node)
@@ -116,12 +116,12 @@ extension Simulation {
     }
   }
 
-  // MARK: the journal
+  // MARK: the write-ahead log
 
   private mutating func write(_ persist: Persist, at node: SimulatedNode) {
     var persist = persist
     configuration.mutant?.change(&persist, at: node)
-    node.journal!.write(persist)
+    node.writeAheadLog!.write(persist)
     planFlush(node)
     // Crash soon after a vote: a restart must not forget it. Votes for other nodes matter most.
     if let vote = persist.hardState?.vote,
@@ -147,17 +147,17 @@ extension Simulation {
 
   mutating func flush(_ node: SimulatedNode) throws {
     node.isFlushPlanned = false
-    guard node.replica!.canWriteJournal || configuration.mutant == .resetsLogBeforeState else {
+    guard node.replica!.canWriteLog || configuration.mutant == .resetsLogBeforeState else {
       return
     }
     let completion = node.completion
-    node.journal!.flush { result in completion.withLock { $0 = result } }
-    node.journal!.performWaitingWrites()
+    node.writeAheadLog!.flush { result in completion.withLock { $0 = result } }
+    node.writeAheadLog!.performWaitingWrites()
     switch completion.withLock({ $0.take() }) {
     case .success(let written)?:
-      node.journal!.wrote(written)
+      node.writeAheadLog!.wrote(written)
       // Performs the removal of compacted segments.
-      node.journal!.performWaitingWrites()
+      node.writeAheadLog!.performWaitingWrites()
       if let number = written.number { try step(node, .persisted(number: number)) }
     case .failure(let error)?:
       // After a failed write, only a restart finds out what is on the disk.

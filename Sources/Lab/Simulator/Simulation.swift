@@ -6,8 +6,8 @@ import SegmentStore
 /// A simulation of the masters' consensus under faults, with two masters, a witness and their
 /// clients.
 ///
-/// The real `Raft`, ``Replica`` and `Journal` run in one thread on simulated clocks, disks and
-/// network, so the same seed always gives the same run.
+/// The real `Raft`, ``Replica`` and `WriteAheadLog` run in one thread on simulated clocks, disks
+/// and network, so the same seed always gives the same run.
 public struct Simulation {
   /// The settings of a simulation of the consensus that do not depend on its seed.
   public struct Configuration: Sendable {

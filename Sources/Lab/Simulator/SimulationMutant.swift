@@ -62,7 +62,7 @@ public enum SimulationMutant: String, CaseIterable, Sendable {
     }
   }
 
-  /// Changes a write to the journal as this bug would.
+  /// Changes a write to the write-ahead log as this bug would.
   func change(_ persist: inout Persist, at node: SimulatedNode) {
     switch self {
     case .acknowledgesWithoutRecording where node.role == .witness:

@@ -22,8 +22,8 @@ struct TermsReader {
   private let prefix: String
 
   init(document bytes: [UInt8]) throws(TermsError) {
-    guard bytes.count <= Terms.maximumBytes else {
-      throw TermsError(key: "", reason: "has more than \(Terms.maximumBytes) bytes")
+    guard bytes.count <= CampaignTerms.maximumBytes else {
+      throw TermsError(key: "", reason: "has more than \(CampaignTerms.maximumBytes) bytes")
     }
     let value: JSONValue
     do { value = try JSONValue(parsing: bytes) } catch {

@@ -41,7 +41,7 @@ extension Campaign {
     return .seconds(seconds)
   }
 
-  private var stage: Terms.Stage { terms.stages[Int(summary.stage)] }
+  private var stage: CampaignTerms.Stage { terms.stages[Int(summary.stage)] }
   private var isClosing: Bool { model.values.rounds == stage.rounds }
 
   /// Returns why no round can begin with these participants, or nil if one can.

@@ -46,7 +46,7 @@ struct Campaign: Sendable {
   private static let maximumPlainParameters = 1 << 22
   private static let maximumReasonBytes = 200
 
-  let terms: Terms
+  let terms: CampaignTerms
   var summary: CampaignSummary
   var participants = CampaignParticipants()
   var model: Checkpoint
@@ -74,9 +74,11 @@ struct Campaign: Sendable {
 
 extension Campaign {
   init(
-    _ terms: Terms, id: [UInt8], parameters: [Float], startedBy officer: String, at now: UInt64
+    _ terms: CampaignTerms, id: [UInt8], parameters: [Float], startedBy officer: String,
+    at now: UInt64
   ) throws(RPCError) {
-    let most = terms.aggregation == .secure ? Terms.maximumParameters : Self.maximumPlainParameters
+    let most =
+      terms.aggregation == .secure ? CampaignTerms.maximumParameters : Self.maximumPlainParameters
     guard (1...most).contains(parameters.count), parameters.allSatisfy(\.isFinite) else {
       throw RPCError(
         .badParameters,

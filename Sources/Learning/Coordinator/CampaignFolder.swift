@@ -17,7 +17,7 @@ final class CampaignFolder {
 
   /// The disk space that commits leave free for the audit journal and the certificate.
   static let reserveBytes = 64 << 20
-  private static let maximumFileBytes = 16 * Terms.maximumParameters
+  private static let maximumFileBytes = 16 * CampaignTerms.maximumParameters
   private static let version: UInt32 = 2
   private static let stateFile = "state"
 
@@ -45,7 +45,7 @@ final class CampaignFolder {
     else { throw damage(Self.stateFile) }
     lastNumber = commit.number
     for part in commit.parts { parts[part.name] = part.commit }
-    let terms = try Terms(parsing: read(part: "terms"))
+    let terms = try CampaignTerms(parsing: read(part: "terms"))
     guard commit.version == Self.version, let stored = commit.campaign,
       let summary = stored.summary, let facts = stored.model,
       let attendance = stored.order, path.hasSuffix("/\(terms.name)"),

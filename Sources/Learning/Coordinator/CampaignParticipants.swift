@@ -45,7 +45,7 @@ struct CampaignParticipants: Equatable, Sendable {
 
   /// Checks and stores a participant's consent. `key` is the participant's key in the register.
   mutating func add(
-    _ consent: ConsentRequest, of name: String, key: [UInt8], to terms: Terms
+    _ consent: ConsentRequest, of name: String, key: [UInt8], to terms: CampaignTerms
   ) throws(RPCError) {
     let participants = consent.participants
     guard participants.count <= Order.maximumParticipants,

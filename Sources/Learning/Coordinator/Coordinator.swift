@@ -93,8 +93,8 @@ actor Coordinator {
   func start(terms text: [UInt8], parameters: [UInt8], by officer: String) throws -> CampaignSummary
   {
     try checkIsReady()
-    let terms: Terms
-    do { terms = try Terms(parsing: text) } catch {
+    let terms: CampaignTerms
+    do { terms = try CampaignTerms(parsing: text) } catch {
       throw RPCError(.badTerms, "\(error)")
     }
     if let same = entries[terms.name]?.campaign, same.terms == terms, !same.hasEnded {

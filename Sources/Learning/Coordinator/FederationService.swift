@@ -98,7 +98,7 @@ final class FederationService: Sendable {
   private func registerOfficerMethods(on router: inout Router) {
     transfer(&router, FederationMethods.startCampaign) { [self] call in
       let header = try await call.receiveMessage()
-      let most = 4 * Terms.maximumParameters
+      let most = 4 * CampaignTerms.maximumParameters
       let (bytes, pass) = try await call.receiveBulk(
         count: header.sizeBytes, maximum: most, entering: uploads,
         workBytes: min(most, Int(clamping: header.sizeBytes)))

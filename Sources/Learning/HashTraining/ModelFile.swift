@@ -81,19 +81,19 @@ public struct ModelFile: Sendable {
   public var metadata: [String: String]
 
   /// The length in bits of each hash code that the network outputs, in the order of the outputs.
-  /// Each length has its own output layer (head). All heads share the layers before them, and were
-  /// trained together.
-  public let heads: [Int]
+  /// Each length has its own output layer (projection). All projections share the layers before
+  /// them, and were trained together.
+  public let codeLengths: [Int]
 
   /// Creates a model of a hash network. The network has one output layer for each length of hash
-  /// code, and `heads` lists these lengths in bits. If it is nil, all outputs form one code.
+  /// code, and `codeLengths` lists these lengths in bits. If it is nil, all outputs form one code.
   public init(
     configuration: NetworkConfiguration, parameters: [Float], metadata: [String: String],
-    heads: [Int]? = nil
+    codeLengths: [Int]? = nil
   ) {
-    let heads = heads ?? [configuration.bits]
-    precondition(heads.reduce(0, +) == configuration.bits, "heads of \(heads)")
-    self.heads = heads
+    let codeLengths = codeLengths ?? [configuration.bits]
+    precondition(codeLengths.reduce(0, +) == configuration.bits, "heads of \(codeLengths)")
+    self.codeLengths = codeLengths
     self.configuration = configuration
     self.parameters = parameters
     self.metadata = metadata
@@ -109,16 +109,16 @@ public struct ModelFile: Sendable {
     parameters = model.parameters
     metadata = file.metadata
     if let text = metadata[Field.heads] {
-      guard let heads = try? JSONDecoder().decode([Int].self, from: Data(text.utf8)),
-        heads.allSatisfy({ (1...HashCode.maximumLength).contains($0) }),
-        Set(heads).count == heads.count, heads.reduce(0, +) == configuration.bits
+      guard let codeLengths = try? JSONDecoder().decode([Int].self, from: Data(text.utf8)),
+        codeLengths.allSatisfy({ (1...HashCode.maximumLength).contains($0) }),
+        Set(codeLengths).count == codeLengths.count, codeLengths.reduce(0, +) == configuration.bits
       else {
         throw ModelFileError.unusable(
           "its heads are '\(text)', and it has \(configuration.bits) outputs")
       }
-      self.heads = heads
+      self.codeLengths = codeLengths
     } else {
-      heads = [configuration.bits]
+      codeLengths = [configuration.bits]
     }
     if let text = metadata[Field.splitSeed], UInt64(text) == nil {
       throw ModelFileError.unusable("the seed of its split is '\(text)'")
@@ -141,9 +141,9 @@ public struct ModelFile: Sendable {
       throw ModelFileError.unusable(
         "it takes \(configuration.channels) channels, but pictures are grey")
     }
-    if heads.count > 1 {
+    if codeLengths.count > 1 {
       throw ModelFileError.unusable(
-        "it has heads for \(heads.map { "\($0)" }.joined(separator: ", ")) bits: choose one"
+        "it has heads for \(codeLengths.map { "\($0)" }.joined(separator: ", ")) bits: choose one"
       )
     }
     if configuration.bits > HashCode.maximumLength {
@@ -183,36 +183,37 @@ public struct ModelFile: Sendable {
     }
     let model = try HashNetwork(configuration: configuration, parameters: parameters)
     var metadata = metadata
-    metadata[Field.heads] = heads.count > 1 ? "\(heads)" : nil
+    metadata[Field.heads] = codeLengths.count > 1 ? "\(codeLengths)" : nil
     return try model.safetensors(precision: precision, metadata: metadata)
   }
 
   /// Returns a copy of the model that computes only one length of hash code: the one at this index
-  /// of ``heads``, the list of the model's code lengths.
-  public func head(_ index: Int) throws -> ModelFile {
+  /// of ``codeLengths``, the list of the model's code lengths.
+  public func withProjection(_ index: Int) throws -> ModelFile {
     let ranges = ParameterLayout(configuration).entries.map { entry in
-      Self.isOfHead(entry.name) ? Self.range(ofHead: index, of: heads, in: entry) : entry.range
+      Self.isOfProjection(entry.name)
+        ? Self.range(ofProjection: index, of: codeLengths, in: entry) : entry.range
     }
     return ModelFile(
-      configuration: try configuration.with(bits: heads[index]),
+      configuration: try configuration.with(bits: codeLengths[index]),
       parameters: ranges.flatMap { parameters[$0] }, metadata: metadata)
   }
 
   /// Returns a copy of the model that computes only hash codes of `bits` bits, or nil if the model
   /// has no output layer for that length.
-  public func head(bits: Int) throws -> ModelFile? {
-    try heads.firstIndex(of: bits).map { try head($0) }
+  public func withProjection(bits: Int) throws -> ModelFile? {
+    try codeLengths.firstIndex(of: bits).map { try withProjection($0) }
   }
 
-  private static func isOfHead(_ name: String) -> Bool { name.hasPrefix("head.fc.") }
+  private static func isOfProjection(_ name: String) -> Bool { name.hasPrefix("head.fc.") }
 
-  /// The parameters of one head in a tensor of the output layer.
+  /// The parameters of one projection in a tensor of the output layer.
   private static func range(
-    ofHead index: Int, of heads: [Int], in entry: ParameterLayout.Entry
+    ofProjection index: Int, of codeLengths: [Int], in entry: ParameterLayout.Entry
   ) -> Range<Int> {
-    let width = entry.range.count / heads.reduce(0, +)
-    let begin = entry.range.lowerBound + heads[..<index].reduce(0, +) * width
-    return begin..<begin + heads[index] * width
+    let width = entry.range.count / codeLengths.reduce(0, +)
+    let begin = entry.range.lowerBound + codeLengths[..<index].reduce(0, +) * width
+    return begin..<begin + codeLengths[index] * width
   }
 
   /// Combines models that differ only in their output layers into one model, which has an output
@@ -220,11 +221,11 @@ public struct ModelFile: Sendable {
   /// the models were not trained together, or if two have the same code length.
   public static func joined(_ models: [ModelFile]) throws -> ModelFile {
     var models = try models.flatMap { model in
-      try model.heads.indices.map { try model.head($0) }
+      try model.codeLengths.indices.map { try model.withProjection($0) }
     }
     models.sort { $0.configuration.bits < $1.configuration.bits }
-    let heads = models.map(\.configuration.bits)
-    guard let first = models.first, Set(heads).count == heads.count else {
+    let codeLengths = models.map(\.configuration.bits)
+    guard let first = models.first, Set(codeLengths).count == codeLengths.count else {
       throw ModelFileError.unusable("two of them have codes of the same length")
     }
     for field in [
@@ -239,7 +240,7 @@ public struct ModelFile: Sendable {
       let parts = zip(models, layouts).map { model, layout in
         model.parameters[layout.entries[number].range]
       }
-      if Self.isOfHead(entry.name) {
+      if Self.isOfProjection(entry.name) {
         parameters += parts.joined()
       } else if parts.allSatisfy({ $0.elementsEqual(parts[0]) }) {
         parameters += parts[0]
@@ -248,8 +249,8 @@ public struct ModelFile: Sendable {
       }
     }
     return ModelFile(
-      configuration: try first.configuration.with(bits: heads.reduce(0, +)),
-      parameters: parameters, metadata: first.metadata, heads: heads)
+      configuration: try first.configuration.with(bits: codeLengths.reduce(0, +)),
+      parameters: parameters, metadata: first.metadata, codeLengths: codeLengths)
   }
 
   /// Returns the model whose parameters are the mean of these models' parameters. If one model was
@@ -260,7 +261,7 @@ public struct ModelFile: Sendable {
     var mean = models[0]
     guard
       models.allSatisfy({
-        $0.configuration == mean.configuration && $0.heads == mean.heads
+        $0.configuration == mean.configuration && $0.codeLengths == mean.codeLengths
           && $0.metadata[Field.codeSpace] == mean.metadata[Field.codeSpace]
       })
     else { throw ModelFileError.unusable("they differ in size, codes or code space") }
@@ -283,10 +284,10 @@ public struct ModelFile: Sendable {
   /// pictures were normalised by the mean and deviation of ImageNet, which this method folds into
   /// the first convolution.
   public func adapted(
-    to wanted: NetworkConfiguration, heads wantedHeads: [Int]? = nil, layerScale: Float,
+    to wanted: NetworkConfiguration, codeLengths wantedLengths: [Int]? = nil, layerScale: Float,
     seed: UInt64
   ) throws -> [Float] {
-    let wantedHeads = wantedHeads ?? [wanted.bits]
+    let wantedLengths = wantedLengths ?? [wanted.bits]
     let fits =
       wanted.kind == configuration.kind && wanted.depths == configuration.depths
       && wanted.dims == configuration.dims
@@ -298,12 +299,12 @@ public struct ModelFile: Sendable {
     let new = ParameterLayout(wanted)
     for entry in new.entries {
       guard let from = old.entry(named: entry.name) else { continue }
-      if Self.isOfHead(entry.name) {
-        for (index, bits) in wantedHeads.enumerated() {
-          guard let own = heads.firstIndex(of: bits) else { continue }
+      if Self.isOfProjection(entry.name) {
+        for (index, bits) in wantedLengths.enumerated() {
+          guard let own = codeLengths.firstIndex(of: bits) else { continue }
           parameters.replaceSubrange(
-            Self.range(ofHead: index, of: wantedHeads, in: entry),
-            with: source[Self.range(ofHead: own, of: heads, in: from)])
+            Self.range(ofProjection: index, of: wantedLengths, in: entry),
+            with: source[Self.range(ofProjection: own, of: codeLengths, in: from)])
         }
       } else if from.shape == entry.shape {
         parameters.replaceSubrange(entry.range, with: source[from.range])

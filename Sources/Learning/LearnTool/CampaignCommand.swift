@@ -27,7 +27,7 @@ struct CampaignCommand: AsyncParsableCommand {
     defaultSubcommand: CampaignStatusCommand.self)
 }
 
-extension Terms {
+extension CampaignTerms {
   init(_ bytes: [UInt8], of source: String) throws {
     do { try self.init(parsing: bytes) } catch {
       throw CommandFailure(.badInput, printable("\(source): \(error)"))
@@ -43,7 +43,7 @@ struct ParentOption: ParsableArguments, Sendable {
   var parent: String?
 
   /// Reads the parent model's file, or returns nil if the terms begin with a seed.
-  func file(for terms: Terms) throws -> [UInt8]? {
+  func file(for terms: CampaignTerms) throws -> [UInt8]? {
     guard case .model(let version) = terms.beginsWith else {
       if parent == nil { return nil }
       throw CommandFailure(.usage, "the terms begin with no model", advice: "leave out --parent")
@@ -52,7 +52,7 @@ struct ParentOption: ParsableArguments, Sendable {
       throw CommandFailure(
         .usage, "the terms begin with the model \(version)", advice: "name its file with --parent")
     }
-    return try Runtime.disk.read(parent, maximumBytes: 5 * Terms.maximumParameters)
+    return try Runtime.disk.read(parent, maximumBytes: 5 * CampaignTerms.maximumParameters)
   }
 }
 
@@ -78,8 +78,8 @@ struct CampaignStartCommand: ClusterCommand {
   @OptionGroup var parentOption: ParentOption
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let terms = try Terms(
-      Runtime.disk.read(file, maximumBytes: Terms.maximumBytes), of: file)
+    let terms = try CampaignTerms(
+      Runtime.disk.read(file, maximumBytes: CampaignTerms.maximumBytes), of: file)
     let head = try HeadCampaign(terms)
     let model = head == nil ? try CampaignModel(terms) : nil
     let parent = try parentOption.file(for: terms)

@@ -40,7 +40,7 @@ struct CampaignExportCommand: ClusterCommand {
     let campaign = try await coordinator.call(
       FederationMethods.describeCampaign, CampaignName(name: name),
       during: "exporting \(printable(name))")
-    let terms = try Terms(campaign.terms, of: name)
+    let terms = try CampaignTerms(campaign.terms, of: name)
     let finished = min(Int(campaign.summary?.stage ?? 0), terms.stages.count)
     let names = terms.stages.map(\.name)
     guard let chosen = stage ?? names.prefix(finished).last,

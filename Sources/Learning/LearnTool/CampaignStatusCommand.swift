@@ -36,7 +36,7 @@ struct CampaignStatusCommand: ClusterCommand {
     let campaign = try await coordinator.call(
       FederationMethods.describeCampaign, CampaignName(name: name),
       during: "reading \(printable(name))")
-    let terms = try Terms(campaign.terms, of: name)
+    let terms = try CampaignTerms(campaign.terms, of: name)
     let summary = campaign.summary ?? CampaignSummary()
     summary.show(output)
     if let stage = terms.stages.dropFirst(Int(summary.stage)).first {

@@ -72,7 +72,7 @@ struct FederationShowCommand: ClusterCommand {
       output)
     if reply.campaigns.isEmpty { output.print("no campaign is open") }
     for shown in reply.campaigns {
-      let terms = try Terms(parsing: shown.terms)
+      let terms = try CampaignTerms(parsing: shown.terms)
       let participants = shown.participants.map {
         JSONValue.object([
           "name": .string($0.name), "fingerprint": .string($0.fingerprint),
@@ -90,7 +90,9 @@ struct FederationShowCommand: ClusterCommand {
     return .success
   }
 
-  private func print(_ shown: ShownCampaign, _ terms: Terms, at node: String, _ output: Output) {
+  private func print(
+    _ shown: ShownCampaign, _ terms: CampaignTerms, at node: String, _ output: Output
+  ) {
     output.print(output.styled("Campaign \(terms.name) (\(shown.state.word))", .bold))
     for line in String(decoding: terms.bytes, as: UTF8.self).split(whereSeparator: \.isNewline) {
       output.print("  | \(printable(String(line)))")
@@ -123,7 +125,7 @@ struct FederationShowCommand: ClusterCommand {
   }
 }
 
-extension Terms {
+extension CampaignTerms {
   fileprivate var disclosure: String {
     aggregation == .secure
       ? "The coordinator learns sums of"
@@ -271,7 +273,8 @@ extension SitePictures {
     if hasOneClass {
       output.remark(
         "warning: nearly all pictures are of one class, which pulls a model towards that class;"
-          + " this site needs terms with local_steps of at most \(Terms.maximumStepsWithOneClass)")
+          + " this site needs terms with local_steps"
+          + " of at most \(CampaignTerms.maximumStepsWithOneClass)")
     }
   }
 }

@@ -32,7 +32,7 @@ struct FederationMeasureCommand: ClusterCommand {
       .init("under attack", .right),
     ])
     for path in models {
-      let file = try Runtime.disk.read(path, maximumBytes: 5 * Terms.maximumParameters)
+      let file = try Runtime.disk.read(path, maximumBytes: 5 * CampaignTerms.maximumParameters)
       let figures = try await measure(file, named: path, at: participant)
       let clean = figures.clean ?? HeldOutPrecision()
       let attacked = figures.attacked ?? HeldOutPrecision()

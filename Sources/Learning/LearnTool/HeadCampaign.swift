@@ -6,10 +6,10 @@ import Terminal
 
 /// The start and the result of a campaign that pools the sums for a head.
 struct HeadCampaign {
-  let terms: Terms
-  let head: Terms.Head
+  let terms: CampaignTerms
+  let head: CampaignTerms.Head
 
-  init?(_ terms: Terms) throws {
+  init?(_ terms: CampaignTerms) throws {
     guard let head = terms.head else { return nil }
     guard terms.classes.count <= Head.maximumClasses else {
       throw CommandFailure(.badInput, "a head has at most \(Head.maximumClasses) classes")

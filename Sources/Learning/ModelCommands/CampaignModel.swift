@@ -13,7 +13,7 @@ package struct CampaignModel: Sendable {
 
   /// Creates the network's description from a campaign's terms. Throws if their network or recipes
   /// are invalid.
-  package init(_ terms: Terms) throws {
+  package init(_ terms: CampaignTerms) throws {
     do { plan = try CampaignPlan(terms) } catch { throw CommandFailure(.badInput, "\(error)") }
   }
 

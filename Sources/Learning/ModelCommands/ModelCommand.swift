@@ -49,7 +49,7 @@ extension ModelFile {
   package static func read(_ path: String, bits: Int?) throws -> ModelFile {
     let model = try read(path).model
     if let bits { return try model.only(bits: bits, path) }
-    guard model.heads.count == 1 else {
+    guard model.codeLengths.count == 1 else {
       throw CommandFailure(
         .badInput, "\(path) makes codes with \(model.lengths)",
         advice: "choose one with --bits")
@@ -60,15 +60,15 @@ extension ModelFile {
   /// Returns a copy of the model that computes only hash codes of `bits` bits. Throws an error that
   /// names the model's file `path` if the model lacks that length.
   package func only(bits: Int, _ path: String) throws -> ModelFile {
-    guard let head = try head(bits: bits) else {
+    guard let single = try withProjection(bits: bits) else {
       throw CommandFailure(
         .badInput, "\(path) makes no codes with \(bits) bits", advice: "its codes have \(lengths)")
     }
-    return head
+    return single
   }
 
   /// The lengths of the model's hash codes as text for messages, such as "16, 32 bits".
-  package var lengths: String { heads.map { "\($0)" }.joined(separator: ", ") + " bits" }
+  package var lengths: String { codeLengths.map { "\($0)" }.joined(separator: ", ") + " bits" }
 }
 
 extension CommandFailure {

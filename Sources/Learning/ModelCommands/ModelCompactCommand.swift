@@ -62,7 +62,7 @@ struct ModelCompactCommand: ToolCommand {
         let (model, bytes) = try ModelFile.read(path)
         sizeBytes += bytes.count
         let chosen = try bits.map { try model.only(bits: $0, path) } ?? model
-        try chosen.head(0).checkMakesCodes()
+        try chosen.withProjection(0).checkMakesCodes()
         return chosen
       })
     let division = split ?? file.split ?? .random
@@ -78,7 +78,7 @@ struct ModelCompactCommand: ToolCommand {
     if isWritten { try Runtime.disk.write(compact.bytes, to: out, mode: AtomicFile.sharedMode) }
     output.emit([
       "type": "compact", "models": JSONValue(models),
-      "heads": .array(file.heads.map { JSONValue($0) }), "path": .string(out),
+      "heads": .array(file.codeLengths.map { JSONValue($0) }), "path": .string(out),
       "size_bytes": JSONValue(sizeBytes),
       "compact_size_bytes": JSONValue(compact.bytes.count),
       "pictures": JSONValue(compact.pictures), "changed": JSONValue(compact.changed.count),

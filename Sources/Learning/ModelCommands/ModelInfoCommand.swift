@@ -50,7 +50,7 @@ struct ModelInfoCommand: ToolCommand {
       "side": JSONValue(file.side), "depths": .array(configuration.depths.map { JSONValue($0) }),
       "dims": .array(configuration.dims.map { JSONValue($0) }),
       "bits": JSONValue(configuration.bits),
-      "heads": .array(file.heads.map { JSONValue($0) }),
+      "heads": .array(file.codeLengths.map { JSONValue($0) }),
       "parameters": JSONValue(file.parameters.count),
       "mega_multiply_adds": JSONValue(Double(operations) / 1e6),
       "dataset": .string(file.metadata[field.dataset] ?? ""),

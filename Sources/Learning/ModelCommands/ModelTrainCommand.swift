@@ -224,7 +224,8 @@ struct ModelTrainCommand: ToolCommand {
     let parameters =
       try initial.map {
         try $0.file.adapted(
-          to: plan.configuration, heads: plan.stages[0].recipe.heads, layerScale: plan.layerScale,
+          to: plan.configuration, codeLengths: plan.stages[0].recipe.heads,
+          layerScale: plan.layerScale,
           seed: seed)
       }
       ?? HashNetwork.initialParameters(
@@ -326,11 +327,11 @@ struct ModelTrainCommand: ToolCommand {
     }
     let whole = ModelFile(
       configuration: plan.configuration, parameters: parameters, metadata: metadata,
-      heads: stage.recipe.heads)
+      codeLengths: stage.recipe.heads)
     // Figures are meaningful only in comparison with this baseline.
     var pixels: NearestPixels?
     for (index, bits) in stage.recipe.heads.enumerated() {
-      let model = try whole.head(index)
+      let model = try whole.withProjection(index)
       let name = fileName(stage, bits)
       var options = ModelEvaluation.Options()
       options.attack = nil

@@ -8,7 +8,7 @@ import RPC
 /// A campaign as the coordinator describes it, checked. A person consents to exactly this.
 struct CampaignOffer: Sendable {
   let summary: CampaignSummary
-  let terms: Terms
+  let terms: CampaignTerms
   /// Invariant: the names are valid and ascend, and each key has 65 bytes.
   private let enrolled: [CampaignParticipant]
 
@@ -16,7 +16,7 @@ struct CampaignOffer: Sendable {
     func invalid(_ cause: String) -> RPCError {
       RPCError(.internalError, "the coordinator describes the campaign wrongly: \(cause)")
     }
-    do { terms = try Terms(parsing: description.terms) } catch { throw invalid("\(error)") }
+    do { terms = try CampaignTerms(parsing: description.terms) } catch { throw invalid("\(error)") }
     guard let summary = description.summary, summary.id.count == 16, terms.name == name else {
       throw invalid("it has another name or no id")
     }
@@ -77,10 +77,11 @@ struct CampaignOffer: Sendable {
         "\(unknown.shortened(toBytes: 130)) is not among the participants that were shown")
     }
     let fewest = terms.minimumParticipants(accepted: 0)
-    guard names.count >= fewest, names.count <= Terms.maximumParticipants else {
+    guard names.count >= fewest, names.count <= CampaignTerms.maximumParticipants else {
       throw RPCError(
         .participantCount,
-        "the terms need \(fewest) to \(Terms.maximumParticipants) participants, not \(names.count)")
+        "the terms need \(fewest) to \(CampaignTerms.maximumParticipants) participants,"
+          + " not \(names.count)")
     }
     var consent = ConsentRequest(campaign: summary.id)
     consent.participants = enrolled.filter { names.contains($0.name) }.map {
@@ -99,6 +100,6 @@ struct CampaignOffer: Sendable {
     throw RPCError(
       .unsuitableTerms,
       "nearly all pictures of this site are of one class, so each stage of the terms must have"
-        + " local_steps of at most \(Terms.maximumStepsWithOneClass)")
+        + " local_steps of at most \(CampaignTerms.maximumStepsWithOneClass)")
   }
 }

@@ -59,7 +59,7 @@ struct OwnerLink: Sendable {
 }
 
 extension HeadQuestion {
-  init(_ terms: Terms, _ head: Terms.Head) {
+  init(_ terms: CampaignTerms, _ head: CampaignTerms.Head) {
     self.init(
       label: head.label, classes: terms.classes.map(\.name), encoder: head.encoder,
       maximumPictures: UInt32(terms.weightCap), minimumPatients: UInt32(head.minimumPatients),
@@ -83,7 +83,7 @@ extension HeadAnswer {
     ).words
   }
 
-  func report(for terms: Terms) -> SitePictures {
+  func report(for terms: CampaignTerms) -> SitePictures {
     let rows = zip(terms.classes, pictures).map {
       ClassPictures(name: $0.name, training: UInt64($1))
     }

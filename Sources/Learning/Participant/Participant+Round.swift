@@ -123,7 +123,7 @@ extension Participant {
     guard let stage = terms.stages.dropFirst(Int(offered.stage)).first,
       offered.position <= stage.rounds, order.isClosing == (offered.position == stage.rounds)
     else { throw TrainingError.badOrder("the terms have no such round") }
-    guard (1...Terms.maximumParameters).contains(parameterCount),
+    guard (1...CampaignTerms.maximumParameters).contains(parameterCount),
       order.isClosing || order.parameters == parameterCount,
       order.statistics == RoundStatistics.count(classes: terms.classes.count)
     else { throw TrainingError.badOrder("its sizes do not fit the terms") }
@@ -196,7 +196,7 @@ extension Participant {
 
   /// Contributes the sums for a head. In the closing order, validates the pooled sums instead.
   private func pool(
-    _ head: Terms.Head, _ order: Order, _ offered: CampaignOrder, _ view: CampaignView
+    _ head: CampaignTerms.Head, _ order: Order, _ offered: CampaignOrder, _ view: CampaignView
   ) async throws {
     let classes = terms.classes.count
     let count = HeadSums.momentCount(classes: classes)

@@ -16,7 +16,7 @@ actor Participant {
   nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
   let site: TrainingSite
-  nonisolated let terms: Terms
+  nonisolated let terms: CampaignTerms
   nonisolated let consent: ConsentRequest
   let link: CoordinatorLink
   let trainer: LocalTrainer
@@ -45,7 +45,7 @@ actor Participant {
   init(_ stored: StoredMembership, _ site: TrainingSite) throws {
     self.site = site
     workers = site.workers.group()
-    terms = try Terms(parsing: stored.terms)
+    terms = try CampaignTerms(parsing: stored.terms)
     consent = stored.consent ?? ConsentRequest()
     record = stored.status ?? MembershipStatus()
     seed = stored.seed

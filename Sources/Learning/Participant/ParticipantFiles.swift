@@ -51,7 +51,7 @@ struct ParticipantFiles: Sendable {
 
   private func read(_ path: String) throws -> [UInt8]? {
     guard try Runtime.disk.contains(path) else { return nil }
-    var bytes = try Runtime.disk.readSecret(path, maximumBytes: 5 * Terms.maximumParameters)
+    var bytes = try Runtime.disk.readSecret(path, maximumBytes: 5 * CampaignTerms.maximumParameters)
     let digest = Array(bytes.suffix(32))
     bytes.removeLast(digest.count)
     guard sha256(bytes) == digest else {

@@ -17,7 +17,8 @@ extension SiteTraining {
     }
     router.streaming(ParticipantMethods.measureModel) { call in
       let size = try await call.receiveMessage().sizeBytes
-      let file = try await call.receiveBulk(count: size, maximum: 5 * Terms.maximumParameters)
+      let file = try await call.receiveBulk(
+        count: size, maximum: 5 * CampaignTerms.maximumParameters)
       try await call.send(self.measure(model: file))
     }
     router.unary(ParticipantMethods.checkPictures) { request, _ in
@@ -98,7 +99,7 @@ extension SiteTraining {
 
   /// Saves a consent, and makes it the current campaign. A new consent to the same campaign keeps
   /// its history, and its last round in the sum's file.
-  private func store(_ new: MembershipStatus, _ terms: Terms, _ consent: ConsentRequest)
+  private func store(_ new: MembershipStatus, _ terms: CampaignTerms, _ consent: ConsentRequest)
     async throws
   {
     let earlier = try records()

@@ -74,7 +74,7 @@ actor SiteTraining {
         queries: UInt64(figures.attackedQueries), mean: figures.attacked.bitPattern))
   }
 
-  func checkPictures(for terms: Terms?) async throws -> SitePictures {
+  func checkPictures(for terms: CampaignTerms?) async throws -> SitePictures {
     if let terms, let head = terms.head {
       return try await site.owner.head(HeadQuestion(terms, head)).answer.report(for: terms)
     }

@@ -18,13 +18,13 @@ public struct DescriptorSet: Sendable {
     /// A number that stands for the picture's patient, and is equal for all that patient's
     /// pictures.
     public var patient: UInt64
-    public var place: SeriesPlace
+    public var place: PictureProperties
     /// The picture's embedding, or nil unless it is a key slice that the encoder has processed.
     public var embedding: Embedding?
 
     public init(
       object: ObjectID, file: UInt16 = 0, frame: UInt32, descriptor: Descriptor, patient: UInt64,
-      place: SeriesPlace = SeriesPlace(), embedding: Embedding? = nil
+      place: PictureProperties = PictureProperties(), embedding: Embedding? = nil
     ) {
       self.object = object
       self.file = file
@@ -44,7 +44,7 @@ public struct DescriptorSet: Sendable {
     var files: [UInt16] = []
     var frames: [UInt32] = []
     var patients: [UInt64] = []
-    var places: [SeriesPlace] = []
+    var places: [PictureProperties] = []
     var embeddings = EmbeddingRows()
 
     static let entryCount = 4096

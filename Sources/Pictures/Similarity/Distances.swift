@@ -1,6 +1,6 @@
 /// The distances from a query to pictures, by position, and the selection of the nearest ones.
 struct Distances {
-  typealias Owner = (place: SeriesPlace, patient: UInt64)
+  typealias Owner = (place: PictureProperties, patient: UInt64)
 
   enum Order {
     /// All pictures, without regard to embeddings.

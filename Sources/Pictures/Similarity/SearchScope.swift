@@ -1,7 +1,7 @@
 /// The properties of a picture by which a search filters, as numbers: its series, its anatomical
 /// plane (such as axial), and flags such as its region of the body. The catalogue assigns all these
 /// numbers.
-public struct SeriesPlace: Sendable, Equatable {
+public struct PictureProperties: Sendable, Equatable {
   public var series: UInt32
   public var plane: UInt8
   /// Flags for properties of the picture, which the catalogue assigns: that it has no modality,
@@ -68,7 +68,7 @@ public struct SeriesSet: Sendable {
 public struct SearchScope: Sendable {
   package let series: SeriesSet?
   /// The anatomical planes, such as axial, whose pictures the search compares. Bit n is set if
-  /// pictures whose ``SeriesPlace/plane`` is n are admitted.
+  /// pictures whose ``PictureProperties/plane`` is n are admitted.
   package let planes: UInt64
 
   private let penalisedTraits: UInt8
@@ -83,9 +83,9 @@ public struct SearchScope: Sendable {
 
   /// Creates a filter that lets a search compare only the pictures of the given series and
   /// anatomical planes. Nil admits all series, or all planes.
-  /// - Parameter penalisedTraits: a mask of the flags in ``SeriesPlace/traits``, such as that for
-  ///   another region of the body. A picture with one of these flags comes last if it is far from
-  ///   the query.
+  /// - Parameter penalisedTraits: a mask of the flags in ``PictureProperties/traits``, such as that
+  ///   for another region of the body. A picture with one of these flags comes last if it is far
+  ///   from the query.
   public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, penalisedTraits: UInt8 = 0) {
     self.series = series
     self.planes = planes?.reduce(0) { $0 | 1 << UInt64($1) } ?? .max
@@ -95,17 +95,17 @@ public struct SearchScope: Sendable {
   var admitsAll: Bool {
     series == nil && planes == .max && omittedPatient == nil && omittedSeries == nil
   }
-  func isPenalised(_ place: SeriesPlace) -> Bool { place.traits & penalisedTraits != 0 }
+  func isPenalised(_ place: PictureProperties) -> Bool { place.traits & penalisedTraits != 0 }
 
   var hasPenalties: Bool { penalisedTraits != 0 }
 
-  func postpones(_ place: SeriesPlace, _ distance: UInt32, embeddings: Float?) -> Bool {
+  func postpones(_ place: PictureProperties, _ distance: UInt32, embeddings: Float?) -> Bool {
     guard isPenalised(place) else { return false }
     guard let embeddings else { return distance >= Self.penaltyThreshold }
     return Likeness(distance: Int(distance), embeddings: embeddings) == .hardlyAlike
   }
 
-  func admits(_ place: SeriesPlace, patient: UInt64) -> Bool {
+  func admits(_ place: PictureProperties, patient: UInt64) -> Bool {
     planes >> UInt64(place.plane) & 1 == 1 && series?.contains(place.series) != false
       && patient != omittedPatient && place.series != omittedSeries
   }

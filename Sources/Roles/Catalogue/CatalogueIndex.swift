@@ -195,7 +195,7 @@ package actor CatalogueIndex {
     if view.isWithheld, view.flaw == nil { entry.withheldStudy = try catalogue.studyHash(view) }
     if view.visiblePictures.isEmpty { entry.flags.insert(.withoutPictures) }
     let dicom = object.common.metadata?.dicom ?? DicomAttributes()
-    let place = SeriesPlace(
+    let place = PictureProperties(
       series: series, plane: Condition.number(ofPlane: dicom.plane), traits: Traits(dicom).rawValue)
     let patient = try engine.hash([view.record.site, view.lineage.patient.description])
     let pictures = OpenedPictures(view, at: place, patient: patient, coding: coding)

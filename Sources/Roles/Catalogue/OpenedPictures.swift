@@ -34,7 +34,7 @@ struct OpenedPictures {
   ///
   /// - Parameter patient: a secret hash of site and id, so that no site can hide the pictures of
   ///   another one behind its own.
-  init(_ view: CaseView, at place: SeriesPlace, patient: Int64, coding: Coding) {
+  init(_ view: CaseView, at place: PictureProperties, patient: Int64, coding: Coding) {
     let cipher = view.pictureCipher()
     for picture in view.visiblePictures.prefix(Self.maximumCount) {
       guard let descriptor = cipher.descriptor(of: picture) else {

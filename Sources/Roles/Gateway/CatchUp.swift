@@ -10,7 +10,7 @@ import RPC
 struct CatchUp {
   let context: GatewayContext
   let forwarder: Forwarder
-  let archive: Archive
+  let pacs: PACSPeer
   let request: SyncDayRequest
 
   private struct Series {
@@ -35,7 +35,7 @@ struct CatchUp {
     }
 
     var day = StudiesOfDay(date: request.date)
-    try await context.call(archive, proposing: Self.syntaxes) { try await day.find(over: $0) }
+    try await context.call(pacs, proposing: Self.syntaxes) { try await day.find(over: $0) }
     if day.isCut {
       try await report(
         SyncedInstances(
@@ -46,7 +46,7 @@ struct CatchUp {
     var waiting: [Series] = []
     for (study, match) in day.studies.sorted(by: { $0.key < $1.key }) {
       try await waitForSpool()
-      try await context.call(archive, proposing: Self.syntaxes) { peer in
+      try await context.call(pacs, proposing: Self.syntaxes) { peer in
         let keys = DataSet([
           .level: "SERIES", .studyUID: study, .seriesDescription: "", .relatedInstances: "",
         ])
@@ -119,7 +119,7 @@ struct CatchUp {
   private func fetch(_ series: Series) async throws -> [SyncedInstances] {
     try await waitForSpool()
     var results: [SyncedInstances] = []
-    try await context.call(archive, proposing: Self.syntaxes) { peer in
+    try await context.call(pacs, proposing: Self.syntaxes) { peer in
       try await fetch(series.study, series.uid, series.count, series.limit, peer) {
         results.append($0)
       }

@@ -64,11 +64,11 @@ final class Commitments: Sendable {
   var oldestSeconds: UInt64 { load.withLock { $0.keys.map(\.ageSeconds).max() ?? 0 } }
 
   /// Responds to a request when it is durable. The report follows over a new association.
-  func handle(_ set: DataSet, from archive: Archive, respond: (Status) async throws -> Void)
+  func handle(_ set: DataSet, from pacs: PACSPeer, respond: (Status) async throws -> Void)
     async throws
   {
     guard let request = Request(set) else { return try await respond(.invalidArgument) }
-    let entry = CommitmentFolder.Entry(title: archive.title)
+    let entry = CommitmentFolder.Entry(title: pacs.title)
     do {
       try load.withLock {
         guard
@@ -85,15 +85,15 @@ final class Commitments: Sendable {
       context.warn("request for commitment refused", ["reason": "\(error)"])
       return try await respond(.resourceLimitation)
     }
-    defer { start(request, entry, for: archive) }
+    defer { start(request, entry, for: pacs) }
     try await respond(.success)
   }
 
   /// Continues the requests from before a restart. Blocks on the disk.
   func resume() throws {
     for (entry, set) in try context.openRequests.recover() {
-      guard var request = Request(set), let archive = context.settings.archive(titled: entry.title),
-        archive.mayAskForCommitment
+      guard var request = Request(set), let pacs = context.settings.pacs(titled: entry.title),
+        pacs.mayAskForCommitment
       else {
         context.warn(
           "request for commitment dropped: it is damaged, or no longer allowed",
@@ -103,17 +103,17 @@ final class Commitments: Sendable {
       }
       load.withLock { $0[entry] = request.cost }
       request.waitsForOwner = true
-      start(request, entry, for: archive)
+      start(request, entry, for: pacs)
     }
   }
 
-  private func start(_ request: Request, _ entry: CommitmentFolder.Entry, for archive: Archive) {
+  private func start(_ request: Request, _ entry: CommitmentFolder.Entry, for pacs: PACSPeer) {
     context.spawn { [self] in
-      do { try await report(request, entry, to: archive) } catch {
+      do { try await report(request, entry, to: pacs) } catch {
         if Task.isCancelled { return }
         context.warn(
           "commitment not reported; the PACS must ask again",
-          ["title": "\(archive.title)", "reason": "\(error)"])
+          ["title": "\(pacs.title)", "reason": "\(error)"])
       }
       // If this fails, the PACS only gets the report again after a restart.
       try? await blocking { [context] in try context.openRequests.remove(entry) }
@@ -121,7 +121,7 @@ final class Commitments: Sendable {
     }
   }
 
-  private func report(_ asked: Request, _ entry: CommitmentFolder.Entry, to archive: Archive)
+  private func report(_ asked: Request, _ entry: CommitmentFolder.Entry, to pacs: PACSPeer)
     async throws
   {
     let references = asked.references
@@ -144,15 +144,15 @@ final class Commitments: Sendable {
         .eventReport, Syntax(SOPClass.commitment), [.affectedInstance: SOPClass.commitment + ".1"])
       request.fields.set(.eventType, report.items(.failedInstances).isEmpty ? 1 : 2)
       _ = try await context.call(
-        archive, proposing: [request.syntax], providing: [SOPClass.commitment]
+        pacs, proposing: [request.syntax], providing: [SOPClass.commitment]
       ) { try await $0.call(request, report) }
       return report.items(.referencedInstances).count
     } shouldRetry: {
-      context.warn("commitment report failed", ["title": "\(archive.title)", "reason": "\($0)"])
+      context.warn("commitment report failed", ["title": "\(pacs.title)", "reason": "\($0)"])
       return .now < end || entry.ageSeconds < Self.reportSeconds
     }
     await context.record(
-      "reported commitment", "\(committed) of \(references.count) committed, to \(archive.title)")
+      "reported commitment", "\(committed) of \(references.count) committed, to \(pacs.title)")
   }
 
   /// Waits until the buckets have all that was stored before this call. The PACS may delete what is

@@ -157,9 +157,9 @@ package final class GatewayService: NodeService {
     }
     router.streaming(PacsGatewayMethods.syncDay) { [self] call in
       let request = try await call.receiveMessage()
-      try await withArchive(request.pacs, call.context) { archive in
+      try await withPACS(request.pacs, call.context) { pacs in
         try await CatchUp(
-          context: context, forwarder: forwarder, archive: archive, request: request
+          context: context, forwarder: forwarder, pacs: pacs, request: request
         )
         .run { try await call.send($0) }
       }
@@ -173,7 +173,7 @@ package final class GatewayService: NodeService {
     let header = try await call.receiveMessage()
     call.context.audit(files: [header.fileID])
     let wrongSize = RPCError(.invalidArgument, "the file is not as long as announced")
-    try await withArchive(header.pacs, call.context) { archive in
+    try await withPACS(header.pacs, call.context) { pacs in
       let draft = try await blocking { [context] in try Spool.Draft(in: context.spool) }
       defer { withExtendedLifetime(draft) {} }
       while let piece = try await call.receivePiece() {
@@ -181,24 +181,24 @@ package final class GatewayService: NodeService {
         guard draft.content.sizeBytes <= header.fileBytes else { throw wrongSize }
       }
       guard draft.content.sizeBytes == header.fileBytes else { throw wrongSize }
-      try await call.send(services.verifyingSender.send(draft.content, to: archive))
+      try await call.send(services.verifyingSender.send(draft.content, to: pacs))
     }
   }
 
   /// Runs the body with the PACS of this title, or with the first one, and converts its errors.
   /// UNAVAILABLE and FAILED_PRECONDITION mean that other objects would fail too.
-  private func withArchive(
-    _ title: String, _ call: CallContext, _ body: (Archive) async throws -> Void
+  private func withPACS(
+    _ title: String, _ call: CallContext, _ body: (PACSPeer) async throws -> Void
   ) async throws {
     let settings = context.settings
-    guard let archive = title.isEmpty ? settings.archives.first : settings.archive(titled: title)
+    guard let pacs = title.isEmpty ? settings.pacsPeers.first : settings.pacs(titled: title)
     else {
       throw RPCError(
-        .pacsFailed, "the gateway has no such [[pacs]]; it has \(settings.archives.map(\.title))")
+        .pacsFailed, "the gateway has no such [[pacs]]; it has \(settings.pacsPeers.map(\.title))")
     }
-    call.audit(detail: archive.title)
-    do { try await body(archive) } catch {
-      let text = "\(archive.title) at \(archive.address): \(error)"
+    call.audit(detail: pacs.title)
+    do { try await body(pacs) } catch {
+      let text = "\(pacs.title) at \(pacs.address): \(error)"
       switch error as? AssociationError {
       case .status(.unknownDestination):
         throw RPCError(.pacsFailed, "\(text); add the destination \(settings.title) there")

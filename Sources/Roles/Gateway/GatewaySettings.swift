@@ -21,7 +21,7 @@ package struct GatewaySettings: Sendable {
   let commitmentWait: Duration
   let quotaBytes: UInt64
   let reserveBytes: UInt64
-  let archives: [Archive]
+  let pacsPeers: [PACSPeer]
   let senders: [Caller]
 
   package init(_ file: ConfigurationFile) throws(ConfigurationError) {
@@ -37,17 +37,17 @@ package struct GatewaySettings: Sendable {
     quotaBytes = UInt64(try file.integer("spool_mib", default: 20_480, in: 1...(1 << 24))) << 20
     reserveBytes =
       UInt64(try file.integer("reserve_free_mib", default: 1024, in: 0...(1 << 24))) << 20
-    archives = try file.tables("pacs").map(Archive.init)
+    pacsPeers = try file.tables("pacs").map(PACSPeer.init)
     senders = try file.tables("senders").map(Caller.init)
 
     guard title != similarTitle else { throw file.invalid("similar_title", "equals title") }
-    guard Set(archives.map(\.title)).subtracting([Caller.anyTitle]).count == archives.count else {
+    guard Set(pacsPeers.map(\.title)).subtracting([Caller.anyTitle]).count == pacsPeers.count else {
       throw file.invalid("pacs", "needs a different title for each PACS, and not \"*\"")
     }
-    guard purpose == nil || !archives.isEmpty else {
+    guard purpose == nil || !pacsPeers.isEmpty else {
       throw file.invalid("purpose", "needs a [[pacs]] that takes the answers")
     }
-    guard tls != nil || (archives.map(\.caller) + senders).allSatisfy({ $0.tlsName == nil }) else {
+    guard tls != nil || (pacsPeers.map(\.caller) + senders).allSatisfy({ $0.tlsName == nil }) else {
       throw file.invalid("tls", "is missing, but a peer has a tls_name")
     }
   }
@@ -59,17 +59,17 @@ package struct GatewaySettings: Sendable {
     return "title \(title); \(similarTitle) is " + (purpose.map { "for \($0)" } ?? "off")
   }
 
-  func archive(titled title: String) -> Archive? { archives.first { $0.title == title } }
+  func pacs(titled title: String) -> PACSPeer? { pacsPeers.first { $0.title == title } }
 
   /// Returns the entries that may admit this title. The title of a PACS is admitted only by its own
   /// entry.
   func callers(titled title: String) -> [Caller] {
-    archive(titled: title).map { [$0.caller] }
+    pacs(titled: title).map { [$0.caller] }
       ?? senders.filter { $0.title == title || $0.title == Caller.anyTitle }
   }
 
   func lists(host: String) -> Bool {
-    (archives.map(\.caller) + senders).contains { $0.mayCall(from: host) }
+    (pacsPeers.map(\.caller) + senders).contains { $0.mayCall(from: host) }
   }
 }
 
@@ -97,7 +97,7 @@ struct Caller: Sendable {
 }
 
 /// A PACS or a workstation. The gateway calls no other DICOM nodes.
-struct Archive: Sendable {
+struct PACSPeer: Sendable {
   let caller: Caller
   let address: Address
   let mayAskForCommitment: Bool

@@ -111,7 +111,7 @@ final class Reception: Sendable {
     }
     forget(ObjectIdentifier(association))
     let provider = await provider(for: request, host)
-    defer { provider?.reader.close() }
+    defer { provider?.connections.close() }
     let objects = await Session(
       services: services, association: association, request: request, host: host, provider: provider
     ).run()
@@ -128,11 +128,12 @@ final class Reception: Sendable {
     let title = request.callingTitle
     do {
       // No other entry admits the title of a PACS, not even that for all titles.
-      guard context.settings.archive(titled: title) != nil else {
+      guard context.settings.pacs(titled: title) != nil else {
         throw RPCError(.permissionDenied, "it needs a [[pacs]] of its own in pacs.toml")
       }
       return QueryProvider(
-        context: context, reader: try await readers.open(title), negotiation: request, host: host)
+        context: context, connections: try await readers.open(title), negotiation: request,
+        host: host)
     } catch {
       if context.warn(
         "the peer may not find or fetch", ["title": "\(title)", "reason": "\(error)"])

@@ -59,7 +59,7 @@ struct Session: Sendable {
   private func select(_ classUID: String, among syntaxes: [String]) -> String? {
     let plain = TransferSyntax.littleEndian.first(where: syntaxes.contains)
     if classUID == SOPClass.commitment {
-      guard !isQuery, context.settings.archive(titled: title)?.mayAskForCommitment == true
+      guard !isQuery, context.settings.pacs(titled: title)?.mayAskForCommitment == true
       else { return nil }
       return plain
     }
@@ -101,11 +101,11 @@ struct Session: Sendable {
       return false
     }
     if command.operation == .action, classUID == SOPClass.commitment,
-      let archive = context.settings.archive(titled: title)
+      let pacs = context.settings.pacs(titled: title)
     {
       let request = try await association.receiveDataSet(
         of: command, maximumBytes: Commitments.maximumRequestBytes)
-      try await services.commitments.handle(request, from: archive) {
+      try await services.commitments.handle(request, from: pacs) {
         try await association.send(command.response($0))
       }
       return false

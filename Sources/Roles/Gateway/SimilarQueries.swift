@@ -145,7 +145,7 @@ final class SimilarQueries: Sendable {
     let settings = context.settings
     let query = candidates[0]
     guard let purpose = settings.purpose,
-      let archive = settings.archive(titled: query.title) ?? settings.archives.first
+      let pacs = settings.pacs(titled: query.title) ?? settings.pacsPeers.first
     else { throw RPCError(.failedPrecondition, "the configuration has no purpose") }
     var file: [UInt8] = []
     for candidate in candidates where file.isEmpty {
@@ -161,12 +161,12 @@ final class SimilarQueries: Sendable {
     }
     let answer = try DicomObject(file)
     // Every retry sends the same instance, so the PACS keeps one.
-    try await retrying(query, peer: "\(archive.title) at \(archive.address)") {
-      try await context.call(archive, proposing: answer.syntaxes) { try await $0.store(answer) }
+    try await retrying(query, peer: "\(pacs.title) at \(pacs.address)") {
+      try await context.call(pacs, proposing: answer.syntaxes) { try await $0.store(answer) }
     }
     context.counters.withLock { $0.answers += 1 }
     await context.record(
-      "sent similar cases", "to \(archive.title), asked by \(query.title), for \(purpose)")
+      "sent similar cases", "to \(pacs.title), asked by \(query.title), for \(purpose)")
   }
 
   private func retrying<Value>(

@@ -50,7 +50,7 @@ final class VerifyingSender: Sendable {
         && command.fields.integer(.moveOriginatorID) == Self.moveID
   }
 
-  func send(_ file: SpoolFile, to archive: Archive) async throws -> SendInstanceReply {
+  func send(_ file: SpoolFile, to pacs: PACSPeer) async throws -> SendInstanceReply {
     let object = try await blocking { try file.header() }
     let uids = [DicomTag.studyUID, .seriesUID, .instanceUID, .classUID].map {
       object.dataSet.string($0) ?? ""
@@ -58,13 +58,13 @@ final class VerifyingSender: Sendable {
     guard (uids + [object.transferSyntax]).allSatisfy(DicomUID.isUsable) else {
       throw RPCError(.invalidArgument, "the object lacks a valid UID that a PACS needs")
     }
-    let key = Key(title: archive.title, instanceUID: uids[2])
+    let key = Key(title: pacs.title, instanceUID: uids[2])
     try copies.withLock {
       guard $0[key] == nil else { throw RPCError(.aborted, "this instance is being sent already") }
       $0[key] = .awaited(transferSyntax: object.transferSyntax)
     }
     defer { _ = copies.withLock { $0.removeValue(forKey: key) } }
-    try await context.call(archive, proposing: object.syntaxes + [Syntax(SOPClass.move)]) { peer in
+    try await context.call(pacs, proposing: object.syntaxes + [Syntax(SOPClass.move)]) { peer in
       try await store(file, object, over: peer)
       try await peer.move(
         [uids[2]], study: uids[0], series: uids[1], to: context.settings.title, id: Self.moveID)

@@ -47,7 +47,9 @@ final class ReopenableStore: Sendable {
   var instance: UInt64 { state.withLock { $0.instance } }
 
   /// Makes the leader compare the shadows with its placements, as after a restart.
-  func requestAudit() { state.withLock { $0.instance = Runtime.entropy.uniform(below: .max) } }
+  func requestReconciliation() {
+    state.withLock { $0.instance = Runtime.entropy.uniform(below: .max) }
+  }
 
   /// Adds this store's faults and the figures of its bucket to a status reply, which may have those
   /// of another store already.

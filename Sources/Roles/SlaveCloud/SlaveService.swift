@@ -381,8 +381,8 @@ public final class SlaveService: Sendable {
     if request.deleted {
       var reply = deletions.withLock { $0.page(after: request.after, limit: limit) }
       reply.names = reply.names.filter(segments.trash.contains)
-      // A thief may have hidden a deletion behind many others. Only an audit finds it then.
-      if reply.hasGap, deletions.withLock({ $0.claimAudit() }) { segments.requestAudit() }
+      // A thief may have hidden a deletion behind many others. Only a reconciliation finds it then.
+      if reply.hasGap, deletions.withLock({ $0.claimAudit() }) { segments.requestReconciliation() }
       return reply
     }
     var names = [[UInt8]]()

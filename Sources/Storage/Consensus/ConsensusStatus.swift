@@ -29,7 +29,8 @@ public struct ConsensusStatus: Sendable {
   /// The index of the last log entry that this voter once confirmed to a leader, if its log has
   /// turned out to end before that, as after a restore of an old disk. Otherwise nil.
   public var lostEntriesThrough: Index?
-  /// The index up to which log entries are purged: no file of the voter's journal contains them.
+  /// The index up to which log entries are purged: no file of the voter's write-ahead log contains
+  /// them.
   public var purgedThrough: Index = 0
   /// Whether this node is the leader, or has all entries that were committed two seconds ago.
   public var isCaughtUp = false

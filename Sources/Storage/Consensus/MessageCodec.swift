@@ -42,8 +42,8 @@ enum MessageCodec {
     }
   }
 
-  /// The upper limit of received terms and indices. The journal can read back all values below it,
-  /// and sums cannot overflow.
+  /// The upper limit of received terms and indices. The write-ahead log can read back all values
+  /// below it, and sums cannot overflow.
   private static let limit = RaftConfiguration.termLimit
   private static let maximumVoters = 64
 

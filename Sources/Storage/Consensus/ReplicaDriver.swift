@@ -6,8 +6,8 @@ import SegmentStore
 /// Runs one voter: performs the disk writes, the messages and the work on the state machine that
 /// its Raft logic (``Replica``) asks for.
 ///
-/// One serial queue owns the ``Replica`` and the ``Journal``. The disk, the network and the state
-/// machine work outside that queue, and send their results to it.
+/// One serial queue owns the ``Replica`` and the ``WriteAheadLog``. The disk, the network and the
+/// state machine work outside that queue, and send their results to it.
 public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Sendable {
   typealias Answer = CheckedContinuation<Result<Machine.Outcome, ConsensusFailure>, Never>
   /// The continuation of a request that has no result. It gets nil on success.
@@ -20,7 +20,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     case readStale(maximumAge: Tick, FailureAnswer)
     case change(MembershipChange, FailureAnswer)
     case purge(through: Index)
-    case journalWritten(Result<Journal.Written, SegmentStoreError>)
+    case logWritten(Result<WriteAheadLog.Written, SegmentStoreError>)
     case completed(Replica.Completion)
     /// The state machine has installed the received snapshot, or has failed.
     case snapshotInstalled(failure: String?)
@@ -63,7 +63,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
 
   // Only the steps use the following properties.
   var replica: Replica
-  private let journal: Journal
+  private let writeAheadLog: WriteAheadLog
   var transport: (any PeerTransport)?
   private var outgoing: [NodeID: [Message]] = [:]
   /// Proposals that wait for the next round.
@@ -89,13 +89,13 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   ///   - directory: the folder for snapshots; must exist.
   ///   - onLeadership: called on the driver's serial queue, as is `onHalt`. Neither may block.
   public init(
-    replica: Replica, journal: Journal, machine: Machine, directory: String,
+    replica: Replica, writeAheadLog: WriteAheadLog, machine: Machine, directory: String,
     clock: any Clock = Runtime.bootClock, logger: Logger,
     onLeadership: @escaping @Sendable (Leadership) -> Void = { _ in },
     onHalt: @escaping @Sendable (String) -> Void = { _ in }
   ) {
     self.replica = replica
-    self.journal = journal
+    self.writeAheadLog = writeAheadLog
     self.machine = machine
     outgoingSnapshotPath = "\(directory)/snapshot.outgoing"
     self.clock = clock
@@ -212,12 +212,12 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       arrived.answer.resume(returning: nil)
     case .completed(.writeSnapshot): try? disk.remove(outgoingSnapshotPath)
     case .status(let answer): answer.resume(returning: lastStatus.withLock { $0! })
-    case .event, .purge, .journalWritten, .completed, .snapshotInstalled, .failed, .timer, .stop:
+    case .event, .purge, .logWritten, .completed, .snapshotInstalled, .failed, .timer, .stop:
       break
     }
   }
 
-  /// Stops the voter. Returns when its journal is closed.
+  /// Stops the voter. Returns when its write-ahead log is closed.
   public func stop() async {
     put(.stop)
     await withCheckedContinuation { continuation in
@@ -266,16 +266,16 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     // from this node's log after the restart.
     endSnapshot(installed: nil, deletesFile: !replica.isReadingSnapshot)
     for input in inbox.withLock({ $0.close() }) { refuse(input) }
-    closeJournal()
+    closeLog()
   }
 
-  private func closeJournal() {
-    Task { [journal, machine, ended, logger] in
+  private func closeLog() {
+    Task { [writeAheadLog, machine, ended, logger] in
       do { try await machine.commit() } catch {
         // The entries are still in the log.
         logger.warning("state not committed", metadata: ["reason": "\(error)"])
       }
-      await journal.close()
+      await writeAheadLog.close()
       let waiters = ended.withLock { ended in
         ended.isOver = true
         defer { ended.waiters = [] }
@@ -291,8 +291,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       transport?.send(messages, to: node, replica.raft.membership.voter(node))
     }
     outgoing.removeAll(keepingCapacity: true)
-    guard replica.canWriteJournal else { return }
-    journal.flush { [weak self] in self?.put(.journalWritten($0)) }
+    guard replica.canWriteLog else { return }
+    writeAheadLog.flush { [weak self] in self?.put(.logWritten($0)) }
     startApplying()
   }
 
@@ -308,7 +308,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       changeAnswers[id] = answer
       perform(replica.step(.change(id: id, change), at: now))
     case .purge(let index): perform(replica.purge(through: index, at: now))
-    case .journalWritten(let result): journalWritten(result)
+    case .logWritten(let result): logWritten(result)
     case .completed(let work): perform(replica.completed(work, at: now))
     case .snapshotInstalled(let failure): snapshotInstalled(failure)
     case .snapshotArrived(let snapshot, let from, let term):
@@ -325,10 +325,10 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     return nextID
   }
 
-  private func journalWritten(_ result: Result<Journal.Written, SegmentStoreError>) {
+  private func logWritten(_ result: Result<WriteAheadLog.Written, SegmentStoreError>) {
     switch result {
     case .success(let written):
-      journal.wrote(written)
+      writeAheadLog.wrote(written)
       if let number = written.number { perform(replica.step(.persisted(number: number), at: now)) }
     case .failure(let error): perform(replica.halt("the journal cannot be written: \(error)"))
     }
@@ -392,9 +392,9 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     for effect in effects {
       switch effect {
       case .send(let message): outgoing[message.to, default: []].append(message)
-      case .persist(let persist): journal.write(persist)
-      case .compact(let base): journal.compact(to: base)
-      case .rewrite(let base, let entries): journal.rewrite(base, entries)
+      case .persist(let persist): writeAheadLog.write(persist)
+      case .compact(let base): writeAheadLog.compact(to: base)
+      case .rewrite(let base, let entries): writeAheadLog.rewrite(base, entries)
       case .leadership(let leadership): changed(leadership)
       case .failed(let id, let failure): fail(id, reason(failure))
       case .readable(let id): readAnswers.removeValue(forKey: id)?.resume(returning: nil)
@@ -466,7 +466,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
           .init(voter: $0, match: peer.match, millisecondsSinceHeard: peer.ticksSinceHeard)
         }
       }, haltReason: replica.haltReason, lostEntriesThrough: raft.lostEntriesThrough,
-      purgedThrough: journal.purgedThrough,
+      purgedThrough: writeAheadLog.purgedThrough,
       isCaughtUp: replica.haltReason == nil
         && (raft.leadership.role == .leader
           || raft.staleness(at: now).map { $0.ticks <= 2000 && $0.index <= raft.commit } == true)

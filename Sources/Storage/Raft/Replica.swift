@@ -48,7 +48,7 @@ public struct Replica: Sendable {
     case send(Message)
     case persist(Persist)
     case compact(LogBase)
-    /// Replace all files of the voter's journal with one that contains this log.
+    /// Replace all files of the voter's write-ahead log with one that contains this log.
     case rewrite(LogBase, [Entry])
     case leadership(Leadership)
     /// Answer the proposal or read with this failure. The state machine gives no answer.
@@ -137,10 +137,10 @@ public struct Replica: Sendable {
     haltReason != nil ? nil : min(raft.nextTick, queue.nextTick ?? .max)
   }
 
-  /// Whether the voter's journal may be written. That is false after a halt, and while a received
-  /// snapshot is being installed. A snapshot must be in place before the log that starts after it:
-  /// the node can repair a log that is behind the state, but not the opposite.
-  public var canWriteJournal: Bool { haltReason == nil && !queue.isInstalling }
+  /// Whether the voter's write-ahead log may be written. That is false after a halt, and while a
+  /// received snapshot is being installed. A snapshot must be in place before the log that starts
+  /// after it: the node can repair a log that is behind the state, but not the opposite.
+  public var canWriteLog: Bool { haltReason == nil && !queue.isInstalling }
 
   /// Whether a restart may help after the node has halted. It does not if the node's log lacks
   /// entries that it has acknowledged, as when its disk was replaced with an older copy.
@@ -174,12 +174,12 @@ public struct Replica: Sendable {
   private static let maximumRewrittenBytes: UInt64 = 32 << 20
 
   /// Compacts the log as far as possible. If that removes all entries up to `index` and at most 32
-  /// MiB of log remain, it also requests a rewrite of the voter's journal, so that no file keeps
-  /// these entries. Entries stay while the state machine or another voter needs them.
+  /// MiB of log remain, it also requests a rewrite of the voter's write-ahead log, so that no file
+  /// keeps these entries. Entries stay while the state machine or another voter needs them.
   public mutating func purge(through index: Index, at now: Tick) -> [Effect] {
     guard index > rewrittenThrough else { return [] }
     let effects = step(.compact, at: now)
-    guard canWriteJournal, raft.base.position.index >= index,
+    guard canWriteLog, raft.base.position.index >= index,
       raft.logSizeBytes <= Self.maximumRewrittenBytes
     else { return effects }
     rewrittenThrough = raft.base.position.index

@@ -10,7 +10,7 @@ import Testing
 @testable import CommandLineTool
 
 @Suite(.computes) struct LabelFileTests {
-  private func rows(_ text: String, path: String = "a.csv") throws -> [LabelRow] {
+  private func rows(_ text: String, path: String = "a.csv") throws -> [LabelAssignment] {
     try LabelFile.rows(of: Array(text.utf8), path: path)
   }
 

@@ -29,7 +29,7 @@ import Testing
   func callsAreFewAndBounded(rows: Int, valueBytes: Int, calls: Int) async throws {
     let label = Label(key: "k", value: String(repeating: "v", count: valueBytes))
     _ = try await labeller.apply(
-      (0..<rows).map { LabelRow(target: .uid("1.\($0)"), labels: [label]) })
+      (0..<rows).map { LabelAssignment(target: .uid("1.\($0)"), labels: [label]) })
     let sizes = requests.withLock { $0 }.map { $0.encoded().count }
     #expect(sizes.count == calls && sizes.allSatisfy { $0 < 710_000 })
     #expect(labelled.count == rows)

@@ -18,12 +18,12 @@ import Testing
     try Store.test([folder])
     #expect(throws: CommandFailure.self) { try Store.test([folder, .folder(path + "/.")]) }
     #expect(try Runtime.disk.names(in: path).isEmpty)
-    #expect(try folder.label() == nil)
+    #expect(try folder.marker() == nil)
     try Runtime.disk.createDirectories(path + "/sfmedir/segments")
-    #expect(throws: CommandFailure.self) { try folder.label() }
-    let label = StoreLabel(cluster: "a", node: "scs-2", installation: "1")
-    try folder.put(label)
-    #expect(try folder.label() == label)
+    #expect(throws: CommandFailure.self) { try folder.marker() }
+    let marker = StoreMarker(cluster: "a", node: "scs-2", installation: "1")
+    try folder.put(marker)
+    #expect(try folder.marker() == marker)
   }
 
   @Test func theSurvivalNamesWhatStoresShare() throws {

@@ -61,7 +61,7 @@ final class FormatFuzz {
       },
       text(#"{"action": "a", "sequence": 7}"#) { try AuditEntry(json: JSONValue(parsing: $0)) },
       text(labels) { try LabelFile.rows(of: $0, path: "labels.csv") },
-      text(terms) { try Terms(parsing: $0) },
+      text(terms) { try CampaignTerms(parsing: $0) },
     ]
   }
 

@@ -32,7 +32,7 @@ final class Consortium {
       secrets[name] = key.secret
     }
     campaign = try Campaign(
-      Terms(parsing: Self.terms(named: named, aggregation: aggregation)), id: Self.id,
+      CampaignTerms(parsing: Self.terms(named: named, aggregation: aggregation)), id: Self.id,
       parameters: Self.first, startedBy: "alice", at: now)
   }
 

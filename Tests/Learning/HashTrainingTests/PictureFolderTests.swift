@@ -254,12 +254,13 @@ import TrainingSteps
     try NetworkConfiguration(channels: channels, depths: depths, dims: [8, 8, 16, 16], bits: bits)
   }
 
-  private static func model(channels: Int, bits: Int, heads: [Int]? = nil) throws -> ModelFile {
+  private static func model(channels: Int, bits: Int, lengths: [Int]? = nil) throws -> ModelFile {
     let configuration = try configuration(channels: channels, bits: bits)
     return ModelFile(
       configuration: configuration,
       parameters: HashNetwork.initialParameters(configuration, layerScale: 0.5, seed: 4),
-      metadata: [ModelFile.Field.side: "48", ModelFile.Field.classes: #"["a","b"]"#], heads: heads)
+      metadata: [ModelFile.Field.side: "48", ModelFile.Field.classes: #"["a","b"]"#],
+      codeLengths: lengths)
   }
 
   private static func outputs(_ model: ModelFile, _ images: [Float]) throws -> [Float] {
@@ -279,32 +280,31 @@ import TrainingSteps
 
   private static let image = (0..<1024).map { Float($0 % 37) / 37 }
 
-  @Test func splitsAModelIntoItsHeads() throws {
-    let heads = [8, 16, 32]
-    let whole = try Self.model(channels: 1, bits: 56, heads: heads)
+  @Test func splitsAModelIntoItsProjections() throws {
+    let whole = try Self.model(channels: 1, bits: 56, lengths: [8, 16, 32])
     let outputs = try Self.outputs(whole, Self.image)
     var first = 0
-    for (index, bits) in heads.enumerated() {
-      let head = try whole.head(index)
-      #expect(head.configuration.bits == bits)
-      let own = try Self.outputs(head, Self.image)
+    for (index, bits) in [8, 16, 32].enumerated() {
+      let single = try whole.withProjection(index)
+      #expect(single.configuration.bits == bits)
+      let own = try Self.outputs(single, Self.image)
       for (a, b) in zip(own, outputs[first..<first + bits]) { #expect(abs(a - b) < 1e-5) }
       first += bits
-      #expect(try whole.head(bits: bits)?.parameters == head.parameters)
+      #expect(try whole.withProjection(bits: bits)?.parameters == single.parameters)
     }
-    #expect(try whole.head(bits: 64) == nil)
+    #expect(try whole.withProjection(bits: 64) == nil)
     #expect(throws: ModelFileError.self) { try whole.checkMakesCodes() }
   }
 
-  @Test func joinsHeadsIntoOneModel() throws {
-    let whole = try Self.model(channels: 1, bits: 56, heads: [8, 16, 32])
-    let parts = try [2, 0, 1].map { try whole.head($0) }
+  @Test func joinsProjectionsIntoOneModel() throws {
+    let whole = try Self.model(channels: 1, bits: 56, lengths: [8, 16, 32])
+    let parts = try [2, 0, 1].map { try whole.withProjection($0) }
     let joined = try ModelFile.joined(parts)
-    #expect(joined.heads == whole.heads && joined.parameters == whole.parameters)
+    #expect(joined.codeLengths == whole.codeLengths && joined.parameters == whole.parameters)
     let read = try ModelFile(safetensors: try joined.encoded(precision: .single))
-    #expect(read.heads == whole.heads && read.parameters == whole.parameters)
+    #expect(read.codeLengths == whole.codeLengths && read.parameters == whole.parameters)
     #expect(try ModelFile.joined([parts[0]]).parameters == parts[0].parameters)
-    // The metadata of a file with one head do not mention heads, so other programs can read it.
+    // A file with one projection lacks the field, so other programs can read it.
     #expect(
       try ModelFile(safetensors: parts[0].encoded(precision: .single)).metadata[
         ModelFile.Field.heads] == nil)
@@ -349,7 +349,7 @@ import TrainingSteps
     let before = try Self.outputs(colours, Self.image + Self.image + Self.image)
     let after = try Self.outputs(adapted, Self.image)
     for (a, b) in zip(before, after) { #expect(abs(a - b) < 1e-5) }
-    // With another code length, the trunk stays and the head is new.
+    // With another code length, the trunk stays and the projection is new.
     let longer = try Self.configuration(bits: 32)
     let parameters = try colours.adapted(to: longer, layerScale: 0.5, seed: 1)
     let layout = ParameterLayout(longer)
@@ -419,24 +419,27 @@ import TrainingSteps
     #expect(read.metadata[ModelFile.Field.classes] == #"["a","b"]"#)
   }
 
-  @Test func copiesHeadsOfTheSameLength() throws {
-    let whole = try Self.model(channels: 1, bits: 24, heads: [8, 16])
+  @Test func copiesProjectionsOfTheSameLength() throws {
+    let whole = try Self.model(channels: 1, bits: 24, lengths: [8, 16])
     let wanted = try whole.configuration.with(bits: 56)
     let adapted = ModelFile(
       configuration: wanted,
-      parameters: try whole.adapted(to: wanted, heads: [16, 32, 8], layerScale: 0.5, seed: 9),
-      metadata: [:], heads: [16, 32, 8])
+      parameters: try whole.adapted(
+        to: wanted, codeLengths: [16, 32, 8], layerScale: 0.5, seed: 9),
+      metadata: [:], codeLengths: [16, 32, 8])
     for bits in [8, 16] {
-      #expect(try adapted.head(bits: bits)?.parameters == whole.head(bits: bits)?.parameters)
+      let kept = try whole.withProjection(bits: bits)?.parameters
+      #expect(try adapted.withProjection(bits: bits)?.parameters == kept)
     }
     let begun = ModelFile(
       configuration: wanted,
       parameters: HashNetwork.initialParameters(wanted, layerScale: 0.5, seed: 9), metadata: [:],
-      heads: [16, 32, 8])
+      codeLengths: [16, 32, 8])
     let layout = ParameterLayout(try wanted.with(bits: 32))
     let range = try #require(layout.entry(named: "head.fc.weight")).range
     #expect(
-      try adapted.head(bits: 32)?.parameters[range] == begun.head(bits: 32)?.parameters[range])
+      try adapted.withProjection(bits: 32)?.parameters[range]
+        == begun.withProjection(bits: 32)?.parameters[range])
   }
 
   @Test func refusesParametersThatAreNotFinite() throws {

@@ -77,11 +77,11 @@ final class TestSite {
     return settings
   }
 
-  static func plan(_ terms: Terms) throws -> CampaignPlan {
+  static func plan(_ terms: CampaignTerms) throws -> CampaignPlan {
     try CampaignPlan(terms, defaults: settings(chi: 0.1))
   }
 
-  static let configuration = try! plan(Terms(parsing: smallTerms())).configuration
+  static let configuration = try! plan(CampaignTerms(parsing: smallTerms())).configuration
   static let first = HashNetwork.initialParameters(configuration, layerScale: 0.5, seed: 1)
 
   func write(_ bytes: [UInt8], to name: String) throws {

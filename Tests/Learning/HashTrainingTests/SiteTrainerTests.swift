@@ -18,7 +18,7 @@ import TrainingSteps
   }
 
   @Test func participantsTrainAsTheClientsOfASimulationBitForBit() throws {
-    let recipes = try TestSite.plan(Terms(parsing: smallTerms(Self.twoStages))).recipes
+    let recipes = try TestSite.plan(CampaignTerms(parsing: smallTerms(Self.twoStages))).recipes
     var plan = TrainingPlan(
       configuration: TestSite.configuration, side: 32,
       stages: recipes.map { .init(name: "\($0.stage)", epochs: 2, recipe: $0) })

@@ -6,7 +6,7 @@ import Testing
 
 @Suite(.computes) struct TermsTests {
   @Test func optionalKeysHaveDefaults() throws {
-    let terms = try Terms(parsing: smallTerms())
+    let terms = try CampaignTerms(parsing: smallTerms())
     #expect(terms.digest == sha256(try smallTerms()))
     #expect(terms.endsAtMilliseconds == 4_102_444_800_000)
     #expect(terms.normBound == 16 && terms.vetoLoss == 0.05 && terms.limits.uploadSeconds == 600)
@@ -20,7 +20,7 @@ import Testing
       "adversarial", "rounds": 9, "local_steps": 8, "warm_up": 0.5, "no_flip": true,
       "server_momentum": 0.5, "loss": "central"}]
       """
-    let terms = try Terms(parsing: smallTerms(changes))
+    let terms = try CampaignTerms(parsing: smallTerms(changes))
     let stage = terms.stages[0]
     #expect(stage.recipe == ["warm_up": "0.5", "no_flip": "true", "loss": "central"])
     #expect(stage.isAdversarial && stage.work == .steps(8) && stage.serverMomentum == 0.5)
@@ -43,16 +43,18 @@ import Testing
   func anErrorNamesItsKey(keyAndChange: String) throws {
     let key = String(keyAndChange.prefix { $0 != " " })
     let bytes = try smallTerms(String(keyAndChange.dropFirst(key.count)))
-    let error = #expect(throws: TermsError.self) { try TestSite.plan(Terms(parsing: bytes)) }
+    let error = #expect(throws: TermsError.self) {
+      try TestSite.plan(CampaignTerms(parsing: bytes))
+    }
     #expect(error?.key == key)
   }
 
   @Test func longTruncatedAndAmbiguousFilesAreRefused() throws {
     let good = try smallTerms()
-    let long = good + [UInt8](repeating: 32, count: Terms.maximumBytes)
+    let long = good + [UInt8](repeating: 32, count: CampaignTerms.maximumBytes)
     let twice = Array(#"{"hours":1,"#.utf8) + good[1...]
     for bytes in [long, twice, Array(good.dropLast())] {
-      #expect(throws: TermsError.self) { try Terms(parsing: bytes) }
+      #expect(throws: TermsError.self) { try CampaignTerms(parsing: bytes) }
     }
   }
 

@@ -51,7 +51,7 @@ import Testing
       #"{"name": "\#($0)", "rounds": 80, "local_epochs": 1, "average_decay": 0.9999}"#
     }
     let plan = try TestSite.plan(
-      Terms(parsing: smallTerms(#""stages": [\#(stages.joined(separator: ","))]"#)))
+      CampaignTerms(parsing: smallTerms(#""stages": [\#(stages.joined(separator: ","))]"#)))
     let found = [(0, 1), (1, 8), (1, 9), (2, 8), (0, 80)].map {
       plan.strictness(stage: $0, position: $1, pictures: 100)
     }

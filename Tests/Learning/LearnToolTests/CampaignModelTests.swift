@@ -19,7 +19,7 @@ import TrainingSteps
        "stages": [{"name": "adversarial", "rounds": 1, "local_epochs": 1, \(options)}], "bits": 16,
        "aggregation": "secure", "weight_cap": 9, "model_goes_to": "anybody", "hours": 1}
       """
-    return try CampaignModel(Terms(parsing: Array(text.utf8)))
+    return try CampaignModel(CampaignTerms(parsing: Array(text.utf8)))
   }
 
   @Test func stagesHaveTheOptionsOfModelTrain() throws {

@@ -160,7 +160,7 @@ final class ParticipantFixture {
   let folder: TemporaryDirectory
   let owner: SiteOwner
   let isUploading = Locked(false)
-  let terms: Terms
+  let terms: CampaignTerms
   private(set) var training: SiteTraining!
   private var client: Channel!
   private var servers: [Server] = []
@@ -189,7 +189,7 @@ final class ParticipantFixture {
     folder = try TemporaryDirectory()
     owner = try SiteOwner()
     keys = try secrets.mapValues { try StandardCryptography().nodeKey(of: $0) }
-    terms = try Terms(parsing: Self.terms())
+    terms = try CampaignTerms(parsing: Self.terms())
     coordinator.change {
       $0.view.summary = CampaignSummary(id: Self.campaign, state: .running, parameterCount: 4)
       let participants = keys.map { CampaignParticipant(name: $0, nodeKey: $1) }.sorted {

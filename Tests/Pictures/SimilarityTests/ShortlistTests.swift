@@ -19,7 +19,7 @@ import Testing
         object: RandomDescriptors.object(number), frame: 0,
         descriptor: Descriptor(
           appearance: (0..<48).map { hidden[$0 % 2] / 4 }[...], content: Phantoms.noContent),
-        patient: UInt64(number), place: SeriesPlace(series: UInt32(number)),
+        patient: UInt64(number), place: PictureProperties(series: UInt32(number)),
         embedding: number % 9 == 8 ? nil : Embedding(values: values))
     }
   }()

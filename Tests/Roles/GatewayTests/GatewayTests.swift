@@ -254,7 +254,7 @@ import Testing
         let draft = try Spool.Draft(in: services.context.spool)
         try draft.append(object.file(transferSyntax: syntax))
         return try await services.verifyingSender.send(
-          draft.content, to: services.context.settings.archives[0]
+          draft.content, to: services.context.settings.pacsPeers[0]
         ).sameBytes
       }
       #expect(try await send(slice(1), TransferSyntax.implicitLittleEndian))

@@ -144,7 +144,7 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     var parts: [SyncedInstances] = []
     try await CatchUp(
       context: services.context, forwarder: services.forwarder,
-      archive: services.context.settings.archives[0],
+      pacs: services.context.settings.pacsPeers[0],
       request: SyncDayRequest(date: "20260101", compare: compare)
     ).run { parts.append($0) }
     return parts

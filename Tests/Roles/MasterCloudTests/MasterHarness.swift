@@ -329,8 +329,10 @@ final class MasterHarness: Sendable {
     try await channel(to: slave).ask(SlaveCloudMethods.slaveStatus, Empty()).shadows
   }
 
-  func audit(recordingIn bad: BadShadows? = nil, trail: (any AuditTrail)? = nil) -> SlaveAudit {
-    SlaveAudit(
+  func reconciler(recordingIn bad: BadShadows? = nil, trail: (any AuditTrail)? = nil)
+    -> ShadowReconciler
+  {
+    ShadowReconciler(
       state: master.state, log: master.log, slaves: master.slaves, bad: bad ?? master.bad,
       trail: trail, logger: logger)
   }

@@ -104,7 +104,7 @@ private struct RandomCluster {
   func expectNoSurplus() async throws {
     let master = harness.master
     for slave in harness.slaves {
-      let result = try await harness.audit().run(slave.node)
+      let result = try await harness.reconciler().run(slave.node)
       #expect(result.missing == 0 && result.unknown == 0, "\(slave.node): \(result)")
       #expect(try await master.state.garbage(on: slave.node, limit: 9).isEmpty)
     }

@@ -121,14 +121,14 @@ import Testing
     #expect(try await lost.status().missingKeys == [])
   }
 
-  @Test func theAuditTakesBackShadowsThatAThiefHasDeleted() async throws {
+  @Test func theReconcilerTakesBackShadowsThatAThiefHasDeleted() async throws {
     let slave = harness.slaves[0]
     let trail = CapturedAudit()
     let thief = try harness.channel(to: slave)
     let names = try await thief.ask(SlaveCloudMethods.listShadows, ListShadowsRequest()).names
     try await thief.ask(SlaveCloudMethods.deleteShadows, ShadowNames(names: names))
     #expect(try await harness.shadows(on: slave) == 0)
-    let result = try await harness.audit(trail: trail).run(slave.node)
+    let result = try await harness.reconciler(trail: trail).run(slave.node)
     #expect((result.restored, result.missing) == (1, 0))
     #expect(try await harness.shadows(on: slave) == 1)
     #expect(trail.events.map(\.isAlarm) == [true])
@@ -138,15 +138,15 @@ import Testing
     let trail = CapturedAudit()
     let master = harness.master
     let checks = FollowerChecks(
-      audit: harness.audit(trail: trail), leadership: master.leadership)
-    await checks.auditSlaves()
+      reconciler: harness.reconciler(trail: trail), leadership: master.leadership)
+    await checks.reconcileSlaves()
     await checks.checkDeletions()
     #expect(trail.alarms == [])
     let stored = try #require(try await master.state.object(object.objectID))
     let slave = try #require(harness.slaves.first { $0.node == stored.placements[0].slave })
     try await harness.channel(to: slave).ask(
       SlaveCloudMethods.deleteShadows, ShadowNames(names: [stored.placements[0].name]))
-    await checks.auditSlaves()
+    await checks.reconcileSlaves()
     #expect(trail.alarms.map(\.action) == ["shadows missing"])
     // The first check may have met a state that is behind.
     await checks.checkDeletions()

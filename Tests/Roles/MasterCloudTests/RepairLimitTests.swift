@@ -11,7 +11,7 @@ import Testing
 
 /// Limits of repair, crashes during moves, and random sequences of failures.
 extension RepairTests {
-  @Test func anAuditContinuesAfterTheListOfBadShadowsWasFull() async throws {
+  @Test func reconciliationContinuesAfterTheListOfBadShadowsWasFull() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     let objects = try await Self.put(12, on: harness)
     try #require(try await harness.master.state.shadowCount(on: "scs-1") > 4)
@@ -20,11 +20,11 @@ extension RepairTests {
     try FileManager.default.removeItem(atPath: harness.slaves[0].directory.path("segments"))
     try await Self.restart(harness.slaves[0], on: harness)
     let bad = BadShadows(maximumNames: 3)
-    let audit = harness.audit(recordingIn: bad)
-    #expect(try await !audit.run("scs-1").isWhole)
+    let reconciler = harness.reconciler(recordingIn: bad)
+    #expect(try await !reconciler.run("scs-1").isWhole)
     #expect(bad.count(on: "scs-1") == 3)
     for name in bad.names(on: "scs-1") { bad.remove(name, on: "scs-1") }
-    #expect(try await !audit.run("scs-1").isWhole)
+    #expect(try await !reconciler.run("scs-1").isWhole)
     try await harness.repairRound()
     try await Self.expectWhole(objects, on: harness, shadows: 3)
   }
@@ -46,7 +46,7 @@ extension RepairTests {
 
   /// A hostile slave may send any list.
   @Test(arguments: ["endless", "unordered", "short", "many"])
-  func hostileListsEndTheAudit(_ kind: String) async throws {
+  func hostileListsEndTheReconciliation(_ kind: String) async throws {
     let authority = try TestAuthority()
     let group = EventLoopGroup(count: 1)
     let logger = MasterServiceTests.quietLogger
@@ -76,11 +76,11 @@ extension RepairTests {
     let harness = try await MasterHarness(
       slaves: 0, authority: authority, reusing: [], background: false,
       change: { $0.slaves = [SlaveAddress(node: "scs-1", address: server.address)] })
-    let audit = harness.audit()
+    let reconciler = harness.reconciler()
     if kind == "endless" {
-      #expect(try await audit.run("scs-1") == SlaveAudit.Result())
+      #expect(try await reconciler.run("scs-1") == ShadowReconciler.Result())
     } else {
-      await #expect(throws: RPCError.self) { try await audit.run("scs-1") }
+      await #expect(throws: RPCError.self) { try await reconciler.run("scs-1") }
     }
     try await harness.repairRound()
     _ = try await harness.status()

@@ -249,7 +249,7 @@ import Testing
     await slave.kill()
     try damageSegments(in: slave.directory.path("segments"), from: 200, every: 1000)
     try await Self.restart(slave, verifying: true, on: harness)
-    // No client reads these objects. The slave's own report or the audit finds the damage.
+    // No client reads these objects. The slave's own report or the reconciliation finds the damage.
     try await harness.repairRound()
     #expect(harness.master.repair.progress.status.rebuiltShadows == UInt64(held))
     try await Self.expectWhole(objects, on: harness, shadows: 3)
@@ -258,12 +258,12 @@ import Testing
     #expect(harness.master.slaves.ownBadShadows(of: "scs-1") == 0)
   }
 
-  @Test func anAuditFindsThatASlaveCameBackEmpty() async throws {
+  @Test func theReconcilerFindsThatASlaveCameBackEmpty() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     let objects = try await Self.put(8, on: harness)
     let slave = harness.slaves[0]
     let held = try await harness.master.state.shadowCount(on: "scs-1")
-    // The first audit finds no problem.
+    // The first reconciliation finds no problem.
     try await harness.repairRound()
     #expect(harness.master.bad.all.isEmpty)
     await slave.kill()

@@ -12,7 +12,7 @@ import Testing
 @testable import MasterCloud
 @testable import MasterState
 
-/// Voters with real journals, states and links in one process.
+/// Voters with real write-ahead logs, states and links in one process.
 @Suite(.calls) struct VoterTests {
   /// The voters and the settings that all voters of a test share.
   private struct Cluster {
@@ -109,7 +109,7 @@ import Testing
     for command in Self.commit(1) { try await Self.propose(command, to: log) }
     let index = try await one.appliedIndex()
     let key = SampleObject(seed: 1, bytes: 10).record.sealedSummary
-    func journalsWithTheKey() throws -> Int {
+    func logsWithTheKey() throws -> Int {
       try directory.files(containing: key).count { $0.contains("/raft/") }
     }
     await eventually { await witness.node.driver.status().applied >= index }
@@ -119,16 +119,16 @@ import Testing
     await #expect(throws: RPCError.self) {
       try await first.node.purge(through: index, polls: 5) { try await one.purge() }
     }
-    #expect(try journalsWithTheKey() == 2)
+    #expect(try logsWithTheKey() == 2)
 
     let second = try await RunningVoter(
       cluster.voters[1], two, state: try await two.base(), in: directory, cluster)
     _ = try await first.node.purge(through: index, polls: .max) { try await one.purge() }
     _ = try await witness.node.purge(through: index, polls: .max) { nil }
     // The second master got the entry and no snapshot.
-    #expect(try journalsWithTheKey() == 1)
+    #expect(try logsWithTheKey() == 1)
     _ = try await second.node.purge(through: index, polls: .max) { try await two.purge() }
-    #expect(try journalsWithTheKey() == 0)
+    #expect(try logsWithTheKey() == 0)
 
     await second.stop()
     await witness.stop()
@@ -246,7 +246,7 @@ import Testing
     try await make()
     #expect(ConsensusFolder.exists(in: folder))
     #expect(!FileManager.default.fileExists(atPath: "\(folder)/raft.new"))
-    await #expect(throws: JournalDamage.self) { try await make() }
+    await #expect(throws: WriteAheadDamage.self) { try await make() }
     let state = try ClusterState(path: directory.path("state.sqlite"))
     let voter = try await RunningVoter(
       cluster.voters[0], state, state: try await state.base(), in: directory, cluster)

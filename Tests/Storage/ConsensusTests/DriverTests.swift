@@ -9,7 +9,7 @@ import Testing
 
 @testable import Consensus
 
-/// Tests the driver with one voter, a real journal and a controllable state machine.
+/// Tests the driver with one voter, a real write-ahead log and a controllable state machine.
 @Suite(.calls) struct DriverTests {
   /// Answers each command with its length.
   actor Counter: ReplicatedStateMachine {
@@ -79,7 +79,7 @@ import Testing
     init(voters: [String] = ["a"]) throws {
       directory = try TemporaryDirectory("driver")
       let membership = Membership(voters.map { Voter(id: NodeID($0), role: .data) })
-      let (journal, stored) = try Journal.create(
+      let (writeAheadLog, stored) = try WriteAheadLog.create(
         directory: directory.path("raft"), disk: SystemDisk(), cluster: "test", node: "a",
         membership: membership)
       var configuration = RaftConfiguration()
@@ -88,7 +88,8 @@ import Testing
         id: "a", configuration: configuration, base: stored.base, applied: 0,
         now: Runtime.bootClock.monotonicNanoseconds() / 1_000_000)
       driver = ReplicaDriver(
-        replica: Replica(raft), journal: journal, machine: machine, directory: directory.path,
+        replica: Replica(raft), writeAheadLog: writeAheadLog, machine: machine,
+        directory: directory.path,
         logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
         onHalt: { [halts] reason in halts.withLock { $0.append(reason) } })
     }
@@ -198,8 +199,8 @@ import Testing
     await voter.driver.stop()
   }
 
-  /// After any message from a voter, the journal can be read back.
-  @Test func noMessageFromAVoterBreaksTheJournal() async throws {
+  /// After any message from a voter, the write-ahead log can be read back.
+  @Test func noMessageFromAVoterBreaksTheLog() async throws {
     var messages: [RaftMessage] = []
     let entries = RaftAppend(entries: EntryCodec.encode([Entry(term: 1, payload: .command([1]))]))
     let base = RaftBase(
@@ -223,13 +224,13 @@ import Testing
       }
       let status = await voter.driver.status()
       await voter.driver.stop()
-      let (journal, stored) = try Journal.open(
+      let (writeAheadLog, stored) = try WriteAheadLog.open(
         directory: voter.directory.path("raft"), disk: SystemDisk(), cluster: "test", node: "a")
       _ = Raft(
         id: "a", configuration: RaftConfiguration(), hardState: stored.hardState,
         base: stored.base, entries: stored.entries, applied: stored.base.position.index, now: 0)
       #expect(stored.hardState.term < 1 << 30 && status.leadership.term < 1 << 30)
-      await journal.close()
+      await writeAheadLog.close()
     }
   }
 

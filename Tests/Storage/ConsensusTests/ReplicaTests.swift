@@ -280,13 +280,13 @@ private func text(_ batch: Replica.Batch?) -> [String] {
 
   @Test func aSnapshotWaitsForTheCurrentBatch() {
     var (node, arrival) = interruptedBatch()
-    #expect(node.replica.canWriteJournal)
+    #expect(node.replica.canWriteLog)
     #expect(text(node.step(arrival)) == [])
-    #expect(!node.replica.canWriteJournal, "the state must be replaced before the log")
+    #expect(!node.replica.canWriteLog, "the state must be replaced before the log")
     #expect(text(node.completed(.batch)).contains("install 4/9"))
-    #expect(!node.replica.canWriteJournal)
+    #expect(!node.replica.canWriteLog)
     _ = node.completed(.installSnapshot)
-    #expect(node.replica.canWriteJournal)
+    #expect(node.replica.canWriteLog)
     #expect(node.replica.applied == 9)
   }
 

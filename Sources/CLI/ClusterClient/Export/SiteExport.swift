@@ -19,7 +19,7 @@ package struct SiteExport {
   /// A failure for each file that the export's list of files (its manifest) names but its folder
   /// lacks, and for each study that cannot be imported.
   package private(set) var missing: [CommandFailure] = []
-  package private(set) var labels: [LabelRow] = []
+  package private(set) var labels: [LabelAssignment] = []
   package private(set) var withheldPatients: [String] = []
   package private(set) var withheldDigests: [[UInt8]] = []
   /// The exported lists of cases. Their entries have the SHA-256 of a file in place of its id.

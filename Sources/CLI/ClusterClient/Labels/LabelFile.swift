@@ -5,7 +5,7 @@ import Messages
 import Terminal
 
 /// The labels to set on one patient, study, series or file, and the line from which they were read.
-package struct LabelRow: Equatable, Sendable {
+package struct LabelAssignment: Equatable, Sendable {
   /// Where the row was read, such as "labels.csv line 7". Empty for labels from the command line.
   package var origin = ""
   package var target: LabelTarget
@@ -64,7 +64,7 @@ package struct LabelFile {
   /// Parses a file of labels, as CSV or HL7. Throws if any row is invalid, and names its line.
   ///
   /// Relative paths in the file refer to the folder of `path`, or else to the current folder.
-  package static func rows(of bytes: [UInt8], path: String) throws -> [LabelRow] {
+  package static func rows(of bytes: [UInt8], path: String) throws -> [LabelAssignment] {
     let file = LabelFile(path: path)
     let content = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)
     let start = content.drop { $0 <= 0x20 }
@@ -81,7 +81,7 @@ package struct LabelFile {
     }
   }
 
-  private func row(of result: HL7Result) -> LabelRow {
+  private func row(of result: HL7Result) -> LabelAssignment {
     let isCoded = !result.code.isEmpty
     let pairs = [
       (Label.diagnosis, result.code), (Label.system, isCoded ? result.system : ""),
@@ -91,7 +91,7 @@ package struct LabelFile {
     ]
     let labels = pairs.map { Label(key: $0, value: $1) } + [Label(report: result.text)]
     // A withdrawal without a new text removes the report.
-    var row = LabelRow(
+    var row = LabelAssignment(
       target: .accession(result.accession),
       labels: labels.filter { !$0.value.isEmpty || $0.key == Label.report && result.withdraws })
     row.origin = origin(line: result.line)
@@ -100,8 +100,8 @@ package struct LabelFile {
     return row
   }
 
-  private func row(of written: LabelTable.Row, isVerbatim: Bool) -> LabelRow {
-    var row = LabelRow(target: written.target, labels: written.labels)
+  private func row(of written: LabelTable.Row, isVerbatim: Bool) -> LabelAssignment {
+    var row = LabelAssignment(target: written.target, labels: written.labels)
     row.origin = origin(line: written.line)
     row.level = written.level
     row.isVerbatim = isVerbatim

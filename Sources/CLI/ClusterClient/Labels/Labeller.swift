@@ -5,14 +5,14 @@ import Messages
 import RPC
 import Terminal
 
-/// The outcome of setting the labels of one ``LabelRow``: the ids of the patients, studies, series
-/// or files that the row has matched and changed, or the reason why it has failed.
+/// The outcome of setting the labels of one ``LabelAssignment``: the ids of the patients, studies,
+/// series or files that the row has matched and changed, or the reason why it has failed.
 package struct LabelResult: Sendable {
-  /// The ids of the patients, studies, series or files that the ``LabelRow`` has matched.
+  /// The ids of the patients, studies, series or files that the ``LabelAssignment`` has matched.
   /// `changedIDs` has the subset whose labels have changed.
   package var ids: [[UInt8]] = []
   package var changedIDs: [[UInt8]] = []
-  /// The number of files to which the labels of the ``LabelRow`` apply.
+  /// The number of files to which the labels of the ``LabelAssignment`` apply.
   package var files: UInt64 = 0
   /// A message from the owner's daemon that says which labels have not become as requested, and
   /// why. It is empty if there is nothing to say.
@@ -20,7 +20,7 @@ package struct LabelResult: Sendable {
   package var failure: CommandFailure?
 }
 
-/// Sets the labels of many ``LabelRow`` values through the owner's daemon, with few calls.
+/// Sets the labels of many ``LabelAssignment`` values through the owner's daemon, with few calls.
 package struct Labeller: Sendable {
   /// One subject of a row.
   private struct Step {
@@ -50,7 +50,7 @@ package struct Labeller: Sendable {
 
   /// Sets the labels of all rows, and returns a result for each row. Throws if a call fails, and
   /// throws before any change if two rows contradict each other.
-  package func apply(_ rows: [LabelRow]) async throws -> [LabelResult] {
+  package func apply(_ rows: [LabelAssignment]) async throws -> [LabelResult] {
     var results = rows.map { _ in LabelResult() }
     var steps: [Step] = []
     for (index, row) in rows.enumerated() where row.skipped.isEmpty {
@@ -73,14 +73,14 @@ package struct Labeller: Sendable {
   /// Sets labels on stored files, or on their series if all its files are among `ids`. Returns
   /// whether anything has changed.
   package func apply(_ labels: [Label], toFiles ids: [[UInt8]]) async throws -> Bool {
-    let rows = [LabelRow(target: .path(""), labels: labels)]
+    let rows = [LabelAssignment(target: .path(""), labels: labels)]
     let steps = ids.map { Step(row: 0, target: SubjectTarget(name: .id($0)), prefersSeries: true) }
     let outcomes = try await send(resolved(steps, of: rows), of: rows)
     if let failure = outcomes.compactMap(\.failure).first { throw failure.error }
     return outcomes.contains(where: \.changed)
   }
 
-  private static func steps(of row: LabelRow, at index: Int) throws -> [Step] {
+  private static func steps(of row: LabelAssignment, at index: Int) throws -> [Step] {
     guard case .path(let path) = row.target else {
       let target = SubjectTarget(
         name: row.target.name, widenedTo: row.level, patientIDs: row.patientIDs)
@@ -121,7 +121,7 @@ package struct Labeller: Sendable {
 
   /// Replaces each name that stands for a patient, study or series by the id of that subject. If
   /// the steps have names of different kinds, replaces all, because two may mean the same subject.
-  private func resolved(_ steps: [Step], of rows: [LabelRow]) async throws -> [Step] {
+  private func resolved(_ steps: [Step], of rows: [LabelAssignment]) async throws -> [Step] {
     let kinds = steps.map { step -> String in
       switch step.target.name {
       case .uid: "uid"
@@ -145,7 +145,7 @@ package struct Labeller: Sendable {
     }
     // A change without labels only names its subject.
     let outcomes = try await send(
-      questions, of: rows.map { LabelRow(target: $0.target, labels: []) })
+      questions, of: rows.map { LabelAssignment(target: $0.target, labels: []) })
     let answers = zip(asked, outcomes).filter { $1.failure == nil && $1.ids.count == 1 }
     var resolved: [Step?] = steps
     for ofRow in Dictionary(grouping: answers, by: { steps[$0.0].row }).values {
@@ -161,7 +161,7 @@ package struct Labeller: Sendable {
 
   /// Throws if two rows with different targets give one subject different values of a key. The
   /// later row would silently replace the earlier one.
-  private static func refuseContradictions(_ steps: [Step], of rows: [LabelRow]) throws {
+  private static func refuseContradictions(_ steps: [Step], of rows: [LabelAssignment]) throws {
     var earlier: [[String]: Int] = [:]
     for step in steps {
       var level = SubjectLevel.file
@@ -186,7 +186,7 @@ package struct Labeller: Sendable {
     }
   }
 
-  private func send(_ steps: [Step], of rows: [LabelRow]) async throws -> [TargetOutcome] {
+  private func send(_ steps: [Step], of rows: [LabelAssignment]) async throws -> [TargetOutcome] {
     var outcomes = steps.map { _ in TargetOutcome() }
     for verbatim in [true, false] {
       let changes = steps.enumerated().filter { rows[$1.row].isVerbatim == verbatim }.map {
@@ -213,7 +213,7 @@ extension TargetOutcome {
 }
 
 extension LabelResult {
-  fileprivate mutating func add(_ outcome: TargetOutcome, of row: LabelRow) {
+  fileprivate mutating func add(_ outcome: TargetOutcome, of row: LabelAssignment) {
     if outcome.isUnmatched { return }
     if let error = outcome.failure?.error {
       failure = failure ?? CommandFailure(error, during: row.place)

@@ -125,7 +125,7 @@ struct LabelCommand: ClusterCommand {
     }
   }
 
-  private func rows() throws -> [LabelRow] {
+  private func rows() throws -> [LabelAssignment] {
     let given = try givenLabels()
     var rows = try imported.flatMap {
       try LabelFile.rows(
@@ -144,7 +144,7 @@ struct LabelCommand: ClusterCommand {
         } else {
           .accession(word)
         }
-      rows.append(LabelRow(target: target, labels: []))
+      rows.append(LabelAssignment(target: target, labels: []))
     }
     for index in rows.indices where rows[index].skipped.isEmpty {
       rows[index].labels = rows[index].labels.filter { given[$0.key] == nil } + given

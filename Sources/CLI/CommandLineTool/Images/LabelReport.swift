@@ -9,7 +9,7 @@ struct LabelReport {
     case changed, unchanged, skipped, unmatched, failed
   }
 
-  let rows: [LabelRow]
+  let rows: [LabelAssignment]
   let results: [LabelResult]
 
   /// Prints the outcome of each row and a summary, and returns the exit code. `noun` is the word
@@ -52,7 +52,7 @@ struct LabelReport {
     return failures.isEmpty ? .success : .someFailed
   }
 
-  private static func status(of row: LabelRow, _ result: LabelResult) -> Status {
+  private static func status(of row: LabelAssignment, _ result: LabelResult) -> Status {
     if !row.skipped.isEmpty { return .skipped }
     if let failure = result.failure { return failure.status == .notFound ? .unmatched : .failed }
     return result.changedIDs.isEmpty ? .unchanged : .changed

@@ -55,7 +55,7 @@ struct SearchDatabase: Sendable {
         .init(
           object: image, frame: UInt32(rows.count), descriptor: picture.query.descriptor,
           patient: row.patient,
-          place: SeriesPlace(series: UInt32(rows.count)), embedding: picture.embedding))
+          place: PictureProperties(series: UInt32(rows.count)), embedding: picture.embedding))
       rows.append(row)
       stored.append(picture)
     }

@@ -6,7 +6,7 @@ import TrainingSteps
 /// What the terms of a campaign mean for training: the network's configuration, and the
 /// hyperparameters of each stage.
 public struct CampaignPlan: Sendable {
-  public let terms: Terms
+  public let terms: CampaignTerms
   public let configuration: NetworkConfiguration
   public let parameterCount: Int
   /// The hyperparameters of each stage of the campaign's training. They lack the random seed, which
@@ -16,7 +16,9 @@ public struct CampaignPlan: Sendable {
 
   /// Builds the network's configuration and the recipes from a campaign's terms, and throws if they
   /// are invalid. `defaults` supplies the settings that a stage lacks.
-  public init(_ terms: Terms, defaults: RecipeSettings = RecipeSettings()) throws(TermsError) {
+  public init(_ terms: CampaignTerms, defaults: RecipeSettings = RecipeSettings())
+    throws(TermsError)
+  {
     let settings = try terms.stages.indices.map { number throws(TermsError) in
       try Self.settings(of: terms.stages[number], named: "stages[\(number)]", defaults)
     }
@@ -24,10 +26,10 @@ public struct CampaignPlan: Sendable {
     guard
       let configuration = try? NetworkConfiguration(
         channels: 1, depths: terms.depths, dims: terms.dims, bits: terms.bits),
-      ParameterLayout(configuration).parameterCount <= Terms.maximumParameters
+      ParameterLayout(configuration).parameterCount <= CampaignTerms.maximumParameters
     else {
       throw TermsError(
-        key: "network", reason: "has more than \(Terms.maximumParameters) parameters")
+        key: "network", reason: "has more than \(CampaignTerms.maximumParameters) parameters")
     }
     let codewords = terms.classes.compactMap(\.number)
     let count = ClassCodes.codewordCount(bits: terms.bits)
@@ -50,7 +52,7 @@ public struct CampaignPlan: Sendable {
   }
 
   private static func settings(
-    of stage: Terms.Stage, named name: String, _ defaults: RecipeSettings
+    of stage: CampaignTerms.Stage, named name: String, _ defaults: RecipeSettings
   ) throws(TermsError) -> RecipeSettings {
     var settings = defaults
     for (key, value) in stage.recipe.sorted(by: <) {

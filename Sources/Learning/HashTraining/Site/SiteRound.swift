@@ -140,7 +140,7 @@ extension SitePictures {
       throw TrainingError.tooFewImages(count: training.count, batchSize: recipe.batchSize)
     }
     if hasOneClass && !plan.terms.admitsOneClassSites {
-      throw SiteError.roundsTooLongForOneClass(maximumSteps: Terms.maximumStepsWithOneClass)
+      throw SiteError.roundsTooLongForOneClass(maximumSteps: CampaignTerms.maximumStepsWithOneClass)
     }
   }
 }

@@ -56,7 +56,7 @@ public final class SiteTrainer {
 
   private func plan(_ terms: [UInt8]) throws -> CampaignPlan {
     if let planned, planned.terms.bytes == terms { return planned }
-    let plan = try CampaignPlan(Terms(parsing: terms), defaults: defaults)
+    let plan = try CampaignPlan(CampaignTerms(parsing: terms), defaults: defaults)
     planned = plan
     return plan
   }
@@ -68,7 +68,7 @@ public final class SiteTrainer {
     var counts: [String: Int] = [:]
     for name in allowed.compactMap(\.name) { counts[name, default: 0] += 1 }
     let ranked = counts.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
-    let classes = classes ?? ranked.prefix(Terms.maximumClasses).map(\.key).sorted()
+    let classes = classes ?? ranked.prefix(CampaignTerms.maximumClasses).map(\.key).sorted()
     let wanted = Set(classes)
     let files = allowed.filter { $0.name.map(wanted.contains) ?? false }
     // A lower bound, for a clear error. The limit of the process catches the rest.
@@ -122,7 +122,7 @@ public final class SiteTrainer {
 
   private func evaluate(_ file: [UInt8]) throws -> SiteFigures {
     let whole = try ModelFile(safetensors: file)
-    let model = try whole.head(bits: 16) ?? whole.head(0)
+    let model = try whole.withProjection(bits: 16) ?? whole.withProjection(0)
     return try pictures(classes: nil, side: model.side, parameters: model.parameters.count)
       .figures(of: model, lanes: setup.cores, control: control)
   }

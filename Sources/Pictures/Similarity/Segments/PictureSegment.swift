@@ -8,7 +8,7 @@ public struct PictureSegment: Sendable {
   public struct Run: Sendable {
     public let object: ObjectID
     let patient: UInt64
-    let place: SeriesPlace
+    let place: PictureProperties
     fileprivate let start: UInt16
     fileprivate let count: UInt16
     public fileprivate(set) var isRemoved = false
@@ -37,7 +37,7 @@ public struct PictureSegment: Sendable {
   ///
   /// - Parameter objects: the pictures of each object: at least one for each, and at most
   ///   ``capacity`` in all. The pictures of one object must have the same patient and the same
-  ///   ``SeriesPlace``.
+  ///   ``PictureProperties``.
   public init(_ objects: [[DescriptorSet.Entry]]) {
     var chunk = DescriptorSet.Chunk()
     var embeddings: [Embedding?] = []

@@ -18,7 +18,7 @@ final class TextIndex {
 
   /// The filler between two clauses, which keeps their terms too far apart for NEAR. No term is an
   /// x alone.
-  private static let gap = String(repeating: " x", count: Terms.clauseTerms - 1) + " "
+  private static let gap = String(repeating: " x", count: SearchTerms.clauseTerms - 1) + " "
 
   private static let columns = "terms, content = '', columnsize = 0, tokenize = 'ascii'"
 
@@ -77,7 +77,8 @@ final class TextIndex {
   /// Adds a series to both indexes if `step` is 1, or removes it if `step` is -1. Returns the
   /// number that identifies its reports, if it has any.
   private func change(_ texts: SeriesTexts, at position: Int64, by step: Int64) throws -> Int? {
-    func write(_ terms: Terms, after facets: String = "", to table: String, row: Int64) throws {
+    func write(_ terms: SearchTerms, after facets: String = "", to table: String, row: Int64) throws
+    {
       let parts = [
         facets, terms.runs.joined(separator: "x"), terms.clauses.joined(separator: Self.gap),
       ]
@@ -172,7 +173,7 @@ final class TextIndex {
     case .prefix(let start): return "\"\(start)\"*"
     case .clause(let phrases):
       let all = phrases.map { expression(of: .phrase($0)) }.joined(separator: " ")
-      return "NEAR(\(all), \(Terms.clauseTerms - 2))"
+      return "NEAR(\(all), \(SearchTerms.clauseTerms - 2))"
     case .all(let parts): return "(\(parts.map(expression).joined(separator: " AND ")))"
     case .any(let parts): return "(\(parts.map(expression).joined(separator: " OR ")))"
     }

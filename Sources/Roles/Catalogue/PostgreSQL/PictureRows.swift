@@ -44,7 +44,7 @@ enum PictureRows {
     guard let object = ObjectID(row.blob(0)), let descriptor = Descriptor(bytes: row.blob(7)) else {
       return nil
     }
-    let place = SeriesPlace(
+    let place = PictureProperties(
       series: UInt32(truncatingIfNeeded: row.integer(3)),
       plane: UInt8(truncatingIfNeeded: row.integer(4)),
       traits: UInt8(truncatingIfNeeded: row.integer(5)))

@@ -21,14 +21,14 @@ struct TermRule {
   private static func exact(_ query: TermQuery) -> TermRule {
     switch query {
     case .phrase(let terms):
-      return TermRule(sql: "strpos(lines, ?) > 0", values: [Terms.line(terms)])
+      return TermRule(sql: "strpos(lines, ?) > 0", values: [SearchTerms.line(terms)])
     case .prefix(let start): return TermRule(sql: "strpos(lines, ?) > 0", values: [" " + start])
     case .clause(let phrases) where phrases.count == 1: return exact(.phrase(phrases[0]))
     case .clause(let phrases):
       let rules = phrases.map { _ in "strpos(line, ?) > 0" }.joined(separator: " AND ")
       return TermRule(
         sql: "EXISTS (SELECT FROM unnest(string_to_array(lines, '|')) line WHERE \(rules))",
-        values: phrases.map { Terms.line($0) })
+        values: phrases.map { SearchTerms.line($0) })
     case .all(let parts): return joined(parts.map(exact), by: " AND ")
     case .any(let parts): return joined(parts.map(exact), by: " OR ")
     }

@@ -8,7 +8,7 @@ import SiteLibrary
 /// Serves C-FIND, C-MOVE and C-GET for one association (PS3.4, annex C).
 struct QueryProvider: Sendable {
   let context: GatewayContext
-  let reader: Reader
+  let connections: ReaderConnections
   let negotiation: Negotiation
   let host: String
 
@@ -54,7 +54,7 @@ struct QueryProvider: Sendable {
   private func find(_ identifier: Identifier, for requester: Requester) async throws {
     let query = try identifier.query(
       joinsTimes: options[requester.request.syntax.classUID]?.dropFirst().first == 1)
-    let library = reader.library(purpose: "C-FIND by \(peer)")
+    let library = connections.library(purpose: "C-FIND by \(peer)")
     let search = try await Search(query, in: library) { matches in
       try await requester.checkCancellation()
       for match in matches {
@@ -73,19 +73,19 @@ struct QueryProvider: Sendable {
   private func retrieve(_ identifier: Identifier, for requester: Requester) async throws {
     let isMove = requester.request.operation == .move
     let title = requester.request.fields.string(.moveDestination)?.shortened(toBytes: 17) ?? ""
-    let destination = isMove ? context.settings.archive(titled: title) : nil
+    let destination = isMove ? context.settings.pacs(titled: title) : nil
     let purpose = isMove ? "C-MOVE to \(title) by \(peer)" : "C-GET by \(peer)"
     guard !isMove || destination != nil else {
       if context.warn(
         "unknown destination; it needs a [[pacs]] in pacs.toml", ["request": "\(purpose)"])
       {
         await context.record(
-          "refused destination", purpose, of: reader.member, outcome: .permissionDenied)
+          "refused destination", purpose, of: connections.member, outcome: .permissionDenied)
       }
       return try await requester.respond(
         .unknownDestination, comment: "the gateway has no [[pacs]] with this title")
     }
-    let library = reader.library(purpose: purpose)
+    let library = connections.library(purpose: purpose)
     let (objects, unreadable) = try await objects(identifier, in: library, for: requester)
     let transfer = Transfer(objects, unreadable: unreadable, from: library, for: requester)
     await transfer.run {
@@ -96,7 +96,7 @@ struct QueryProvider: Sendable {
       context.warn("objects not sent", ["request": "\(purpose)", "reason": "\(transfer.problem)"])
     }
     await context.record(
-      "sent objects", "\(transfer.summary): \(purpose)", of: reader.member,
+      "sent objects", "\(transfer.summary): \(purpose)", of: connections.member,
       outcome: transfer.problem.isEmpty ? .ok : .aborted)
     try await transfer.conclude()
   }

@@ -32,7 +32,7 @@ final class Readers: Sendable {
 
   /// Opens connections with the certificate of a peer. Throws unless the peer has the right to
   /// read.
-  func open(_ title: String) async throws -> Reader {
+  func open(_ title: String) async throws -> ReaderConnections {
     let member = try await joining.run(for: nil) {
       try await BlockingQueue().host { try await self.identity(of: title) }
     }
@@ -50,7 +50,7 @@ final class Readers: Sendable {
     limits.streamWindowBytes = 2 * limits.maximumFrameBytes
     let dialer = Dialer(
       tls: try .client(credentials), group: node.group, logger: node.logger, limits: limits)
-    return Reader(
+    return ReaderConnections(
       member: member.identity,
       channels: daemons.channels(of: node, dialer), memory: memory)
   }
@@ -82,7 +82,7 @@ final class Readers: Sendable {
 }
 
 /// The connections of one association, with the certificate of its peer.
-struct Reader: Sendable {
+struct ReaderConnections: Sendable {
   let member: Identity
   let channels: (owner: Channel, user: Channel)
   let memory: AdmissionGate

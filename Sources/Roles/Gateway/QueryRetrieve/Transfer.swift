@@ -47,7 +47,7 @@ final class Transfer {
       remaining.count, to: requester.association, originator: nil, takes: classes.contains)
   }
 
-  func move(to destination: Archive, by originator: String, _ context: GatewayContext) async throws
+  func move(to destination: PACSPeer, by originator: String, _ context: GatewayContext) async throws
   {
     while !remaining.isEmpty, !isCancelled {
       var syntaxes: [Syntax] = []

@@ -58,8 +58,9 @@ public struct RepairConfiguration: Sendable {
   public var shareWhenBusy = 0.25
   /// The pause before a retry of repairs that failed or found no slave.
   public var retryAfter = Duration.seconds(10)
-  /// The interval between two audits of a slave: comparisons of its shadows with the placements.
-  public var auditInterval = Duration.seconds(24 * 3600)
+  /// The interval between two reconciliations of a slave: comparisons of its shadows with the
+  /// placements.
+  public var reconciliationInterval = Duration.seconds(24 * 3600)
 
   public init() {}
 }

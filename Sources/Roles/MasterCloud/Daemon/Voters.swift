@@ -72,7 +72,7 @@ extension MasterSettings {
 
 /// Gives a damaged log the exit status of an I/O error: the data on disk is at fault, not the
 /// program.
-extension JournalDamage: ExitStatusConvertible {
+extension WriteAheadDamage: ExitStatusConvertible {
   public var exitStatus: ExitStatus { .inputOutput }
 }
 

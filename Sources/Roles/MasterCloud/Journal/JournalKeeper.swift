@@ -7,7 +7,7 @@ import RPC
 struct JournalKeeper: Sendable {
   let sender: BlockSender
   let rootSender: RootSender
-  private let audit: JournalAudit
+  private let reconciler: BlockReconciler
   private let log: any ReplicatedLog
   private let leadership: LeadershipWatch
   private let mastersFollow: @Sendable () async -> Bool
@@ -23,7 +23,7 @@ struct JournalKeeper: Sendable {
     rootSender = RootSender(sender)
     self.log = log
     self.leadership = leadership
-    audit = JournalAudit(sender: sender, log: log, trail: trail)
+    reconciler = BlockReconciler(sender: sender, log: log, trail: trail)
   }
 
   /// Starts the journal's workers, which run on every master.
@@ -46,7 +46,7 @@ struct JournalKeeper: Sendable {
       guard await isCurrent() else { return .after(.milliseconds(250)) }
       compared = nil
       try await compare()
-      if audit.findings.withLock({ Set($0.keys) }).isSuperset(of: present.stamps.keys) {
+      if reconciler.findings.withLock({ Set($0.keys) }).isSuperset(of: present.stamps.keys) {
         compared = (present, .now + .seconds(30))
       }
       return .idle
@@ -82,10 +82,10 @@ struct JournalKeeper: Sendable {
       for slave in sender.holders where sender.slaves.isReachable(slave.node) {
         group.addTask {
           do {
-            try await audit.run(slave, isLeading: isLeading)
+            try await reconciler.run(slave, isLeading: isLeading)
             return nil
           } catch {
-            audit.findings.withLock { $0[slave.node] = nil }
+            reconciler.findings.withLock { $0[slave.node] = nil }
             return "\(slave.node): \(RPCError(answering: error).message)"
           }
         }
@@ -128,8 +128,10 @@ struct JournalKeeper: Sendable {
     }
     try? await compare()
     return Set(
-      audit.findings.withLock { $0 }.filter { $1.wasLeading && $1.forgottenThrough >= position }
-        .keys)
+      reconciler.findings.withLock { $0 }.filter {
+        $1.wasLeading && $1.forgottenThrough >= position
+      }
+      .keys)
   }
 
   func status() async throws -> JournalStatus {
@@ -142,7 +144,7 @@ struct JournalKeeper: Sendable {
       if oldest != nil { status.problem = sender.problem.withLock { $0 } }
       return status
     }
-    let compared = audit.findings.withLock { $0 }
+    let compared = reconciler.findings.withLock { $0 }
     let holders = sender.holders.map(\.node)
     status.completeCopies = UInt32(
       holders.count { compared[$0] != nil && sender.slaves.isReachable($0) })

@@ -21,21 +21,23 @@ struct OrderedErasure: Sendable {
   }
 
   private let upkeep: RecordUpkeep
-  let audit: SlaveAudit
+  let reconciler: ShadowReconciler
   private let journal: JournalKeeper
   private let work = Locked(Work())
   /// The progress of each order in the stage "deleting", by the number of the order.
   private let deletions = Locked<[UInt64: Deletion]>([:])
 
-  private var state: ClusterState { audit.state }
-  private var log: any ReplicatedLog { audit.log }
+  private var state: ClusterState { reconciler.state }
+  private var log: any ReplicatedLog { reconciler.log }
   /// The slaves that are not declared lost. They come from the directory, because a slave from a
   /// master's configuration file can have shadows before the roster has it.
-  private var slaves: [SlaveHealth] { audit.slaves.summary([:]).filter { $0.condition != .lost } }
+  private var slaves: [SlaveHealth] {
+    reconciler.slaves.summary([:]).filter { $0.condition != .lost }
+  }
 
-  init(upkeep: RecordUpkeep, audit: SlaveAudit, journal: JournalKeeper) {
+  init(upkeep: RecordUpkeep, reconciler: ShadowReconciler, journal: JournalKeeper) {
     self.upkeep = upkeep
-    self.audit = audit
+    self.reconciler = reconciler
     self.journal = journal
   }
 
@@ -73,7 +75,7 @@ struct OrderedErasure: Sendable {
     outcome.generation = try await state.read { try $0.blockTable.position().generation }
     outcome.unknownShadows = slaves.reduce(0) { $0.addingClamped($1.unknownShadows) }
     let days = slaves.map {
-      audit.slaves.status(of: $0.node)?.undoDays ?? UInt32(upkeep.configuration.undoDays)
+      reconciler.slaves.status(of: $0.node)?.undoDays ?? UInt32(upkeep.configuration.undoDays)
     }
     outcome.undoDays = days.max() ?? 0
     work.withLock { if $0.erasure == erasure { $0.outcome = outcome } }
@@ -102,14 +104,14 @@ struct OrderedErasure: Sendable {
 
   private func deleteUnknownShadows(on slave: SlaveHealth) async throws {
     guard slave.reachable else { throw RPCError(.unavailable, "\(slave.node) does not answer") }
-    let found = try await audit.run(slave.node) { names in
+    let found = try await reconciler.run(slave.node) { names in
       try await log.readBarrier()
-      _ = try await audit.slaves.channel(to: slave.node).unary(
+      _ = try await reconciler.slaves.channel(to: slave.node).unary(
         SlaveCloudMethods.deleteShadows, ShadowNames(names: names),
         CallOptions(timeout: .seconds(30)))
     }
-    // The second audit corrects the count.
-    if found.unknown > 0 { _ = try await audit.run(slave.node) }
+    // The second reconciliation corrects the count.
+    if found.unknown > 0 { _ = try await reconciler.run(slave.node) }
   }
 
   /// Returns the slaves that have deleted all shadows and blocks with erased data.
@@ -145,8 +147,8 @@ struct OrderedErasure: Sendable {
 
   /// Asks a slave for its status, because its last poll may be older than its last deletion.
   private func status(of slave: String) async -> SlaveStatusReply? {
-    guard audit.slaves.isReachable(slave) else { return nil }
-    return try? await audit.slaves.channel(to: slave).unary(
+    guard reconciler.slaves.isReachable(slave) else { return nil }
+    return try? await reconciler.slaves.channel(to: slave).unary(
       SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: SlaveDirectory.statusTimeout))
   }
 }

@@ -61,11 +61,11 @@ package final class MasterRecovery: Sendable {
 
     let unfinished = RecoveryFolder.unfinished(in: directory)
     _ = try disk.createDirectory(unfinished)
-    let journal = try Journal.create(
+    let writeAheadLog = try WriteAheadLog.create(
       StoredLog(hardState: HardState(term: base.position.term + 1), base: base),
       directory: "\(unfinished)/\(RecoveryFolder.newLog)", disk: disk, cluster: cluster,
       node: NodeID(node))
-    await journal.close()
+    await writeAheadLog.close()
     try disk.open(path, mode: .readWrite).synchronize()
     try disk.rename(path, to: "\(unfinished)/\(RecoveryFolder.newState)")
     try disk.synchronizeDirectory(unfinished)

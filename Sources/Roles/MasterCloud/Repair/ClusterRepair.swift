@@ -15,7 +15,7 @@ actor ClusterRepair {
   private let slaves: SlaveDirectory
   private let bad: BadShadows
   private let survey: RepairSurvey
-  private let audit: SlaveAudit
+  private let reconciler: ShadowReconciler
   private let adoption: ShadowAdoption
   private let mover: ShadowMover
   private let pace: RepairPace
@@ -42,7 +42,7 @@ actor ClusterRepair {
   private var nextSurvey: Instant?
   private var logged: (objects: Int, lost: Int)?
   private var nextBalance: Instant?
-  private var audits: [String: (arrivals: UInt64, at: Instant)] = [:]
+  private var reconciliations: [String: (arrivals: UInt64, at: Instant)] = [:]
   private var listedBad: [String: (count: UInt64, at: Instant)] = [:]
 
   private static let pause = Duration.seconds(1)
@@ -51,7 +51,7 @@ actor ClusterRepair {
   private static let balancePages = 16
 
   init(
-    state: ClusterState, slaves: SlaveDirectory, survey: RepairSurvey, audit: SlaveAudit,
+    state: ClusterState, slaves: SlaveDirectory, survey: RepairSurvey, reconciler: ShadowReconciler,
     adoption: ShadowAdoption, mover: ShadowMover, pace: RepairPace,
     configuration: RepairConfiguration,
     clock: any Clock, logger: Logger
@@ -61,7 +61,7 @@ actor ClusterRepair {
     self.slaves = slaves
     bad = mover.bad
     self.survey = survey
-    self.audit = audit
+    self.reconciler = reconciler
     self.adoption = adoption
     self.mover = mover
     self.pace = pace
@@ -72,13 +72,14 @@ actor ClusterRepair {
     nextSurvey = clock.now
   }
 
-  /// Repairs, drains, balances and audits until the workers stop.
+  /// Repairs, drains, balances and reconciles until the workers stop.
   func start(on workers: Workers) {
-    // Forget earlier audits: another leader may have found missing shadows and not repaired them.
-    audits = [:]
+    // Forget earlier reconciliations: another leader may have found missing shadows and not
+    // repaired them.
+    reconciliations = [:]
     // The end of the last leadership may have cancelled repairs.
     surveyed = nil
-    // Audit even if repair is off. Otherwise deleted shadows that objects need would expire.
+    // Reconcile even if repair is off. Otherwise deleted shadows that objects need would expire.
     workers.start(Worker("slave audit", every: Self.pause, priority: .utility)) {
       await self.inspectSlaves(on: workers)
       return .idle
@@ -231,22 +232,22 @@ actor ClusterRepair {
 
   // MARK: Inspection of slaves
 
-  /// Gets the slave's list of unreadable shadows. Audits the slave if it came back or if the last
-  /// audit is too old.
+  /// Gets the slave's list of unreadable shadows. Reconciles the slave if it came back or if the
+  /// last reconciliation is too old.
   func inspect(_ slave: String) async {
     let now = clock.now
     do {
       try await listBad(slave, now)
       let arrivals = slaves.arrivals(of: slave)
-      let last = audits[slave]
+      let last = reconciliations[slave]
       guard
         last == nil || last!.arrivals != arrivals
-          || now - min(now, last!.at) >= configuration.auditInterval
+          || now - min(now, last!.at) >= configuration.reconciliationInterval
       else { return }
-      // There is no room for the findings of another audit until repair makes some.
+      // There is no room for the findings of another reconciliation until repair makes some.
       guard !bad.isFull(for: slave) else { return }
-      let result = try await audit.run(slave)
-      if result.isWhole { audits[slave] = (arrivals, now) }
+      let result = try await reconciler.run(slave)
+      if result.isWhole { reconciliations[slave] = (arrivals, now) }
     } catch is CancellationError {
     } catch {
       logger.warning(
@@ -265,7 +266,7 @@ actor ClusterRepair {
     {
       return
     }
-    if try await audit.collectBadShadows(from: slave) { listedBad[slave] = (count, now) }
+    if try await reconciler.collectBadShadows(from: slave) { listedBad[slave] = (count, now) }
   }
 
   // MARK: Balance

@@ -6,7 +6,7 @@ import RPC
 /// Checks the slaves independently of the leader, because a stolen leader may delete or overwrite
 /// slowly and report that all is well.
 struct FollowerChecks: Sendable {
-  let audit: SlaveAudit
+  let reconciler: ShadowReconciler
   let leadership: LeadershipWatch
   let watches = Locked<[String: Watch]>([:])
   /// Signalled if a slave has forgotten deletions that were not examined.
@@ -33,24 +33,24 @@ struct FollowerChecks: Sendable {
     workers.start(
       Worker("second audit", every: day, after: day / 24, wakeOn: gaps, priority: .utility)
     ) {
-      if leadership.period == nil { await auditSlaves() }
+      if leadership.period == nil { await reconcileSlaves() }
       return .idle
     }
   }
 
-  func auditSlaves() async {
-    var audit = audit
-    audit.isReadOnly = true
-    for (slave, availability) in audit.slaves.availability() where availability == .good {
+  func reconcileSlaves() async {
+    var reconciler = reconciler
+    reconciler.isReadOnly = true
+    for (slave, availability) in reconciler.slaves.availability() where availability == .good {
       // The leader reports slaves that fail.
-      _ = try? await audit.run(slave)
+      _ = try? await reconciler.run(slave)
     }
   }
 
   /// Raises an alarm for shadows that are deleted, and still in use at the second check.
   func checkDeletions() async {
     await withTaskGroup(of: Void.self) { group in
-      for slave in audit.slaves.slaves.keys {
+      for slave in reconciler.slaves.slaves.keys {
         // The status names slaves and masters that do not answer.
         group.addTask { try? await checkDeletions(on: slave) }
       }
@@ -61,13 +61,13 @@ struct FollowerChecks: Sendable {
     var watch = watches.withLock { $0[slave] } ?? Watch()
     defer { watches.withLock { $0[slave] = watch } }
     if !watch.suspects.isEmpty {
-      try await audit.log.readBarrier(maximumAgeMilliseconds: 200)
+      try await reconciler.log.readBarrier(maximumAgeMilliseconds: 200)
       try await report(inUse(watch.suspects, on: slave), on: slave)
       watch.suspects = []
     }
     let deadline = Instant.now + .seconds(10)
     for _ in 0..<Self.pagesPerCheck where Instant.now < deadline {
-      let reply = try await audit.slaves.channel(to: slave).unary(
+      let reply = try await reconciler.slaves.channel(to: slave).unary(
         SlaveCloudMethods.listShadows,
         ListShadowsRequest(after: watch.position, limit: UInt32(Self.page), deleted: true),
         CallOptions(timeout: .seconds(5)))
@@ -80,7 +80,7 @@ struct FollowerChecks: Sendable {
 
   private func inUse(_ names: [[UInt8]], on slave: String) async throws -> [[UInt8]] {
     var used: [[UInt8]] = []
-    for name in names where try await audit.state.shadow(named: name, on: slave) != nil {
+    for name in names where try await reconciler.state.shadow(named: name, on: slave) != nil {
       used.append(name)
     }
     return used
@@ -90,11 +90,11 @@ struct FollowerChecks: Sendable {
     if names.isEmpty { return }
     let detail = "\(slave) was told to delete \(names.count) shadows that are in use"
     // The alarm is open even if the journal fails.
-    try? await audit.trail?.record(
+    try? await reconciler.trail?.record(
       AuditEvent(action: "shadows missing", detail: detail, isAlarm: true, isLoss: true))
     guard leadership.period != nil else { return }
     for start in stride(from: 0, to: names.count, by: Self.page) {
-      _ = try await audit.slaves.channel(to: slave).unary(
+      _ = try await reconciler.slaves.channel(to: slave).unary(
         SlaveCloudMethods.restoreShadows,
         ShadowNames(names: Array(names[start...].prefix(Self.page))),
         CallOptions(timeout: .seconds(5)))

@@ -6,15 +6,15 @@ import Messages
 import RPC
 import Raft
 
-/// One voter of the masters' log, on a master or on the witness: its journal, its driver and its
-/// links to the other voters.
+/// One voter of the masters' log, on a master or on the witness: its write-ahead log, its driver
+/// and its links to the other voters.
 final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   let driver: ReplicaDriver<Machine>
   let links: PeerLinks
   let directory: String
 
-  /// Opens the journal in `directory`, which ``ConsensusFolder/create(in:cluster:node:voters:)``
-  /// created.
+  /// Opens the write-ahead log in `directory`, which
+  /// ``ConsensusFolder/create(in:cluster:node:voters:)`` created.
   ///
   /// - Parameters:
   ///   - state: The position of the state machine; nil for a witness.
@@ -28,12 +28,12 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
     self.directory = directory
     let id = NodeID(node)
     let begin = Instant.now
-    let (journal, stored) = try await blocking { () throws -> (JournalBox, StoredLog) in
+    let (opened, stored) = try await blocking { () throws -> (WriteAheadLogBox, StoredLog) in
       try ConsensusFolder.finishSetTerm(in: directory)
-      let (journal, stored) = try Journal.open(
+      let (writeAheadLog, stored) = try WriteAheadLog.open(
         directory: ConsensusFolder.path(in: directory), disk: Runtime.disk, cluster: cluster,
         node: id)
-      return (JournalBox(journal), try journal.reconcile(stored, with: state))
+      return (WriteAheadLogBox(writeAheadLog), try writeAheadLog.reconcile(stored, with: state))
     }
     logger.notice(
       "log opened",
@@ -58,7 +58,8 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
       applied: state?.position.index ?? stored.base.position.index,
       now: Runtime.bootClock.monotonicNanoseconds() / 1_000_000)
     driver = ReplicaDriver(
-      replica: Replica(raft), journal: journal.journal, machine: machine, directory: directory,
+      replica: Replica(raft), writeAheadLog: opened.writeAheadLog, machine: machine,
+      directory: directory,
       logger: logger, onLeadership: onLeadership, onHalt: onHalt)
     let driver = driver
     links = PeerLinks(
@@ -99,10 +100,10 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   }
 }
 
-/// Passes a journal from the thread that opened it to the driver, its only user afterwards.
-struct JournalBox: @unchecked Sendable {
-  let journal: Journal
-  init(_ journal: Journal) { self.journal = journal }
+/// Passes a write-ahead log from the thread that opened it to the driver, its only user afterwards.
+struct WriteAheadLogBox: @unchecked Sendable {
+  let writeAheadLog: WriteAheadLog
+  init(_ writeAheadLog: WriteAheadLog) { self.writeAheadLog = writeAheadLog }
 }
 
 /// Creates and repairs the folder in a voter's state directory that holds its replicated log.
@@ -112,7 +113,8 @@ public enum ConsensusFolder {
 
   static func path(in directory: String) -> String { directory + "/raft" }
 
-  /// Creates the journal of a new voter, which holds its replicated log. Throws if one exists.
+  /// Creates the write-ahead log of a new voter, which holds its replicated log. Throws if one
+  /// exists.
   ///
   /// A node does this once in its life. If its folder is lost, its votes are lost too, so the node
   /// must come back under another name.
@@ -123,32 +125,32 @@ public enum ConsensusFolder {
     in directory: String, cluster: String, node: String, voters: [Voter]
   ) async throws {
     guard !exists(in: directory) else {
-      throw JournalDamage(
+      throw WriteAheadDamage(
         "\(path(in: directory)) already has a journal, which must not be overwritten")
     }
     let disk = Runtime.disk
-    // Create the journal under a temporary name, so that a crash leaves no partial journal.
+    // Create the write-ahead log under a temporary name, so that a crash leaves no partial one.
     let unfinished = path(in: directory) + ".new"
     let made = try await blocking {
       for name in (try? disk.listDirectory(unfinished)) ?? [] {
         try disk.remove("\(unfinished)/\(name)")
       }
-      return JournalBox(
-        try Journal.create(
+      return WriteAheadLogBox(
+        try WriteAheadLog.create(
           directory: unfinished, disk: disk, cluster: cluster, node: NodeID(node),
           membership: Membership(voters)
         ).0)
     }
-    // Release the lock for the daemon, which opens the journal next.
-    await made.journal.close()
+    // Release the lock for the daemon, which opens the write-ahead log next.
+    await made.writeAheadLog.close()
     try await blocking {
       try disk.rename(unfinished, to: path(in: directory))
       try disk.synchronizeDirectory(directory)
     }
   }
 
-  /// Rewrites a stopped voter's journal with another Raft term and without a vote. The old journal
-  /// is kept as `raft.old`.
+  /// Rewrites a stopped voter's write-ahead log with another Raft term and without a vote. The old
+  /// write-ahead log is kept as `raft.old`.
   ///
   /// Use it if a voter's term is far ahead of the others', because terms never decrease by
   /// themselves. All voters must be stopped and get the same term, which must be higher than the
@@ -167,12 +169,12 @@ public enum ConsensusFolder {
     let path = path(in: directory)
     let old = path + ".old"
     let new = path + ".new"
-    let (journal, stored) = try await blocking {
-      let (journal, stored) = try Journal.open(
+    let (former, stored) = try await blocking {
+      let (writeAheadLog, stored) = try WriteAheadLog.open(
         directory: path, disk: disk, cluster: cluster, node: NodeID(node))
-      return (JournalBox(journal), stored)
+      return (WriteAheadLogBox(writeAheadLog), stored)
     }
-    await journal.journal.close()
+    await former.writeAheadLog.close()
     let last = stored.entries.last?.term ?? stored.base.position.term
     guard term > last, term < RaftConfiguration.termLimit else {
       throw RPCError(
@@ -185,11 +187,11 @@ public enum ConsensusFolder {
     changed.acknowledged = [:]
     let made = try await blocking { [changed] in
       try disk.removeTree(new)
-      return JournalBox(
-        try Journal.create(
+      return WriteAheadLogBox(
+        try WriteAheadLog.create(
           changed, directory: new, disk: disk, cluster: cluster, node: NodeID(node)))
     }
-    await made.journal.close()
+    await made.writeAheadLog.close()
     try await blocking {
       try disk.removeTree(old)
       try disk.rename(path, to: old)
@@ -199,20 +201,20 @@ public enum ConsensusFolder {
     return (stored.hardState.term, last)
   }
 
-  /// Completes ``setTerm(_:in:cluster:node:)`` after a crash that left the new journal under its
-  /// temporary name.
+  /// Completes ``setTerm(_:in:cluster:node:)`` after a crash that left the new write-ahead log
+  /// under its temporary name.
   static func finishSetTerm(in directory: String) throws(DiskError) {
     let path = path(in: directory)
     let disk = Runtime.disk
-    func hasJournal(_ folder: String) -> Bool {
+    func hasLog(_ folder: String) -> Bool {
       (try? disk.listDirectory(folder).isEmpty) == false
     }
-    guard !hasJournal(path), hasJournal(path + ".old"), hasJournal(path + ".new") else { return }
+    guard !hasLog(path), hasLog(path + ".old"), hasLog(path + ".new") else { return }
     try disk.rename(path + ".new", to: path)
     try disk.synchronizeDirectory(directory)
   }
 
-  /// Returns whether the state directory has a voter's journal.
+  /// Returns whether the state directory has a voter's write-ahead log.
   public static func exists(in directory: String) -> Bool {
     (try? Runtime.disk.listDirectory(path(in: directory)).isEmpty) == false
   }

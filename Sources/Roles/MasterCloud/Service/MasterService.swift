@@ -126,14 +126,14 @@ public final class MasterService: Sendable {
       state: state, log: log, slaves: slaves, active: activeUploads, activeMoves: activeMoves,
       logger: logger)
     survey = RepairSurvey(state: state, slaves: slaves, bad: bad, keys: keys, logger: logger)
-    let slaveAudit = SlaveAudit(
+    let reconciler = ShadowReconciler(
       state: state, log: log, slaves: slaves, bad: bad, trail: audit, logger: logger)
     repair = Self.makeRepair(
-      configuration, reader, survey, slaveAudit, active: activeMoves, foreground: foreground, clock)
+      configuration, reader, survey, reconciler, active: activeMoves, foreground: foreground, clock)
     expiry = Expiry(
       undoDays: configuration.undoDays, state: state, log: log, keys: keys, audit: audit)
     upkeep = RecordUpkeep(configuration: configuration, state: state, log: log, keys: keys)
-    erasures = OrderedErasure(upkeep: upkeep, audit: slaveAudit, journal: journal)
+    erasures = OrderedErasure(upkeep: upkeep, reconciler: reconciler, journal: journal)
     massRemoval = LossAlarm("mass removal", undoDays: configuration.undoDays, audit: audit)
   }
 
@@ -240,11 +240,11 @@ public final class MasterService: Sendable {
 
   private static func makeRepair(
     _ configuration: MasterConfiguration, _ reader: ShadowReader, _ survey: RepairSurvey,
-    _ audit: SlaveAudit, active: ActiveSet<PendingMove>, foreground: ForegroundGauge,
+    _ reconciler: ShadowReconciler, active: ActiveSet<PendingMove>, foreground: ForegroundGauge,
     _ clock: any Clock
   ) -> ClusterRepair {
     let state = survey.state
-    let log = audit.log
+    let log = reconciler.log
     let slaves = survey.slaves
     let bad = survey.bad
     let mover = ShadowMover(
@@ -252,7 +252,7 @@ public final class MasterService: Sendable {
       keys: survey.keys, reader: reader, bad: bad, active: active, progress: RepairProgress())
     return ClusterRepair(
       state: state, slaves: slaves, survey: survey,
-      audit: audit,
+      reconciler: reconciler,
       adoption: ShadowAdoption(
         state: state, log: log, slaves: slaves, keys: survey.keys, bad: bad, reader: reader,
         logger: survey.logger),
@@ -282,7 +282,7 @@ public final class MasterService: Sendable {
     poller.start(on: workers, leadership: leadership)
     journal.start(on: workers, restores: restores)
     duties.follow(leadership, on: workers)
-    FollowerChecks(audit: erasures.audit, leadership: leadership).start(
+    FollowerChecks(reconciler: erasures.reconciler, leadership: leadership).start(
       on: workers)
     // This runs on followers too, because the leader may be stolen.
     workers.start(Worker("removals", every: .seconds(10), priority: .utility)) { [self] in

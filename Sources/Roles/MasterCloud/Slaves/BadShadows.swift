@@ -3,8 +3,8 @@ import MasterState
 
 /// The names of unreadable, missing and corrupt shadows until repair replaces them.
 ///
-/// They are kept only in memory: slaves report their damage again, and audits find missing shadows
-/// again.
+/// They are kept only in memory: slaves report their damage again, and reconciliations find missing
+/// shadows again.
 final class BadShadows: Sendable {
   private struct State {
     var names: [String: Set<[UInt8]>] = [:]
@@ -13,8 +13,8 @@ final class BadShadows: Sendable {
   }
 
   private let state = Locked(State())
-  /// The largest number of names for one slave. When it is reached, audits wait until repair has
-  /// removed some names.
+  /// The largest number of names for one slave. When it is reached, reconciliations wait until
+  /// repair has removed some names.
   let maximumNames: Int
 
   init(maximumNames: Int = 100_000) { self.maximumNames = maximumNames }

@@ -35,8 +35,8 @@ final class SlaveDirectory: Sendable {
     /// When the call for `status` began.
     var askedAt: Instant?
     var lastAudit: Timestamp?
-    /// The value of `arrivals` at the start of the last complete audit.
-    var auditedArrivals: UInt64?
+    /// The value of `arrivals` at the start of the last complete reconciliation.
+    var reconciledArrivals: UInt64?
     /// Consecutive status calls that timed out.
     var misses = 0
     /// Why the slave is unreachable or read-only.
@@ -223,16 +223,16 @@ final class SlaveDirectory: Sendable {
     state.withLock { $0.health[node]?.status?.badShadows ?? 0 }
   }
 
-  func setAudited(_ node: String, arrivals: UInt64, unknownShadows: UInt64) {
+  func setReconciled(_ node: String, arrivals: UInt64, unknownShadows: UInt64) {
     let now = clock.wallTime()
     state.withLock { state in
       state.unknownShadows[node] = unknownShadows
       state.health[node]?.lastAudit = now
-      state.health[node]?.auditedArrivals = arrivals
+      state.health[node]?.reconciledArrivals = arrivals
     }
   }
 
-  /// Records that one of the slave's unknown shadows from the last audit is known now.
+  /// Records that one of the slave's unknown shadows from the last reconciliation is known now.
   func adopted(on node: String) {
     state.withLock { state in
       let count = state.unknownShadows[node] ?? 0
@@ -452,7 +452,7 @@ final class SlaveDirectory: Sendable {
         unknownShadows: state.unknownShadows[node] ?? 0, givenUp: availability[node] == .lost,
         garbageShadows: UInt64(counts[node]?.garbage ?? 0),
         lastAuditMilliseconds: known.lastAudit?.milliseconds ?? 0,
-        awaitsAudit: known.auditedArrivals != known.arrivals)
+        awaitsAudit: known.reconciledArrivals != known.arrivals)
       if let status = known.status {
         summary.update(status)
         let age = (known.askedAt ?? now).duration(to: now).wholeMilliseconds

@@ -3,8 +3,9 @@ import Raft
 
 /// One change of a node's durable state (`docs/formats/raft-log.md`). A record in the store
 /// contains several changes in order.
-struct JournalRecord: Equatable {
-  /// The owner of the journal. Repeated in every record that allows earlier ones to be dropped.
+struct WriteAheadRecord: Equatable {
+  /// The owner of the write-ahead log. Repeated in every record that allows earlier ones to be
+  /// dropped.
   struct Identity: Equatable {
     var cluster: String
     var node: NodeID
@@ -36,15 +37,15 @@ struct JournalRecord: Equatable {
   static let version: UInt8 = 1
 }
 
-/// The error for a voter's journal that is damaged. The node must not start, because it cannot know
-/// what it promised.
-public struct JournalDamage: Error, Equatable, CustomStringConvertible {
+/// The error for a voter's write-ahead log that is damaged. The node must not start, because it
+/// cannot know what it promised.
+public struct WriteAheadDamage: Error, Equatable, CustomStringConvertible {
   public let description: String
 
   public init(_ description: String) { self.description = description }
 }
 
-extension JournalRecord {
+extension WriteAheadRecord {
   private enum Part {
     static let identity: UInt8 = 1
     static let hardState: UInt8 = 2
@@ -56,7 +57,7 @@ extension JournalRecord {
   }
 
   /// Encodes several changes as the payload of one record, each after its length.
-  static func encode(_ records: [JournalRecord]) -> [UInt8] {
+  static func encode(_ records: [WriteAheadRecord]) -> [UInt8] {
     var bytes: [UInt8] = []
     for record in records {
       let encoded = record.encoded()
@@ -66,12 +67,12 @@ extension JournalRecord {
     return bytes
   }
 
-  static func decode(_ bytes: [UInt8]) throws(JournalDamage) -> [JournalRecord] {
-    var reader = ByteReader<JournalDamage>(bytes)
-    var records: [JournalRecord] = []
+  static func decode(_ bytes: [UInt8]) throws(WriteAheadDamage) -> [WriteAheadRecord] {
+    var reader = ByteReader<WriteAheadDamage>(bytes)
+    var records: [WriteAheadRecord] = []
     while reader.remaining > 0 {
       let length = Int(try reader.integer(UInt32.self))
-      records.append(try JournalRecord(decoding: try reader.bytes(length)))
+      records.append(try WriteAheadRecord(decoding: try reader.bytes(length)))
     }
     return records
   }
@@ -111,18 +112,18 @@ extension JournalRecord {
     return bytes
   }
 
-  init(decoding bytes: [UInt8]) throws(JournalDamage) {
-    var reader = ByteReader<JournalDamage>(bytes)
+  init(decoding bytes: [UInt8]) throws(WriteAheadDamage) {
+    var reader = ByteReader<WriteAheadDamage>(bytes)
     let version = try reader.byte()
     guard version == Self.version else {
-      throw JournalDamage(
+      throw WriteAheadDamage(
         "a record of version \(version); this program reads version \(Self.version);"
           + " see the runbook restore")
     }
     let parts = try reader.byte()
     guard parts & ~Part.all == 0,
       parts & (Part.reset | Part.compacted) != Part.reset | Part.compacted
-    else { throw JournalDamage("a record with unknown parts") }
+    else { throw WriteAheadDamage("a record with unknown parts") }
     if parts & Part.identity != 0 {
       identity = Identity(cluster: try reader.short(), node: NodeID(try reader.short()))
     }
@@ -142,7 +143,7 @@ extension JournalRecord {
       first = try reader.index()
       let count = try reader.integer(UInt32.self)
       guard first > 0, Int(count) <= reader.remaining else {
-        throw JournalDamage("\(count) entries from \(first) in \(bytes.count) bytes")
+        throw WriteAheadDamage("\(count) entries from \(first) in \(bytes.count) bytes")
       }
       for _ in 0..<count { entries.append(try EntryCodec.read(&reader)) }
     }
@@ -155,7 +156,7 @@ extension JournalRecord {
       acknowledged = found
     }
     guard reader.remaining == 0 else {
-      throw JournalDamage("a record with \(reader.remaining) extra bytes")
+      throw WriteAheadDamage("a record with \(reader.remaining) extra bytes")
     }
   }
 }
@@ -178,7 +179,7 @@ public enum EntryCodec {
 
   private static let hasMAC: UInt8 = 0x80
 
-  static func read(_ reader: inout ByteReader<JournalDamage>) throws(JournalDamage) -> Entry {
+  static func read(_ reader: inout ByteReader<WriteAheadDamage>) throws(WriteAheadDamage) -> Entry {
     let term = try reader.index()
     let kind = try reader.byte()
     let mac = kind & hasMAC == 0 ? [] : try reader.bytes(Int(try reader.byte()))
@@ -188,7 +189,7 @@ public enum EntryCodec {
     case 1: return Entry(term: term, payload: .command(content), mac: mac)
     case 2:
       return Entry(term: term, payload: .membership(try MembershipCodec.decode(content)), mac: mac)
-    default: throw JournalDamage("an entry of kind \(kind) with \(content.count) bytes")
+    default: throw WriteAheadDamage("an entry of kind \(kind) with \(content.count) bytes")
     }
   }
 
@@ -198,8 +199,8 @@ public enum EntryCodec {
     return bytes
   }
 
-  public static func decode(_ bytes: [UInt8]) throws(JournalDamage) -> [Entry] {
-    var reader = ByteReader<JournalDamage>(bytes)
+  public static func decode(_ bytes: [UInt8]) throws(WriteAheadDamage) -> [Entry] {
+    var reader = ByteReader<WriteAheadDamage>(bytes)
     var entries: [Entry] = []
     while reader.remaining > 0 { entries.append(try read(&reader)) }
     return entries
@@ -218,10 +219,10 @@ public enum MembershipCodec {
     return bytes
   }
 
-  public static func decode(_ bytes: [UInt8]) throws(JournalDamage) -> Membership {
-    var reader = ByteReader<JournalDamage>(bytes)
+  public static func decode(_ bytes: [UInt8]) throws(WriteAheadDamage) -> Membership {
+    var reader = ByteReader<WriteAheadDamage>(bytes)
     let membership = try read(&reader)
-    guard reader.remaining == 0 else { throw JournalDamage("a membership with extra bytes") }
+    guard reader.remaining == 0 else { throw WriteAheadDamage("a membership with extra bytes") }
     return membership
   }
 
@@ -239,18 +240,20 @@ public enum MembershipCodec {
     bytes.append(bigEndian: membership.logIdentity)
   }
 
-  static func read(_ reader: inout ByteReader<JournalDamage>) throws(JournalDamage) -> Membership {
+  static func read(_ reader: inout ByteReader<WriteAheadDamage>) throws(WriteAheadDamage)
+    -> Membership
+  {
     var sets: [[Voter]] = []
     for _ in 0..<2 {
       var set: [Voter] = []
       for _ in 0..<(try reader.byte()) {
         guard let role = Voter.Role(rawValue: try reader.byte()) else {
-          throw JournalDamage("a voter with an unknown role")
+          throw WriteAheadDamage("a voter with an unknown role")
         }
         let voter = Voter(
           id: NodeID(try reader.short()), role: role, address: try reader.short())
         guard !set.contains(where: { $0.id == voter.id }) else {
-          throw JournalDamage("\(voter.id) is a duplicate voter")
+          throw WriteAheadDamage("\(voter.id) is a duplicate voter")
         }
         set.append(voter)
       }
@@ -264,15 +267,15 @@ public enum MembershipCodec {
   }
 }
 
-extension JournalDamage: MalformedBytesError {
+extension WriteAheadDamage: MalformedBytesError {
   public init(malformed text: String) { self.init(text) }
 }
 
-extension ByteReader<JournalDamage> {
+extension ByteReader<WriteAheadDamage> {
   /// Reads a term or an index. The limit prevents overflows of sums.
-  mutating func index() throws(JournalDamage) -> Index {
+  mutating func index() throws(WriteAheadDamage) -> Index {
     let index = try integer(UInt64.self)
-    guard index < 1 << 62 else { throw JournalDamage("term or index \(index)") }
+    guard index < 1 << 62 else { throw WriteAheadDamage("term or index \(index)") }
     return index
   }
 }

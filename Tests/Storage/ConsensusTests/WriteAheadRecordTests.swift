@@ -9,17 +9,17 @@ import Testing
 private let membership = Membership([
   Voter(id: "a", role: .data, address: "10.0.0.1:7"), Voter(id: "w", role: .witness),
 ])
-private let identity = JournalRecord.Identity(cluster: "c", node: "a")
+private let identity = WriteAheadRecord.Identity(cluster: "c", node: "a")
 private let base = LogBase(position: Position(term: 3, index: 9), membership: membership)
 
-private func record(_ change: (inout JournalRecord) -> Void) -> JournalRecord {
-  var record = JournalRecord()
+private func record(_ change: (inout WriteAheadRecord) -> Void) -> WriteAheadRecord {
+  var record = WriteAheadRecord()
   change(&record)
   return record
 }
 
-private let records: [JournalRecord] = [
-  JournalRecord(),
+private let records: [WriteAheadRecord] = [
+  WriteAheadRecord(),
   record { $0.identity = identity },
   record { $0.hardState = HardState(term: 7, vote: "w") },
   record { $0.hardState = HardState(term: 8) },
@@ -41,7 +41,7 @@ private let records: [JournalRecord] = [
   },
 ]
 
-/// The bytes of the journal of a voter (docs/formats/raft-log.md).
+/// The bytes of the write-ahead log of a voter (docs/formats/raft-log.md).
 private let goldenFirst = """
   0000003c 01 07
   0163 0161
@@ -62,10 +62,11 @@ private func bytes(_ golden: String) -> [UInt8] {
   return stride(from: 0, to: digits.count, by: 2).map { digits[$0] << 4 | digits[$0 + 1] }
 }
 
-@Suite(.computes) struct JournalRecordTests {
-  @Test(arguments: records) func recordsSurviveEncoding(_ record: JournalRecord) throws {
-    #expect(try JournalRecord(decoding: record.encoded()) == record)
-    #expect(try JournalRecord.decode(JournalRecord.encode([record, record])) == [record, record])
+@Suite(.computes) struct WriteAheadRecordTests {
+  @Test(arguments: records) func recordsSurviveEncoding(_ record: WriteAheadRecord) throws {
+    #expect(try WriteAheadRecord(decoding: record.encoded()) == record)
+    #expect(
+      try WriteAheadRecord.decode(WriteAheadRecord.encode([record, record])) == [record, record])
   }
 
   @Test func goldenBytes() throws {
@@ -81,13 +82,14 @@ private func bytes(_ golden: String) -> [UInt8] {
         Entry(term: 7, payload: .nothing), Entry(term: 7, payload: .command([1, 2, 3])),
       ]
     }
-    #expect(JournalRecord.encode([first]).hex == bytes(goldenFirst).hex)
-    #expect(JournalRecord.encode([second]).hex == bytes(goldenSecond).hex)
-    #expect(try JournalRecord.decode(bytes(goldenFirst) + bytes(goldenSecond)) == [first, second])
+    #expect(WriteAheadRecord.encode([first]).hex == bytes(goldenFirst).hex)
+    #expect(WriteAheadRecord.encode([second]).hex == bytes(goldenSecond).hex)
+    #expect(
+      try WriteAheadRecord.decode(bytes(goldenFirst) + bytes(goldenSecond)) == [first, second])
   }
 
   private func expectDamage(_ bytes: [UInt8], _ text: String) {
-    let damage = #expect(throws: JournalDamage.self) { try JournalRecord(decoding: bytes) }
+    let damage = #expect(throws: WriteAheadDamage.self) { try WriteAheadRecord(decoding: bytes) }
     #expect(damage?.description.contains(text) == true, "\(damage?.description ?? "nothing")")
   }
 
@@ -117,31 +119,31 @@ private func bytes(_ golden: String) -> [UInt8] {
       entry + [2, 0, 0, 0, 10, 2, 1, 1, 97, 0, 1, 1, 97, 0, 0], "a is a duplicate voter")
   }
 
-  @Test(arguments: records) func truncatedRecordsAreRefused(_ record: JournalRecord) {
+  @Test(arguments: records) func truncatedRecordsAreRefused(_ record: WriteAheadRecord) {
     let encoded = record.encoded()
     for count in 0..<encoded.count {
-      #expect(throws: JournalDamage.self, "\(count) of \(encoded.count) bytes") {
-        try JournalRecord(decoding: Array(encoded.prefix(count)))
+      #expect(throws: WriteAheadDamage.self, "\(count) of \(encoded.count) bytes") {
+        try WriteAheadRecord(decoding: Array(encoded.prefix(count)))
       }
     }
-    let whole = JournalRecord.encode([record])
+    let whole = WriteAheadRecord.encode([record])
     for count in 1..<whole.count {
-      #expect(throws: JournalDamage.self) {
-        try JournalRecord.decode(Array(whole.prefix(count)))
+      #expect(throws: WriteAheadDamage.self) {
+        try WriteAheadRecord.decode(Array(whole.prefix(count)))
       }
     }
   }
 
-  /// Any bytes are read or refused, alone and as part of a journal.
+  /// Any bytes are read or refused, alone and as part of a write-ahead log.
   @Test func randomBytesAreReadOrRefused() {
     let seed = UInt64.random(in: 0...UInt64.max)
     var random = SplitMix64(seed: seed)
     var read = 0
     for _ in 0..<20_000 {
-      var replay = JournalReplay(expecting: identity)
-      do throws(JournalDamage) {
+      var replay = WriteAheadReplay(expecting: identity)
+      do throws(WriteAheadDamage) {
         for sequence in 1...UInt64.random(in: 1...4, using: &random) {
-          var encoded = JournalRecord.encode([
+          var encoded = WriteAheadRecord.encode([
             records.randomElement(using: &random)!, records.randomElement(using: &random)!,
           ])
           for _ in 0..<Int.random(in: 0...3, using: &random) { mutate(&encoded, &random) }
@@ -172,11 +174,11 @@ private func bytes(_ golden: String) -> [UInt8] {
   }
 }
 
-@Suite(.computes) struct JournalReplayTests {
-  private func replay(_ records: [JournalRecord]) throws -> StoredLog {
-    var replay = JournalReplay(expecting: identity)
+@Suite(.computes) struct WriteAheadReplayTests {
+  private func replay(_ records: [WriteAheadRecord]) throws -> StoredLog {
+    var replay = WriteAheadReplay(expecting: identity)
     for (number, record) in records.enumerated() {
-      try replay.add(JournalRecord.encode([record]), sequence: UInt64(number) + 1)
+      try replay.add(WriteAheadRecord.encode([record]), sequence: UInt64(number) + 1)
     }
     return try replay.finish()
   }
@@ -187,7 +189,7 @@ private func bytes(_ golden: String) -> [UInt8] {
     $0.base = .reset(LogBase(membership: membership))
   }
 
-  private func entries(_ terms: [Term], from first: Index) -> JournalRecord {
+  private func entries(_ terms: [Term], from first: Index) -> WriteAheadRecord {
     record {
       $0.first = first
       $0.entries = terms.map { Entry(term: $0, payload: .nothing) }
@@ -221,17 +223,17 @@ private func bytes(_ golden: String) -> [UInt8] {
       ([start, entries([10], from: 1)], "an entry of term 10 after one of 0"),
       ([record { $0.identity = .init(cluster: "c", node: "b") }], "node b in cluster c, not of a"),
       ([record { $0.identity = .init(cluster: "d", node: "a") }], "node a in cluster d, not of a"),
-    ] as [([JournalRecord], String)] {
-      let damage = #expect(throws: JournalDamage.self) { try replay(records) }
+    ] as [([WriteAheadRecord], String)] {
+      let damage = #expect(throws: WriteAheadDamage.self) { try replay(records) }
       #expect(damage?.description.contains(text) == true, "\(damage?.description ?? "nothing")")
     }
   }
 
   @Test func missingRecordsAreFound() throws {
-    var replay = JournalReplay(expecting: identity)
-    try replay.add(JournalRecord.encode([start]), sequence: 5)
-    let damage = #expect(throws: JournalDamage.self) {
-      try replay.add(JournalRecord.encode([JournalRecord()]), sequence: 8)
+    var replay = WriteAheadReplay(expecting: identity)
+    try replay.add(WriteAheadRecord.encode([start]), sequence: 5)
+    let damage = #expect(throws: WriteAheadDamage.self) {
+      try replay.add(WriteAheadRecord.encode([WriteAheadRecord()]), sequence: 8)
     }
     #expect(damage?.description == "records 6 to 7 are missing")
   }

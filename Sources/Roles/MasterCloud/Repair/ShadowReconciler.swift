@@ -10,15 +10,15 @@ import RPC
 /// This finds what a slave lost if it came back with an empty or an older disk, which the slave
 /// itself cannot know. It takes back deleted shadows that objects need. Unknown shadows are
 /// counted, and only officers can have them deleted.
-struct SlaveAudit: Sendable {
+struct ShadowReconciler: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog
   let slaves: SlaveDirectory
   let bad: BadShadows
   let trail: (any AuditTrail)?
   let logger: Logger
-  /// Whether the audit only reports what is missing. A follower sets this, because its state may be
-  /// behind.
+  /// Whether the reconciliation only reports what is missing. A follower sets this, because its
+  /// state may be behind.
   var isReadOnly = false
 
   struct Result: Sendable, Equatable {
@@ -28,8 +28,8 @@ struct SlaveAudit: Sendable {
     /// Missing shadows that were not known to be bad.
     var lost = 0
     var restored = 0
-    /// Whether ``BadShadows`` could hold all missing shadows. If not, the audit has to run again
-    /// after repair.
+    /// Whether ``BadShadows`` could hold all missing shadows. If not, the reconciliation has to run
+    /// again after repair.
     var isWhole = true
   }
 
@@ -38,7 +38,7 @@ struct SlaveAudit: Sendable {
 
   private static let timeout = Duration.seconds(1800)
 
-  /// Audits one slave, and raises an alarm if it has lost or deleted shadows that are in use.
+  /// Reconciles one slave, and raises an alarm if it has lost or deleted shadows that are in use.
   ///
   /// - Parameter found: gets the names of unknown shadows.
   func run(_ slave: String, found: ([[UInt8]]) async throws -> Void = { _ in }) async throws
@@ -74,7 +74,7 @@ struct SlaveAudit: Sendable {
       after = end
     }
     if result.isWhole, !isReadOnly {
-      slaves.setAudited(slave, arrivals: arrivals, unknownShadows: UInt64(result.unknown))
+      slaves.setReconciled(slave, arrivals: arrivals, unknownShadows: UInt64(result.unknown))
     }
     if result.missing > 0 || result.unknown > 0 {
       logger.error(

@@ -5,7 +5,7 @@ import Base
 ///
 /// The terms are a JSON file, to whose exact ``bytes`` the participants consent.
 /// `docs/design/federation.md` describes its keys.
-public struct Terms: Sendable, Equatable {
+public struct CampaignTerms: Sendable, Equatable {
   /// One of the classes of pictures that a campaign learns to distinguish.
   public struct Class: Sendable, Equatable {
     public let name: String
@@ -219,13 +219,13 @@ public struct Terms: Sendable, Equatable {
   }
 }
 
-extension Terms.Aggregation {
+extension CampaignTerms.Aggregation {
   fileprivate var fewestParticipants: Int {
     if case .trimmed(let trim) = self { 2 * trim + 1 } else { 3 }
   }
 }
 
-extension Terms {
+extension CampaignTerms {
   /// Returns an upper bound on the root mean square of the error that fixed-point rounding causes
   /// in the secure, weighted sum of the parameter changes of `counted` participants
   /// (docs/design/federation.md, section 3.2).

@@ -3,7 +3,7 @@ import Glibc
 /// The search terms that a full-text index keeps for the reports, descriptions and names of a
 /// series. A term is a normalized word or its stem, after one letter that says from which kind of
 /// text it comes. It has only letters, marks and digits.
-public struct Terms: Sendable {
+public struct SearchTerms: Sendable {
   /// The kind of text that a term comes from. The raw value is the first letter of the term.
   enum Source: String {
     /// A stem that a report affirms.
@@ -17,7 +17,9 @@ public struct Terms: Sendable {
     /// A word of a patient's name, a Patient ID or an accession number.
     case named = "n"
 
-    func line(_ words: some Sequence<String>) -> String { Terms.line(words, prefix: rawValue) }
+    func line(_ words: some Sequence<String>) -> String {
+      SearchTerms.line(words, prefix: rawValue)
+    }
     func terms(_ words: some Sequence<String>) -> [String] { words.map { rawValue + $0 } }
   }
 
@@ -51,8 +53,8 @@ public struct Terms: Sendable {
   }
 }
 
-/// A condition on the search ``Terms`` of a series, which each search engine translates to its own
-/// query. Invariant: no list is empty.
+/// A condition on the search ``SearchTerms`` of a series, which each search engine translates to
+/// its own query. Invariant: no list is empty.
 public indirect enum TermQuery: Hashable, Sendable {
   /// Matches if these terms follow each other in this order.
   case phrase([String])
@@ -65,23 +67,25 @@ public indirect enum TermQuery: Hashable, Sendable {
 
   /// Returns where the full-text index must look for a phrase: in the descriptions and names of a
   /// series, in its reports, or in both. Each word of `phrase` begins with a letter that marks the
-  /// kind of text that it can match (see ``Terms``); that of the first word decides.
+  /// kind of text that it can match (see ``SearchTerms``); that of the first word decides.
   public static func texts(with phrase: [String]) -> (descriptions: Bool, reports: Bool) {
-    let source = phrase.first?.unicodeScalars.first.flatMap { Terms.Source(rawValue: String($0)) }
+    let source = phrase.first?.unicodeScalars.first.flatMap {
+      SearchTerms.Source(rawValue: String($0))
+    }
     if source == .named { return (true, false) }
     return (source == .described || source == .literal, source != .described)
   }
 
   /// A function that tests terms against this condition. It is prepared once, and quick to repeat.
-  var matches: (Terms) -> Bool {
+  var matches: (SearchTerms) -> Bool {
     switch self {
     case .phrase(let phrase):
-      let part = Array(Terms.line(phrase).utf8CString)
+      let part = Array(SearchTerms.line(phrase).utf8CString)
       return { $0.runs.contains { $0.withCString { strstr($0, part) != nil } } }
     case .prefix(let start):
       return { ($0.runs + $0.clauses).contains { strstr($0, " " + start) != nil } }
     case .clause(let phrases):
-      let parts = phrases.map { Array(Terms.line($0).utf8CString) }
+      let parts = phrases.map { Array(SearchTerms.line($0).utf8CString) }
       return {
         $0.clauses.contains {
           $0.withCString { clause in parts.allSatisfy { strstr(clause, $0) != nil } }

@@ -12,14 +12,14 @@ let threeNodes = Membership([
 ])
 
 private func configuration() -> SegmentStoreConfiguration {
-  var configuration = Journal.configuration(isStepped: true)
+  var configuration = WriteAheadLog.configuration(isStepped: true)
   configuration.maximumSegmentSizeBytes = 4096
   configuration.makeStoreIdentifier = { [UInt8](repeating: 7, count: 16) }
   return configuration
 }
 
-private func create(_ disk: SimulatedDisk) throws -> Journal {
-  try Journal.create(
+private func create(_ disk: SimulatedDisk) throws -> WriteAheadLog {
+  try WriteAheadLog.create(
     directory: "/log", disk: disk, cluster: "c", node: "a", membership: threeNodes,
     configuration: configuration()
   ).0
@@ -27,8 +27,8 @@ private func create(_ disk: SimulatedDisk) throws -> Journal {
 
 private func open(
   _ disk: SimulatedDisk, cluster: String = "c", node: NodeID = "a"
-) throws -> (Journal, StoredLog) {
-  try Journal.open(
+) throws -> (WriteAheadLog, StoredLog) {
+  try WriteAheadLog.open(
     directory: "/log", disk: disk, cluster: cluster, node: node, configuration: configuration())
 }
 
@@ -37,7 +37,7 @@ private func entry(_ index: Index, term: Term = 1) -> Entry {
   Entry(term: term, payload: .command([UInt8](repeating: UInt8(index), count: 600)))
 }
 
-extension Journal {
+extension WriteAheadLog {
   /// Performs the queued write. Returns false if the disk failed.
   fileprivate func write() -> Bool {
     let outcome = Locked<Result<Written, SegmentStoreError>?>(nil)
@@ -56,30 +56,32 @@ extension Journal {
   }
 }
 
-@Suite(.computes) struct JournalFileTests {
-  @Test func theJournalOfAnotherNodeIsRefused() throws {
+@Suite(.computes) struct WriteAheadLogTests {
+  @Test func theLogOfAnotherNodeIsRefused() throws {
     let disk = SimulatedDisk()
     _ = try create(disk)
-    #expect(throws: JournalDamage.self) { try open(disk.copy(), node: "b") }
-    #expect(throws: JournalDamage.self) { try open(disk.copy(), cluster: "d") }
+    #expect(throws: WriteAheadDamage.self) { try open(disk.copy(), node: "b") }
+    #expect(throws: WriteAheadDamage.self) { try open(disk.copy(), cluster: "d") }
     #expect(try open(disk.copy()).1 == StoredLog(base: LogBase(membership: threeNodes)))
   }
 
-  @Test func aMissingJournalIsRefused() {
-    let damage = #expect(throws: JournalDamage.self) { try open(SimulatedDisk()) }
+  @Test func aMissingLogIsRefused() {
+    let damage = #expect(throws: WriteAheadDamage.self) { try open(SimulatedDisk()) }
     #expect(damage?.description.contains("there is no node") == true)
   }
 
-  @Test func aJournalIsNotOverwritten() throws {
+  @Test func aLogIsNotOverwritten() throws {
     let disk = SimulatedDisk()
     _ = try create(disk)
-    #expect(throws: JournalDamage.self) { try create(disk.copy()) }
+    #expect(throws: WriteAheadDamage.self) { try create(disk.copy()) }
   }
 
   @Test func aFlippedBitIsDamage() throws {
     let disk = SimulatedDisk()
-    let journal = try create(disk)
-    for index in 1...4 as ClosedRange<Index> { #expect(journal.append(index, [entry(index)])) }
+    let writeAheadLog = try create(disk)
+    for index in 1...4 as ClosedRange<Index> {
+      #expect(writeAheadLog.append(index, [entry(index)]))
+    }
     let path = disk.paths.first { $0.hasSuffix(".segment") }!
     let bytes = disk.content(path)!
     // The last write may be torn, but not the earlier ones.
@@ -88,18 +90,20 @@ extension Journal {
       var flipped = bytes
       flipped[place] ^= 4
       copy.setContent(path, flipped)
-      #expect(throws: JournalDamage.self, "byte \(place)") { try open(copy) }
+      #expect(throws: WriteAheadDamage.self, "byte \(place)") { try open(copy) }
     }
   }
 
   @Test func compactionDropsSegments() throws {
     let disk = SimulatedDisk()
-    let journal = try create(disk)
-    for index in 1...40 as ClosedRange<Index> { #expect(journal.append(index, [entry(index)])) }
+    let writeAheadLog = try create(disk)
+    for index in 1...40 as ClosedRange<Index> {
+      #expect(writeAheadLog.append(index, [entry(index)]))
+    }
     let before = disk.paths.count { $0.hasSuffix(".segment") }
     let position = Position(term: 1, index: 38)
-    journal.compact(to: LogBase(position: position, membership: threeNodes))
-    #expect(journal.write())
+    writeAheadLog.compact(to: LogBase(position: position, membership: threeNodes))
+    #expect(writeAheadLog.write())
     #expect(before > 5)
     #expect(disk.paths.count { $0.hasSuffix(".segment") } <= 3)
     let stored = try open(disk.copy()).1
@@ -115,31 +119,33 @@ extension Journal {
     }
     for cut in 0..<1000 {
       let disk = SimulatedDisk()
-      let journal = try create(disk)
-      for index in 1...9 as ClosedRange<Index> { #expect(journal.append(index, [entry(index)])) }
+      let writeAheadLog = try create(disk)
+      for index in 1...9 as ClosedRange<Index> {
+        #expect(writeAheadLog.append(index, [entry(index)]))
+      }
       #expect(hasOldEntry(disk))
       disk.cutPower(atOperation: disk.operations + cut)
       let voted = HardState(term: 2, vote: "b")
-      journal.write(Persist(number: 10, hardState: voted, first: 10, entries: [entry(10)]))
-      journal.rewrite(base, [entry(9), entry(10)])
-      let isWritten = journal.write()
+      writeAheadLog.write(Persist(number: 10, hardState: voted, first: 10, entries: [entry(10)]))
+      writeAheadLog.rewrite(base, [entry(9), entry(10)])
+      let isWritten = writeAheadLog.write()
       var random = SplitMix64(seed: UInt64(cut))
       for model in CrashModel.allCases {
         let image = disk.afterCrash(model, &random)
-        if journal.purgedThrough == 8 { #expect(!hasOldEntry(image)) }
+        if writeAheadLog.purgedThrough == 8 { #expect(!hasOldEntry(image)) }
         let stored = try open(image).1
         let isNew =
           stored == StoredLog(hardState: voted, base: base, entries: [entry(9), entry(10)])
         let isOld = stored.entries == (1...9).map { entry($0) }
         #expect(isNew || isOld && !isWritten, "cut \(cut), \(model)")
       }
-      if journal.purgedThrough == 8 { return }
+      if writeAheadLog.purgedThrough == 8 { return }
     }
     Issue.record("no rewrite succeeded")
   }
 
-  /// Cuts the power at every disk operation, and compares what the journal had confirmed with what
-  /// a restart finds.
+  /// Cuts the power at every disk operation, and compares what the write-ahead log had confirmed
+  /// with what a restart finds.
   @Test func aPowerFailureLosesNothingThatWasConfirmed() throws {
     let whole = SimulatedDisk()
     _ = try run(on: whole)
@@ -180,23 +186,23 @@ extension Journal {
   /// five of a later term.
   private func run(on disk: SimulatedDisk) throws -> Confirmed {
     var confirmed = Confirmed()
-    let journal = try create(disk)
+    let writeAheadLog = try create(disk)
     confirmed.isCreated = true
     for index in 1...24 as ClosedRange<Index> {
-      guard journal.append(index, [entry(index)]) else { return confirmed }
+      guard writeAheadLog.append(index, [entry(index)]) else { return confirmed }
       confirmed.term = 1
       confirmed.last = index
       guard index % 8 == 0 else { continue }
       confirmed.base = index - 5
-      journal.compact(
+      writeAheadLog.compact(
         to: LogBase(position: Position(term: 1, index: confirmed.base), membership: threeNodes))
-      guard journal.write() else { return confirmed }
+      guard writeAheadLog.write() else { return confirmed }
     }
     // Entries from 20 on are being replaced, so only the earlier ones are certain until the write
     // completes.
     confirmed.last = 19
     let new = (20...25 as ClosedRange<Index>).map { entry($0, term: 2) }
-    if journal.append(20, new, term: 2) {
+    if writeAheadLog.append(20, new, term: 2) {
       confirmed.term = 2
       confirmed.last = 25
     }
@@ -205,9 +211,11 @@ extension Journal {
 
   @Test func aStateAheadOfTheLogResetsTheLog() throws {
     let disk = SimulatedDisk()
-    var journal: Journal? = try create(disk)
-    for index in 1...5 as ClosedRange<Index> { #expect(journal!.append(index, [entry(index)])) }
-    journal = nil
+    var writeAheadLog: WriteAheadLog? = try create(disk)
+    for index in 1...5 as ClosedRange<Index> {
+      #expect(writeAheadLog!.append(index, [entry(index)]))
+    }
+    writeAheadLog = nil
     let (opened, stored) = try open(disk)
     func state(_ term: Term, _ index: Index) -> LogBase {
       LogBase(position: Position(term: term, index: index), membership: threeNodes)
@@ -231,13 +239,15 @@ extension Journal {
 
   @Test func aStateBehindTheLogIsRefused() throws {
     let disk = SimulatedDisk()
-    let journal = try create(disk)
-    for index in 1...5 as ClosedRange<Index> { #expect(journal.append(index, [entry(index)])) }
+    let writeAheadLog = try create(disk)
+    for index in 1...5 as ClosedRange<Index> {
+      #expect(writeAheadLog.append(index, [entry(index)]))
+    }
     let position = Position(term: 1, index: 4)
-    journal.compact(to: LogBase(position: position, membership: threeNodes))
-    #expect(journal.write())
+    writeAheadLog.compact(to: LogBase(position: position, membership: threeNodes))
+    #expect(writeAheadLog.write())
     let (opened, stored) = try open(disk.copy())
-    let damage = #expect(throws: JournalDamage.self) {
+    let damage = #expect(throws: WriteAheadDamage.self) {
       try opened.reconcile(
         stored,
         with: LogBase(position: Position(term: 1, index: 3), membership: threeNodes))

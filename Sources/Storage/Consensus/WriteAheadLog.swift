@@ -31,8 +31,8 @@ public struct StoredLog: Sendable, Equatable {
 /// ones. Several records in one batch could not guarantee that.
 ///
 /// Not thread-safe: only the owner of the node may use it, except for completions.
-public final class Journal {
-  /// The result of a completed write to a voter's journal.
+public final class WriteAheadLog {
+  /// The result of a completed write to a voter's write-ahead log.
   public struct Written: Sendable {
     /// The highest number of a ``Persist`` (one of Raft's numbered changes of term, vote and log)
     /// that the write has made durable; nil if the write contained no such change.
@@ -45,28 +45,28 @@ public final class Journal {
   }
 
   private let store: SegmentStore
-  private let identity: JournalRecord.Identity
+  private let identity: WriteAheadRecord.Identity
   private var hardState: HardState
   private var acknowledged: [NodeID: Index]
   /// The durable records, with their sequence numbers in the store and their last log index.
   /// Invariant: the sequence numbers ascend.
   private var records: [(sequence: UInt64, lastIndex: Index)] = []
-  private var queue: [JournalRecord] = []
+  private var queue: [WriteAheadRecord] = []
   private var next = Written(number: nil, lastIndex: 0, dropThrough: nil)
   public private(set) var isWriting = false
   private let purged = Locked<Index>(0)
 
-  /// The index up to which log entries are purged: no file of the voter's journal contains them. It
-  /// is 0 until a ``rewrite(_:_:)`` has ended.
+  /// The index up to which log entries are purged: no file of the voter's write-ahead log contains
+  /// them. It is 0 until a ``rewrite(_:_:)`` has ended.
   public var purgedThrough: Index { purged.withLock { $0 } }
 
   /// The key of all records in the store. They share one, because none is ever looked up.
   private static let key: [UInt8] = Array("journal".utf8)
 
-  /// Returns the settings of the segment store that holds a voter's journal.
+  /// Returns the settings of the segment store that holds a voter's write-ahead log.
   public static func configuration(isStepped: Bool = false) -> SegmentStoreConfiguration {
     var configuration = SegmentStoreConfiguration()
-    // Journals are short, and every record matters.
+    // Write-ahead logs are short, and every record matters.
     configuration.verifiesAtOpen = true
     configuration.maximumSegmentSizeBytes = 16 << 20
     configuration.isStepped = isStepped
@@ -74,7 +74,7 @@ public final class Journal {
   }
 
   private init(
-    store: SegmentStore, identity: JournalRecord.Identity, stored: StoredLog,
+    store: SegmentStore, identity: WriteAheadRecord.Identity, stored: StoredLog,
     records: [(UInt64, Index)]
   ) {
     self.store = store
@@ -86,35 +86,35 @@ public final class Journal {
 
   // MARK: creating and opening
 
-  /// Creates the voter's journal of a new node, in a folder that has none. Blocks until it is
-  /// durable.
+  /// Creates the voter's write-ahead log of a new node, in a folder that has none. Blocks until it
+  /// is durable.
   ///
   /// - Parameter membership: empty for a node that replaces another. It learns the voters from the
   ///   leader.
   public static func create(
     directory: String, disk: any Disk, cluster: String, node: NodeID, membership: Membership,
     configuration: SegmentStoreConfiguration = configuration()
-  ) throws -> (Journal, StoredLog) {
+  ) throws -> (WriteAheadLog, StoredLog) {
     let stored = StoredLog(base: LogBase(membership: membership))
-    let journal = try create(
+    let writeAheadLog = try create(
       stored, directory: directory, disk: disk, cluster: cluster, node: node,
       configuration: configuration)
-    return (journal, stored)
+    return (writeAheadLog, stored)
   }
 
-  /// Creates a voter's journal that contains `stored`, the content of another journal of the same
-  /// node. Blocks.
+  /// Creates a voter's write-ahead log that contains `stored`, the content of another write-ahead
+  /// log of the same node. Blocks.
   public static func create(
     _ stored: StoredLog, directory: String, disk: any Disk, cluster: String, node: NodeID,
     configuration: SegmentStoreConfiguration = configuration()
-  ) throws -> Journal {
+  ) throws -> WriteAheadLog {
     let (store, report) = try SegmentStore.open(
       directory: directory, disk: disk, configuration: configuration)
     guard report.valueRecords == 0, report.damages.isEmpty else {
-      throw JournalDamage(
+      throw WriteAheadDamage(
         "\(directory) is not empty: a new node cannot use the journal of another one")
     }
-    var record = JournalRecord()
+    var record = WriteAheadRecord()
     record.identity = .init(cluster: cluster, node: node)
     record.hardState = stored.hardState
     record.base = .reset(stored.base)
@@ -134,39 +134,40 @@ public final class Journal {
         record.entries = Array(part)
       }
       let location = try store.appendBlocking(
-        key: key, payload: JournalRecord.encode([record]))
+        key: key, payload: WriteAheadRecord.encode([record]))
       records.append((location.sequence, part.isEmpty ? 0 : last))
       entries = entries.dropFirst(part.count)
-      record = JournalRecord()
+      record = WriteAheadRecord()
     } while !entries.isEmpty
-    return Journal(
+    return WriteAheadLog(
       store: store, identity: .init(cluster: cluster, node: node), stored: stored, records: records)
   }
 
   private static let bytesARecord = 8 << 20
 
-  /// Opens a voter's journal, and returns it with the term, the vote and the log that it has
-  /// stored. Blocks.
+  /// Opens a voter's write-ahead log, and returns it with the term, the vote and the log that it
+  /// has stored. Blocks.
   ///
-  /// Throws ``JournalDamage`` if the journal is damaged, missing, or belongs to another node or
-  /// cluster. A torn last write is no damage.
+  /// Throws ``WriteAheadDamage`` if the write-ahead log is damaged, missing, or belongs to another
+  /// node or cluster. A torn last write is no damage.
   ///
-  /// - Parameter node: nil accepts the journal of any node, for a recovery from another one's log.
+  /// - Parameter node: nil accepts the write-ahead log of any node, for a recovery from another
+  ///   one's log.
   public static func open(
     directory: String, disk: any Disk, cluster: String, node: NodeID?,
     configuration: SegmentStoreConfiguration = configuration()
-  ) throws -> (Journal, StoredLog) {
+  ) throws -> (WriteAheadLog, StoredLog) {
     let (store, report) = try SegmentStore.open(
       directory: directory, disk: disk, configuration: configuration)
     // A torn synchronization mark is harmless if the next record is complete.
     let damages = report.damages.filter { $0.kind != .unprovenBatch }
     guard damages.isEmpty else {
-      throw JournalDamage("\(directory): \(damages.map(\.description).joined(separator: "; "))")
+      throw WriteAheadDamage("\(directory): \(damages.map(\.description).joined(separator: "; "))")
     }
-    var replay = JournalReplay(cluster: cluster, node: node)
-    var failure: JournalDamage?
+    var replay = WriteAheadReplay(cluster: cluster, node: node)
+    var failure: WriteAheadDamage?
     try store.forEachRecordBlocking { record in
-      do throws(JournalDamage) {
+      do throws(WriteAheadDamage) {
         try replay.add(record.payload ?? [], sequence: record.location.sequence)
         return true
       } catch {
@@ -174,24 +175,24 @@ public final class Journal {
         return false
       }
     }
-    if let failure { throw JournalDamage("\(directory): \(failure.description)") }
+    if let failure { throw WriteAheadDamage("\(directory): \(failure.description)") }
     let stored: StoredLog
-    do throws(JournalDamage) { stored = try replay.finish() } catch {
-      throw JournalDamage("\(directory): \(error.description)")
+    do throws(WriteAheadDamage) { stored = try replay.finish() } catch {
+      throw WriteAheadDamage("\(directory): \(error.description)")
     }
-    let journal = Journal(
+    let writeAheadLog = WriteAheadLog(
       store: store, identity: replay.expected, stored: stored, records: replay.records)
-    return (journal, stored)
+    return (writeAheadLog, stored)
   }
 
   // MARK: writing
 
-  /// Adds a change of the term, the vote or the log to the next write of the voter's journal.
-  /// ``flush(completion:)`` starts that write.
+  /// Adds a change of the term, the vote or the log to the next write of the voter's write-ahead
+  /// log. ``flush(completion:)`` starts that write.
   public func write(_ persist: Persist) {
     if let new = persist.hardState { hardState = new }
     if let new = persist.acknowledged { acknowledged = new }
-    var record = JournalRecord()
+    var record = WriteAheadRecord()
     record.hardState = persist.hardState
     record.acknowledged = persist.acknowledged
     if let base = persist.reset {
@@ -208,14 +209,14 @@ public final class Journal {
   }
 
   /// Frees the disk space of the Raft log entries up to `base`. The next write of the voter's
-  /// journal drops the oldest records that have no later entries, and stores again what is still
-  /// needed from them, such as the term and the vote.
+  /// write-ahead log drops the oldest records that have no later entries, and stores again what is
+  /// still needed from them, such as the term and the vote.
   public func compact(to base: LogBase) {
     let count = records.prefix { $0.lastIndex <= base.position.index }.count
     guard count > 0 else { return }
     next.dropThrough = records[count - 1].sequence
     records.removeFirst(count)
-    var record = JournalRecord()
+    var record = WriteAheadRecord()
     carryOver(into: &record)
     record.base = .compacted(base)
     queue.append(record)
@@ -226,7 +227,7 @@ public final class Journal {
   ///
   /// - Parameter entries: all entries after the base, including those of queued changes.
   public func rewrite(_ base: LogBase, _ entries: [Entry]) {
-    var record = JournalRecord()
+    var record = WriteAheadRecord()
     carryOver(into: &record)
     record.base = .reset(base)
     record.first = base.position.index + 1
@@ -237,7 +238,7 @@ public final class Journal {
   }
 
   /// Repeats the state that earlier records may contain, so that these can be dropped.
-  private func carryOver(into record: inout JournalRecord) {
+  private func carryOver(into record: inout WriteAheadRecord) {
     record.identity = identity
     record.hardState = hardState
     record.acknowledged = acknowledged.isEmpty ? nil : acknowledged
@@ -252,7 +253,7 @@ public final class Journal {
   ) {
     guard !isWriting, !queue.isEmpty else { return }
     isWriting = true
-    let payload = JournalRecord.encode(queue)
+    let payload = WriteAheadRecord.encode(queue)
     queue.removeAll(keepingCapacity: true)
     let written = next
     next = Written(number: nil, lastIndex: 0, dropThrough: nil)
@@ -268,9 +269,9 @@ public final class Journal {
     }
   }
 
-  /// Tells the voter's journal that the write which ``flush(completion:)`` started has succeeded,
-  /// so that the next one can start. Drops the segment files that the write has made obsolete. Call
-  /// it after each successful write.
+  /// Tells the voter's write-ahead log that the write which ``flush(completion:)`` started has
+  /// succeeded, so that the next one can start. Drops the segment files that the write has made
+  /// obsolete. Call it after each successful write.
   public func wrote(_ written: Written) {
     assert(isWriting, "record \(written.sequence) was written, but no write was in progress")
     assert(
@@ -301,7 +302,7 @@ public final class Journal {
     let base = stored.base.position
     let index = state.position.index
     guard index >= base.index else {
-      throw JournalDamage(
+      throw WriteAheadDamage(
         "the state ends at \(index), but the log begins after \(base.index): the entries between "
           + "them are lost"
       )
@@ -318,25 +319,26 @@ public final class Journal {
     result.hardState.term = max(stored.hardState.term, state.position.term)
     if result.hardState.term != stored.hardState.term { result.hardState.vote = nil }
     hardState = result.hardState
-    var record = JournalRecord()
+    var record = WriteAheadRecord()
     carryOver(into: &record)
     record.base = .reset(state)
     let location = try store.appendBlocking(
-      key: Self.key, payload: JournalRecord.encode([record]))
+      key: Self.key, payload: WriteAheadRecord.encode([record]))
     records.append((location.sequence, 0))
     return result
   }
 
-  /// Performs the queued writes of the voter's journal on the calling thread, for simulations.
+  /// Performs the queued writes of the voter's write-ahead log on the calling thread, for
+  /// simulations.
   public func performWaitingWrites() { store.performWaitingWrites() }
 
   public func close() async { await store.close() }
 }
 
-/// Restores a node's state from the records of its journal.
-struct JournalReplay {
-  private(set) var expected: JournalRecord.Identity
-  /// Whether the first record decides which node's journal this is.
+/// Restores a node's state from the records of its write-ahead log.
+struct WriteAheadReplay {
+  private(set) var expected: WriteAheadRecord.Identity
+  /// Whether the first record decides which node's write-ahead log this is.
   private var acceptsAnyNode = false
   private(set) var records: [(sequence: UInt64, lastIndex: Index)] = []
   private var hardState: HardState?
@@ -347,33 +349,33 @@ struct JournalReplay {
   private var start: Index = 1
   private var entries: [Entry] = []
 
-  init(expecting identity: JournalRecord.Identity) { expected = identity }
+  init(expecting identity: WriteAheadRecord.Identity) { expected = identity }
 
   init(cluster: String, node: NodeID?) {
     expected = .init(cluster: cluster, node: node ?? "")
     acceptsAnyNode = node == nil
   }
 
-  mutating func add(_ payload: [UInt8], sequence: UInt64) throws(JournalDamage) {
+  mutating func add(_ payload: [UInt8], sequence: UInt64) throws(WriteAheadDamage) {
     if let last = records.last, sequence != last.sequence + 1 {
-      throw JournalDamage("records \(last.sequence + 1) to \(sequence - 1) are missing")
+      throw WriteAheadDamage("records \(last.sequence + 1) to \(sequence - 1) are missing")
     }
     var last: Index = 0
-    for record in try JournalRecord.decode(payload) {
+    for record in try WriteAheadRecord.decode(payload) {
       try add(record)
       if record.first > 0 { last = max(last, record.first + UInt64(record.entries.count) - 1) }
     }
     records.append((sequence, last))
   }
 
-  private mutating func add(_ record: JournalRecord) throws(JournalDamage) {
+  private mutating func add(_ record: WriteAheadRecord) throws(WriteAheadDamage) {
     if let identity = record.identity {
       if acceptsAnyNode, identity.cluster == expected.cluster {
         expected = identity
         acceptsAnyNode = false
       }
       guard identity == expected else {
-        throw JournalDamage(
+        throw WriteAheadDamage(
           "it is the journal of node \(identity.node) in cluster \(identity.cluster), not of "
             + "\(expected.node) in \(expected.cluster)")
       }
@@ -381,7 +383,7 @@ struct JournalReplay {
     }
     if let new = record.hardState {
       guard new.term >= hardState?.term ?? 0 else {
-        throw JournalDamage("term \(new.term) after \(hardState?.term ?? 0)")
+        throw WriteAheadDamage("term \(new.term) after \(hardState?.term ?? 0)")
       }
       hardState = new
     }
@@ -416,22 +418,22 @@ struct JournalReplay {
     }
   }
 
-  func finish() throws(JournalDamage) -> StoredLog {
+  func finish() throws(WriteAheadDamage) -> StoredLog {
     guard let base, let hardState, isIdentified else {
-      throw JournalDamage("there is no node: it was never created here, or its journal is lost")
+      throw WriteAheadDamage("there is no node: it was never created here, or its journal is lost")
     }
     guard base.position.term <= hardState.term else {
-      throw JournalDamage("the log begins after \(base.position) in term \(hardState.term)")
+      throw WriteAheadDamage("the log begins after \(base.position) in term \(hardState.term)")
     }
     var term = base.position.term
     let next = base.position.index + 1
     guard entries.isEmpty || start <= next else {
-      throw JournalDamage("entries \(next) to \(start - 1) are missing")
+      throw WriteAheadDamage("entries \(next) to \(start - 1) are missing")
     }
     let entries = entries.isEmpty ? [] : Array(entries.dropFirst(Int(next - start)))
     for entry in entries {
       guard entry.term >= term, entry.term <= hardState.term else {
-        throw JournalDamage("an entry of term \(entry.term) after one of \(term)")
+        throw WriteAheadDamage("an entry of term \(entry.term) after one of \(term)")
       }
       term = entry.term
     }

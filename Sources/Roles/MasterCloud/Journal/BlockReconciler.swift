@@ -7,7 +7,7 @@ import RPC
 /// Compares a slave's journal blocks with those of the state, and repairs the difference.
 ///
 /// Every master does this, because any other master may be stolen. Only the leader deletes blocks.
-final class JournalAudit: Sendable {
+final class BlockReconciler: Sendable {
   /// The result of the last comparison after which a slave had all blocks and a root.
   struct Finding: Sendable {
     fileprivate var revision: UInt64
