@@ -163,7 +163,7 @@ extension FormatFuzz {
       object(#"{"sub": "s", "email": "a.b@c", "auth_time": 1, "a": {"b": ["r"]}}"#) { userInfo in
         var login = try verify(token)
         try login.add(userInfo: userInfo)
-        try login.requireLogin(since: 0)
+        try login.requireLogin(since: .earliest)
         return [login.name, login.title, "\(login.roles(by: provider).count)"]
       },
     ]
@@ -180,7 +180,8 @@ extension FormatFuzz {
       6: 4204 F3A4 2FE1 5769
       """
     let key = SealKey(secret: SecretBytes(Array(0..<32)))
-    let contents = try KeyStoreContents(cluster: "a", at: 1_700_000_000_000)
+    let contents = try KeyStoreContents(
+      cluster: "a", at: Timestamp(milliseconds: 1_700_000_000_000))
     let root: Format = (
       KeyStoreFormat.seal(contents, sealKey: key, entropy: SystemEntropy()),
       { try KeyStoreFormat.open($0, sealKey: key, path: "root") }

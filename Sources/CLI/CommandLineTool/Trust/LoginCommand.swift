@@ -78,7 +78,7 @@ struct LoginCommand: ClusterCommand {
       output.emit([
         "type": "login", "name": .string(person.node), "site": .string(person.site),
         "roles": JSONValue(roles),
-        "expires_at_milliseconds": JSONValue(login.expiresAtMilliseconds),
+        "expires_at_milliseconds": JSONValue(login.expiresAt.milliseconds),
         "config": .string(configuration.path),
       ])
       output.print(
