@@ -33,7 +33,7 @@ public final class LossAlarm: Sendable {
   /// - Parameter what: the rest of the alarm's text, which begins with "COUNT of TOTAL".
   public func check(_ count: UInt64, of total: UInt64, _ what: String) async throws {
     let isDue = reported.withLock { reported in
-      let lowest = min(reported ?? countBeforeStart(), count)
+      let lowest = min(reported ?? baselineAtStart(count: count), count)
       let hasGrown = count >= lowest + Self.threshold(of: total)
       reported = hasGrown ? count : lowest
       return hasGrown
@@ -46,8 +46,12 @@ public final class LossAlarm: Sendable {
 
   /// Returns the count at the start of the last alarm's text, or 0 if its items have expired by
   /// now. Nothing expires while the alarm is open, so its age counts from the acknowledgement.
-  private func countBeforeStart() -> UInt64 {
+  ///
+  /// Also returns 0 if `count` has fallen below that alarm's count. The lowest count since then is
+  /// not stored, and starting from `count` would let each restart hide new losses.
+  private func baselineAtStart(count: UInt64) -> UInt64 {
     let detail = audit?.detail(ofAlarm: action, withinDays: undoDays) ?? ""
-    return UInt64(detail.prefix(while: \.isNumber)) ?? 0
+    let alarmed = UInt64(detail.prefix(while: \.isNumber)) ?? 0
+    return count >= alarmed ? alarmed : 0
   }
 }

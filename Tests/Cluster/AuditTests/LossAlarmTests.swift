@@ -36,4 +36,11 @@ import Testing
     clock.advance(seconds: 15 * 86_400)
     #expect(try await alarmsOfARun([25]) == ["25 of 100 files"])
   }
+
+  @Test func restartsHideNoLossesAfterTheCountHasFallen() async throws {
+    #expect(try await alarmsOfARun([90]) == ["90 of 100 files"])
+    #expect(try await alarmsOfARun([0, 15]) == [])
+    #expect(try await alarmsOfARun([15, 30]) == ["30 of 100 files"])
+    #expect(try await alarmsOfARun([30]) == [])
+  }
 }
