@@ -380,7 +380,10 @@ public final class SlaveService: Sendable {
       request.limit == 0 ? Self.maximumListed : min(Int(request.limit), Self.maximumListed)
     if request.deleted {
       var reply = deletions.withLock { $0.page(after: request.after, limit: limit) }
-      reply.names = reply.names.filter(segments.trash.contains)
+      // Omit only restored shadows. With `undo_days = 0` the others expire before a master asks.
+      reply.names = reply.names.filter {
+        segments.trash.contains($0) || segments.parts.sizeBytes(of: $0) == nil
+      }
       // A thief may have hidden a deletion behind many others. Only a reconciliation finds it then.
       if reply.hasGap, deletions.withLock({ $0.claimAudit() }) { segments.requestReconciliation() }
       return reply

@@ -107,6 +107,11 @@ final class TestSlave: Sendable {
     try await running.withLock { $0 }?.service.maintenance.segments.parts.delete(name)
   }
 
+  /// Destroys all deleted shadows, as a slave with `undo_days = 0` does.
+  func emptyTrash() async throws {
+    try await running.withLock { $0 }?.service.maintenance.segments.trash.expire(until: .max)
+  }
+
   /// Stops the slave like a crash: connections break and calls get no answer.
   func kill() async {
     let running = self.running.withLock { running in

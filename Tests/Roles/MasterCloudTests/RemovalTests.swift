@@ -157,6 +157,22 @@ import Testing
     #expect(try await harness.shadows(on: slave) == 1, "this master leads, and takes it back")
   }
 
+  @Test func aDeletionThatHasExpiredRaisesTheAlarmAndRequestsAReconciliation() async throws {
+    let trail = CapturedAudit()
+    let master = harness.master
+    let checks = FollowerChecks(
+      reconciler: harness.reconciler(trail: trail), leadership: master.leadership)
+    let stored = try #require(try await master.state.object(object.objectID))
+    let slave = try #require(harness.slaves.first { $0.node == stored.placements[0].slave })
+    try await harness.channel(to: slave).ask(
+      SlaveCloudMethods.deleteShadows, ShadowNames(names: [stored.placements[0].name]))
+    try await slave.emptyTrash()
+    let arrivals = master.slaves.arrivals(of: slave.node)
+    for _ in 0..<2 { await checks.checkDeletions() }
+    #expect(trail.alarms.map(\.action) == ["shadows missing"])
+    #expect(master.slaves.arrivals(of: slave.node) > arrivals)
+  }
+
   @Test func anOrderErasesOnlyObjectsOfItsSiteAndEachIDOnce() async throws {
     let foreign = SampleObject(2)
     _ = try await foreign.put(on: harness.channel(.imageOwner, "north/mo-1"))

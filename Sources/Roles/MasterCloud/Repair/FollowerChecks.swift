@@ -94,10 +94,12 @@ struct FollowerChecks: Sendable {
       AuditEvent(action: "shadows missing", detail: detail, isAlarm: true, isLoss: true))
     guard leadership.period != nil else { return }
     for start in stride(from: 0, to: names.count, by: Self.page) {
-      _ = try await reconciler.slaves.channel(to: slave).unary(
-        SlaveCloudMethods.restoreShadows,
-        ShadowNames(names: Array(names[start...].prefix(Self.page))),
+      let page = Array(names[start...].prefix(Self.page))
+      let restored = try await reconciler.slaves.channel(to: slave).unary(
+        SlaveCloudMethods.restoreShadows, ShadowNames(names: page),
         CallOptions(timeout: .seconds(5)))
+      // The others may have expired. A reconciliation hands those to repair.
+      if restored.names.count < page.count { reconciler.slaves.requestReconciliation(of: slave) }
     }
   }
 }

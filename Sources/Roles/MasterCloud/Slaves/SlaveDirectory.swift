@@ -218,6 +218,11 @@ final class SlaveDirectory: Sendable {
 
   func arrivals(of node: String) -> UInt64 { state.withLock { $0.health[node]?.arrivals ?? 0 } }
 
+  /// Makes the comparison of the slave's shadows with the placements due, as its return does.
+  func requestReconciliation(of node: String) {
+    state.withLock { $0.health[node]?.arrivals += 1 }
+  }
+
   /// The number of unreadable shadows in the slave's last status reply.
   func ownBadShadows(of node: String) -> UInt64 {
     state.withLock { $0.health[node]?.status?.badShadows ?? 0 }
