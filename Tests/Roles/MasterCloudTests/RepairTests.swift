@@ -213,6 +213,31 @@ import Testing
       try await Self.explain(objects[0], on: harness).lastProblem.contains("no slave without"))
   }
 
+  @Test func filesAreNotLostWhileTheirSlavesMayStillBeStarting() async throws {
+    let first = try await Self.harness(slaves: 3, sharing: Sharing(threshold: 2, shadowCount: 3))
+    _ = try await Self.put(2, on: first)
+    for slave in first.slaves[0...1] { await slave.kill() }
+    let harness = try await first.restart(background: false)
+    try await harness.master.repair.round(isForced: true)
+    #expect(harness.master.repair.progress.status.lostFiles == 0)
+    harness.clock.advance(by: SlaveDirectory.startAllowance)
+    try await harness.master.repair.round()
+    #expect(harness.master.repair.progress.status.lostFiles == 2)
+  }
+
+  @Test func lostFilesAreCountedAgainAsSoonAsASlaveReturns() async throws {
+    let harness = try await Self.harness(slaves: 3, sharing: Sharing(threshold: 2, shadowCount: 3))
+    { $0.repair.repairAfter = .seconds(3600) }
+    _ = try await Self.put(2, on: harness)
+    for slave in harness.slaves[0...1] { await slave.kill() }
+    try await harness.master.poller.poll()
+    try await harness.master.repair.round(isForced: true)
+    #expect(harness.master.repair.progress.status.lostFiles == 2)
+    try await Self.restart(harness.slaves[1], on: harness)
+    try await harness.master.repair.round()
+    #expect(harness.master.repair.progress.status.lostFiles == 0)
+  }
+
   @Test func aCorruptShadowFoundByAFetchIsRepaired() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     let objects = try await Self.put(6, on: harness)

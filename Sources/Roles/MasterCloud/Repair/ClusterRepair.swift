@@ -35,8 +35,8 @@ actor ClusterRepair {
   }
 
   private var surveyed: Situation?
-  /// The monotonic time before which only a change in `unusable` starts a new survey, because a
-  /// survey of many objects is slow.
+  /// The monotonic time before which only a change in `unusable`, or the return of a slave while
+  /// files are lost, starts a new survey. A survey of many objects is slow.
   private var surveyIsFreshUntil: Instant?
   /// When a survey is due even if the situation stays the same; nil for never.
   private var nextSurvey: Instant?
@@ -158,6 +158,8 @@ actor ClusterRepair {
     guard let surveyed else { return true }
     let now = situation
     if now.unusable != surveyed.unusable { return true }
+    // The status and the alert must not keep showing files as lost that are back.
+    if !surveyed.away.isSubset(of: now.away), progress.status.lostFiles > 0 { return true }
     guard let surveyIsFreshUntil else { return now != surveyed }
     return now != surveyed && clock.now >= surveyIsFreshUntil
   }

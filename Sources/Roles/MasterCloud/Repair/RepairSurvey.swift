@@ -40,7 +40,8 @@ struct RepairSurvey: Sendable {
     /// The objects to repair. The most urgent one is last, so that `popLast` returns it.
     var items: [RepairItem] = []
     var lostObjects = 0
-    /// The number of files in lost objects, without removed files.
+    /// The number of files in lost objects, without removed files. An object is not counted as lost
+    /// if slaves that may still be starting have the shadows that it lacks.
     var lostFiles = 0
     /// Lost objects whose threshold cannot be decrypted, so that nothing more is known about them.
     var unreadableObjects = 0
@@ -55,12 +56,13 @@ struct RepairSurvey: Sendable {
   func run() async throws -> Findings {
     var seen: Set<ObjectID> = []
     var findings = Findings()
+    let starting = slaves.starting()
     for (slave, availability) in slaves.availability(of: try await state.holders())
     where availability != .good {
       var after: [UInt8] = []
       while true {
         let shadows = try await state.shadows(on: slave, after: after, limit: Self.page)
-        try await check(shadows, &seen, &findings)
+        try await check(shadows, starting: starting, &seen, &findings)
         guard let last = shadows.last else { break }
         after = last.name
         try Task.checkCancellation()
@@ -75,7 +77,7 @@ struct RepairSurvey: Sendable {
           bad.remove(name, on: slave)
         }
       }
-      try await check(shadows, &seen, &findings)
+      try await check(shadows, starting: starting, &seen, &findings)
     }
     findings.items.sort { RepairItem.isMoreUrgent($1, $0) }
     if findings.unreadableObjects > 0 {
@@ -87,13 +89,17 @@ struct RepairSurvey: Sendable {
   }
 
   private func check(
-    _ shadows: [PlacedShadow], _ seen: inout Set<ObjectID>, _ findings: inout Findings
+    _ shadows: [PlacedShadow], starting: Set<String>, _ seen: inout Set<ObjectID>,
+    _ findings: inout Findings
   ) async throws {
     let new = shadows.map(\.objectID).filter { seen.insert($0).inserted }
     for sharing in try await state.sharings(of: new) {
       do {
         let (health, item) = try await check(sharing)
-        if health.isLost {
+        let awaited = sharing.places.filter {
+          starting.contains($0.slave) && health.awayIndices.contains($0.index)
+        }
+        if health.margin + awaited.count < 0 {
           findings.lostObjects += 1
           findings.lostFiles += sharing.visibleFiles
         }

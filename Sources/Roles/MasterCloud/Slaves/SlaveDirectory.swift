@@ -190,6 +190,20 @@ final class SlaveDirectory: Sendable {
     }
   }
 
+  /// How long a master waits for the first answer of a slave, which may start later than it does.
+  static let startAllowance = Duration.seconds(300)
+
+  /// The slaves that have not answered since this master started, and may still be starting.
+  func starting() -> Set<String> {
+    let now = clock.now
+    let health = state.withLock { $0.health }
+    var nodes: Set<String> = []
+    for (node, known) in health where known.lastSeen == nil {
+      if let since = known.silentSince, now < since + Self.startAllowance { nodes.insert(node) }
+    }
+    return nodes
+  }
+
   /// All slaves as ``PlacementPolicy`` sees them: the members and those about which an operator
   /// decided.
   func snapshots() -> [SlaveSnapshot] {
