@@ -238,6 +238,17 @@ import Testing
     #expect(harness.master.repair.progress.status.lostFiles == 0)
   }
 
+  @Test func aRaisedToleranceIsNotPromisedForOlderObjects() async throws {
+    let first = try await Self.harness(slaves: 5, sharing: Sharing(threshold: 2, shadowCount: 4))
+    _ = try await Self.put(2, on: first)
+    // Without its workers, the master does not read the objects.
+    let second = try await first.restart(background: false) { $0.placement.minimumTolerance = 3 }
+    #expect(try await second.status().toleratedSlaves == 1)
+    let third = try await second.restart { $0.placement.minimumTolerance = 3 }
+    try await third.work { try await third.status().toleratedSlaves > 1 }
+    #expect(try await third.status().toleratedSlaves == 2)
+  }
+
   @Test func aCorruptShadowFoundByAFetchIsRepaired() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     let objects = try await Self.put(6, on: harness)

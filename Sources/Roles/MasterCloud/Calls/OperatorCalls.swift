@@ -15,6 +15,7 @@ struct OperatorCalls: Sendable {
   let journal: JournalKeeper
   let keys: KeySource
   let survey: RepairSurvey
+  let toleranceSurvey: ToleranceSurvey
   let repair: ClusterRepair
   let logger: Logger
   let poller: SlavePoller
@@ -58,7 +59,7 @@ struct OperatorCalls: Sendable {
     progress.off = !configuration.repair.isOn
     reply.repair = progress
     let policy = configuration.placement
-    reply.toleratedSlaves = UInt32(clamping: policy.leastTolerance)
+    reply.toleratedSlaves = UInt32(clamping: toleranceSurvey.tolerance)
     do throws(RPCError) {
       _ = try policy.placesForNewObject(on: slaves.snapshots(), entropy: Runtime.entropy)
     } catch { reply.placementProblem = error.message }

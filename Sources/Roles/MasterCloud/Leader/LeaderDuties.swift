@@ -19,6 +19,7 @@ struct LeaderDuties: Sendable {
   let sweeper: Sweeper
   let repair: ClusterRepair
   let upkeep: RecordUpkeep
+  let toleranceSurvey: ToleranceSurvey
   let expiry: Expiry
   let erasures: OrderedErasure
   let journal: JournalKeeper
@@ -73,6 +74,7 @@ struct LeaderDuties: Sendable {
     }
     expiry.startTicking(on: workers) { restores.isSound }
     startStoringInventory()
+    toleranceSurvey.start(on: workers)
     await repair.start(on: workers)
   }
 

@@ -39,7 +39,7 @@ public struct PlacementPolicy: Sendable {
 
   public init() {}
 
-  /// How many lost slaves a complete object survives, however few slaves its upload has found.
+  /// How many lost slaves a new, complete object survives, however few slaves its upload has found.
   var leastTolerance: Int {
     fixedSharing.map { $0.shadowCount - $0.threshold } ?? minimumTolerance ?? 1
   }

@@ -46,6 +46,7 @@ public final class MasterService: Sendable {
   let expiry: Expiry
   let erasures: OrderedErasure
   private let closedAt = Locked<[KeyID: UInt64]>([:])
+  private let foundTolerance = Locked<ToleranceSurvey.Finding?>(nil)
   private let massRemoval: LossAlarm
   /// The last bulletin of the key control entity, or nil if there is none.
   let bulletin = Locked<Bulletin?>(nil)
@@ -141,6 +142,12 @@ public final class MasterService: Sendable {
     SlavePoller(state: state, slaves: slaves, restores: restores)
   }
 
+  private var toleranceSurvey: ToleranceSurvey {
+    ToleranceSurvey(
+      configured: configuration.placement.leastTolerance, state: state, keys: keys,
+      leadership: leadership, finding: foundTolerance)
+  }
+
   private var voterCalls: VoterCalls {
     VoterCalls(
       node: node, configuration: configuration, state: state, log: log, voter: voter,
@@ -158,7 +165,7 @@ public final class MasterService: Sendable {
     LeaderDuties(
       configuration: configuration, state: state, log: log, voter: voter, restores: restores,
       keys: keys, comparison: comparison, sweeper: sweeper, repair: repair, upkeep: upkeep,
-      expiry: expiry,
+      toleranceSurvey: toleranceSurvey, expiry: expiry,
       erasures: erasures, journal: journal,
       newcomers: Newcomers(roster: rosterCalls, voters: voterCalls), workers: leaderWorkers,
       closedAt: closedAt)
@@ -386,7 +393,8 @@ public final class MasterService: Sendable {
     CodeCalls(log: log, queries: queries).register(on: &router)
     OperatorCalls(
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,
-      journal: journal, keys: keys, survey: survey, repair: repair, logger: logger, poller: poller
+      journal: journal, keys: keys, survey: survey, toleranceSurvey: toleranceSurvey,
+      repair: repair, logger: logger, poller: poller
     ).register(on: &router)
     ObjectExplanation(
       state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, survey: survey,
