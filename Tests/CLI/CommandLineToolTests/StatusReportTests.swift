@@ -54,6 +54,14 @@ import Testing
     #expect(!report.isHealthy && answers.lines[2].contains("verified on 1 slave"))
   }
 
+  @Test mutating func anUnreachableKeyControlEntityMayBeSealed() {
+    report.daemons[0].isReachable = false
+    report.daemons.append(DaemonReport(role: .keyControl, address: "h:2", node: "kce-1"))
+    #expect(report.sealAdvice == nil)
+    report.daemons[1].isReachable = false
+    #expect(report.sealAdvice?.contains("may be sealed") == true)
+  }
+
   @Test mutating func eachRegisteredDaemonHasARow() throws {
     try register(
       ProgressReply(nodes: [

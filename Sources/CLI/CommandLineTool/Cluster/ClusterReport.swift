@@ -134,6 +134,16 @@ struct ClusterReport: Sendable {
       let problem = daemon.problem.trimmingPrefix("\(daemon.address): ")
       output.print(output.styled(printable("\(daemon.name) \(daemon.address): \(problem)"), .red))
     }
+    if let sealAdvice { output.print(output.styled(sealAdvice, .yellow)) }
+  }
+
+  /// What to check if a key control entity does not answer. A sealed one has no certificate, so it
+  /// cannot report its state.
+  var sealAdvice: String? {
+    guard daemons.contains(where: { $0.role == .keyControl && $0.isUsed && !$0.isReachable })
+    else { return nil }
+    return "an unreachable key control entity may be sealed: run 'systemctl status sfmedir-kce'"
+      + " on its machine; see the runbook kce-sealed"
   }
 
   /// The versions, with their nodes if they differ, and the cluster's level.
