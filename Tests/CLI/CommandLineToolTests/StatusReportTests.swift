@@ -54,6 +54,14 @@ import Testing
     #expect(!report.isHealthy && answers.lines[2].contains("verified on 1 slave"))
   }
 
+  @Test mutating func lostFilesAwaitARecountOnceAllSlavesAreBack() {
+    #expect(!report.awaitsRecount)
+    report.state?.repair = RepairStatus(lostFiles: 3)
+    #expect(report.awaitsRecount && !report.isHealthy)
+    report.state?.slaves[0].reachable = false
+    #expect(!report.awaitsRecount)
+  }
+
   @Test mutating func anUnreachableKeyControlEntityMayBeSealed() {
     report.daemons[0].isReachable = false
     report.daemons.append(DaemonReport(role: .keyControl, address: "h:2", node: "kce-1"))

@@ -28,6 +28,13 @@ struct ClusterReport: Sendable {
   /// Whether a daemon has not reported since the key control entity has started.
   var awaitsReports: Bool { daemons.contains { $0.isUsed && $0.address.isEmpty } }
 
+  /// Whether files count as lost although no slave and no key is missing. The leader then has not
+  /// counted them since a slave returned.
+  var awaitsRecount: Bool {
+    guard let state, let repair = state.repair, repair.lostFiles > 0 else { return false }
+    return state.slaves.allSatisfy(\.isWell) && state.missingKeys.isEmpty
+  }
+
   private var isSound: Bool {
     guard let state, (daemons + slaves).allSatisfy({ $0.works || !$0.isUsed }) else { return false }
     return state.slaves.allSatisfy(\.isWell) && state.missingKeys.isEmpty

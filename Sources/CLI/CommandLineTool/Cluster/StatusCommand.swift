@@ -78,7 +78,9 @@ struct StatusCommand: ClusterCommand {
         let isSettled = report.works && report.allVotersHave(commitIndex ?? 0)
         // A master that has just started, or a slave, is audited within seconds.
         var gracePeriod = report.awaitsOnlyAudits ? connection.timeouts.small : .zero
-        if report.awaitsReports { gracePeriod = min(connection.timeouts.small, .seconds(4)) }
+        if report.awaitsReports || report.awaitsRecount {
+          gracePeriod = min(connection.timeouts.small, .seconds(4))
+        }
         if isSettled || Instant.now >= deadline + gracePeriod {
           if workers {
             printWorkers(report, output)
