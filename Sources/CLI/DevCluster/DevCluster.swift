@@ -50,6 +50,9 @@ package struct DevCluster: Sendable {
   package let processes: DevProcesses
   package let logger: Logger
 
+  /// The nodes of the plan that no operator has removed from the cluster.
+  package var members: [DevNode] { folder.members(of: plan) }
+
   package static func load(_ folder: DevFolder, logger: Logger) throws -> DevCluster {
     guard let plan = try folder.loadPlan() else {
       throw CommandFailure(
@@ -101,7 +104,7 @@ package struct DevCluster: Sendable {
       try folder.save(plan)
     }
     let cluster = DevCluster(folder: folder, plan: plan, processes: processes, logger: logger)
-    let stopped = plan.nodes.filter { processes.running($0) == nil }
+    let stopped = cluster.members.filter { processes.running($0) == nil }
     do {
       let health = try await cluster.start(stopped, timeout: timeout, remark: remark)
       return (cluster, stopped, health)
@@ -208,7 +211,8 @@ package struct DevCluster: Sendable {
     _ plan: DevPlan, _ folder: DevFolder, _ processes: DevProcesses
   ) throws -> DevPlan {
     let stopped = plan.nodes.filter { processes.running($0) == nil }
-    guard let first = stopped.first(where: { !DevPorts.isFree($0.port) }) else { return plan }
+    let starting = folder.members(of: plan).filter { stopped.contains($0) }
+    guard let first = starting.first(where: { !DevPorts.isFree($0.port) }) else { return plan }
     guard stopped.count == plan.nodes.count else {
       throw CommandFailure(
         .unavailable, "port \(first.port) of \(first.name) is in use by another program",
@@ -259,7 +263,7 @@ package struct DevCluster: Sendable {
       _ = try processes.start(node)
     }
     return try await readiness().waitUntilReady(
-      plan.nodes, processes: processes, deadline: deadline)
+      members, processes: processes, deadline: deadline)
   }
 
   /// Initializes a voter's log before its first start. Does nothing later, or for other nodes.
@@ -303,8 +307,8 @@ package struct DevCluster: Sendable {
 
   /// Connects to the cluster, and returns a checker of its daemons' health.
   package func readiness() async throws -> DevReadiness {
-    DevReadiness(
-      connection: try await connect(), expectedSlaves: Set(plan.nodes(.slave).map(\.name)))
+    let slaves = members.filter { $0.role == .slave }.map(\.name)
+    return DevReadiness(connection: try await connect(), expectedSlaves: Set(slaves))
   }
 
   /// Stops these daemons in the reverse of their start order, and returns how each has ended.

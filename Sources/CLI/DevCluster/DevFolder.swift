@@ -20,6 +20,8 @@ package struct DevFolder: Sendable, Equatable {
   func joinFile(_ node: String) -> String { "\(path)/join/\(node).join" }
   package func log(_ node: String) -> String { "\(path)/logs/\(node).log" }
   func processFile(_ node: String) -> String { "\(path)/run/\(node).json" }
+  /// Returns the path of an empty file that exists while the node is removed from the cluster.
+  private func removalMark(_ node: String) -> String { "\(path)/run/\(node).removed" }
   /// Returns the path of a configuration file for `sfmedir`: `cli.toml` for number 1, otherwise
   /// `cli-NUMBER.toml`. That file prefers the owner's and the user's daemon with this number.
   package func client(_ number: Int) -> String {
@@ -54,6 +56,24 @@ package struct DevFolder: Sendable, Equatable {
 
   func save(_ plan: DevPlan) throws(DiskError) {
     try Runtime.disk.write(Array((plan.json.line + "\n").utf8), to: planFile)
+  }
+
+  /// Returns the nodes of the plan that no operator has removed from the cluster.
+  ///
+  /// Removed nodes stay in the plan, so that `dev down` stops them and no new node gets their name.
+  package func members(of plan: DevPlan) -> [DevNode] {
+    plan.nodes.filter { !Runtime.disk.exists(removalMark($0.name)) }
+  }
+
+  /// Records that an operator has added a node to the cluster, or has removed it. Does nothing
+  /// unless this folder has a plan with that node.
+  package func record(_ node: String, isMember: Bool) throws {
+    guard try loadPlan()?.node(node) != nil else { return }
+    if isMember {
+      try Runtime.disk.removeTree(removalMark(node))
+    } else {
+      try Runtime.disk.write([UInt8](), to: removalMark(node))
+    }
   }
 
   /// Whether the file that the node read at its start differs from the plan.

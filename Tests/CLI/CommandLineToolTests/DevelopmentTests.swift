@@ -130,6 +130,16 @@ import Testing
     #expect(outdated() == ["mo-1", "mu-1"])
   }
 
+  @Test func aRemovedNodeIsNoMemberUntilItIsAddedAgain() throws {
+    try folder.create()
+    let plan = plan()
+    try folder.save(plan)
+    for node in ["scs-3", "scs-9", ""] { try folder.record(node, isMember: false) }
+    #expect(folder.members(of: plan) == plan.nodes.filter { $0.name != "scs-3" })
+    for node in ["scs-3", "scs-2"] { try folder.record(node, isMember: true) }
+    #expect(folder.members(of: plan) == plan.nodes)
+  }
+
   @Test func repairSettingsThatAreNotGivenAreKept() {
     var repair = DevRepair()
     var settings = DevRepair()

@@ -110,6 +110,9 @@ extension InspectionTests {
       #expect(listed == ["scs-1", "scs-2", "scs-6"])
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
       #expect(try await cluster.run(["node", "remove", "scs-9"]).status == 66)
+      // The removed slave is neither started nor awaited.
+      try await cluster.up()
+      #expect(!FileManager.default.fileExists(atPath: cluster.directory.path("dev/run/scs-3.json")))
     }
   }
 

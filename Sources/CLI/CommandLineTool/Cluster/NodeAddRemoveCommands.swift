@@ -75,6 +75,7 @@ struct NodeAddCommand: ClusterCommand {
       _ = try await master.call(
         MasterCloudMethods.changeSlave, ChangeSlaveRequest(change: .add(entry)),
         during: "adding \(node)")
+      cluster.recordInDevFolder(node, isMember: true, output)
       let slave = try await master.slave(node)
       output.emit(ClusterReport.line(of: slave))
     } else {
@@ -118,6 +119,7 @@ struct NodeRemoveCommand: ClusterCommand {
       _ = try await master.call(
         MasterCloudMethods.changeSlave, ChangeSlaveRequest(change: .remove(node)),
         during: "removing \(node)")
+      cluster.recordInDevFolder(node, isMember: false, output)
       output.emit(["type": "slave", "node": .string(node)])
       output.print("an officer should run 'sfmedir admin member revoke \(node)'")
     } else {

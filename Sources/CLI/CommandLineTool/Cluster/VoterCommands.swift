@@ -52,6 +52,7 @@ enum VoterReport {
   ) async throws {
     try await TrustCalls(cluster, output).takeOutOfService(
       request.oldNode, by: ConsensusMethods.changeVoters, request, during: action)
+    cluster.recordInDevFolder(request.oldNode, isMember: false, output)
     // The change is done, even if the masters cannot be queried right now.
     if let after = try? await Leader.find(in: cluster) { show(after.status, to: output) }
   }

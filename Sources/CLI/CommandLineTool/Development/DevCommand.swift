@@ -40,6 +40,20 @@ struct DevOptions: ParsableArguments, Sendable {
   }
 }
 
+extension ClusterConnection {
+  /// Tells `dev up` that a node was added or removed, if the command uses the configuration in a
+  /// development cluster's folder. A failure is only reported, because the change is made.
+  func recordInDevFolder(_ node: String, isMember: Bool, _ output: Output) {
+    guard configuration.cluster == DevPlan.cluster else { return }
+    let folder = DevFolder(configuration.path.absolutePath.parentFolder)
+    do {
+      try folder.record(node, isMember: isMember)
+    } catch {
+      output.remark(printable("'sfmedir dev up' will not know of this change: \(error)"))
+    }
+  }
+}
+
 extension ArgumentHelp {
   fileprivate static func count(_ abstract: String) -> ArgumentHelp {
     ArgumentHelp(abstract, valueName: "count")
@@ -53,7 +67,8 @@ struct DevUpCommand: ToolCommand {
     discussion: """
       An existing cluster keeps all settings that are not given. Daemons whose settings change are \
       restarted. Settings in config/ROLE.add.toml of the folder are added to those of that role, \
-      such as [bucket] in scs.add.toml.
+      such as [bucket] in scs.add.toml. After 'sfmedir admin node remove', only --restart starts \
+      that node.
 
       EXAMPLE
         sfmedir dev up --slaves 5
@@ -210,7 +225,7 @@ struct DevUpCommand: ToolCommand {
     let link = cluster.plan.pageURL == nil ? nil : try await PageLink(cluster.connect()).url
     output.emit([
       "type": "cluster", "dir": .string(folder.path), "config": .string(folder.client(1)),
-      "nodes": JSONValue(cluster.plan.nodes.count), "started": JSONValue(started.count),
+      "nodes": JSONValue(cluster.members.count), "started": JSONValue(started.count),
       "link": .string(link ?? ""),
     ])
     output.print()

@@ -6,7 +6,7 @@ import Terminal
 enum DevTable {
   static func examine(_ cluster: DevCluster) async -> [(DevNode, DevHealth)] {
     let readiness = try? await cluster.readiness()
-    return await cluster.plan.nodes.concurrentMap { node in
+    return await cluster.members.concurrentMap { node in
       if cluster.processes.running(node) == nil { return (node, .stopped) }
       guard let readiness else { return (node, .silent("the operator has no identity yet")) }
       return (node, await readiness.health(of: node, timeout: .seconds(5)))
