@@ -22,6 +22,8 @@ package struct DevFolder: Sendable, Equatable {
   func processFile(_ node: String) -> String { "\(path)/run/\(node).json" }
   /// Returns the path of an empty file that exists while the node is removed from the cluster.
   private func removalMark(_ node: String) -> String { "\(path)/run/\(node).removed" }
+  /// Returns the path of a copy of the node's configuration as `dev up` last wrote it.
+  private func writtenCopy(_ node: String) -> String { "\(path)/run/\(node).written" }
   /// Returns the path of a configuration file for `sfmedir`: `cli.toml` for number 1, otherwise
   /// `cli-NUMBER.toml`. That file prefers the owner's and the user's daemon with this number.
   package func client(_ number: Int) -> String {
@@ -85,12 +87,28 @@ package struct DevFolder: Sendable, Equatable {
 
   func writeConfigurations(_ plan: DevPlan) throws(DiskError) {
     let text = DevConfigurationText(plan: plan, folder: self)
-    for node in plan.nodes {
-      try Runtime.disk.write(Array(text.daemon(node).utf8), to: configuration(node.name))
-    }
+    for node in plan.nodes { try write(Array(text.daemon(node).utf8), for: node) }
     for number in 1...max(plan.nodes(.imageOwner).count, plan.nodes(.imageUser).count) {
       try Runtime.disk.write(Array(text.client(number).utf8), to: client(number))
     }
+  }
+
+  /// Writes the present settings into a node's configuration file, unless somebody has edited it.
+  ///
+  /// - Returns: false if there are new settings, and the file lacks them because it was edited.
+  package func refreshConfiguration(of node: DevNode, _ plan: DevPlan) throws(DiskError) -> Bool {
+    let planned = Array(DevConfigurationText(plan: plan, folder: self).daemon(node).utf8)
+    let written = try? Runtime.disk.read(writtenCopy(node.name), maximumBytes: 1 << 20)
+    let present = try? Runtime.disk.read(configuration(node.name), maximumBytes: 1 << 20)
+    if planned == written || planned == present { return true }
+    guard present == written else { return false }
+    try write(planned, for: node)
+    return true
+  }
+
+  private func write(_ text: [UInt8], for node: DevNode) throws(DiskError) {
+    try Runtime.disk.write(text, to: configuration(node.name))
+    try Runtime.disk.write(text, to: writtenCopy(node.name))
   }
 
   /// Removes the files that `sfmedir dev` created, and the cluster's folder if it is then empty.

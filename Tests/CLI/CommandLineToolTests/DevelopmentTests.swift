@@ -130,6 +130,20 @@ import Testing
     #expect(outdated() == ["mo-1", "mu-1"])
   }
 
+  @Test func aRestartTakesNewSettingsUnlessTheFileWasEdited() throws {
+    try folder.create()
+    let plan = plan()
+    try folder.writeConfigurations(plan)
+    let masters = plan.nodes(.master)
+    try scratch.write("config/mcs-2.toml", text: "# edited")
+    #expect(try folder.refreshConfiguration(of: masters[1], plan))
+    try scratch.write("config/mcs.add.toml", text: "lease_reads = false\n")
+    #expect(try folder.refreshConfiguration(of: masters[0], plan))
+    #expect(try scratch.text("config/mcs-1.toml").contains("lease_reads = false"))
+    #expect(try folder.refreshConfiguration(of: masters[1], plan) == false)
+    #expect(try scratch.text("config/mcs-2.toml") == "# edited")
+  }
+
   @Test func aRemovedNodeIsNoMemberUntilItIsAddedAgain() throws {
     try folder.create()
     let plan = plan()

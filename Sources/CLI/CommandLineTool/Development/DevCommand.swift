@@ -149,7 +149,7 @@ struct DevUpCommand: ToolCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Start only this daemon, with its present settings; stop it first if it runs.",
+      "Start only this daemon; stop it first if it runs. Edits of config/NODE.toml are kept.",
       valueName: "node"))
   var restart: String?
 
@@ -252,6 +252,12 @@ struct DevUpCommand: ToolCommand {
     defer { lock.release() }
     try cluster.processes.checkExecutables([node])
     try cluster.stop([node])
+    let hasAllSettings = try cluster.folder.refreshConfiguration(of: node, cluster.plan)
+    if !hasAllSettings {
+      output.remark(
+        "\(cluster.folder.configuration(name)) was edited, so it does not get the new settings; "
+          + "'sfmedir dev up' overwrites it")
+    }
     _ = try cluster.processes.start(node)
     let deadline = Instant.now + .seconds(wait)
     let rows = try await cluster.readiness().waitUntilReady(
