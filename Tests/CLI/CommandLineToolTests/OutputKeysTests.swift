@@ -104,6 +104,16 @@ import Testing
     #expect(ListCommand.line(of: file).string("error") == "wrong key")
   }
 
+  @Test func theTableOfFilesShowsThePlacesOfLabels() {
+    var marked = Label(key: "finding", value: "nodule")
+    marked.frameNumber = 2
+    marked.box = PictureRegion(x: 1, y: 2, width: 3, height: 4)
+    var described = FileMetadata()
+    described.labels = [marked, Label(key: "grade", value: "4")]
+    let table = ListCommand.table([FileEntry(metadata: described)])
+    #expect(table.rows.first?.last == "grade=4 finding=nodule (frame 2, box 1,2,3,4)")
+  }
+
   @Test func aSeriesShowsNoLabelThatItOverrides() {
     let labels = [
       Label(key: "k", value: "own", level: .series), Label(key: "k", value: "slice", level: .file),

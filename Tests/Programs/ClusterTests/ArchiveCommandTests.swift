@@ -32,7 +32,7 @@ import Testing
         try await cluster.expect("get \(id) -o got-\(id)/", files)
         try await cluster.expect("export out-\(id) \(id)", files)
         try await cluster.expect("query \(id)", "ID-2")
-        try await cluster.expect("lists \(level) --add \(id)", ids[3])
+        try await cluster.expect("lists \(level) --add \(id)", ids[3], "ID-1")
         try await cluster.expect("rm \(id)", "\(files) removed")
         try await cluster.expect("ls --removed \(id)", files)
         try await cluster.expect("rm --undo \(id)", "\(files) restored")

@@ -98,6 +98,19 @@ package enum CaseLine {
     return "\(date.prefix(4))-\(date.dropFirst(4).prefix(2))-\(date.suffix(2))"
   }
 
+  /// Returns the text for the label column of a table of files. A label that marks a frame or a box
+  /// comes with its place, such as "finding=nodule (frame 2, box 120,80,40,40)".
+  package static func labels(of file: FileMetadata) -> String {
+    var parts = [file.labels.filter { !$0.hasPlace }.text]
+    for label in file.labels where label.hasPlace {
+      var place: [String] = []
+      if label.frameNumber > 0 { place.append("frame \(label.frameNumber)") }
+      if let box = label.box { place.append("box \(box.text)") }
+      parts.append("\(label.key)=\(label.value) (\(place.joined(separator: ", ")))")
+    }
+    return parts.filter { !$0.isEmpty }.joined(separator: " ")
+  }
+
   /// Returns the text for the label column of a table of series: the passages of the series'
   /// reports that contain the searched words, in quotes, and then its labels.
   package static func labels(of series: SeriesEntry) -> String {

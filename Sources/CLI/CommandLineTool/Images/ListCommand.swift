@@ -274,7 +274,8 @@ struct ListCommand: ClusterCommand {
         place(of: file, in: [file.collection]),
         Units.time(
           milliseconds: areRemoved ? file.removedAtMilliseconds : file.storedAtMilliseconds),
-        (metadata.noCase.isEmpty ? "" : "(no case: \(metadata.noCase)) ") + metadata.labels.text,
+        (metadata.noCase.isEmpty ? "" : "(no case: \(metadata.noCase)) ")
+          + CaseLine.labels(of: metadata),
       ])
     }
     return table.withoutEmptyColumns

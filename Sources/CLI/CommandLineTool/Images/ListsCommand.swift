@@ -1,6 +1,7 @@
 import ArgumentParser
 import Base
 import ClusterClient
+import ImagePipeline
 import Messages
 import RPC
 import Terminal
@@ -20,8 +21,8 @@ struct ListsCommand: ClusterCommand {
         sfmedir lists teaching
 
       JSON: for one list a line {"type":"entry"} for each case with file_id, frame_number, label, \
-      note; then a line {"type":"list"} for each list with list_id, name, author, cases; after a \
-      change one {"type":"summary"} with command_id.
+      note, patient; then a line {"type":"list"} for each list with list_id, name, author, cases; \
+      after a change one {"type":"summary"} with command_id.
 
       Exit codes: 0; 66 no such list or id.
       """)
@@ -57,7 +58,7 @@ struct ListsCommand: ClusterCommand {
     let found = lists.named.isEmpty && !add.isEmpty ? nil : try lists.only()
     var result = found ?? CaseList()
     if changes { result = try await change(found, named: list, at: user) }
-    if delete { output.print("the list is deleted") } else { show(result, output) }
+    if delete { output.print("the list is deleted") } else { await show(result, at: user, output) }
     if result != found {
       output.emit(["type": "summary", "command_id": .string(user.cluster.command.description)])
       output.printUndo(of: user.cluster.command)
@@ -67,11 +68,37 @@ struct ListsCommand: ClusterCommand {
     return .success
   }
 
-  private func show(_ list: CaseList, _ output: Output) {
-    var table = Table([.init("file id"), .init("label"), .init("note", isCut: true)])
+  /// Returns the metadata of the list's files by their ids. A failure is only reported, because the
+  /// command may have changed the list already.
+  private func describeFiles(of list: CaseList, at user: Remote, _ output: Output) async
+    -> [[UInt8]: FileMetadata]
+  {
+    // A request without ids would list the whole archive.
+    guard !list.entries.isEmpty else { return [:] }
+    let request = ListSeriesRequest(ids: list.entries.map(\.fileID))
+    var files: [[UInt8]: FileMetadata] = [:]
+    do {
+      try await user.listSeries(request) { item in
+        guard case .series(let series) = item, let file = series.central else { return }
+        files[file.fileID] = file.metadata
+      }
+    } catch {
+      output.remark(printable("the patients cannot be shown: \(error)"))
+    }
+    return files
+  }
+
+  private func show(_ list: CaseList, at user: Remote, _ output: Output) async {
+    let files = await describeFiles(of: list, at: user, output)
+    var table = Table([
+      .init("file id"), .init("patient"), .init("label"), .init("note", isCut: true),
+    ])
     for entry in list.entries {
-      output.emit("entry", entry)
-      table.add([entry.fileID.shortID, entry.label, entry.note])
+      let metadata = files[entry.fileID] ?? FileMetadata()
+      var line = JSONObject("entry", of: entry)
+      line["patient"] = .string(metadata.shownPatient)
+      output.emit(line)
+      table.add([entry.fileID.shortID, CaseLine.patient(metadata), entry.label, entry.note])
     }
     output.emit(Self.line(of: list))
     output.print(table)
