@@ -208,6 +208,19 @@ import Testing
     }
   }
 
+  @Test func aNameThatIsNotUTF8IsReportedWithItsRemedy() throws {
+    let name: [CChar] =
+      Array("\(folder.path)/M".utf8CString.dropLast()) + [CChar(bitPattern: 0xFC), 0]
+    #expect(mkdir(name, 0o700) == 0)
+    var collector = FileCollector(recursive: true)
+    collector.add(folder.path)
+    #expect(rmdir(name) == 0)
+    let error = try #require(collector.failures.first)
+    let failure = CommandFailure(error)
+    #expect(failure.message.contains("not UTF-8"))
+    #expect(failure.advice.contains("rename"))
+  }
+
   @Test func errorsWhileListingAFolderAreReported() throws {
     try folder.write("a", text: "1")
     let opened: OpaquePointer? = opendir(folder.path)

@@ -81,7 +81,10 @@ package struct FileCollector {
     var status = stat()
     guard stat(path, &status) == 0 else {
       // Also a dangling link: the files may be on a share that is not mounted.
-      failures.append(DiskError(.read, path))
+      let error = DiskError(.read, path)
+      // A string has U+FFFD in place of bytes that are not UTF-8, and then names no file.
+      let isMisread = error.code == ENOENT && path.unicodeScalars.contains("\u{FFFD}")
+      failures.append(isMisread ? DiskError.notUTF8(path: path) : error)
       return
     }
     switch status.st_mode & S_IFMT {
