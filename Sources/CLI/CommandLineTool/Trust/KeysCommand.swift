@@ -241,6 +241,7 @@ struct KeysRetireCommand: ClusterCommand {
       output.print(printable("\(key.id) is destroyed"))
     }
     if kind == .image { output.print("changes under this version can no longer be undone") }
+    if kind == .image, scope.collection == nil { await warnOfCurrentKeys(calls, output) }
     try await calls.wait(
       advice: "the key is destroyed; these nodes purge their files when they can",
       lastStep: "repeat this command to wait for the purge"
@@ -250,6 +251,18 @@ struct KeysRetireCommand: ClusterCommand {
     }
     output.print("all daemons have purged their files")
     return .success
+  }
+
+  /// Names the collections that keep this version, because it is their current one. The retirement
+  /// is done, so a failure to list the keys is ignored.
+  private func warnOfCurrentKeys(_ calls: TrustCalls, _ output: Output) async {
+    let listed = try? await calls.remote.call(KeyControlMethods.listKeys, Empty())
+    for entry in listed?.keys ?? [] where entry.current {
+      guard let key = entry.key, key.kind == .image, key.version == version,
+        key.name.site == calls.cluster.person.site
+      else { continue }
+      output.remark(printable("\(key.id) is current, and stays; to retire it, rotate it first"))
+    }
   }
 }
 

@@ -257,10 +257,12 @@ enum KeyStories {
     _ = await retirement
   }
 
-  static func aRepeatedRetirementNamesTheKeyThatIsInUse() async {
+  static func aRepeatedRetirementSkipsTheKeyThatIsInUse() async {
     let archive = await Archive(.small)
     await Administrator(archive: archive).rotate("image --collection research", retires: true)
-    let refusal = await archive.cluster.sfmedir("admin keys retire image 1")
+    let repeated = await archive.cluster.sfmedir.expect("admin keys retire image 1")
+    trace.expect(repeated["key"].map { $0.string("scope") } == ["main:research"])
+    let refusal = await archive.cluster.sfmedir("admin keys retire image 1 --collection default")
     trace.expect(refusal.lines.last?.string("reason") == "KeyIsCurrent")
     trace.expect("\(refusal)".contains("default"))
   }

@@ -22,7 +22,7 @@ struct Scenario: ExpressibleByArgument {
     "replaced-primary": KeyStories.aNewPrimaryConfirmsNoChangeOfTheFormer,
     "missed-key": KeyStories.aUserThatLacksANewKeyRaisesNoAlarm,
     "waiting-command": KeyStories.aWaitingCommandReturnsToThePrimary,
-    "repeated-retirement": KeyStories.aRepeatedRetirementNamesTheKeyThatIsInUse,
+    "repeated-retirement": KeyStories.aRepeatedRetirementSkipsTheKeyThatIsInUse,
     "grant-in-minority": KeyStories.aMinorityConfirmsNoGrant,
     "missed-retirement": KeyStories.aFollowerThatHasMissedARetirementRaisesNoAlarm,
     "status-after-promotion": KeyStories.theStatusFindsThePrimaryAfterAPromotion,

@@ -87,13 +87,9 @@ struct Administrator {
     // The KCE must refuse while a record needs the key.
     if await sfmedir("admin keys retire \(key) \(version - 1)").isSuccess { return }
     await sfmedir.insist("admin keys rewrap \(key)")
-    // If an earlier attempt has retired the key, only another collection's current key has this
-    // version.
-    let isInUse = rotated.contains { $0.integer("version") == version - 1 }
     await sfmedir.insist("admin keys retire \(key) \(version - 1)") {
       // The key is listed once it is destroyed. An open alarm may hold its purge until the end.
       $0.isGone || !$0["key"].isEmpty
-        || isInUse && $0.lines.last?.string("reason") == "KeyIsCurrent"
     }
   }
 

@@ -112,16 +112,16 @@ extension KeyControlService {
     let contents = store.contents
     let named = try contents.selected(by: request, of: context.identity, includingRetired: true)
       .filter { $0.kind == request.kind && $0.version == request.version }
-    let all = named.filter { $0.state != .retired }
+    let retired = named.filter { $0.state == .retired }
     // A collection that is younger than the rotation may have this version as its current one.
     let current = contents.currentKeys
-    let keys = all.filter { current[$0.name] != $0 }
+    let keys = named.filter { $0.state != .retired && current[$0.name] != $0 }
     let name = "\(request.kind.name)/\(request.version)"
     guard !named.isEmpty else { throw RPCError(.noSuchKey, "there is no key \(name)") }
     // A repeated call changes nothing. It succeeds, so that its caller can wait for the purge.
-    guard !all.isEmpty else { return ChangedKeys(keys: named) }
+    if keys.isEmpty, !retired.isEmpty { return ChangedKeys(keys: retired) }
     guard !keys.isEmpty else {
-      throw RPCError(.keyIsCurrent, "\(all[0].id) is the current version")
+      throw RPCError(.keyIsCurrent, "\(named[0].id) is the current version")
     }
     guard let leader = reports.leader else {
       throw RPCError(.unavailable, "no leading master has reported which keys its records need")
