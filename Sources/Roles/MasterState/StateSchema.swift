@@ -204,9 +204,15 @@ struct StateSchema {
 extension DatabaseValue {
   static func number(_ value: some BinaryInteger) -> Self { .integer(Int64(clamping: value)) }
   static func id(_ id: ObjectID) -> Self { .blob(id.bytes) }
+  static func time(_ time: Timestamp) -> Self { .number(time.milliseconds) }
 }
 
 extension Database.Row {
+  /// Reads a column of milliseconds since 1970.
+  func time(_ column: Int32) -> Timestamp {
+    Timestamp(milliseconds: UInt64(clamping: integer(column)))
+  }
+
   /// Reads the id of a stored object. Ids are checked before an object is stored, so an error means
   /// that the state is damaged.
   func objectID(_ column: Int32) throws(DatabaseError) -> ObjectID {

@@ -16,12 +16,12 @@ import Testing
   private let trail = CapturedAudit()
   private let validator: EntryValidator
   private let clock = ManualClock()
-  private let applied: Locked<RunningTime>
+  private let applied: Locked<AppliedTime>
 
   init() throws {
     authority = try TestAuthority()
     let applied = Locked(
-      RunningTime(milliseconds: 100 * 86_400_000, dateMilliseconds: clock.wallMilliseconds()))
+      AppliedTime(running: RunningTime(milliseconds: 100 * 86_400_000), date: clock.wallTime()))
     self.applied = applied
     validator = EntryValidator(
       keys: .unchanging(.master()), bulletin: Locked(authority.bulletin()), undoDays: 14,
@@ -78,10 +78,10 @@ import Testing
   }
 
   private func takesTick(hours: UInt64, dated date: UInt64 = 0) async throws -> Bool {
-    let time = RunningTime(milliseconds: (2400 + hours) * 3_600_000, dateMilliseconds: date)
+    let time = RunningTime(milliseconds: (2400 + hours) * 3_600_000)
     let tick = entry(.tick(Tick(runningMilliseconds: time.milliseconds)), at: date)
     guard try await takes(tick, from: .master) else { return false }
-    applied.withLock { $0 = time }
+    applied.withLock { $0 = AppliedTime(running: time, date: Timestamp(milliseconds: date)) }
     return true
   }
 

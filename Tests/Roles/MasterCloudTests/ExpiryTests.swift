@@ -45,12 +45,20 @@ import Testing
     ).check()
     #expect(try await keptFiles(afterDays: 14) == 1)
     #expect(try await undoableVersions() == [1, 2])
-    let now = SystemClock().wallMilliseconds()
+    let now = SystemClock().wallTime()
     let state = harness.master.state
     let dates = try await state.read { try $0.rowHistory.dates(undoDays: 14, at: now) }
-    let time = try await state.read { try $0.runningTime() }
-    #expect(dates.contains(date) && (now - Self.day...now).contains(time.dateMilliseconds))
+    let time = try await state.read { try $0.appliedTime() }
+    #expect(dates.contains(Timestamp(milliseconds: date)))
+    #expect(time.date <= now && now.duration(since: time.date) <= Duration.days(1))
     #expect(try await keptFiles(afterDays: 15) == 0)
+  }
+
+  @Test func runningTimesStopAtBothEnds() {
+    let last = RunningTime(milliseconds: .max)
+    #expect(last.expiry(undoDays: 0) == last)
+    #expect(last.expiry(undoDays: 1).milliseconds == UInt64.max - Self.day)
+    #expect(RunningTime(milliseconds: 5).expiry(undoDays: 1).milliseconds == 0)
   }
 
   @Test func nothingExpiresWhileAnAlarmAboutLossIsOpen() async throws {
@@ -69,7 +77,7 @@ import Testing
     try await clock.advance(workers) {
       let running = try await harness.master.state.read { try $0.runningTime() }.milliseconds
       #expect(running <= clock.monotonicNanoseconds() / 1_000_000)
-      return running >= 3 * RunningTime.tickMilliseconds
+      return running >= 3 * RunningTime.tick.wholeMilliseconds
     }
     await workers.stop()
   }

@@ -44,6 +44,12 @@ struct BootClock: Clock {
 }
 
 extension Duration {
+  /// Returns the duration of this many hours.
+  public static func hours(_ count: Int) -> Duration { Duration.seconds(3600) * count }
+
+  /// Returns the duration of this many days of 24 hours.
+  public static func days(_ count: Int) -> Duration { Duration.seconds(86_400) * count }
+
   /// The duration in whole nanoseconds, limited to the range from 0 to about a century.
   public var wholeNanoseconds: UInt64 {
     let (seconds, attoseconds) = components

@@ -31,6 +31,11 @@ public struct Timestamp: Comparable, Hashable, Sendable, CustomStringConvertible
     Duration.milliseconds(milliseconds - min(milliseconds, start.milliseconds))
   }
 
+  /// Returns the time between this time and `other`, whichever of them is earlier.
+  public func distance(to other: Timestamp) -> Duration {
+    max(self, other).duration(since: min(self, other))
+  }
+
   public static func < (left: Timestamp, right: Timestamp) -> Bool {
     left.milliseconds < right.milliseconds
   }

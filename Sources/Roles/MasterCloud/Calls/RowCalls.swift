@@ -55,12 +55,13 @@ struct RowCalls: Sendable {
     let context = call.context
     let site = context.identity.site
     try await log.readBarrier()
-    let now = Runtime.clock.wallMilliseconds()
+    let now = Runtime.clock.wallTime()
     let dates = try await queries.read(context) {
       try $0.rowHistory.dates(undoDays: undoDays, at: now)
     }
     // Round up, except for the hour in which a version awaits its expiry.
-    let days = UInt32((now - dates.lowerBound + 23 * 3_600_000) / 86_400_000)
+    let period = now.duration(since: dates.lowerBound) + Duration.hours(23)
+    let days = UInt32(period / Duration.days(1))
     var hasSent = false
     func send(_ rows: [SealedRow]) async throws {
       hasSent = true
@@ -85,7 +86,7 @@ struct RowCalls: Sendable {
   /// Returns the names of the rows that the request selects. Names may repeat, and their rows need
   /// not exist.
   private func names(
-    for request: ReadRowsRequest, in dates: ClosedRange<UInt64>, _ context: CallContext
+    for request: ReadRowsRequest, in dates: ClosedRange<Timestamp>, _ context: CallContext
   ) async throws -> [RowName] {
     let site = context.identity.site
     switch request.selection {
@@ -108,9 +109,9 @@ struct RowCalls: Sendable {
       let commands = try await queries.read(context) {
         try $0.rowHistory.commands(startingWith: prefix, at: site)
       }
-      return try await written(by: commands, since: 0, in: dates, context)
+      return try await written(by: commands, since: .earliest, in: dates, context)
     case .sinceMilliseconds(let time):
-      return try await written(by: [nil], since: time, in: dates, context)
+      return try await written(by: [nil], since: Timestamp(milliseconds: time), in: dates, context)
     case nil: throw RPCError(.invalidArgument, "the request selects no rows")
     }
   }
@@ -153,7 +154,7 @@ struct RowCalls: Sendable {
   ///
   /// - Parameter commands: nil stands for all commands.
   private func written(
-    by commands: [[UInt8]?], since time: UInt64, in dates: ClosedRange<UInt64>,
+    by commands: [[UInt8]?], since time: Timestamp, in dates: ClosedRange<Timestamp>,
     _ context: CallContext
   )
     async throws -> [RowName]

@@ -19,7 +19,7 @@ struct SampleCalls: Sendable {
   private static let maximumObjects = 32
   /// The age up to which an object's content is sampled even beyond the caller's budget of bytes,
   /// because it may never have been read.
-  private static let newMilliseconds: UInt64 = 600_000
+  private static let newAge = Duration.seconds(600)
   /// The bytes of content in a sample: enough for the table and the first stripe of an encrypted
   /// file.
   private static let contentBytes: UInt64 = 576 << 10
@@ -109,8 +109,8 @@ struct SampleCalls: Sendable {
   ) async throws {
     let object = requested.object
     var file = requested.file
-    let newUntil = object.record.storedAtMilliseconds.addingClamped(Self.newMilliseconds)
-    let withContent = depth != .oneDescription || Runtime.clock.wallMilliseconds() < newUntil
+    let newUntil = Timestamp(milliseconds: object.record.storedAtMilliseconds) + Self.newAge
+    let withContent = depth != .oneDescription || Runtime.clock.wallTime() < newUntil
     let isWhole = withContent && file.sealedBytes <= Self.contentBytes
     let fetched = try await fetches.fetch(
       [requested], withContents: isWhole, mayBeOld: false, within: context)[0]

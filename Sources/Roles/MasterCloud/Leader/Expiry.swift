@@ -18,13 +18,13 @@ struct Expiry: Sendable {
   /// Starts the worker that advances the running time. A new leader waits a whole interval first,
   /// so the running time is never ahead.
   func startTicking(on workers: Workers, while isSound: @escaping @Sendable () -> Bool) {
-    let interval = Duration.milliseconds(RunningTime.tickMilliseconds)
+    let interval = RunningTime.tick
     // A proposal that has failed may be applied, so its retry has the same time.
     var pending: Tick?
     workers.start(Worker("clock", every: interval, after: interval)) {
       guard isSound() else { return .idle }
-      let now = try await state.read { try $0.runningTime() }.milliseconds
-      let tick = pending ?? Tick(runningMilliseconds: now + RunningTime.tickMilliseconds)
+      let now = try await state.read { try $0.runningTime() }
+      let tick = pending ?? Tick(runningMilliseconds: (now + interval).milliseconds)
       pending = tick
       try await log.propose(.tick(tick)).check()
       pending = nil
@@ -35,7 +35,7 @@ struct Expiry: Sendable {
   /// Erases removed files and former versions of rows, unless an alarm about loss is open.
   func run() async throws {
     try await eraseFiles()
-    let expired = ForgetHistory(replacedUntilMilliseconds: try await limit())
+    let expired = ForgetHistory(replacedUntilMilliseconds: try await limit().milliseconds)
     for forget in [expired] + keys.ring.retiredHistory {
       while !isHeld, try await state.read({ try $0.rowHistory.hasVersions(for: forget) }) {
         try await log.propose(.forgetHistory(forget)).check()
@@ -50,12 +50,12 @@ struct Expiry: Sendable {
         try $0.fileTable.removedFiles(until: until, limit: ObjectLimits.files)
       }
       if ids.isEmpty { return }
-      let erase = EraseFiles(fileIDs: ids, removedUntilMilliseconds: until)
+      let erase = EraseFiles(fileIDs: ids, removedUntilMilliseconds: until.milliseconds)
       try await log.propose(.eraseFiles(erase)).check()
     }
   }
 
-  private func limit() async throws -> UInt64 {
+  private func limit() async throws -> RunningTime {
     try await state.read { try $0.runningTime() }.expiry(undoDays: undoDays)
   }
 }

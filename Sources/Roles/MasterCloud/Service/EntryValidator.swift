@@ -13,14 +13,14 @@ import Raft
 /// alarm.
 final class EntryValidator: Sendable {
   private static let macBytes = 16
-  private static let hour: UInt64 = 3_600_000
+  private static let dateTolerance = Duration.hours(1)
 
   private let keys: KeySource
   private let bulletin: Locked<Bulletin?>
   private let undoDays: Int
   private let audit: (any AuditTrail)?
   private let clock: any Clock
-  private let applied: @Sendable () async throws -> RunningTime
+  private let applied: @Sendable () async throws -> AppliedTime
   private let running = Locked(RunningTimeLimit())
   private let dateAlarmMinute = Locked<UInt64?>(nil)
   private let refusal = Locked<(text: String, at: Instant)?>(nil)
@@ -28,7 +28,7 @@ final class EntryValidator: Sendable {
   init(
     keys: KeySource, bulletin: Locked<Bulletin?>, undoDays: Int, audit: (any AuditTrail)?,
     clock: any Clock = Runtime.clock,
-    applied: @escaping @Sendable () async throws -> RunningTime
+    applied: @escaping @Sendable () async throws -> AppliedTime
   ) {
     self.applied = applied
     self.keys = keys
@@ -84,14 +84,14 @@ final class EntryValidator: Sendable {
     keys.ring.retired.contains(key) || keys.ring.closed.contains { $0.id == key && $0.revivals > 0 }
   }
 
-  private func runningLimit() async throws -> UInt64 {
+  private func runningLimit() async throws -> RunningTime {
     let time = try await applied()
     return running.withLock { $0.limit(after: time, on: clock) }
   }
 
-  private func hasExpired(_ until: UInt64) async throws -> Bool {
+  private func hasExpired(_ until: RunningTime) async throws -> Bool {
     let limit = try await runningLimit()
-    return until <= limit - min(limit, UInt64(undoDays) * 24 * Self.hour)
+    return until <= limit - Duration.days(undoDays)
   }
 
   /// Raises an alarm if the date of a command is implausible, because all times of the state come
@@ -99,13 +99,13 @@ final class EntryValidator: Sendable {
   private func checkDate(of command: LogCommand, at index: Index, from sender: Identity)
     async throws
   {
-    let date = command.proposedAtMilliseconds
-    let now = clock.wallMilliseconds()
-    guard command.command != nil, max(date, now) - min(date, now) > Self.hour else { return }
+    let date = Timestamp(milliseconds: command.proposedAtMilliseconds)
+    let now = clock.wallTime()
+    guard command.command != nil, date.distance(to: now) > Self.dateTolerance else { return }
     if date < now {
       // This master may have been away, but even old entries are in the order of their dates.
       let last = try await applied()
-      guard index > last.index, date + Self.hour < last.dateMilliseconds else { return }
+      guard index > last.index, date + Self.dateTolerance < last.date else { return }
     }
     let minute = clock.monotonicNanoseconds() / 60_000_000_000
     guard dateAlarmMinute.withLock({ exchange(&$0, with: minute) }) != minute else { return }
@@ -132,7 +132,7 @@ final class EntryValidator: Sendable {
     if running.withLock({ $0.isUnknown }) { _ = try await runningLimit() }
     try await checkDate(of: command, at: index, from: sender)
     if case .tick(let tick) = command.command {
-      return try await tick.runningMilliseconds <= runningLimit()
+      return try await tick.runningMilliseconds <= runningLimit().milliseconds
         ? nil : "advances the running time faster than this master's clock"
     }
     if case .forgetHistory(let forget) = command.command {
@@ -140,7 +140,7 @@ final class EntryValidator: Sendable {
         try await keys.refresh()
         guard wasRetired(key) else { return "deletes the history under a key that is not retired" }
       }
-      return try await hasExpired(forget.replacedUntilMilliseconds)
+      return try await hasExpired(RunningTime(milliseconds: forget.replacedUntilMilliseconds))
         ? nil : "deletes history before this master's undo_days have passed"
     }
     guard case .eraseFiles(let erase) = command.command else { return nil }
@@ -148,7 +148,7 @@ final class EntryValidator: Sendable {
       return bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true
         ? nil : "erases files without the officers' signatures"
     }
-    return try await hasExpired(erase.removedUntilMilliseconds)
+    return try await hasExpired(RunningTime(milliseconds: erase.removedUntilMilliseconds))
       ? nil : "erases removed files before this master's undo_days have passed"
   }
 }

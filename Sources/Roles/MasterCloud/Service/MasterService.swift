@@ -242,7 +242,7 @@ public final class MasterService: Sendable {
   ) -> EntryValidator {
     EntryValidator(
       keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit,
-      applied: { try await state.read { try $0.runningTime() } })
+      applied: { try await state.read { try $0.appliedTime() } })
   }
 
   private static func makeRepair(

@@ -7,34 +7,32 @@ import MasterState
 /// counts. Later estimates only tighten the limit, so a thief gains nothing by a false date.
 struct RunningTimeLimit: Sendable {
   private struct Estimate {
-    let runningMilliseconds: UInt64
-    let dateMilliseconds: UInt64
-    let monotonicMilliseconds: UInt64
+    let running: RunningTime
+    let date: Timestamp
+    let instant: Instant
   }
 
   /// The allowance for clocks that differ or drift.
-  private static let slackMilliseconds: UInt64 = 12 * 3_600_000
+  private static let slack = Duration.hours(12)
 
   private var tightest: Estimate?
 
   var isUnknown: Bool { tightest == nil }
 
-  mutating func limit(after applied: RunningTime, on clock: any Clock) -> UInt64 {
-    let date = clock.wallMilliseconds()
-    let monotonic = clock.monotonicNanoseconds() / 1_000_000
-    func distance(from other: UInt64) -> UInt64 { max(date, other) - min(date, other) }
-    let present = applied.milliseconds.addingClamped(distance(from: applied.dateMilliseconds))
+  mutating func limit(after applied: AppliedTime, on clock: any Clock) -> RunningTime {
+    let date = clock.wallTime()
+    let instant = clock.now
+    let present = applied.running + date.distance(to: applied.date)
     // An empty state has nothing to lose, and may join a cluster of any age.
-    if tightest == nil, applied.dateMilliseconds == 0 { return present }
-    let earlier = tightest.map { estimate in
+    if tightest == nil, applied.date == .earliest { return present }
+    if let estimate = tightest {
       // The monotonic clock stands still while the machine is suspended.
-      let passed = max(
-        monotonic - estimate.monotonicMilliseconds, distance(from: estimate.dateMilliseconds))
-      return estimate.runningMilliseconds.addingClamped(passed + passed / 100)
+      let passed = max(estimate.instant.duration(to: instant), date.distance(to: estimate.date))
+      let drift: Duration = passed / 100
+      let earlier = estimate.running + passed + drift
+      if earlier < present { return earlier + Self.slack }
     }
-    if let earlier, earlier < present { return earlier.addingClamped(Self.slackMilliseconds) }
-    tightest = Estimate(
-      runningMilliseconds: present, dateMilliseconds: date, monotonicMilliseconds: monotonic)
-    return present.addingClamped(Self.slackMilliseconds)
+    tightest = Estimate(running: present, date: date, instant: instant)
+    return present + Self.slack
   }
 }

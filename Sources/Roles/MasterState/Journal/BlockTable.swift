@@ -233,7 +233,7 @@ struct BlockWriter: StateTable {
     try featureTable.notePlaces(in: block)
     try database.setConsensus("last_block", name.bytes)
     if block.kind == .change {
-      try Checkpoints(database: database).noteChange(at: block.atMilliseconds)
+      try checkpoints.noteChange(at: Timestamp(milliseconds: block.atMilliseconds))
     }
     block.previous = name.bytes
     block.blocksBefore += 1

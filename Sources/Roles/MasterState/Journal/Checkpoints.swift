@@ -15,7 +15,7 @@ package struct Checkpoints: StateTable {
 
   private typealias Stage = BlockTable.Stage
   private static let maximumChanges: Int64 = 20_000
-  private static let week: UInt64 = 7 * 86_400_000
+  private static let week = Duration.days(7)
 
   /// Returns whether a checkpoint of the journal is running or should begin.
   package func areDue(at now: Timestamp) throws -> Bool {
@@ -23,7 +23,7 @@ package struct Checkpoints: StateTable {
     let changes = try database.meta("unchecked_blocks")
     let since = Timestamp(milliseconds: UInt64(try database.meta("unchecked_since")))
     // A time in the future comes from a wrong clock, and must not delay the checkpoint.
-    let isOld = max(now, since).duration(since: min(now, since)) >= .milliseconds(Self.week)
+    let isOld = now.distance(to: since) >= Self.week
     if changes >= Self.maximumChanges || changes > 0 && isOld { return true }
     return try rewrappedKeys().contains { try blockTable.count(underKey: $0) > 0 }
   }
@@ -38,9 +38,9 @@ package struct Checkpoints: StateTable {
     ) { UInt32($0.integer(0)) }
   }
 
-  func noteChange(at time: UInt64) throws {
+  func noteChange(at time: Timestamp) throws {
     let changes = try database.meta("unchecked_blocks")
-    if changes == 0 { try database.setMeta("unchecked_since", Int64(clamping: time)) }
+    if changes == 0 { try database.setMeta("unchecked_since", Int64(clamping: time.milliseconds)) }
     try database.setMeta("unchecked_blocks", changes + 1)
   }
 

@@ -115,7 +115,7 @@ package struct StateBuilder: StateTable {
     try database.setConsensus("last_block", origin.last.bytes)
     let time = try staged.outline(of: origin.last)?.atMilliseconds ?? 0
     let command = LogCommand(proposedAtMilliseconds: time, copies: origin.copies)
-    try Checkpoints(database: database).noteChange(at: time)
+    try Checkpoints(database: database).noteChange(at: Timestamp(milliseconds: time))
     var manifest = try BlockWriter(.manifest, for: command, in: database)
     try manifest.writeManifest()
     for var fact in later {

@@ -12,7 +12,7 @@ package struct RowHistory: StateTable {
   /// number of the database.
   package struct Write: Sendable {
     package let name: RowName
-    let time: UInt64
+    let time: Timestamp
     let number: Int64
   }
 
@@ -27,26 +27,25 @@ package struct RowHistory: StateTable {
     ) { $0.blob(0) }
   }
 
-  /// Returns the range of dates, in milliseconds since 1970, in which changes of rows can be
-  /// undone. The range covers the last `undoDays` days and the next day. Unless `undoDays` is 0, it
-  /// also covers every change that replaced a version which is still kept. Such a change can lie
-  /// outside these days after a downtime, after a wrong date, or while an alarm stops the deletion
-  /// of old versions.
-  package func dates(undoDays: Int, at now: UInt64) throws -> ClosedRange<UInt64> {
-    var dates = [now - min(now, UInt64(undoDays) * 86_400_000), now + 86_400_000]
+  /// Returns the range of dates in which changes of rows can be undone. The range covers the last
+  /// `undoDays` days and the next day. Unless `undoDays` is 0, it also covers every change that
+  /// replaced a version which is still kept. Such a change can lie outside these days after a
+  /// downtime, after a wrong date, or while an alarm stops the deletion of old versions.
+  package func dates(undoDays: Int, at now: Timestamp) throws -> ClosedRange<Timestamp> {
+    var dates: [Timestamp] = [now - .days(undoDays), now + .days(1)]
     for order in ["ASC", "DESC"] where undoDays > 0 {
       dates += try database.all(
         "SELECT replaced_at FROM rows WHERE replaced_at > 0 ORDER BY replaced_at \(order) LIMIT 1",
         []
-      ) { UInt64(clamping: $0.integer(0)) }
+      ) { $0.time(0) }
     }
     return (dates.min() ?? now)...(dates.max() ?? now)
   }
 
-  /// Returns up to 1,000 writes of the site's rows between two dates (in milliseconds since 1970),
-  /// oldest first, continuing after `last`. If `command` is not nil, only its writes count.
+  /// Returns up to 1,000 writes of the site's rows between two dates, oldest first, continuing
+  /// after `last`. If `command` is not nil, only its writes count.
   package func writes(
-    by command: [UInt8]?, at site: String, since: UInt64, until: UInt64, after last: Write?
+    by command: [UInt8]?, at site: String, since: Timestamp, until: Timestamp, after last: Write?
   )
     throws -> [Write]
   {
@@ -57,9 +56,9 @@ package struct RowHistory: StateTable {
         \(command == nil ? "" : "AND command = ?")
       ORDER BY written_at, number LIMIT \(Self.versionsAtOnce)
       """,
-      [.text(site), .number(last?.time ?? since), .integer(last?.number ?? 0), .number(until)]
+      [.text(site), .time(last?.time ?? since), .integer(last?.number ?? 0), .time(until)]
         + (command.map { [.blob($0)] } ?? [])
-    ) { Write(name: RowName($0), time: UInt64($0.integer(2)), number: $0.integer(3)) }
+    ) { Write(name: RowName($0), time: $0.time(2), number: $0.integer(3)) }
   }
 
   private struct Former {

@@ -19,9 +19,9 @@ struct ErasureScope: StateTable {
   /// are still in the shadows. A copy may be listed twice.
   func nextCopies() throws -> [FileTable.Copy] {
     var found: [FileTable.Copy] = []
-    func add(_ objects: [ObjectID], removedAndStoredUntil time: UInt64? = nil) throws {
+    func add(_ objects: [ObjectID], removedAndStoredUntil time: Timestamp? = nil) throws {
       for id in objects where found.count < Self.filesAtOnce {
-        guard let entry = try objectTable.entry(id), entry.storedAtMilliseconds <= time ?? .max
+        guard let entry = try objectTable.entry(id), entry.storedAt <= time ?? .latest
         else { continue }
         found += try fileTable.files(of: entry).filter {
           !$0.erased && (time == nil || !$0.isVisible)
@@ -66,11 +66,11 @@ struct ErasureScope: StateTable {
 
   /// Returns the studies that belonged to this patient and now belong to another one, with the time
   /// of the move.
-  func movedStudies(of patient: [UInt8]) throws -> [(id: [UInt8], leftAt: UInt64)] {
+  func movedStudies(of patient: [UInt8]) throws -> [(id: [UInt8], leftAt: Timestamp)] {
     try database.all(
       "SELECT id, max(replaced_at) \(Self.children) GROUP BY id"
         + " HAVING min(replaced_at) > 0 ORDER BY id", key(.study, patient)
-    ) { (id: $0.blob(0), leftAt: UInt64($0.integer(1))) }
+    ) { (id: $0.blob(0), leftAt: $0.time(1)) }
   }
 
   private static let children =
@@ -104,7 +104,8 @@ struct ErasureScope: StateTable {
   /// Masters cannot read which of them name erased files.
   func forgetLists() throws {
     // The clocks of the key control entity and the leader may differ by a minute.
-    let time = Int64(min(order.orderedAtMilliseconds, 1 << 62))
+    let skew = Duration.seconds(60)
+    let time = Timestamp(milliseconds: order.orderedAtMilliseconds)
     for site in try database.all(
       "SELECT DISTINCT site FROM key_usage ORDER BY site", [], { $0.text(0) })
     {
@@ -112,11 +113,11 @@ struct ErasureScope: StateTable {
       let lists: [DatabaseValue] = [.text(site), .number(RowKind.list.rawValue)]
       let changed = try database.all(
         "SELECT kind, id FROM rows WHERE site = ? AND kind = ? GROUP BY id"
-          + " HAVING max(replaced_at) >= ?", lists + [.integer(time - 60_000)], RowName.init)
+          + " HAVING max(replaced_at) >= ?", lists + [.time(time - skew)], RowName.init)
       for name in changed where try table.present(name)?.stated.deleted == false {
         try database.query(
           "DELETE FROM rows WHERE site = ? AND kind = ? AND id = ? AND replaced_at > 0"
-            + " AND written_at <= ?", lists + [.blob(name.id), .integer(time + 60_000)])
+            + " AND written_at <= ?", lists + [.blob(name.id), .time(time + skew)])
       }
     }
   }

@@ -24,8 +24,9 @@ package struct ErasureTable: StateTable {
       return Applied(outcome: LogOutcome())
     }
     let ids = Set(erase.fileIDs.compactMap { FileID($0) }).sorted()
+    let until = RunningTime(milliseconds: erase.removedUntilMilliseconds)
     let copies = try ids.flatMap(fileTable.copies(of:)).filter {
-      try $0.file.isKept && fileTable.wasRemoved($0, before: erase.removedUntilMilliseconds)
+      try $0.file.isKept && fileTable.wasRemoved($0, before: until)
     }
     let event = AuditEvent(
       action: "erased", files: Set(copies.map(\.file.fileID)).inOrder,

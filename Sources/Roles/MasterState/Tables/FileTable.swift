@@ -134,20 +134,20 @@ package struct FileTable: StateTable {
   }
 
   /// Whether the copy was removed before this running time.
-  func wasRemoved(_ copy: Copy, before time: UInt64) throws -> Bool {
+  func wasRemoved(_ copy: Copy, before time: RunningTime) throws -> Bool {
     try database.hasRow(
       """
       removals WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
       AND removed_after < ?
-      """, [.id(copy.objectID), .number(copy.file.number), .number(time)])
+      """, [.id(copy.objectID), .number(copy.file.number), .number(time.milliseconds)])
   }
 
   /// Returns the ids of up to `limit` files that were removed before `time` and can still be
-  /// restored. `time` is the cluster's ``RunningTime`` in milliseconds.
-  package func removedFiles(until time: UInt64, limit: Int) throws -> [[UInt8]] {
+  /// restored.
+  package func removedFiles(until time: RunningTime, limit: Int) throws -> [[UInt8]] {
     try database.all(
       "SELECT object, number FROM removals WHERE NOT gone AND removed_after < ? LIMIT ?",
-      [.number(time), .number(limit)]
+      [.number(time.milliseconds), .number(limit)]
     ) { (object: $0.integer(0), number: UInt32($0.integer(1))) }
     .flatMap { try names(of: [$0.number], in: $0.object).map(\.fileID) }
   }

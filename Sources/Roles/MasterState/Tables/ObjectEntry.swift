@@ -13,7 +13,7 @@ package struct ObjectEntry: Sendable, Equatable {
   let number: Int64
   package let id: ObjectID
   package let site: String
-  let storedAtMilliseconds: UInt64
+  let storedAt: Timestamp
   /// The id of the object's series, as bytes that need not be a valid id. A restore copies the ids
   /// of series, studies and patients from the journal without checking them. An id is empty if the
   /// row that states it is missing.
@@ -42,7 +42,7 @@ package struct ObjectEntry: Sendable, Equatable {
     number = row.integer(0)
     id = try row.objectID(1)
     site = row.text(2)
-    storedAtMilliseconds = UInt64(row.integer(3))
+    storedAt = row.time(3)
     series = row.blob(4)
     tokens = Self.tokens(in: row.blob(5))
     study = row.blob(6)

@@ -74,7 +74,7 @@ struct Replacement: StateTable, CheckedUpload {
         let delay = stored.fileDelays.dropFirst(Int(file.number)).first ?? 0
         kept[file.fileID] = Origin(
           entry: entry, file: file,
-          storedAt: Timestamp(milliseconds: entry.storedAtMilliseconds + UInt64(delay)))
+          storedAt: entry.storedAt + Duration.milliseconds(delay))
       }
     }
     for file in record.files {
