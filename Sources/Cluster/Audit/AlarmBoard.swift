@@ -46,10 +46,10 @@ public final class AlarmBoard: Sendable {
   /// Returns the open alarms, and the alarms that were acknowledged in the last `days` days. An
   /// open alarm comes after the acknowledged one with the same action.
   func recent(days: Int) -> [RaisedAlarm] {
-    let now = clock.wallMilliseconds()
-    let period = UInt64(days) * 86_400_000
+    let now = clock.wallTime()
+    let period = Duration.days(days)
     return state.withLock { $0.alarms }.filter {
-      $0.isOpen || $0.acknowledgedAtMilliseconds.addingClamped(period) > now
+      $0.isOpen || Timestamp(milliseconds: $0.acknowledgedAtMilliseconds) + period > now
     }
   }
 

@@ -9,7 +9,7 @@ actor PurgeSchedule {
 
   /// The time between purges. It leaves two days for the work, so that no deleted byte stays for
   /// more than 30 days.
-  static let intervalMilliseconds: UInt64 = 28 * 86_400_000
+  static let interval = Duration.days(28)
 
   private let path: String
   private let clock: any Clock
@@ -46,15 +46,15 @@ actor PurgeSchedule {
 
   func purgeIfDue() async throws {
     let round = requested
-    let now = clock.wallMilliseconds()
+    let now = clock.wallTime()
     let isRequested = round.number > result.round
     // A time in the future comes from a wrong clock, and must not delay the purge.
-    let age = max(now, result.atMilliseconds) - min(now, result.atMilliseconds)
-    guard isRequested || age >= Self.intervalMilliseconds else { return }
+    let age = now.distance(to: Timestamp(milliseconds: result.atMilliseconds))
+    guard isRequested || age >= Self.interval else { return }
     do {
       let remarks = try await purge(isRequested ? round.logIndex : 0)
       let done = PurgeResult(
-        round: max(round.number, result.round), atMilliseconds: now, remarks: remarks)
+        round: max(round.number, result.round), atMilliseconds: now.milliseconds, remarks: remarks)
       try await blocking { [path] in try Runtime.disk.write(done.encoded(), to: path) }
       result = done
       problem = ""

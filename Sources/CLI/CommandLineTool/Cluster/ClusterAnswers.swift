@@ -44,7 +44,7 @@ struct ClusterAnswers {
     let unread = health.slavesInUse.count { $0.lastFullScrubMilliseconds == 0 }
     return unread > 0
       ? "not yet on \(Units.count(unread, "slave"))"
-      : "those stored before \(Units.time(milliseconds: health.readMilliseconds))"
+      : "those stored before \(Units.time(milliseconds: health.allReadAt?.milliseconds ?? 0))"
   }
 
   var lines: [String] {
@@ -76,6 +76,6 @@ struct ClusterAnswers {
     line["can_store"] = .bool(health.storeProblem == nil)
     line["can_find"] = .bool(health.findProblem == nil)
     line["slaves_may_fail"] = JSONValue(health.margin)
-    line["all_read_milliseconds"] = JSONValue(health.readMilliseconds)
+    line["all_read_milliseconds"] = JSONValue(health.allReadAt?.milliseconds ?? 0)
   }
 }

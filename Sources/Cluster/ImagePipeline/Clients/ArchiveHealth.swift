@@ -88,10 +88,12 @@ package struct ArchiveHealth {
     return max(0, min(margin, Int(state.journal?.completeCopies ?? 0) - 1))
   }
 
-  /// The time since which every slave has read and verified all its shadows, in milliseconds since
-  /// 1970. Each slave does so in repeated passes; this is the earliest start among their last
-  /// complete passes. It is 0 if a slave has completed none.
-  package var readMilliseconds: UInt64 { slavesInUse.map(\.lastFullScrubMilliseconds).min() ?? 0 }
+  /// The time since which every slave has read and verified all its shadows. Each slave does so in
+  /// repeated passes; this is the earliest start among their last complete passes. It is nil if a
+  /// slave has completed none.
+  package var allReadAt: Timestamp? {
+    Timestamp(nonzero: slavesInUse.map(\.lastFullScrubMilliseconds).min() ?? 0)
+  }
 
 }
 

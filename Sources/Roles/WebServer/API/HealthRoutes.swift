@@ -37,7 +37,7 @@ struct HealthRoutes {
       "find_problem": .string(health.findProblem ?? ""),
       "find_doubt": .string(health.findWarning ?? ""), "slaves_may_fail": JSONValue(health.margin),
       "safe_until": time(state.journal?.safeUntilMilliseconds ?? 0),
-      "all_read_at": time(health.readMilliseconds),
+      "all_read_at": time(health.allReadAt?.milliseconds ?? 0),
       "slaves": .list(state.slaves.map(Self.json)), "backlogs": .object(backlogs),
       "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
       "loss_alarms_at": JSONValue(reply.daemons?.holding ?? []),
