@@ -8,8 +8,8 @@ import RPC
 final class ChangeAlarms: Sendable {
   private struct Raised: Hashable {
     let person: String
-    /// The start of the 24 hours that the alarm is about, in milliseconds since 1970.
-    let since: UInt64
+    /// The start of the 24 hours that the alarm is about.
+    let since: Timestamp
     /// The level of the alarm: 1 when a sum has reached its limit, one more each time it has
     /// doubled, and 0 for a refused change.
     let step: Int
@@ -17,7 +17,7 @@ final class ChangeAlarms: Sendable {
 
   private static let seriesLimit: UInt64 = 25
   private static let fileLimit: UInt64 = 1000
-  private static let dayMilliseconds: UInt64 = 86_400_000
+  private static let day = Duration.days(1)
   private let audit: (any AuditTrail)?
   private let raised = Locked<Set<Raised>>([])
 
@@ -29,23 +29,25 @@ final class ChangeAlarms: Sendable {
     let multiple = max(sums.series / Self.seriesLimit, sums.files / Self.fileLimit)
     guard multiple > 0 else { return }
     let step = UInt64.bitWidth - multiple.leadingZeroBitCount
+    let since = Timestamp(milliseconds: reply.sumsSinceMilliseconds)
     try await raise(
-      Raised(person: command.person, since: reply.sumsSinceMilliseconds, step: step), "mass change",
+      Raised(person: command.person, since: since, step: step), "mass change",
       "\(command.person) has changed \(SubjectCounts(series: sums.series, files: sums.files).text)"
         + " within a day; see 'sfmedir history --person \(command.person)'")
   }
 
   /// Raises one alarm a day for a caller whose budget is spent.
   func noteRefusal(_ problem: String, of command: PlainRow.Command) async throws {
-    let day = Runtime.clock.wallMilliseconds() / Self.dayMilliseconds
+    let now = Runtime.clock.wallMilliseconds()
+    let midnight = Timestamp(milliseconds: now - now % Self.day.wholeMilliseconds)
     try await raise(
-      Raised(person: command.person, since: day * Self.dayMilliseconds, step: 0),
+      Raised(person: command.person, since: midnight, step: 0),
       "too many removals", "refused: \(problem)")
   }
 
   private func raise(_ alarm: Raised, _ action: String, _ detail: String) async throws {
     let isNew = raised.withLock { raised in
-      raised = raised.filter { $0.since.addingClamped(2 * Self.dayMilliseconds) > alarm.since }
+      raised = raised.filter { $0.since + Duration.days(2) > alarm.since }
       return raised.insert(alarm).inserted
     }
     guard isNew else { return }
@@ -61,7 +63,7 @@ final class ChangeAlarms: Sendable {
 extension ChangeEffects {
   /// The time within which a scanner sends a whole series. A file that arrives later counts as a
   /// change of the stored series.
-  static let lateMilliseconds: UInt64 = 3_600_000
+  static let lateAfter = Duration.hours(1)
 
   /// Counts the series and files that the rows change. The rows are compared with their stored
   /// versions, so the count does not depend on the method that has changed them.
@@ -99,9 +101,8 @@ extension ChangeEffects {
   {
     guard before.version > 0 else {
       let series = draft.before(RowName(.series, row.facts.parent))
-      let end = series.content.writtenAtMilliseconds.addingClamped(Self.lateMilliseconds)
-      let isLate =
-        series.content.person != row.content.person || end < row.content.writtenAtMilliseconds
+      let end = series.writtenAt + Self.lateAfter
+      let isLate = series.content.person != row.content.person || end < row.writtenAt
       if series.version > 0, isLate { files += UInt64(new) }
       return false
     }

@@ -252,6 +252,9 @@ extension PlainRow {
     return facts != other.facts || content.patient != other.content.patient
       || content.value != other.content.value || objectKey != other.objectKey
   }
+
+  /// The time at which this version of the row was written, by its writer's clock.
+  var writtenAt: Timestamp { Timestamp(milliseconds: content.writtenAtMilliseconds) }
 }
 
 extension RowName {

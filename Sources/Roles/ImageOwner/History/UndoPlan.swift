@@ -64,15 +64,14 @@ struct UndoPlan {
   /// Puts the former values into the draft. Returns `undo_days`.
   private mutating func prepare() async throws -> UInt32 {
     let (histories, undoDays) = try await RowHistory.read(selection, into: draft)
-    let now = Runtime.clock.wallMilliseconds()
-    let oldest = now - min(now, UInt64(undoDays) * 86_400_000)
+    let oldest = Runtime.clock.wallTime() - Duration.days(Int(undoDays))
     let versions =
       confirmed ?? Dictionary(histories.map { ($0.present.name, $0.present.version) }) { $1 }
     confirmed = versions
     func selected(_ history: RowHistory) -> [Step] {
       history.steps.filter {
         selection.includes($0) && $0.after.version <= versions[$0.after.name] ?? 0
-          && ($0.isDamaged || $0.after.content.writtenAtMilliseconds >= oldest
+          && ($0.isDamaged || $0.after.writtenAt >= oldest
             || undoDays > 0 && ($0.before?.version ?? 0) > 0)
       }
     }
@@ -236,7 +235,7 @@ struct UndoPlan {
   /// before the first replacement returns.
   private mutating func returnFiles() async throws {
     let files = returning.sorted {
-      $0.step.after.content.writtenAtMilliseconds < $1.step.after.content.writtenAtMilliseconds
+      $0.step.after.writtenAt < $1.step.after.writtenAt
     }
     try await draft.load(
       files.flatMap { [$0.copy.file.fileID, $0.copy.file.instanceToken] }, .samples)

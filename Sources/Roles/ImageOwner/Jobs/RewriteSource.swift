@@ -12,6 +12,7 @@ struct RewriteSource: Sendable {
   /// The size of the largest merged object. The daemon holds it in memory, plain and encrypted.
   private static let mergedBytes: UInt64 = 128 << 20
 
+  var storedAt: Timestamp { Timestamp(milliseconds: view.record.storedAtMilliseconds) }
   var present: PlainRow { versions[versions.count - 1] }
   var files: [ObjectFile] { view.record.files.filter { !$0.isGone } }
   private var common: FileMetadata { view.summary.common ?? FileMetadata() }
@@ -48,17 +49,15 @@ struct RewriteSource: Sendable {
     }
     var groups: [[RewriteSource]] = []
     for kind in kinds.values {
-      var rest = kind.sorted {
-        $0.view.record.storedAtMilliseconds < $1.view.record.storedAtMilliseconds
-      }[...]
-      while let start = rest.first?.view.record.storedAtMilliseconds {
+      var rest = kind.sorted { $0.storedAt < $1.storedAt }[...]
+      while let start = rest.first?.storedAt {
         var files = 0
         var bytes: UInt64 = 0
         let group = rest.prefix {
           files += $0.files.count
           bytes += $0.common.fileBytes
           return files <= ObjectLimits.files && bytes <= mergedBytes
-            && $0.view.record.storedAtMilliseconds - start <= ChangeEffects.lateMilliseconds
+            && $0.storedAt.duration(since: start) <= ChangeEffects.lateAfter
         }
         rest = rest.dropFirst(max(1, group.count))
         if group.count > 1 { groups.append(Array(group)) }

@@ -47,9 +47,10 @@ struct Rewriting: Sendable {
   func pass() async throws -> Bool {
     let listed = try await compactObjects()
     let failed = retries.withLock { $0.keys.filter { Subject($0) != nil } }
+    let oldest = Timestamp(milliseconds: listed.oldestMilliseconds)
     // In a random order, two owners rarely choose the same series at the same time.
     for id in Array(Set(listed.seriesIDs + failed)).shuffled(using: &Runtime.random) {
-      guard try await attempt(id, { try await merge(id, storedSince: listed.oldestMilliseconds) })
+      guard try await attempt(id, { try await merge(id, storedSince: oldest) })
       else { continue }
       // An erasure must not wait for all merges.
       _ = try await compactObjects()
@@ -119,10 +120,10 @@ struct Rewriting: Sendable {
     try await ObjectRewrite(owner: owner, sources: [source]).run()
   }
 
-  private func merge(_ series: [UInt8], storedSince oldest: UInt64) async throws {
+  private func merge(_ series: [UInt8], storedSince oldest: Timestamp) async throws {
     let draft = try Draft(at: owner, .background())
     var sources = try await RewriteSource.all(named: series, in: draft).filter {
-      $0.isMergeable && $0.view.record.storedAtMilliseconds >= oldest
+      $0.isMergeable && $0.storedAt >= oldest
     }
     // The undo of a correction needs the command that has stored the new copy.
     try await draft.load(sources.flatMap(\.files).map(\.instanceToken), .objects)
