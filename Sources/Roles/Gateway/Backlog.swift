@@ -25,7 +25,10 @@ struct Backlog {
   init(spoolBytes: UInt64) { streamBytes = Int(min(256 << 20, spoolBytes / 8)) }
 
   var count: Int { waiting.count + running.count }
-  var oldestSeconds: UInt64 { (running + waiting.prefix(1)).map(\.ageSeconds).max() ?? 0 }
+  var oldestSeconds: UInt64 {
+    let oldest: Duration? = (running + waiting.prefix(1)).map(\.age).max()
+    return (oldest ?? .zero).wholeMilliseconds / 1000
+  }
 
   /// Returns the oldest objects that are not refused.
   func pending(_ count: Int) -> [SpoolEntry] {

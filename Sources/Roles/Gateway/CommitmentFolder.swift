@@ -11,9 +11,7 @@ struct CommitmentFolder: Sendable {
     let title: String
     var salt = Runtime.entropy.bytes(8).hex
 
-    var ageSeconds: UInt64 {
-      Runtime.clock.wallTime().duration(since: arrival).wholeNanoseconds / 1_000_000_000
-    }
+    var age: Duration { Runtime.clock.wallTime().duration(since: arrival) }
     fileprivate var name: String { "\(arrival)_\(Array(title.utf8).hex)_\(salt)_request" }
   }
 

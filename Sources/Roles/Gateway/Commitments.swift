@@ -54,14 +54,17 @@ final class Commitments: Sendable {
   /// The limit on the cost of the open requests of each PACS.
   private static let maximumLoad = 100_000
   private static let requestCost = 200
-  private static let reportSeconds = 24 * 3600
+  private static let reportPeriod = Duration.days(1)
 
   init(_ context: GatewayContext, _ forwarder: Forwarder) {
     self.context = context
     self.forwarder = forwarder
   }
 
-  var oldestSeconds: UInt64 { load.withLock { $0.keys.map(\.ageSeconds).max() ?? 0 } }
+  var oldestSeconds: UInt64 {
+    let oldest: Duration? = load.withLock { $0.keys.map(\.age).max() }
+    return (oldest ?? .zero).wholeMilliseconds / 1000
+  }
 
   /// Responds to a request when it is durable. The report follows over a new association.
   func handle(_ set: DataSet, from pacs: PACSPeer, respond: (Status) async throws -> Void)
@@ -149,7 +152,7 @@ final class Commitments: Sendable {
       return report.items(.referencedInstances).count
     } shouldRetry: {
       context.warn("commitment report failed", ["title": "\(pacs.title)", "reason": "\($0)"])
-      return .now < end || entry.ageSeconds < Self.reportSeconds
+      return .now < end || entry.age < Self.reportPeriod
     }
     await context.record(
       "reported commitment", "\(committed) of \(references.count) committed, to \(pacs.title)")

@@ -139,7 +139,7 @@ final class Forwarder: Sendable {
     status.refusedObjects = UInt64(refused.count)
     status.refused = refused.sorted { $0.number < $1.number }.prefix(100).map(described)
     status.waiting = pending.map(described)
-    status.problems += damaged.withLock { $0 }.filter { $0.entry.ageSeconds < 7 * 86_400 }.map(
+    status.problems += damaged.withLock { $0 }.filter { $0.entry.age < .days(7) }.map(
       \.problem)
     status.problems += problems.withLock { Set($0.values) }.sorted().map { "storing: \($0)" }
   }

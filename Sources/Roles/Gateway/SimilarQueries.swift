@@ -47,7 +47,7 @@ final class SimilarQueries: Sendable {
   private static let longestPause = Duration.seconds(30)
   private static let maximumAttempts = 8
   /// The time after which the gateway stops retrying a query.
-  private static let retryWindowSeconds: UInt64 = 3600
+  private static let retryWindow = Duration.hours(1)
 
   init(_ context: GatewayContext) { self.context = context }
 
@@ -173,7 +173,7 @@ final class SimilarQueries: Sendable {
     _ query: SpoolEntry, peer: String, _ body: () async throws -> Value
   ) async throws -> Value {
     try await context.backoff.run(body) { error in
-      guard !RPCError(answering: error).refusesObject, query.ageSeconds < Self.retryWindowSeconds
+      guard !RPCError(answering: error).refusesObject, query.age < Self.retryWindow
       else { return false }
       state.withLock { $0.problem = "\(peer): \(error)" }
       context.warn(

@@ -190,7 +190,7 @@ struct SpoolEntry: Sendable, Equatable {
   /// stream.
   var series: String?
 
-  var ageSeconds: UInt64 { (max(Runtime.clock.wallMilliseconds(), number) - number) / 1000 }
+  var age: Duration { Runtime.clock.wallTime().duration(since: Timestamp(milliseconds: number)) }
 
   /// Returns the hash that stands for an instance UID, because file names appear in the log.
   static func key(_ instanceUID: String) -> String {
