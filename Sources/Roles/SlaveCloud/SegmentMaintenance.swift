@@ -156,11 +156,10 @@ struct SegmentMaintenance: Sendable {
     }
     guard configuration.scrubBytesPerSecond > 0 else { return false }
     let before = segments.scrub.withLock { $0.progress }
-    let now = clock.wallMilliseconds()
-    let interval = UInt64(max(0, configuration.scrubInterval.components.seconds)) * 1000
-    let isDue =
-      isRequested || before.position != .start || now >= before.lastFullMilliseconds &+ interval
-      || now < before.lastFullMilliseconds
+    let now = clock.wallTime()
+    let last = before.lastFullAt ?? .earliest
+    let next = last + configuration.scrubInterval
+    let isDue = isRequested || before.position != .start || now >= next || now < last
     guard isDue else { return false }
     await scrub(steps: steps)
     let after = segments.scrub.withLock { $0.progress.position }
@@ -178,7 +177,7 @@ struct SegmentMaintenance: Sendable {
       let began = clock.now
       let position = segments.scrub.withLock { state in
         if state.progress.position == .start {
-          state.progress.passStartedMilliseconds = clock.wallMilliseconds()
+          state.progress.passStartedAt = clock.wallTime()
           state.progress.sizeBytes = 0
           state.findings = 0
         }
@@ -221,7 +220,7 @@ struct SegmentMaintenance: Sendable {
         state.progress.position = next
       } else {
         state.progress.position = .start
-        state.progress.lastFullMilliseconds = state.progress.passStartedMilliseconds
+        state.progress.lastFullAt = state.progress.passStartedAt
         state.lastFindings = state.findings
       }
     }

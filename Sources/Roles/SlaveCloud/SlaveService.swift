@@ -433,14 +433,14 @@ public final class SlaveService: Sendable {
     segments.addCondition(to: &reply)
     blocks.segments.addCondition(to: &reply)
     segments.scrub.withLock { scrub in
-      reply.lastFullScrubMilliseconds = scrub.progress.lastFullMilliseconds
+      reply.lastFullScrubMilliseconds = scrub.progress.lastFullAt?.milliseconds ?? 0
       reply.scrubbedBytes = scrub.progress.position == .start ? 0 : scrub.progress.sizeBytes
       reply.scrubFindings = UInt64(max(scrub.findings, scrub.lastFindings))
       reply.badShadows = UInt64(scrub.badNames.count)
     }
     let ofJournal = blocks.segments.scrub.withLock { $0 }
     reply.lastFullScrubMilliseconds = min(
-      reply.lastFullScrubMilliseconds, ofJournal.progress.lastFullMilliseconds)
+      reply.lastFullScrubMilliseconds, ofJournal.progress.lastFullAt?.milliseconds ?? 0)
     reply.scrubFindings += UInt64(max(ofJournal.findings, ofJournal.lastFindings))
     return reply
   }

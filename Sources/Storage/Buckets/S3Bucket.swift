@@ -105,7 +105,7 @@ public final class S3Bucket: Bucket {
     try check(reply, expecting: 204)
   }
 
-  public func extendLock(of version: ObjectVersion, untilMilliseconds: UInt64) throws(BucketError)
+  public func extendLock(of version: ObjectVersion, until: Timestamp) throws(BucketError)
     -> Bool
   {
     guard let id = version.id else { return false }
@@ -114,7 +114,7 @@ public final class S3Bucket: Bucket {
     if present.status == 404 { return false }
     try check(present, expecting: 200)
     guard let (mode, end) = present.retention else { return false }
-    let date = Date(timeIntervalSince1970: Double(untilMilliseconds / 1000)).ISO8601Format()
+    let date = Date(timeIntervalSince1970: Double(until.milliseconds / 1000)).ISO8601Format()
     // Both dates are in UTC. Compare them without fractions of seconds.
     guard end.prefix(19) < date.prefix(19) else { return true }
     let body = Array(

@@ -4,12 +4,10 @@ import Base
 /// folder, so that a restart continues it.
 public struct ScrubProgress: Sendable, Equatable {
   public var position = ScrubPosition.start
-  /// The start of the scrub's current pass over the store, in milliseconds since 1970; 0 before the
-  /// first pass.
-  public var passStartedMilliseconds: UInt64 = 0
-  /// The start of the scrub's last complete pass over the store, in milliseconds since 1970; 0 if
-  /// there was none.
-  public var lastFullMilliseconds: UInt64 = 0
+  /// The start of the scrub's current pass over the store; nil before the first pass.
+  public var passStartedAt: Timestamp?
+  /// The start of the scrub's last complete pass over the store; nil if there was none.
+  public var lastFullAt: Timestamp?
   /// The number of bytes that the scrub has read in its current pass.
   public var sizeBytes: UInt64 = 0
 
@@ -18,11 +16,13 @@ public struct ScrubProgress: Sendable, Equatable {
   private static let magic: [UInt8] = Array("SFMSCRUB".utf8)
 
   func encoded() -> [UInt8] {
-    FileBlock.encode(
+    let started: UInt64 = passStartedAt?.milliseconds ?? 0
+    let lastFull: UInt64 = lastFullAt?.milliseconds ?? 0
+    return FileBlock.encode(
       magic: Self.magic,
       fields: littleEndian(position.segmentIdentifier) + littleEndian(position.generation)
-        + littleEndian(position.offsetBytes) + littleEndian(passStartedMilliseconds)
-        + littleEndian(lastFullMilliseconds) + littleEndian(sizeBytes))
+        + littleEndian(position.offsetBytes) + littleEndian(started)
+        + littleEndian(lastFull) + littleEndian(sizeBytes))
   }
 
   /// Decodes saved progress. Returns nil if the bytes are not valid or of another version. The
@@ -34,8 +34,8 @@ public struct ScrubProgress: Sendable, Equatable {
     position = ScrubPosition(
       segmentIdentifier: integer(bytes[16..<24]), generation: integer(bytes[24..<28]),
       offsetBytes: integer(bytes[28..<36]))
-    passStartedMilliseconds = integer(bytes[36..<44])
-    lastFullMilliseconds = integer(bytes[44..<52])
+    passStartedAt = Timestamp(nonzero: integer(bytes[36..<44]))
+    lastFullAt = Timestamp(nonzero: integer(bytes[44..<52]))
     sizeBytes = integer(bytes[52..<60])
   }
 }

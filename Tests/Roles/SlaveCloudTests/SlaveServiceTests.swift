@@ -78,7 +78,7 @@ import Testing
     try await fill(segments.store, 0..<300)
     #expect(await maintenance.scrub(steps: 10_000))
     let first = segments.scrub.withLock { $0 }
-    #expect(first.progress.lastFullMilliseconds > 0 && first.badNames == [])
+    #expect(first.progress.lastFullAt != nil && first.badNames == [])
     #expect(first.progress.sizeBytes >= 3_000_000 && first.progress.position == .start)
     // Damage the 7th segment. The scrub stops before it, and another process continues.
     try damage(directory.path("segments/0000000000000007.segment"), at: 20_000)
@@ -94,7 +94,7 @@ import Testing
     #expect(await maintenance.scrub(steps: 10_000))
     let second = segments.scrub.withLock { $0 }
     #expect(second.badNames.count == 1 && second.lastFindings == 1)
-    #expect(second.progress.lastFullMilliseconds == half.passStartedMilliseconds)
+    #expect(second.progress.lastFullAt == half.passStartedAt)
     let bad = try #require(second.badNames.first)
     await #expect(throws: SegmentStoreError.self) { try await segments.store.read(key: bad) }
     #expect(log.contains("scrubbing found damage"))
@@ -111,13 +111,13 @@ import Testing
     while await maintenance.scrubIfDue(steps: 3) { rounds += 1 }
     #expect(rounds >= 5)
     let progress = segments.scrub.withLock { $0.progress }
-    #expect(progress.position == .start && progress.lastFullMilliseconds > 0)
+    #expect(progress.position == .start && progress.lastFullAt != nil)
     #expect(progress.sizeBytes >= 1_000_000)
     #expect(await !maintenance.scrubIfDue(steps: 3))
     #expect(segments.scrub.withLock { $0.progress } == progress)
     // A closed store cannot be read, so there is no reason to retry at once.
     await segments.stop()
-    segments.scrub.withLock { $0.progress.lastFullMilliseconds = 0 }
+    segments.scrub.withLock { $0.progress.lastFullAt = nil }
     #expect(await !maintenance.scrubIfDue(steps: 3))
   }
 
@@ -205,14 +205,16 @@ import Testing
     try await fill(segments.store, 0..<20)
     let maintenance = maintenance(of: segments, scrubBytesPerSecond: 1 << 40, CapturedLog())
     while await maintenance.scrubIfDue(steps: 100) {}
-    let first = segments.scrub.withLock { $0.progress.lastFullMilliseconds }
-    #expect(first > 0)
-    segments.scrub.withLock { $0.progress.lastFullMilliseconds = first - 1000 }
+    let lastFull = segments.scrub.withLock { $0.progress.lastFullAt }
+    let first = try #require(lastFull)
+    let earlier = first - Duration.seconds(1)
+    segments.scrub.withLock { $0.progress.lastFullAt = earlier }
     #expect(await !maintenance.scrubIfDue(steps: 100))
-    #expect(segments.scrub.withLock { $0.progress.lastFullMilliseconds } == first - 1000)
+    #expect(segments.scrub.withLock { $0.progress.lastFullAt } == earlier)
     segments.scrub.withLock { $0.isRequested = true }
     while await maintenance.scrubIfDue(steps: 100) {}
-    #expect(segments.scrub.withLock { $0.progress.lastFullMilliseconds } >= first)
+    let second = segments.scrub.withLock { $0.progress.lastFullAt } ?? Timestamp.earliest
+    #expect(second >= first)
     #expect(segments.scrub.withLock { !$0.isRequested })
   }
 

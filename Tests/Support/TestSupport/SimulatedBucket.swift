@@ -85,12 +85,12 @@ public final class SimulatedBucket: Bucket {
     if let lock { throw BucketError(.locked(until: lock), name, "\(version.key) is locked") }
   }
 
-  public func extendLock(of version: ObjectVersion, untilMilliseconds: UInt64) throws(BucketError)
+  public func extendLock(of version: ObjectVersion, until: Timestamp) throws(BucketError)
     -> Bool
   {
     try call { state in
       if state.lockedUntil == nil { return false }
-      state.extensions[version.key] = max(state.extensions[version.key] ?? 0, untilMilliseconds)
+      state.extensions[version.key] = max(state.extensions[version.key] ?? 0, until.milliseconds)
       return true
     }
   }

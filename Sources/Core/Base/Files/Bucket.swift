@@ -25,9 +25,9 @@ public protocol Bucket: Sendable {
   func versions() throws(BucketError) -> [ObjectVersion]
   /// Deletes one version of an object permanently. Succeeds if the version does not exist.
   func remove(_ version: ObjectVersion) throws(BucketError)
-  /// Extends the Object Lock retention of a version at least to a time in milliseconds since 1970.
+  /// Extends the Object Lock retention of a version at least to the given time.
   /// Returns false, and changes nothing, if the version has never had a retention.
-  func extendLock(of version: ObjectVersion, untilMilliseconds: UInt64) throws(BucketError) -> Bool
+  func extendLock(of version: ObjectVersion, until: Timestamp) throws(BucketError) -> Bool
   /// Makes all running calls to the bucket fail.
   func interrupt()
 }

@@ -9,12 +9,12 @@ struct LockExtension {
   /// Extends the locks to `days` from now. A wrong date cannot lock an object for longer, because
   /// S3 refuses a request with such a date.
   func run(days: Int, isStopped: () -> Bool) throws {
-    let until = options.clock.wallMilliseconds() + UInt64(days) * 86_400_000
+    let until = options.clock.wallTime() + Duration.days(days)
     let listing = try options.bucket.versions()
     // The owner is the newest object. If it has no retention, the bucket locks nothing.
     guard try BucketClaim(options, files).verify() != nil,
       let owner = listing.first(where: { $0.key == BucketClaim.key && $0.isCurrent }),
-      try options.bucket.extendLock(of: owner, untilMilliseconds: until)
+      try options.bucket.extendLock(of: owner, until: until)
     else { return }
     // Older versions count too, because a thief may have overwritten or hidden an object.
     for version in listing where version.sizeBytes > 0 {
@@ -22,7 +22,7 @@ struct LockExtension {
       guard let name = ObjectName(key: version.key),
         shared.withLock({ $0.segment(name.segment) })?.file.state.upload?.name == name
       else { continue }
-      _ = try options.bucket.extendLock(of: version, untilMilliseconds: until)
+      _ = try options.bucket.extendLock(of: version, until: until)
     }
   }
 }
