@@ -16,6 +16,13 @@ import Testing
     #expect(earlier < time)
   }
 
+  @Test func aDistanceIsTheSameInBothDirections() {
+    let later = time + Duration.days(2)
+    #expect(later.milliseconds == 172_805_000)
+    #expect(time.distance(to: later) == Duration.hours(48))
+    #expect(later.distance(to: time) == Duration.hours(48))
+  }
+
   @Test func arithmeticStopsAtBothEnds() {
     let longest = Timestamp.latest.duration(since: .earliest)
     #expect(time + longest == Timestamp.latest)

@@ -1,0 +1,49 @@
+/// An id or a token of a fixed length whose bytes do not show its kind, unlike those of an
+/// ``Identifier``. Values of different kinds have different types.
+public struct OpaqueID<Kind: OpaqueIDKind>: Hashable, Sendable, CustomStringConvertible {
+  public let bytes: [UInt8]
+
+  /// Creates an id from its bytes. Returns nil unless they have the length of the id's kind.
+  public init?(_ bytes: [UInt8]) {
+    guard bytes.count == Kind.byteCount else { return nil }
+    self.bytes = bytes
+  }
+
+  /// Makes an id from the start of `bytes`. The caller must supply enough bytes.
+  public init(prefixOf bytes: [UInt8]) {
+    precondition(
+      bytes.count >= Kind.byteCount, "an id needs \(Kind.byteCount) bytes, not \(bytes.count)")
+    self.bytes = Array(bytes.prefix(Kind.byteCount))
+  }
+
+  /// The bytes of the id as hexadecimal digits.
+  public var description: String { bytes.hex }
+}
+
+/// The kind of thing that an ``OpaqueID`` names, such as a campaign of training.
+public protocol OpaqueIDKind: Sendable {
+  /// The length of all ids of this kind.
+  static var byteCount: Int { get }
+}
+
+/// The kinds of ids and tokens whose bytes do not show their kind.
+public enum OpaqueIDKinds {
+  /// The kind of a ``CampaignID``.
+  public enum Campaign: OpaqueIDKind { public static let byteCount = 16 }
+  /// The kind of a ``QueryID``.
+  public enum Query: OpaqueIDKind { public static let byteCount = 8 }
+  /// The kind of a ``ConsentToken``.
+  public enum Consent: OpaqueIDKind { public static let byteCount = 16 }
+  /// The kind of an ``InstanceToken``.
+  public enum Instance: OpaqueIDKind { public static let byteCount = 16 }
+}
+
+/// The random id of a campaign of federated training.
+public typealias CampaignID = OpaqueID<OpaqueIDKinds.Campaign>
+/// The id of a query file that a user's daemon keeps, so that a link can repeat the search.
+public typealias QueryID = OpaqueID<OpaqueIDKinds.Query>
+/// A keyed hash of a DICOM Patient ID, or of the id of a study that has none. It is the id of the
+/// row that records the patient's consent or objection.
+public typealias ConsentToken = OpaqueID<OpaqueIDKinds.Consent>
+/// A keyed hash of a SOP Instance UID, by which masters find a file without learning the UID.
+public typealias InstanceToken = OpaqueID<OpaqueIDKinds.Instance>
