@@ -44,7 +44,7 @@ import Testing
     let queries = try KeptQueries(
       SealedFolder(folder.path("q"), keys: network.keySource(TestImages.keys())),
       quotaBytes: 3 << 17, clock: clock)
-    var ids: [[UInt8]] = []
+    var ids: [QueryID] = []
     for (number, name) in ["anna", "bob", "bob", "bob", "bob"].enumerated() {
       ids.append(try await queries.keep([UInt8(number)], for: network.identity(.reader, name)))
       clock.advance(seconds: 1)
@@ -52,7 +52,7 @@ import Testing
     var files: [[UInt8]?] = []
     for id in ids { files.append(try? await queries.file(id)) }
     #expect(files == [[0], nil, nil, [3], [4]])
-    clock.advance(seconds: KeptQueries.lifeMilliseconds / 1000)
+    clock.advance(seconds: KeptQueries.lifetime.wholeMilliseconds / 1000)
     try await queries.removeExpired()
     #expect(try contents(folder, "q").isEmpty)
     await network.stop([])

@@ -42,7 +42,7 @@ extension ImageUser {
   /// without a page or after a failure, because a full disk must not keep cases from readers.
   private func keptLink(to file: [UInt8], for gateway: Identity) async -> String? {
     guard let pageURL else { return nil }
-    do { return "\(pageURL)/#q/\(try await queries.keep(file, for: gateway).hex)" } catch {
+    do { return "\(pageURL)/#q/\(try await queries.keep(file, for: gateway))" } catch {
       logger.warning("a query cannot be kept", metadata: ["reason": "\(error)"])
       return nil
     }

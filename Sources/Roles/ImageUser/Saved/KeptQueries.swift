@@ -10,7 +10,7 @@ import RPC
 /// The actor has a thread of its own, because it blocks on the disk.
 public actor KeptQueries {
   private struct Entry {
-    let id: String
+    let id: QueryID
     /// A hash of the name of the person or gateway.
     let keeper: String
     let keptAt: Timestamp
@@ -19,8 +19,7 @@ public actor KeptQueries {
     var name: String { "\(id).\(keeper).\(keptAt)" }
   }
 
-  static let lifeMilliseconds: UInt64 = 28 * 86_400_000
-  private static let idBytes = 8
+  static let lifetime = Duration.days(28)
   /// The size that smaller files count as, which bounds their number.
   private static let leastBytes = 128 << 10
 
@@ -28,7 +27,7 @@ public actor KeptQueries {
   private let folder: SealedFolder
   private let clock: any Clock
   private let quotaBytes: Int
-  private var entries: [String: Entry] = [:]
+  private var entries: [QueryID: Entry] = [:]
 
   public nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
@@ -42,12 +41,14 @@ public actor KeptQueries {
     self.folder = folder
     self.quotaBytes = quotaBytes
     self.clock = clock
-    var found: [String: Entry] = [:]
+    var found: [QueryID: Entry] = [:]
     for name in try folder.names() {
       let parts = name.split(separator: ".").map(String.init)
-      guard parts.count == 3, let time = UInt64(parts[2]) else { continue }
+      guard parts.count == 3, let bytes = [UInt8](hex: parts[0]), let id = QueryID(bytes),
+        let time = UInt64(parts[2])
+      else { continue }
       let entry = Entry(
-        id: parts[0], keeper: parts[1], keptAt: Timestamp(milliseconds: time),
+        id: id, keeper: parts[1], keptAt: Timestamp(milliseconds: time),
         sizeBytes: max(try folder.sizeBytes(of: name), Self.leastBytes))
       // A crash can leave two copies.
       if let other = found.updateValue(entry, forKey: entry.id) { try folder.remove(other.name) }
@@ -56,12 +57,12 @@ public actor KeptQueries {
   }
 
   /// Keeps a query file, and returns its id when the file is on stable storage.
-  func keep(_ file: [UInt8], for caller: Identity) throws -> [UInt8] {
+  func keep(_ file: [UInt8], for caller: Identity) throws -> QueryID {
     // A researcher's copy must not pass to the next person who keeps the same file.
     let named = caller.isResearcher ? sha256(file) + Self.keeper(caller).utf8 : file
-    let id = Array(try folder.keyedHash(of: named).prefix(Self.idBytes))
+    let id = QueryID(prefixOf: try folder.keyedHash(of: named))
     let entry = Entry(
-      id: id.hex, keeper: Self.keeper(caller),
+      id: id, keeper: Self.keeper(caller),
       keptAt: clock.wallTime(), sizeBytes: max(file.count, Self.leastBytes))
     try folder.write(file, as: entry.name)
     if let old = entries.updateValue(entry, forKey: entry.id), old.name != entry.name {
@@ -77,16 +78,16 @@ public actor KeptQueries {
 
   /// Throws `NoSuchQuery` if a researcher asks for the file of someone else, which may name a
   /// patient.
-  func admit(_ id: [UInt8], to caller: Identity?) throws {
+  func admit(_ id: QueryID, to caller: Identity?) throws {
     guard let caller, caller.isResearcher else { return }
     guard try entry(id).keeper == Self.keeper(caller) else { throw Self.unknown }
   }
 
   /// Returns an upper bound for the size of a kept file. Throws `NoSuchQuery`.
-  func sizeBytes(of id: [UInt8]) throws -> Int { try entry(id).sizeBytes }
+  func sizeBytes(of id: QueryID) throws -> Int { try entry(id).sizeBytes }
 
   /// Reads and decrypts a kept file. Throws `NoSuchQuery`.
-  func file(_ id: [UInt8]) throws -> [UInt8] {
+  func file(_ id: QueryID) throws -> [UInt8] {
     let name = try entry(id).name
     guard let file = try? folder.read(name) else { throw Self.unknown }
     return file
@@ -97,20 +98,19 @@ public actor KeptQueries {
   }
   func removeAll() throws { for entry in entries.values { try remove(entry) } }
 
-  private static let unknown = RPCError(
-    .noSuchQuery, "the picture of this search is no longer kept")
+  static let unknown = RPCError(.noSuchQuery, "the picture of this search is no longer kept")
 
-  private func entry(_ id: [UInt8]) throws -> Entry {
-    guard let entry = entries[id.hex], !isExpired(entry) else { throw Self.unknown }
+  private func entry(_ id: QueryID) throws -> Entry {
+    guard let entry = entries[id], !isExpired(entry) else { throw Self.unknown }
     return entry
   }
 
   private func isExpired(_ entry: Entry) -> Bool {
-    entry.keptAt + .milliseconds(Self.lifeMilliseconds) <= clock.wallTime()
+    entry.keptAt + Self.lifetime <= clock.wallTime()
   }
 
   /// Evicts the oldest file of the caller with the most bytes, until all files fit the quota.
-  private func makeRoom(sparing id: String) throws {
+  private func makeRoom(sparing id: QueryID) throws {
     while entries.values.reduce(0, { $0 + $1.sizeBytes }) > quotaBytes {
       let shares = Dictionary(grouping: entries.values.filter { $0.id != id }, by: \.keeper).values
         .map { (entries: $0, bytes: $0.reduce(0) { $0 + $1.sizeBytes }) }

@@ -89,17 +89,18 @@ extension ImageUser {
       _ = try await readers.read(file, .init(.middle), for: caller).picture
       return try await queries.keep(file, for: caller)
     }
-    call.context.audit(detail: "query \(id.hex)")
-    try await call.send(KeptQuery(queryID: id))
+    call.context.audit(detail: "query \(id)")
+    try await call.send(KeptQuery(queryID: id.bytes))
   }
 
   /// Reads a kept query within the limit for memory.
   func withKeptQuery<Value: Sendable>(
-    _ id: [UInt8], _ context: CallContext, read: ([UInt8]) async throws -> Value
+    _ idBytes: [UInt8], _ context: CallContext, read: ([UInt8]) async throws -> Value
   ) async throws -> Value {
+    guard let id = QueryID(idBytes) else { throw KeptQueries.unknown }
     try await queries.admit(id, to: context.caller)
     let sizeBytes = try await queries.sizeBytes(of: id)
-    context.audit(detail: "query \(id.hex)")
+    context.audit(detail: "query \(id)")
     // Reserve memory for the sealed file and for two copies while it is opened.
     let memory = try await filesInMemory.enter(sizeBytes: 3 * sizeBytes, for: context.caller)
     defer { memory.leave() }
