@@ -1,3 +1,4 @@
+import Base
 import Campaigns
 import Federation
 import LearningMessages
@@ -77,9 +78,12 @@ extension Campaign {
     let digest = Order.digest(
       model: Order.digest(of: orderedParameters), stage: summary.stage,
       position: model.facts.position)
+    guard let id = CampaignID(summary.id) else {
+      throw FederationError(.badOrder, "an id has the wrong length")
+    }
     let order = try Order(
       mode: aggregation.mode, minimumParticipants: terms.minimumParticipants(accepted: names.count),
-      invited: names.count, campaign: summary.id, round: Int(summary.round),
+      invited: names.count, campaign: id, round: Int(summary.round),
       parameters: isClosing ? 0 : Int(summary.parameterCount),
       statistics: RoundStatistics.count(classes: terms.classes.count), weightCap: terms.weightCap,
       normBound: Float(bitPattern: model.facts.normBound),

@@ -3,7 +3,7 @@ import Base
 /// What a site has accepted for a campaign of training: its terms and the other participants. The
 /// site's participant refuses a round that has other terms or other participants.
 public struct Consent: Equatable, Sendable {
-  public var campaign: [UInt8]
+  public var campaign: CampaignID
   public var termsDigest: [UInt8]
   public var mode: Order.Mode
   /// The smallest number of participants with whose training results the site lets its own be
@@ -15,7 +15,7 @@ public struct Consent: Equatable, Sendable {
   public var participants: [String: [UInt8]]
 
   public init(
-    campaign: [UInt8], termsDigest: [UInt8], mode: Order.Mode, minimumParticipants: Int,
+    campaign: CampaignID, termsDigest: [UInt8], mode: Order.Mode, minimumParticipants: Int,
     weightCap: Int,
     participants: [String: [UInt8]]
   ) {

@@ -21,7 +21,7 @@ public struct Order: Equatable, Sendable {
   public let mode: Mode
   public let minimumParticipants: Int
   public let fractionBits: Int
-  public let campaign: [UInt8]
+  public let campaign: CampaignID
   public let round: Int
   public let parameters: Int
   public let statistics: Int
@@ -37,7 +37,7 @@ public struct Order: Equatable, Sendable {
   /// The values are summed as fixed-point numbers, whose precision follows from `normBound` and the
   /// number of `invited` participants.
   public init(
-    mode: Mode, minimumParticipants: Int, invited: Int, campaign: [UInt8], round: Int,
+    mode: Mode, minimumParticipants: Int, invited: Int, campaign: CampaignID, round: Int,
     parameters: Int,
     statistics: Int, weightCap: Int, normBound: Float, modelDigest: [UInt8], termsDigest: [UInt8]
   ) throws(FederationError) {
@@ -45,13 +45,12 @@ public struct Order: Equatable, Sendable {
       (1...Self.maximumParticipants).contains(invited) && Self.normBounds.contains(normBound),
       .badOrder,
       "\(invited) participants or the norm bound \(normBound) is out of range")
-    try require(
-      campaign.count == 16 && modelDigest.count == 32, .badOrder, "an id has the wrong length")
+    try require(modelDigest.count == 32, .badOrder, "an id has the wrong length")
     // ceil(log2(n S)), without the rounding of a logarithm.
     let integerBits = (Double(invited) * Double(normBound)).nextDown.exponent + 1
     var bytes = Self.magic
     bytes += [mode.rawValue, UInt8(clamping: minimumParticipants), UInt8(30 - integerBits)]
-    bytes += campaign
+    bytes += campaign.bytes
     for number in [round, parameters, statistics, weightCap] {
       try require(UInt32(exactly: number) != nil, .badOrder, "\(number) is out of range")
       bytes.append(bigEndian: UInt32(number))
@@ -69,7 +68,7 @@ public struct Order: Equatable, Sendable {
     self.mode = mode
     minimumParticipants = Int(try reader.byte())
     fractionBits = Int(try reader.byte())
-    campaign = try reader.bytes(16)
+    campaign = CampaignID(prefixOf: try reader.bytes(16))
     round = try reader.number()
     parameters = try reader.number()
     statistics = try reader.number()

@@ -51,13 +51,16 @@ actor Participant {
     seed = stored.seed
     link = CoordinatorLink(site.coordinator)
     trainer = LocalTrainer(site, site.settings.setup)
-    files = ParticipantFiles(in: site.settings.folder, campaign: consent.campaign)
+    guard let campaign = CampaignID(consent.campaign) else {
+      throw TrainingError.jobFailed("the stored campaign has no id; accept it again")
+    }
+    files = ParticipantFiles(in: site.settings.folder, campaign: campaign)
     try files.prepare()
     sum = try files.loadSum()
     context = SumParticipant.Context(
       name: site.name, nodeSecret: site.nodeSecret,
       consent: Consent(
-        campaign: consent.campaign, termsDigest: terms.digest,
+        campaign: campaign, termsDigest: terms.digest,
         mode: terms.aggregation == .secure ? .secure : .plain,
         minimumParticipants: terms.minimumParticipants(accepted: 0), weightCap: terms.weightCap,
         participants: consent.keys),

@@ -10,11 +10,13 @@ struct ParticipantFiles: Sendable {
   private var recordPath: String { "\(folder)/membership" }
   private var sumPath: String { "\(folder)/sum" }
 
-  init(in parent: String, campaign: [UInt8]) { folder = "\(parent)/\(campaign.hex)" }
+  init(in parent: String, campaign: CampaignID) { folder = "\(parent)/\(campaign)" }
 
   /// The records of all campaigns that were accepted, the newest last.
   static func records(in parent: String) throws -> [StoredMembership] {
-    try Runtime.disk.listDirectory(parent).compactMap { [UInt8](hex: $0) }.compactMap {
+    let names = try Runtime.disk.listDirectory(parent)
+    let ids: [CampaignID] = names.compactMap { CampaignID([UInt8](hex: $0) ?? []) }
+    return try ids.compactMap {
       let files = ParticipantFiles(in: parent, campaign: $0)
       return try files.read(files.recordPath).map { try StoredMembership(decoding: $0) }
     }.sorted { $0.acceptedAt < $1.acceptedAt }

@@ -128,7 +128,8 @@ final class FormatFuzz {
     let digest = sha256([])
     let key = SecretBytes(Array(0..<32))
     let order = try Order(
-      mode: .secure, minimumParticipants: 3, invited: 3, campaign: Array(0..<16), round: 1,
+      mode: .secure, minimumParticipants: 3, invited: 3,
+      campaign: CampaignID(prefixOf: Array(0..<16)), round: 1,
       parameters: 4, statistics: 64, weightCap: 9, normBound: 1, modelDigest: digest,
       termsDigest: digest)
     let entries = ["a", "b", "c"].map {

@@ -112,7 +112,7 @@ import Testing
     let fields = record.at("order")
     let order = try Order(
       mode: .secure, minimumParticipants: 3, invited: participants.count,
-      campaign: fields.at("campaign").raw,
+      campaign: CampaignID(prefixOf: fields.at("campaign").raw),
       round: 1, parameters: 6, statistics: 8, weightCap: 2000, normBound: 32,
       modelDigest: fields.at("model_digest").raw, termsDigest: fields.at("terms_digest").raw)
     #expect(order.bytes == record.at("order_bytes").raw)

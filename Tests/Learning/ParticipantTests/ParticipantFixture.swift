@@ -149,7 +149,7 @@ final class FakeCoordinator: Sendable {
 /// The participant site-1 with a real owner. The test plays coordinator, trainer and other
 /// participants.
 final class ParticipantFixture {
-  static let campaign = [UInt8](repeating: 7, count: 16)
+  static let campaign = CampaignID(prefixOf: [UInt8](repeating: 7, count: 16))
   let trainer = FakeTrainer()
   let coordinator = FakeCoordinator()
   let clock = ManualClock()
@@ -191,7 +191,7 @@ final class ParticipantFixture {
     keys = try secrets.mapValues { try StandardCryptography().nodeKey(of: $0) }
     terms = try CampaignTerms(parsing: Self.terms())
     coordinator.change {
-      $0.view.summary = CampaignSummary(id: Self.campaign, state: .running, parameterCount: 4)
+      $0.view.summary = CampaignSummary(id: Self.campaign.bytes, state: .running, parameterCount: 4)
       let participants = keys.map { CampaignParticipant(name: $0, nodeKey: $1) }.sorted {
         $0.name < $1.name
       }
@@ -286,7 +286,7 @@ final class ParticipantFixture {
     return coordinator.seen.messages.last
   }
 
-  var sumPath: String { "federation/\(Self.campaign.hex)/sum" }
+  var sumPath: String { "federation/\(Self.campaign)/sum" }
 
   func stageOnDisk() throws -> SumParticipant.Stage {
     try ParticipantFiles(in: folder.path("federation"), campaign: Self.campaign).loadSum().stage

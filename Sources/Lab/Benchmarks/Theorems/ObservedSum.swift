@@ -14,7 +14,7 @@ struct ObservedSum {
     let bound = updates.reduce(Order.normBounds.lowerBound) { max($0, 2 * $1.norm) }
     let order = try Order(
       mode: .secure, minimumParticipants: updates.count, invited: updates.count,
-      campaign: Array(0..<16),
+      campaign: CampaignID(prefixOf: Array(0..<16)),
       round: 1, parameters: updates[0].count, statistics: RoundStatistics.count(classes: 0),
       weightCap: 1,
       normBound: bound, modelDigest: sha256([]), termsDigest: sha256([]))

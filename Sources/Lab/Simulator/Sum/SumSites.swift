@@ -21,7 +21,8 @@ package struct SumSites {
     let names = (0..<count).map(Self.name)
     let keys = try secrets.map { try cryptography.nodeKey(of: $0) }
     consent = Consent(
-      campaign: Array(0..<16), termsDigest: Array(0..<32), mode: aggregation.mode,
+      campaign: CampaignID(prefixOf: Array(0..<16)), termsDigest: Array(0..<32),
+      mode: aggregation.mode,
       minimumParticipants: 3, weightCap: Self.weightCap,
       participants: Dictionary(uniqueKeysWithValues: zip(names, keys)))
     for (name, secret) in zip(names, secrets) {
