@@ -181,7 +181,7 @@ struct SyntheticArchive {
     var study = PlainRow(RowName(.study, lineage.study.bytes))
     study.content.patient = metadata.dicom?.patientID ?? ""
     study.facts = RowFacts(
-      parent: lineage.patient.bytes, consents: [naming.consentToken(study.content.patient)])
+      parent: lineage.patient.bytes, consents: [naming.consentToken(study.content.patient).bytes])
     var ofStudy = PlainRow(RowName(.labels, lineage.study.bytes))
     ofStudy.content.labels = metadata.labels.filter { $0.key == Label.diagnosis }
     var ofSeries = PlainRow(RowName(.labels, lineage.series.bytes))

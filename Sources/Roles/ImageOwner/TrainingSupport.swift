@@ -25,7 +25,9 @@ extension ImageOwner {
     }
     if count > 0 { context.audit(detail: "whether \(count) names are withheld or erased") }
     let naming = try naming
-    var names = question.patients.map { naming.consentToken(String(decoding: $0, as: UTF8.self)) }
+    var names = question.patients.map {
+      naming.consentToken(String(decoding: $0, as: UTF8.self)).bytes
+    }
     names += question.instances.map { naming.token(.instance, String(decoding: $0, as: UTF8.self)) }
     names += question.fileDigests.map { naming.fileID(fileDigest: $0).bytes }
     // Sorted, so that masters do not see which names belong together.

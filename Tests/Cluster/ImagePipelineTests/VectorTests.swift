@@ -35,7 +35,7 @@ import Testing
         "cf209621047bf411dec0a2fb7123ae7d", "d7e5daa950dbc49ca3133f45a814886e",
         "ef6575da93b9bf2381f615423ad6e698",
       ])
-    #expect(naming.consentToken("4711").hex == "51f3839894ff45be6793ceed0a215d39")
+    #expect(naming.consentToken("4711").bytes.hex == "51f3839894ff45be6793ceed0a215d39")
     #expect(naming.token(.instance, "1.2.5").hex == "4b7d983457072ef7c511cbb1795b4653")
   }
 

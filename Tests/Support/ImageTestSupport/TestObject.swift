@@ -72,7 +72,7 @@ public struct TestObject: Sendable {
       patients.isEmpty
       ? [naming.consentToken(unnamed: lineage.study)] : patients.map { naming.consentToken($0) }
     var study = PlainRow(RowName(.study, lineage.study.bytes))
-    study.facts = RowFacts(parent: lineage.patient.bytes, consents: consents)
+    study.facts = RowFacts(parent: lineage.patient.bytes, consents: consents.map(\.bytes))
     study.content.patient = patients.first ?? ""
     var labels = PlainRow(RowName(.labels, lineage.series.bytes))
     labels.content.labels = file.labels.filter { $0.key != Label.patient }

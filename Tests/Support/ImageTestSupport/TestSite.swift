@@ -58,7 +58,7 @@ public struct TestSite: Sendable {
   /// Changes only the consent row of a Patient ID. The series stay in their collections.
   public func withhold(_ patient: String, _ isWithheld: Bool = true) async throws {
     let token = try SiteNaming(site: name, keys: keys).consentToken(patient)
-    try await change(RowName(.consent, token), isWithheld ? .withhold : .release) {
+    try await change(RowName(.consent, token.bytes), isWithheld ? .withhold : .release) {
       $0.facts.withheld = isWithheld
       $0.content.patient = patient
     }

@@ -63,7 +63,8 @@ public struct ObjectSealer: Sendable {
     var contents: [[UInt8]] = []
     for (number, prepared) in zip(UInt32(0)..., files) {
       let file = ObjectFile(
-        number: number, fileID: prepared.id.bytes, instanceToken: prepared.instanceToken,
+        number: number, fileID: prepared.id.bytes,
+        instanceToken: prepared.instanceToken?.bytes ?? [],
         salt: prepared.salt)
       record.files.append(file)
       descriptions.append(describe(prepared, as: file, key, objectKeys.shared).encoded())

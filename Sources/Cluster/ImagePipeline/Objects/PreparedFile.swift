@@ -14,8 +14,8 @@ public struct PreparedFile: Sendable {
   /// The labels that were given with the file's upload.
   public let labels: [Label]
   /// A keyed hash of the file's SOP Instance UID, by which masters find the file without learning
-  /// the UID. It is empty if the file has no such UID.
-  public private(set) var instanceToken: [UInt8] = []
+  /// the UID. It is nil if the file has no such UID.
+  public private(set) var instanceToken: InstanceToken?
   /// The keyed hashes of the SOP Instance UIDs that this file withdraws from the archive. Only a
   /// DICOM rejection note (IHE IOCM) has any.
   public private(set) var rejectedInstances: [[UInt8]] = []
@@ -135,7 +135,7 @@ public struct PreparedFile: Sendable {
     description = stored.description
     pictures = stored.metadata.noCase.isEmpty ? [(0, nil)] : []
     let dicom = stored.metadata.dicom ?? DicomAttributes()
-    instanceToken = naming.token(.instance, dicom.instanceUid)
+    instanceToken = InstanceToken(naming.token(.instance, dicom.instanceUid))
     tokens = [naming.token(.series, dicom.seriesUid), naming.token(.accession, dicom.accession)]
       .filter { !$0.isEmpty }
   }
@@ -191,7 +191,7 @@ public struct PreparedFile: Sendable {
       // A damaged copy has lost something too.
       lossy: summary.isLossy || damage != nil
         || (pixels == nil && (whole == nil || summary.hasPixels)))
-    instanceToken = naming.token(.instance, summary.instanceUID)
+    instanceToken = InstanceToken(naming.token(.instance, summary.instanceUID))
     tokens = [
       naming.token(.series, summary.seriesUID), naming.token(.accession, summary.accession),
     ]

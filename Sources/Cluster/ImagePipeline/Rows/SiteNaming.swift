@@ -91,12 +91,14 @@ public struct SiteNaming: Sendable {
 
   /// Returns the id of the row that records the consent or objection of the patients with the DICOM
   /// Patient ID `id`.
-  public func consentToken(_ id: String) -> [UInt8] { token(.consent, [Patient.id(from: id)]) }
+  public func consentToken(_ id: String) -> ConsentToken {
+    ConsentToken(prefixOf: token(.consent, [Patient.id(from: id)]))
+  }
 
   /// Returns the id of the consent row for a Patient ID that a person has typed. Throws
   /// `PlaceholderId` if the id is a placeholder such as ANONYMOUS or 0000, which many patients may
   /// have.
-  public func consentToken(typed id: String) throws(RPCError) -> [UInt8] {
+  public func consentToken(typed id: String) throws(RPCError) -> ConsentToken {
     guard !Patient.id(from: id).isEmpty else {
       throw RPCError(.placeholderId, "this id is a placeholder, which many patients may have")
     }
@@ -105,7 +107,9 @@ public struct SiteNaming: Sendable {
 
   /// Returns the id of the row that records the patient's consent or objection, for a study that
   /// has no Patient ID.
-  public func consentToken(unnamed study: StudyID) -> [UInt8] { token(.consent, ["", "\(study)"]) }
+  public func consentToken(unnamed study: StudyID) -> ConsentToken {
+    ConsentToken(prefixOf: token(.consent, ["", "\(study)"]))
+  }
 
   /// Derives the key that seals what other sites learn about a series or a study.
   func labelKey(of subject: [UInt8]) -> SecretBytes {

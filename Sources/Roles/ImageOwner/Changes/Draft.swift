@@ -118,7 +118,7 @@ final class Draft {
   func labels(of subject: Subject) -> [Label] { self[.labels(subject)].content.labels }
 
   func isWithheld(_ study: StudyID) -> Bool {
-    self[.study(study)].facts.consents.contains { self[.consent($0)].facts.withheld }
+    self[.study(study)].facts.consents.contains { self[RowName(.consent, $0)].facts.withheld }
   }
 
   /// Returns the patient and the study that a series will have after the commit, or nil if the
@@ -258,7 +258,7 @@ extension PlainRow {
 }
 
 extension RowName {
-  static func consent(_ token: [UInt8]) -> RowName { RowName(.consent, token) }
+  static func consent(_ token: ConsentToken) -> RowName { RowName(.consent, token.bytes) }
   static func study(_ id: StudyID) -> RowName { RowName(.study, id.bytes) }
   static func series(_ id: SeriesID) -> RowName { RowName(.series, id.bytes) }
   static func labels(_ subject: Subject) -> RowName { RowName(.labels, subject.bytes) }

@@ -184,9 +184,8 @@ struct Labelling {
     let (new, metadata) = place(of: object, after: changes)
     let study = [.series, .file].contains(subject.level) ? new.study : old.study
     let former = draft[.study(old.study)]
-    try draft.add(
-      consents: former.facts.consents + metadata.patientIDs.map { draft.naming.consentToken($0) },
-      to: study)
+    let tokens: [[UInt8]] = metadata.patientIDs.map { draft.naming.consentToken($0).bytes }
+    try draft.add(consents: former.facts.consents + tokens, to: study)
     if study != old.study {
       draft[.series(old.series)].facts.parent = study.bytes
       if draft[.study(study)].facts.parent.isEmpty {

@@ -57,7 +57,7 @@ struct TargetResolver {
     case .failure(let error): if error.reason != .notStored { throw error }
     }
     if case .patient(let typed) = target.name {
-      for object in found.objects(named: try naming.consentToken(typed: typed))
+      for object in found.objects(named: try naming.consentToken(typed: typed).bytes)
       where object.common.patient.id == Patient.id(from: typed)
         && !ids.contains(object.lineage.patient.bytes)
       {
@@ -75,7 +75,7 @@ struct TargetResolver {
       [naming.studyID(uid: uid).bytes]
         + [.series, .instance, .accession].map { naming.token($0, uid) }
     case .accession(let number) where !number.isEmpty: [naming.token(.accession, number)]
-    case .patient(let id): [try naming.consentToken(typed: id)]
+    case .patient(let id): [try naming.consentToken(typed: id).bytes]
     default:
       throw RPCError(
         .invalidArgument, "a target is an id, a digest, a UID, an accession number or a patient")

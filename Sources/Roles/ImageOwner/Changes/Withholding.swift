@@ -9,7 +9,7 @@ import RPC
 struct Withholding {
   /// The consent row of a patient.
   private struct Consent: Hashable {
-    let token: [UInt8]
+    let token: ConsentToken
     /// The Patient ID; empty for a study that names no patient.
     let patient: String
     var study: StudyID?
@@ -75,14 +75,14 @@ struct Withholding {
       }
     }
     let found = all.flatMap { (try? $0.get()) ?? [] }
-    try await draft.load(found.flatMap { [$0.token, $0.study?.bytes ?? []] }, .everything)
+    try await draft.load(found.flatMap { [$0.token.bytes, $0.study?.bytes ?? []] }, .everything)
     return all
   }
 
   private func objects(of consent: Consent, _ draft: Draft) -> [FoundObject] {
     if let study = consent.study { return draft.found.objects(of: .study(study)) }
-    return draft.found.objects(named: consent.token).filter {
-      draft.before(.study($0.lineage.study)).facts.consents.contains(consent.token)
+    return draft.found.objects(named: consent.token.bytes).filter {
+      draft.before(.study($0.lineage.study)).facts.consents.contains(consent.token.bytes)
     }
   }
 
@@ -109,7 +109,7 @@ struct Withholding {
     for consent in consents {
       let name = RowName.consent(consent.token)
       if request.withheld, let study = consent.study {
-        try draft.add(consents: [consent.token], to: study)
+        try draft.add(consents: [consent.token.bytes], to: study)
       }
       if draft[name].facts.withheld != request.withheld || draft.damaged.contains(name) {
         draft[name].facts.withheld = request.withheld
@@ -119,7 +119,7 @@ struct Withholding {
       let objects = objects(of: consent, draft)
       files += objects.flatMap(draft.visibleFiles)
       draft.context.audit(
-        detail: "\(request.withheld ? "withheld" : "released") patient \(consent.token.hex)")
+        detail: "\(request.withheld ? "withheld" : "released") patient \(consent.token)")
       for (study, objects) in Dictionary(grouping: objects, by: \.lineage.study)
       where !request.withheld && draft.isWithheld(study) {
         if draft[.study(study)].content.patient == consent.patient {
@@ -147,7 +147,8 @@ struct Withholding {
     guard views.count == objects.count else { return }
     let ids = views.filter { $0.visibleFiles > 0 }.flatMap(\.common.patientIDs)
     let named = Set(ids).map { draft.naming.consentToken($0) } + [consent.token]
-    draft[.study(study)].facts.consents.removeAll { !named.contains($0) }
+    let kept: [[UInt8]] = named.map(\.bytes)
+    draft[.study(study)].facts.consents.removeAll { !kept.contains($0) }
   }
 
   private func unshare() async throws {

@@ -120,7 +120,7 @@ struct UndoPlan {
       let added = step.after.facts.consents.filter { !before.facts.consents.contains($0) }
       if before.version > 0, [.label, .store].contains(step.after.content.action),
         added.contains(where: {
-          draft[name].facts.consents.contains($0) && draft[.consent($0)].facts.withheld
+          draft[name].facts.consents.contains($0) && draft[RowName(.consent, $0)].facts.withheld
         })
       {
         report.add(objectionBy: step)
@@ -158,7 +158,7 @@ struct UndoPlan {
         try draft.add(consents: draft[RowName(.study, formerParent)].facts.consents, to: study)
       }
       if field == .parent, !row.content.patient.isEmpty, let study = StudyID(row.name.id) {
-        try draft.add(consents: [draft.naming.consentToken(row.content.patient)], to: study)
+        try draft.add(consents: [draft.naming.consentToken(row.content.patient).bytes], to: study)
         row.facts.consents = draft[row.name].facts.consents
       }
     } catch  where RPCError(answering: error).code == .invalidArgument {

@@ -19,9 +19,10 @@ struct CopyRule {
     if let same = draft.found.copies(file.id.bytes).first(where: draft.isVisible) {
       return draft.lost.contains(file.id) ? .store(replacing: same) : .keep(same)
     }
-    let match = draft.found.match(file.instanceToken)
+    let instance = file.instanceToken?.bytes ?? []
+    let match = draft.found.match(instance)
     if match.rejected { throw RPCError(.instanceRejected, "a rejection note names this instance") }
-    let copies = draft.found.copies(file.instanceToken)
+    let copies = draft.found.copies(instance)
     guard let stored = copies.first(where: draft.isVisible) else {
       if match.erased, draft.context.isFromGateway {
         throw RPCError(.instanceErased, "officers have erased this instance")

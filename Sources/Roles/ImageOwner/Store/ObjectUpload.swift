@@ -26,8 +26,7 @@ struct ObjectUpload {
     var repeated: [Arrival] = []
     for arrival in files {
       let file = arrival.file
-      let isFirst = seen.insert(file.instanceToken.isEmpty ? file.id.bytes : file.instanceToken)
-        .inserted
+      let isFirst = seen.insert(file.instanceToken?.bytes ?? file.id.bytes).inserted
       if isFirst { firsts.append(arrival) } else { repeated.append(arrival) }
     }
     let replies = await store(distinct: firsts)

@@ -18,7 +18,7 @@ struct SeriesPlacement {
   private let requested: String
   /// The patient, study and series that the files and their labels name.
   private let named: Lineage
-  private let consents: [[UInt8]]
+  private let consents: [ConsentToken]
   private let namesFormerPatient: Bool
 
   /// The size of the largest file that is stored without a lookup. It bounds what is encrypted and
@@ -51,16 +51,17 @@ struct SeriesPlacement {
     if expectsNew, isAlone, !mayBeShared, metadata.fileBytes <= Self.unaskedBytes {
       return draft.assumeAbsent([.series(named.series), .study(named.study)])
     }
-    let names =
-      files.flatMap { [$0.id.bytes, $0.instanceToken] } + [named.series.bytes, named.study.bytes]
+    var names: [[UInt8]] = files.flatMap { [$0.id.bytes, $0.instanceToken?.bytes ?? []] }
+    names += [named.series.bytes, named.study.bytes]
     // Consent matters only for files that may be shared, and a patient may have many studies.
-    try await draft.load(names + (mayBeShared ? consents : []), .descriptions, study: named.study)
+    if mayBeShared { names += consents.map(\.bytes) }
+    try await draft.load(names, .descriptions, study: named.study)
     try await draft.findLost(
       among: files.map(\.id).filter {
         draft.found.copies($0.bytes).contains(where: draft.isVisible)
       })
     if !mayBeShared, !draft[.series(named.series)].facts.collection.isEmpty {
-      try await draft.load(consents, .samples)
+      try await draft.load(consents.map(\.bytes), .samples)
     }
   }
 
@@ -80,7 +81,9 @@ struct SeriesPlacement {
     draft.set(Array(replaced.values), removed: true)
     draft.depend(on: name)
     if !draft[name].facts.collection.isEmpty {
-      for token in draft[.study(study)].facts.consents { draft.depend(on: .consent(token)) }
+      for token in draft[.study(study)].facts.consents {
+        draft.depend(on: RowName(.consent, token))
+      }
     }
   }
 
@@ -88,8 +91,9 @@ struct SeriesPlacement {
     var row = draft[.study(study)]
     let patient = metadata.patient
     let isCorrected = replaced.values.contains { $0.object.view?.common.patient != patient }
+    let tokens: [[UInt8]] = consents.map(\.bytes)
     let isKnown =
-      consents.contains(where: draft.before(row.name).facts.consents.contains)
+      tokens.contains(where: draft.before(row.name).facts.consents.contains)
       || row.content.patient == patient.id || namesFormerPatient
     if row.facts.parent.isEmpty
       || !patient.id.isEmpty && (row.content.patient.isEmpty || isCorrected || isEmptied(study))
@@ -105,7 +109,7 @@ struct SeriesPlacement {
     // A correction must not end an objection.
     let former = Set(replaced.values.map(\.object.lineage.study)).sorted()
     try draft.add(
-      consents: consents + former.flatMap { draft[.study($0)].facts.consents }, to: study)
+      consents: tokens + former.flatMap { draft[.study($0)].facts.consents }, to: study)
   }
 
   /// Returns whether the study has no files, or only a rejection note. A PACS corrects a patient by
