@@ -61,7 +61,7 @@ struct RowCalls: Sendable {
     }
     // Round up, except for the hour in which a version awaits its expiry.
     let period = now.duration(since: dates.lowerBound) + Duration.hours(23)
-    let days = UInt32(period / Duration.days(1))
+    let days = UInt32(period.components.seconds / 86_400)
     var hasSent = false
     func send(_ rows: [SealedRow]) async throws {
       hasSent = true
