@@ -330,7 +330,7 @@ struct  Sfmedir__V1__ClusterStatusReply
    */
   char *placement_problem;
   /*
-   * The least number of slaves whose loss each complete object survives, by the configuration.
+   * A lower bound for the number of slaves whose loss each complete object survives.
    */
   uint32_t tolerated_slaves;
 };
