@@ -24,54 +24,11 @@ final class SlaveDirectory: Sendable {
     var channel: Channel
   }
 
-  private struct Health: Sendable {
-    var reachable = false
-    var lastSeen: Timestamp?
-    /// Since when the slave has not answered; nil while it answers.
-    var silentSince: Instant?
-    /// How often the slave came back or reopened its segments. Its shadows may differ after that.
-    var arrivals: UInt64 = 0
-    var status: SlaveStatusReply?
-    /// When the call for `status` began.
-    var askedAt: Instant?
-    var lastAudit: Timestamp?
-    /// The value of `arrivals` at the start of the last complete reconciliation.
-    var reconciledArrivals: UInt64?
-    /// Consecutive status calls that timed out.
-    var misses = 0
-    /// Why the slave is unreachable or read-only.
-    var message = ""
-    /// The number of failed writes of shadows. The slave may still answer status calls.
-    var failedWrites = 0
-    /// Successful writes since the last failure.
-    var goodWrites = 0
-    /// The slave gets no new shadows before this time.
-    var restsUntil: Instant?
-    /// Why the last write failed.
-    var writeFailure = ""
-    /// Reads prefer other slaves before this time.
-    var lateUntil: Instant?
-
-    /// When the oldest status call without an answer began.
-    var unansweredSince: Instant?
-
-    /// Whether a status call has had no answer for a second. Uploads and reads avoid such a slave
-    /// long before it counts as unreachable.
-    func isOverdue(at now: Instant) -> Bool {
-      unansweredSince.map { $0 + Duration.seconds(1) < now } ?? false
-    }
-
-    func isResting(at now: Instant) -> Bool { restsUntil.map { now < $0 } ?? false }
-    func isLate(at now: Instant) -> Bool { lateUntil.map { now < $0 } ?? false }
-
-    var mark: MasterMark { status.flatMap { $0.markIsVoid ? nil : $0.mark } ?? MasterMark() }
-  }
-
   private struct State {
     var roster = SlaveRoster()
     var slaves: [String: Slave] = [:]
     /// The health of each slave. Invariant: it has the same keys as `slaves`.
-    var health: [String: Health] = [:]
+    var health: [String: SlaveObservation] = [:]
     var unknownShadows: [String: UInt64] = [:]
     /// When the last poll of all slaves ended; before the first poll, when the clock started.
     var lastPoll = Instant(nanoseconds: 0)
@@ -129,7 +86,7 @@ final class SlaveDirectory: Sendable {
       for (node, address) in members {
         state.slaves[node] = Slave(
           address: address, channel: state.slaves[node]?.channel ?? connect(to: address))
-        state.health[node] = state.health[node] ?? Health(silentSince: now)
+        state.health[node] = state.health[node] ?? SlaveObservation(silentSince: now)
       }
       assert(
         state.health.count == state.slaves.count,
@@ -155,7 +112,7 @@ final class SlaveDirectory: Sendable {
     slaves[node]?.address.location ?? SlaveLocation(host: node)
   }
 
-  // MARK: Health
+  // MARK: SlaveObservation
 
   func decision(on node: String) -> SlaveDecision {
     state.withLock { $0.roster.decisions[node] ?? SlaveDecision() }
@@ -216,7 +173,7 @@ final class SlaveDirectory: Sendable {
   }
 
   private func snapshot(of node: String, in state: State, at now: Instant) -> SlaveSnapshot {
-    let health = state.health[node] ?? Health()
+    let health = state.health[node] ?? SlaveObservation()
     let status = health.status ?? SlaveStatusReply()
     return SlaveSnapshot(
       node: node, location: state.slaves[node]?.address.location ?? SlaveLocation(host: node),
@@ -456,7 +413,7 @@ final class SlaveDirectory: Sendable {
     let availability = self.availability()
     let state = self.state.withLock { $0 }
     return state.slaves.sorted { $0.key.compareNumerically(to: $1.key) }.map { node, slave in
-      let known = state.health[node] ?? Health()
+      let known = state.health[node] ?? SlaveObservation()
       let decision = state.roster.decisions[node] ?? SlaveDecision()
       let location = slave.address.location
       var summary = SlaveHealth(
