@@ -112,7 +112,7 @@ final class SlaveDirectory: Sendable {
     slaves[node]?.address.location ?? SlaveLocation(host: node)
   }
 
-  // MARK: SlaveObservation
+  // MARK: Health
 
   func decision(on node: String) -> SlaveDecision {
     state.withLock { $0.roster.decisions[node] ?? SlaveDecision() }
