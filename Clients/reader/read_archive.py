@@ -16,6 +16,7 @@ from contextlib import suppress
 from functools import cache
 from itertools import count, takewhile
 from pathlib import Path
+from subprocess import CalledProcessError
 
 import google_crc32c
 from cryptography.exceptions import InvalidTag
@@ -304,12 +305,17 @@ def restore_file(archive, record, file, parts, out):
             "labels": labels, "stored_labels": stored_labels,
             "withheld": any(consent.facts.withheld for consent in consents)}
     path = out.joinpath(*decoding.export_path(line, original, study.facts.parent, series_id))
-    if path.exists():
-        path = path.with_name(f"{line['id']}-{path.name}")
+    return line | {"path": write_new(path, line["id"], data).relative_to(out).as_posix()}
+
+
+def write_new(path, file_id, data):
+    """export.md: a name that the folder has already, in any case, gets the file's id."""
     path.parent.mkdir(parents=True, exist_ok=True)
+    if path.name.lower() in map(str.lower, os.listdir(path.parent)):
+        path = path.with_name(f"{file_id}-{path.name}")
     with open(path, "xb") as output:
         output.write(data)
-    return line | {"path": path.relative_to(out).as_posix()}
+    return path
 
 
 def restore(archive, out):
@@ -345,7 +351,7 @@ def main():
         out.mkdir(parents=True, exist_ok=True)
         with open(out / "manifest.jsonl", "w", encoding="utf-8") as manifest:
             manifest.writelines(json.dumps(line) + "\n" for line in restore(archive, out))
-    except FAILURES as failure:
+    except (*FAILURES, CalledProcessError) as failure:
         parser.exit(2, f"cannot restore: {failure}\n")
     print(f"the journal ends at {time.ctime(archive.end.at_milliseconds // 1000)}")
     sys.exit("the restore is incomplete or unproven; see above" if archive.has_problems else 0)

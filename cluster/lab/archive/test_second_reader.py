@@ -199,6 +199,12 @@ def reader(monkeypatch):
     return importlib.import_module(READER.stem)
 
 
+@pytest.mark.short
+def test_names_that_differ_only_in_case_are_kept_apart(reader, tmp_path):
+    assert reader.write_new(tmp_path / "a.png", "f1", b"").name == "a.png"
+    assert reader.write_new(tmp_path / "A.png", "f2", b"").name == "f2-A.png"
+
+
 def open_golden(reader):
     root_key = reader.decoding.root_key_of([SHEET.read_text("ascii", errors="ignore")])
     return reader.Archive(reader.Slaves(SLAVES), root_key)
