@@ -43,6 +43,9 @@ import Testing
         "patient P-4711 withheld",
       ])
     #expect(entries[2].command == label.command && label.undoDays == 14)
+    let ofFiles = entries.filter { !$0.series.isEmpty }
+    #expect(ofFiles.map(\.addedFiles) == [2, 0])
+    #expect(ofFiles.map(\.removedFiles) == [0, 1])
     #expect(try await fixture.history(.init(person: "bob")) == [entries[2]])
     #expect(
       try await fixture.history(.init(sinceMilliseconds: entries[5].timeMilliseconds)).map(\.action)

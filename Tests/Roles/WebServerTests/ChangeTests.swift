@@ -6,7 +6,7 @@ import Testing
 
 @testable import WebServer
 
-/// Uploads and labels.
+/// Uploads, labels and undo.
 @Suite(.calls) struct ChangeTests {
   private static let command = "a" + String(repeating: "1", count: 31)
   private static let png: [UInt8] = [0x89] + Array("PNG\r\n\u{1A}\n".utf8)
@@ -54,6 +54,36 @@ import Testing
     #expect(await site.ask("POST /api/files?name=a", session, body: Self.png).status == 200)
     #expect(await site.ask("POST /api/files?name=a", session, json: "words").status == 422)
     #expect(await site.ask("POST /api/files", session).status == 400)
+    await site.stop()
+  }
+
+  @Test func thePreviewOfAnUndoCountsTheWholeCommandAndChangesNothing() async throws {
+    let site = try WebFixture()
+    let session = try await site.logIn(by: site.link("uploader"))
+    let changes = [
+      HistoryEntry(addedFiles: 1, series: [1]), HistoryEntry(addedFiles: 40, series: [2]),
+      HistoryEntry(addedFiles: 2, series: [2]), HistoryEntry(removedFiles: 3, series: [2]),
+      HistoryEntry(change: "a label"), HistoryEntry(obstacle: "why", addedFiles: 9, series: [3]),
+    ]
+    site.daemons.state.withLock { $0.changes = changes }
+    let shown = await site.ask(
+      "POST /api/undo", session, json: #"{"command":"\#(Self.command)","preview":true}"#
+    ).json
+    let parts = [
+      #""undone":0"#, #""staying":1"#, #""removes":{"files":43,"series":2}"#,
+      #""restores":{"files":3,"series":1}"#, #""other_changes":1"#, sha256([1]).hex,
+    ]
+    for part in parts { #expect(shown.line.contains(part), "\(shown.line)") }
+    let previews = site.daemons.state.withLock { $0.undoPlans }
+    #expect(previews.map(\.count) == [0])
+
+    // The owner must get the confirmed plan, not the present one.
+    let plan = sha256([2])
+    let done = await site.ask(
+      "POST /api/undo", session, json: #"{"command":"\#(Self.command)","plan":"\#(plan.hex)"}"#
+    ).json
+    let plans = site.daemons.state.withLock { $0.undoPlans }
+    #expect(done.integer("undone") == 5 && plans.last == plan)
     await site.stop()
   }
 

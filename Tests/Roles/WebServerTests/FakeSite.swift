@@ -11,6 +11,10 @@ final class FakeSite: Sendable {
     /// The headers of each `Store` stream.
     var streams: [[StoreHeader]] = []
     var labelRequests: [LabelRequest] = []
+    /// The entries with which `Undo` answers, each in a message of its own.
+    var changes: [HistoryEntry] = []
+    /// The plan of each `Undo` call.
+    var undoPlans: [[UInt8]] = []
   }
 
   let state = Locked(State())
@@ -20,6 +24,7 @@ final class FakeSite: Sendable {
       try await call.send(sync(call.receiveMessage()))
     }
     router.streaming(ImageOwnerMethods.store) { [self] in try await store($0) }
+    router.streaming(ImageOwnerMethods.undo) { [self] in try await undo($0) }
     router.unary(ImageOwnerMethods.setLabels) { [self] request, _ in
       state.withLock { $0.labelRequests.append(request) }
       return ChangeReply(outcomes: request.changes.map { _ in TargetOutcome(changed: true) })
@@ -35,6 +40,13 @@ final class FakeSite: Sendable {
       }
       return SiteSettings(settings: state.settings.map { SiteSetting(id: $0, value: $1) })
     }
+  }
+
+  private func undo(_ call: ServerCall<UndoRequest, HistoryReply>) async throws {
+    let request = try await call.receiveMessage()
+    state.withLock { $0.undoPlans.append(request.plan) }
+    let changes = state.withLock { $0.changes }
+    for entry in changes { try await call.send(HistoryReply(entries: [entry], plan: sha256([1]))) }
   }
 
   /// Answers at the end of the stream, the last file first. The name of a file chooses its answer.

@@ -170,6 +170,7 @@ def test_the_second_of_two_people_is_warned_and_cannot_undo_the_first(hospital):
         assert hospital.db.undo(first).undone == 0
     press(page, "History")
     press(page, "Undo…")
+    expect(page.locator(".effects")).to_contain_text("This takes back 1 change,")
     press(page, "Undo")
     expect(page.locator(".diagnosis")).to_have_text("cyst")
     hospital.db.remove(stored)

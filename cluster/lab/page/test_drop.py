@@ -33,3 +33,31 @@ def test_a_patients_cd_is_stored_without_its_copies_and_searched_by_its_middle(n
     query = {"queries": [{"query": answer.value.json()["id"]}]}
     [first] = hospital.session(hospital.link()).post("search", json=query).json()["searches"]
     assert first["results"][0]["slice"] == 3
+
+
+def test_the_undo_of_an_upload_counts_all_its_cases_first(hospital):
+    top = hospital.folder / "regretted"
+    for patient, number in [(310, 0), (311, 0), (311, 1)]:
+        write_ct(top / f"{patient}-{number}.dcm", patient, number)
+    patients = ["CT-310", "CT-311"]
+    page = hospital.page()
+    effects = page.locator(".effects")
+    drop(page, top)
+    press(page, "Store")
+    press(page, "Undo…")
+    expect(effects).to_contain_text("This removes 3 files of 2 series.")
+    press(page, "Cancel")
+    assert len(hospital.db.cases(patient=patients)) == 2
+
+    other = hospital.page()
+    other.goto(f"{hospital.url}/#case/{hospital.db.cases(patient='CT-310').id.iloc[0]}")
+    press(other, "History")
+    expect(other.locator("dialog")).to_contain_text("stored 1 file")
+    press(other, "Undo…")
+    expect(other.locator(".effects")).to_contain_text("This removes 3 files of 2 series.")
+
+    press(page, "Undo…")
+    press(page, "Undo")
+    expect(page.locator("#notice")).to_contain_text("Undone")
+    expect(page.locator("dialog")).to_have_count(0)
+    assert hospital.db.cases(patient=patients).empty

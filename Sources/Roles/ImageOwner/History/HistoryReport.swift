@@ -122,10 +122,16 @@ struct HistoryReport {
 
   /// All entries, the oldest first.
   var entries: [HistoryEntry] {
-    let counted = groups.map { group, sum in
+    let counted = groups.map { group, sum -> HistoryEntry in
       var entry = sum.entry
       if sum.files == 1, let file = sum.first { entry.subject = file }
       entry.change = "\(group.change.rawValue) \(SubjectLevel.file.text(count: sum.files))"
+      entry.series = group.series
+      if group.change == .removed {
+        entry.removedFiles = UInt32(clamping: sum.files)
+      } else {
+        entry.addedFiles = UInt32(clamping: sum.files)
+      }
       return entry
     }
     return (counted + single).map { (text: $0.subject.hex + $0.change + $0.obstacle, entry: $0) }

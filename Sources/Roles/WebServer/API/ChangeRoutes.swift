@@ -11,6 +11,8 @@ struct ChangeRoutes {
 
   /// The most changes that an answer lists. It still counts all.
   private static let maximumEntries = 1000
+  /// The size of the digest of an undo's plan.
+  private static let planBytes = 32
 
   func remove() async throws -> HTTPResponse {
     let command = try context.parameters(["command"]).command()
@@ -38,7 +40,11 @@ struct ChangeRoutes {
 
   func undo() async throws -> HTTPResponse {
     _ = try context.parameters([])
-    let digits = try await context.body(keys: ["command"]).text("command", bytes: 12...32)
+    let body = try await context.body(keys: ["command", "preview", "plan"])
+    let digits = try body.text("command", bytes: 12...32)
+    let isPreview = try body.flag("preview")
+    var confirmed: [UInt8]?
+    if body.has("plan") { confirmed = try body.id("plan", bytes: Self.planBytes) }
     // A stolen token must not take back the work of others.
     var request = UndoRequest(
       selection: ChangeSelection(commandDigits: digits, person: context.site.person.node))
@@ -49,14 +55,29 @@ struct ChangeRoutes {
         404, "This command has nothing that you can undo.",
         advice: "It may be undone already, too old, or that of another person.")
     }
-    request.plan = planned.reply.plan
+    if isPreview {
+      var answer = planned.json(undone: 0)
+      answer["preview"] = .object(planned.preview)
+      return HTTPResponse(json: answer)
+    }
+    request.plan = confirmed ?? planned.reply.plan
     let done = try await context.site.stream(
       ImageOwnerMethods.undo, request, seconds: 3600, Self.collect)
-    return HTTPResponse(json: [
-      "command_id": .string(done.reply.command.hex), "undone": JSONValue(done.count - done.staying),
-      "staying": JSONValue(done.staying),
-      "obstacles": JSONValue(done.obstacles.sorted()),
-    ])
+    return HTTPResponse(json: done.json(undone: done.count - done.staying))
+  }
+
+  /// A number of files, and the series that they belong to.
+  private struct Files {
+    var count = 0
+    var series: Set<[UInt8]> = []
+
+    mutating func add(_ files: UInt32, of id: [UInt8]) {
+      guard files > 0 else { return }
+      count += Int(files)
+      series.insert(id)
+    }
+
+    var json: JSONObject { ["files": JSONValue(count), "series": JSONValue(series.count)] }
   }
 
   private struct Changes {
@@ -65,6 +86,26 @@ struct ChangeRoutes {
     var count = 0
     var staying = 0
     var obstacles: Set<String> = []
+    /// The files that an undo removes.
+    var leaving = Files()
+    /// The files that an undo restores.
+    var returning = Files()
+    /// The number of changes that an undo takes back without removing or restoring a file.
+    var others = 0
+
+    func json(undone: Int) -> JSONObject {
+      [
+        "command_id": .string(reply.command.hex), "undone": JSONValue(undone),
+        "staying": JSONValue(staying), "obstacles": JSONValue(obstacles.sorted()),
+      ]
+    }
+
+    var preview: JSONObject {
+      [
+        "plan": .string(reply.plan.hex), "removes": .object(leaving.json),
+        "restores": .object(returning.json), "other_changes": JSONValue(others),
+      ]
+    }
   }
 
   private static func collect<Request>(_ call: ClientCall<Request, HistoryReply>) async throws
@@ -76,6 +117,11 @@ struct ChangeRoutes {
       all.count += next.entries.count
       all.staying += obstacles.count
       if all.obstacles.count < 10 { all.obstacles.formUnion(obstacles) }
+      for entry in next.entries where entry.obstacle.isEmpty {
+        all.leaving.add(entry.addedFiles, of: entry.series)
+        all.returning.add(entry.removedFiles, of: entry.series)
+        if entry.addedFiles == 0, entry.removedFiles == 0 { all.others += 1 }
+      }
       next.entries = Array((all.reply.entries + next.entries).suffix(maximumEntries))
       all.reply = next
     }

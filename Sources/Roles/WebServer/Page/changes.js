@@ -6,7 +6,9 @@ import {
   closeNotice,
   counted,
   dialog,
+  fill,
   h,
+  loading,
   moment,
   notify,
   reload,
@@ -32,12 +34,59 @@ addEventListener("keydown", (event) => {
     document.getElementById("undo")?.click();
 });
 
-export async function undoCommand(command) {
-  const { undone, staying, obstacles } = await request("POST", "undo", { json: { command } });
+// `plan` is that of a preview which the person has confirmed.
+export async function undoCommand(command, plan) {
+  const json = { command, plan };
+  const { undone, staying, obstacles } = await request("POST", "undo", { json });
   const rest = staying ? ` Not undone: ${counted(staying, "change")}; ${obstacles[0]}.` : "";
   closeNotice();
   notify(`Undone: ${counted(undone, "change")}.${rest}`, staying > 0);
   reload();
+}
+
+// One sentence for each kind of effect that an undo would have.
+function effectsOf({ removes, restores, other_changes: others }) {
+  const amount = ({ files, series }) =>
+    `${counted(files, "file")} of ${counted(series, "series", "series")}`;
+  const change = removes.files + restores.files > 0 ? "other change" : "change";
+  return [
+    removes.files > 0 && `This removes ${amount(removes)}.`,
+    restores.files > 0 && `This restores ${amount(restores)}.`,
+    others > 0 && `This takes back ${counted(others, change)}, such as labels.`,
+  ].filter(Boolean);
+}
+
+// A command may have changed many cases, so the person confirms the counts of a preview.
+export function askToUndo(command, onDone) {
+  const body = h("div.effects", { "aria-live": "polite" }, loading("Counting the changes"));
+  let plan;
+  async function count() {
+    const json = { command, preview: true };
+    const { preview, staying, obstacles } = await request("POST", "undo", { json });
+    const effects = effectsOf(preview);
+    plan = preview.plan;
+    fill(
+      body,
+      effects.map((text) => h("p", h("b", text))),
+      staying > 0 && h("p", `Cannot be undone: ${counted(staying, "change")}; ${obstacles[0]}.`),
+      effects.length > 0 && h("p.muted", "An undo covers all cases of its command."),
+    );
+    return effects.length > 0;
+  }
+  ask(`Undo the command ${command.slice(0, 12)}?`, body, "Undo", async () => {
+    await undoCommand(command, plan).catch(async (error) => {
+      // The next attempt needs the counts and the plan that hold now.
+      await count().catch(() => {});
+      throw error;
+    });
+    onDone();
+  });
+  const confirm = body.closest("form").querySelector(".primary");
+  confirm.disabled = true;
+  count().then(
+    (isPossible) => (confirm.disabled = !isPossible),
+    (error) => fill(body, h("p.problem", { role: "alert" }, sentences(error))),
+  );
 }
 
 // `send(ids, command)` changes some cases. What was changed before a failure or a cancellation can
@@ -84,18 +133,13 @@ export function askToRemove(what, resolve, onDone) {
 
 export async function showHistory(found) {
   const { changes } = await get(`cases/${found.id}/history`);
-  const askToUndo = (command) => {
-    node.close();
-    const text = "This takes back all its changes, also those of other cases.";
-    ask(`Undo the command ${command}?`, h("p", text), "Undo", () => undoCommand(command));
-  };
   const rows = changes.reverse().map(({ time, person, level, change, command_id: id }) => [
     h("time", moment(time)),
     person.replace(/-[0-9a-f]{16}$/, ""),
     level,
     change.replaceAll(" -> ", " → "),
     person.split("/").pop() === session.person.name &&
-      button("Undo…", () => askToUndo(id.slice(0, 12))),
+      button("Undo…", () => askToUndo(id, () => node.close())),
   ]);
   const close = button("Close", () => node.close(), { autofocus: true });
   const titles = ["Time", "Person", "Level", "Change", ""];

@@ -1,5 +1,6 @@
 // Files from the reader's machine: to search with them, or to store them.
 import { newCommand, retrying, request, session } from "/api.js";
+import { askToUndo } from "/changes.js";
 import {
   $,
   button,
@@ -236,11 +237,19 @@ class Upload {
     this.isRunning = false;
     const open = this.files.filter((file) => !file.outcome || file.isTemporary);
     this.show();
+    // A request that was stopped or has failed may have stored files too.
+    const mayUndo = this.hasChanged() || open.length > 0;
     fill(
       this.actions,
+      mayUndo && button("Undo…", () => askToUndo(this.command, () => this.node.close())),
       open.length > 0 && button(`Send ${counted(open.length, "file")} again`, () => this.run(open)),
       button("Done", () => this.node.close(), { className: "primary" }),
     ).lastChild.focus();
+  }
+
+  hasChanged() {
+    const { stored, damaged, already_stored: known } = this.counts;
+    return stored > 0 || damaged > 0 || (known > 0 && this.diagnosis !== "");
   }
 
   async sendAll(files) {

@@ -479,7 +479,10 @@ paths:
         required: true
         content:
           application/json:
-            schema: {type: object, required: [command], additionalProperties: false, properties: {command: *digits}}
+            schema: {type: object, required: [command], additionalProperties: false,
+                     properties: {command: *digits,
+                                  preview: {type: boolean, description: Only count what would be undone.},
+                                  plan: {type: string, pattern: "^[0-9a-f]{64}$", description: "That of a preview. The undo fails if it would now do something else."}}}
       responses:
         <<: *problems
         "200":
@@ -487,7 +490,11 @@ paths:
           content:
             application/json:
               schema: {type: object, required: [command_id, undone, staying, obstacles],
-                       properties: {command_id: {type: string}, undone: {type: integer}, staying: {type: integer}, obstacles: *texts}}
+                       properties: {command_id: {type: string}, undone: {type: integer}, staying: {type: integer}, obstacles: *texts,
+                                    preview: {type: object, required: [plan, removes, restores, other_changes],
+                                              properties: {plan: {type: string}, other_changes: {type: integer},
+                                                           removes: {type: object, properties: {files: {type: integer}, series: {type: integer}}},
+                                                           restores: {type: object, properties: {files: {type: integer}, series: {type: integer}}}}}}}
   /api/export:
     post:
       operationId: export
