@@ -57,6 +57,16 @@ import Testing
     await site.stop()
   }
 
+  @Test func anUploadSaysWhichFilesTheLibraryLeavesOut() async throws {
+    let site = try WebFixture()
+    let session = try await site.logIn(by: site.link("uploader"))
+    let body = Self.part("a.png", Self.png) + Self.part("report.png", Self.png + [1])
+    let answer = await site.ask("POST /api/files", session, body: body)
+    let files = try #require(answer.json.objects("files"))
+    #expect(files.map { $0.string("no_case") } == ["", "no picture"])
+    await site.stop()
+  }
+
   @Test func thePreviewOfAnUndoCountsTheWholeCommandAndChangesNothing() async throws {
     let site = try WebFixture()
     let session = try await site.logIn(by: site.link("uploader"))

@@ -66,6 +66,7 @@ final class FakeSite: Sendable {
         reply.innerPath = "inner.png"
       }
       if header.fileName.hasPrefix("cut") { reply.metadata = FileMetadata(damage: "it is cut off") }
+      if header.fileName.hasPrefix("report") { reply.metadata = FileMetadata(noCase: "no picture") }
       if !header.fileName.hasPrefix("forgotten") { replies.append(reply) }
     }
     state.withLock { $0.streams.append(headers) }

@@ -61,3 +61,20 @@ def test_the_undo_of_an_upload_counts_all_its_cases_first(hospital):
     expect(page.locator("#notice")).to_contain_text("Undone")
     expect(page.locator("dialog")).to_have_count(0)
     assert hospital.db.cases(patient=patients).empty
+
+
+def test_store_counts_only_the_cases_that_the_library_lists(hospital):
+    top = hospital.folder / "with-localizer"
+    write_ct(top / "slice.dcm", 312, 0)
+    write_ct(top / "localizer.dcm", 312, 1, SeriesInstanceUID="2.25.3312",
+             ImageType=["ORIGINAL", "PRIMARY", "LOCALIZER"])
+    page = hospital.page()
+    drop(page, top)
+    press(page, "Store")
+    expect(page.locator(".totals")).to_contain_text(
+        "1 patient, 1 study, 1 case, 2 files. The library leaves out 1 further series")
+    command = page.locator(".totals").inner_text().split()[-1]
+    press(page, "Done")
+    page.goto(f"{hospital.url}/#library?find=CT-312")
+    expect(page.locator("h1")).to_have_text("1 case")
+    hospital.db.undo(command)

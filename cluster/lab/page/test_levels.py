@@ -111,6 +111,6 @@ def test_a_drop_of_several_requests_and_an_archive_is_one_command(hospital):
     assert page.locator(".summary").inner_text() == "202 stored · 1 unpacked" and len(requests) > 1
     assert "one-drop/b.zip/in/1.dcm" in page.locator(".outcomes").text_content()
     totals = page.locator(".totals").inner_text()
-    assert totals.startswith("2 patients, 2 studies, 2 series, 202 files.")
+    assert totals.startswith("2 patients, 2 studies, 2 cases, 202 files.")
     hospital.cluster.command("undo", totals.split()[-1], "--yes")
     assert hospital.db.cases(patient=["CT-72", "CT-73"]).empty

@@ -49,6 +49,7 @@ struct UploadAnswer {
     json["name"] = .string(file.name)
     json["inner_path"] = .string(reply.innerPath)
     json["outcome"] = .string(outcome.rawValue)
+    json["no_case"] = .string(reply.metadata?.noCase ?? "")
     json["remarks"] = JSONValue(Self.remarks(on: reply))
     if let failure = reply.failure {
       let problem = Problem(failure.error)

@@ -37,12 +37,7 @@ const OUTCOMES = {
   failed: "failed",
 };
 
-const LEVELS = [
-  ["patient_id", "patient"],
-  ["study_id", "study", "studies"],
-  ["series_id", "series", "series"],
-  ["id", "file"],
-];
+const LEVELS = ["patient_id", "study_id", "series_id", "id"];
 
 const isHidden = (path) => path.split("/").some((part) => part.startsWith("."));
 
@@ -201,6 +196,8 @@ class Upload {
     this.command = newCommand();
     // The ids of all levels that the stored files have.
     this.subjects = LEVELS.map(() => new Set());
+    // The series that have a picture which the library shows.
+    this.cases = new Set();
     this.totals = h("p.totals.muted");
     // The folders that have a DICOMDIR.
     this.media = files.filter((file) => nameOf(file).toUpperCase() === "DICOMDIR").map(folderOf);
@@ -305,7 +302,8 @@ class Upload {
     const text = problem ? `${problem.detail} ${problem.advice}` : remarks.join("; ");
     file.isTemporary = problem?.status >= 500;
     this.finish(file, outcome, text);
-    LEVELS.forEach(([key], level) => answer[key] && this.subjects[level].add(answer[key]));
+    LEVELS.forEach((key, level) => answer[key] && this.subjects[level].add(answer[key]));
+    if (answer.series_id && !answer.no_case) this.cases.add(answer.series_id);
   }
 
   // An outcome of null forgets the earlier one.
@@ -327,10 +325,21 @@ class Upload {
       else if (this.group?.children.length < GROUP_ROWS) this.group.append(row);
       else table.append((this.group = h("div", row)));
     }
-    if (this.subjects[0].size) {
-      const all = LEVELS.map(([, ...words], level) => counted(this.subjects[level].size, ...words));
-      const undo = `To take it back: sfmedir undo ${this.command.slice(0, 12)}`;
-      this.totals.textContent = `${all.join(", ")}. ${undo}`;
+    const [patients, studies, series, files] = this.subjects.map(({ size }) => size);
+    if (files) {
+      const all = [
+        counted(patients, "patient"),
+        counted(studies, "study", "studies"),
+        counted(this.cases.size, "case"),
+        counted(files, "file"),
+      ];
+      const hidden = counted(series - this.cases.size, "further series", "further series");
+      fill(
+        this.totals,
+        `${all.join(", ")}.`,
+        series > this.cases.size && ` The library leaves out ${hidden}, such as reports.`,
+        this.hasChanged() && ` To take it back: sfmedir undo ${this.command.slice(0, 12)}`,
+      );
     }
     const rest = this.files.filter((file) => !file.outcome).length;
     this.progress.value = this.files.length - rest;
