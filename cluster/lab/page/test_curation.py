@@ -176,6 +176,27 @@ def test_the_second_of_two_people_is_warned_and_cannot_undo_the_first(hospital):
     hospital.db.remove(stored)
 
 
+def test_a_list_follows_a_corrected_diagnosis(hospital):
+    stored = hospital.db.upload(write_ct(hospital.folder / "listed.dcm", 414, 0))
+    hospital.db.label(pd.DataFrame({"id": stored.series_id, "diagnosis": "cyst"}))
+    client = hospital.session()
+    made = client.post("lists", json={"name": "Corrected"}).json()["id"]
+    page = hospital.page()
+    page.goto(f"{hospital.url}/#case/{stored.id[0]}")
+    expect(page.locator(".diagnosis")).to_have_text("cyst")
+    settle(page)
+    press(page, "Save to a list")
+    page.locator("dialog select").select_option(made)
+    expect(page.get_by_label("Title", exact=True)).to_have_value("")
+    press(page, "Save")
+    expect(page.locator("#notice")).to_have_text("Saved to Corrected.")
+    hospital.db.label(pd.DataFrame({"id": stored.series_id, "diagnosis": "mass"}))
+    page.goto(f"{hospital.url}/#list/{made}")
+    expect(page.locator(".entry b")).to_have_text("mass")
+    client.delete(f"lists/{made}")
+    hospital.db.remove(stored)
+
+
 def test_the_page_sends_50000_cases_as_one_command(hospital):
     """The test answers instead of the server, and refuses the last request."""
     hospital.query

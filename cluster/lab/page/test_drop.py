@@ -5,7 +5,7 @@ import pydicom
 from PIL import Image
 from playwright.sync_api import expect
 
-from cluster.lab.page.hospital import drop, press, write_ct
+from cluster.lab.page.hospital import drop, press, search_with, write_ct
 
 
 def test_a_patients_cd_is_stored_without_its_copies_and_searched_by_its_middle(new_hospital):
@@ -78,3 +78,9 @@ def test_store_counts_only_the_cases_that_the_library_lists(hospital):
     page.goto(f"{hospital.url}/#library?find=CT-312")
     expect(page.locator("h1")).to_have_text("1 case")
     hospital.db.undo(command)
+
+
+def test_a_search_names_the_pictures_without_a_modality(hospital):
+    page = hospital.page()
+    search_with(page, hospital.query)
+    expect(page.get_by_text("Compared only with")).to_contain_text("no modality, such as JPEG")

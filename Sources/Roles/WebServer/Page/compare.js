@@ -407,6 +407,8 @@ class Search {
       if (isSteered) found.likeness = "";
     }
     fill(this.query.caption, h("b", "Query"), h("span", joined(kind(query), ageAndSex(query))));
+    // A filter for modalities leaves only the plane to the query.
+    const unstated = parameters.has("modality") ? "plane" : "modality, such as JPEG files";
     fill(
       this.notes,
       h("b", remarks.map((remark) => REMARKS[remark]).join(" ")),
@@ -415,7 +417,7 @@ class Search {
       parameters.has("region") &&
         !remarks.includes("region_ignored") &&
         "Ordered by the box, saved boxes first. ",
-      compared && `Compared only with ${compared}. `,
+      compared && `Compared only with ${compared}, and with pictures that state no ${unstated}. `,
       head && `Grouped by ${head}; the number of cases in a group is no vote.`,
     );
     if (head) this.grouping.hidden = false;

@@ -81,9 +81,7 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
     h(
       "div.actions",
       button("Search from here", () => viewer.search(), { id: "from-here", className: "primary" }),
-      button("Save to a list", () => askToSave(viewer.slice, isHidden ? "" : diagnosis(found)), {
-        id: "save",
-      }),
+      button("Save to a list", () => askToSave(viewer.slice), { id: "save" }),
       found.own &&
         !isHidden &&
         session.has("uploader") &&

@@ -29,11 +29,11 @@ const nameInput = (value = "") => h("input", { required: true, maxLength: 60, va
 
 function noteFields(label, note) {
   const inputs = {
-    label: h("input", { value: label, maxLength: 60 }),
+    label: h("input", { value: label, maxLength: 60, placeholder: "if empty, the diagnosis" }),
     note: h("textarea", { value: note, rows: 4, maxLength: 1000 }),
   };
   return {
-    fields: [field("Label", inputs.label), field("Note", inputs.note)],
+    fields: [field("Title", inputs.label), field("Note", inputs.note)],
     write: (entry) => {
       inputs.label.value = entry.label;
       inputs.note.value = [entry.note, inputs.note.value].filter(Boolean).join("\n");
@@ -73,10 +73,10 @@ function listPicker(lists, startsNew, onChange = () => {}) {
   };
 }
 
-export async function askToSave({ source, frame }, label) {
+export async function askToSave({ source, frame }) {
   const [file, { lists }] = [source.split("/")[1], await get("lists")];
   const picker = listPicker(lists, false, update);
-  const { fields, read, write } = noteFields(label.slice(0, 60), "");
+  const { fields, read, write } = noteFields("", "");
   const warning = h(
     "p.muted",
     { hidden: true },
