@@ -70,6 +70,26 @@ import Testing
     #expect(report.sealAdvice?.contains("may be sealed") == true)
   }
 
+  @Test mutating func eachDaemonThatIsDownHasARunbook() {
+    #expect(report.runbookLines.isEmpty)
+    report.state?.slaves[0].reachable = false
+    report.state?.slaves[2].reachable = false
+    report.daemons += [
+      DaemonReport(role: .master, address: "h:2", node: "mcs-1"),
+      DaemonReport(role: .witness, address: "h:3", node: "witness-1"),
+      DaemonReport(role: .master, address: "h:4", node: "mcs-9", isUsed: false),
+    ]
+    for index in report.daemons.indices { report.daemons[index].isReachable = false }
+    let expected = [
+      "mo-1: see the runbook daemon-down", "scs-1, scs-3: see the runbook images-endangered",
+      "mcs-1: see the runbook master-away", "witness-1: see the runbook witness-lost",
+    ]
+    #expect(report.runbookLines == expected)
+    report.state = nil
+    let withoutLeader = [expected[0], "no leading master answers: see the runbook link-down"]
+    #expect(report.runbookLines == withoutLeader)
+  }
+
   @Test mutating func eachRegisteredDaemonHasARow() throws {
     try register(
       ProgressReply(nodes: [

@@ -24,6 +24,7 @@ import Testing
       #expect(status == 1 && text.contains("NO, mo-1: "), "\(text)")
       #expect(text.contains(/gateway-1 .* unreachable/), "\(text)")
       #expect(text.contains(/web-1 .*: its image owner:/), "\(text)")
+      #expect(text.contains("see the runbook daemon-down"), "\(text)")
       try await cluster.up()
       #expect(try await !cluster.alarms().contains("mo-1: emergency access"))
       try await cluster.lines(of: ["acknowledge"])

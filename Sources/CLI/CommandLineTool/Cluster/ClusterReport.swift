@@ -142,6 +142,7 @@ struct ClusterReport: Sendable {
       output.print(output.styled(printable("\(daemon.name) \(daemon.address): \(problem)"), .red))
     }
     if let sealAdvice { output.print(output.styled(sealAdvice, .yellow)) }
+    for line in runbookLines { output.print(output.styled(printable(line), .yellow)) }
   }
 
   /// What to check if a key control entity does not answer. A sealed one has no certificate, so it

@@ -12,7 +12,8 @@ const BACKLOGS = {
 };
 // What to do, and the runbook, for a state of a slave or an alarm.
 const ADVICE = [
-  [/^(unreachable|given up|silent)$/, "Check its machine and network, and start it.", "daemon-down"],
+  [/^(unreachable|given up)$/, "Check its machine and network, and start it.", "images-endangered"],
+  [/^silent$/, "Check its machine and network, and start it.", "daemon-down"],
   [/^(full|read-only)$/, "Check its disk, make room, or add a slave.", "slow-or-full-disk"],
   [/^bucket/, "Check the bucket and its credentials.", "images-endangered"],
   [/^(lost|distrusted|bad shadows)$/, "Check its disk, and watch the repair.", "images-endangered"],
