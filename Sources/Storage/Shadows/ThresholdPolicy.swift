@@ -21,9 +21,18 @@ public struct NoSharingAllowed: Error, Equatable, Sendable, CustomStringConverti
   public let policy: ThresholdPolicy
 
   public var description: String {
-    "no threshold is allowed with \(policy.liveSlaveCount) live slaves"
-      + " (\(policy.spareSlaves) of them spared), a minimum tolerance of"
-      + " \(policy.minimumTolerance) and thresholds of at most \(policy.maximumThreshold)"
+    // An object has at most 255 shadows. The limits keep the sum from overflowing.
+    let tolerance = min(max(1, policy.minimumTolerance), 255)
+    let spare = min(max(0, policy.spareSlaves), 255)
+    let needed = 2 + tolerance + spare
+    let live = policy.liveSlaveCount
+    guard live < needed else {
+      return "the limits for splitting a file cannot be met with \(live) slaves"
+    }
+    let accepting = live == 1 ? "1 slave accepts" : "\(live) slaves accept"
+    let forRepair = spare > 0 ? ", \(spare) kept free for repair" : ""
+    return "\(accepting) shadows, but a new file needs \(needed)"
+      + " (2 to restore it, \(tolerance) that may fail\(forRepair)); bring back or add slaves"
   }
 }
 

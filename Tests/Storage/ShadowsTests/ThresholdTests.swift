@@ -27,6 +27,16 @@ import Testing
     #expect(Set(large).count == large.count)
   }
 
+  @Test func aRefusalSaysHowManySlavesAreNeededAndWhy() {
+    let withSpare = NoSharingAllowed(policy: ThresholdPolicy(liveSlaveCount: 3)).description
+    #expect(withSpare.hasPrefix("3 slaves accept shadows, but a new file needs 4 "))
+    #expect(withSpare.contains("(2 to restore it, 1 that may fail, 1 kept free for repair)"))
+    let policy = ThresholdPolicy(minimumTolerance: 2, liveSlaveCount: 1, spareSlaves: 0)
+    let withoutSpare = NoSharingAllowed(policy: policy).description
+    #expect(withoutSpare.hasPrefix("1 slave accepts shadows, but a new file needs 4 "))
+    #expect(withoutSpare.contains("(2 to restore it, 2 that may fail)"))
+  }
+
   @Test func emptySets() {
     for policy in [
       ThresholdPolicy(liveSlaveCount: 0), ThresholdPolicy(liveSlaveCount: 3),
