@@ -276,7 +276,7 @@ package struct DevCluster: Sendable {
 
   /// Writes a node's join file, unless the node has a certificate already.
   private func makeToken(roles: Set<Role>, name: String) throws {
-    guard !Runtime.disk.exists("\(folder.state(name))/identity/certificate.pem") else { return }
+    guard !Runtime.disk.exists(folder.certificate(name)) else { return }
     do {
       try KeyControlConfiguration(path: folder.configuration(plan.nodes(.keyControl)[0].name))
         .admit(name, as: roles, by: folder.joinFile(name))
@@ -316,6 +316,7 @@ package struct DevCluster: Sendable {
   package func stop(
     _ nodes: [DevNode]
   ) throws(DiskError) -> [(node: DevNode, outcome: DevProcesses.StopOutcome)] {
+    processes.waitForJoins(of: nodes, keyControls: plan.nodes(.keyControl))
     var outcomes: [(node: DevNode, outcome: DevProcesses.StopOutcome)] = []
     for group in plan.stopOrder {
       outcomes += try processes.stop(

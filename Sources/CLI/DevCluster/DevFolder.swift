@@ -18,6 +18,8 @@ package struct DevFolder: Sendable, Equatable {
   func additions(_ role: Role) -> String { "\(path)/config/\(role).add.toml" }
   package func state(_ node: String) -> String { "\(path)/state/\(node)" }
   func joinFile(_ node: String) -> String { "\(path)/join/\(node).join" }
+  /// Returns the path of the certificate that a member stores when it has joined.
+  func certificate(_ node: String) -> String { "\(state(node))/identity/certificate.pem" }
   package func log(_ node: String) -> String { "\(path)/logs/\(node).log" }
   func processFile(_ node: String) -> String { "\(path)/run/\(node).json" }
   /// Returns the path of an empty file that exists while the node is removed from the cluster.

@@ -47,6 +47,27 @@ package struct DevProcesses: Sendable {
     return process
   }
 
+  /// Waits until the running daemons among `nodes` have stored their first certificates. Returns
+  /// earlier if none of `keyControls` runs, or after `timeout`, by default that of a join.
+  ///
+  /// A daemon that is stopped during its join loses a key that may be registered already. Its next
+  /// join would revoke that key, and each receipt of an erasure would list its disk as not reached.
+  func waitForJoins(
+    of nodes: [DevNode], keyControls: [DevNode], timeout: Duration = .seconds(30),
+    clock: any Clock = Runtime.clock
+  ) {
+    func isJoining(_ node: DevNode) -> Bool {
+      Runtime.disk.exists(folder.joinFile(node.name))
+        && !Runtime.disk.exists(folder.certificate(node.name)) && running(node) != nil
+    }
+    let deadline = clock.now + timeout
+    while clock.now < deadline {
+      let canJoin = keyControls.contains { running($0) != nil }
+      guard canJoin, nodes.contains(where: isJoining) else { return }
+      clock.block(for: .milliseconds(20))
+    }
+  }
+
   /// How a daemon has ended when it was asked to stop.
   package enum StopOutcome: String, Sendable {
     case notRunning = "was not running"

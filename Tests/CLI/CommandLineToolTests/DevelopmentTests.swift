@@ -260,6 +260,32 @@ import Testing
     #expect(health == expected)
   }
 
+  @Test func aStopWaitsOnlyForADaemonThatIsJoining() throws {
+    let folder = DevFolder(scratch.path)
+    try folder.create()
+    let keyControl = DevNode(name: "kce-1", role: .keyControl, port: 20_000)
+    let witness = DevNode(name: "witness-1", role: .witness, port: 20_001)
+    let processes = DevProcesses(folder: folder, executableDirectory: scratch.path)
+    func waits() -> Bool {
+      let clock = ManualClock()
+      let start = clock.now
+      processes.waitForJoins(
+        of: [keyControl, witness], keyControls: [keyControl], timeout: .seconds(1), clock: clock)
+      return clock.now > start
+    }
+    let own = try #require(ProcessTable.identity(of: getpid()))
+    try scratch.write("join/witness-1.join", text: "token")
+    try scratch.write("run/kce-1.json", text: own.json.line)
+    #expect(!waits(), "the witness does not run")
+    try scratch.write("run/witness-1.json", text: own.json.line)
+    #expect(waits())
+    try Runtime.disk.remove(folder.processFile("kce-1"))
+    #expect(!waits(), "the key control entity does not run")
+    try scratch.write("run/kce-1.json", text: own.json.line)
+    try scratch.write("state/witness-1/identity/certificate.pem", text: "certificate")
+    #expect(!waits(), "the witness has joined")
+  }
+
   @Test func programsAreStartedStoppedAndReaped() async throws {
     #expect(try Spawn.run("/bin/sh", ["-c", "echo out; echo err >&2; exit 7"], log: log) == 7)
     #expect(try scratch.text("log") == "out\nerr\n")
