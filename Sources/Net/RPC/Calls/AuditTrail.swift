@@ -4,8 +4,8 @@ import Messages
 public protocol AuditTrail: Sendable {
   /// Writes an event to the audit journal, and returns when it is on stable storage.
   func record(_ event: AuditEvent) async throws
-  /// Whether deleted data must be kept beyond its normal time, because some daemon of the cluster
-  /// has raised an alarm about possibly lost data that nobody has acknowledged.
+  /// Whether this daemon must keep deleted data beyond its normal expiry. This is true while any
+  /// daemon of the cluster has an unacknowledged alarm about possible data loss.
   var holdsExpiry: Bool { get }
   /// Returns the explanatory text of this daemon's last alarm with the name `action` (see
   /// ``AuditEvent/action``), also from before a restart. Returns nil if there is no such alarm, or
