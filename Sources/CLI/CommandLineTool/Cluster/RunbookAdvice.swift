@@ -30,7 +30,9 @@ extension ClusterReport {
     case .slave:
       return daemon.isReachable ? "daemon-down" : "images-endangered"
     case .master, .witness:
-      if let consensus = daemon.consensus, !consensus.alarm.isEmpty { return "voter-restored" }
+      if let alarm = daemon.consensus?.alarm, !alarm.isEmpty {
+        return alarm.contains("log is full") ? "master-away" : "voter-restored"
+      }
       if daemon.isReachable, daemon.consensus?.problem == nil { return "daemon-down" }
       // The runbooks for a single voter assume that the other two serve.
       guard state != nil else { return nil }
