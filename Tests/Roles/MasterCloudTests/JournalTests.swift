@@ -46,7 +46,8 @@ import Testing
       roster slaves codings tombstones erasures orders facts
       """.split(separator: " ").map { (String($0), "1") }
     let counts = [
-      ("sites", "files + maximum_files > 0"), ("collections", "files > 0"),
+      ("sites", "files > 0 OR bytes > 0 OR maximum > 0 OR maximum_files > 0"),
+      ("collections", "files > 0"),
       ("key_usage", "records > 0"),
     ]
     return try (tables + counts).flatMap { table, condition in
@@ -135,6 +136,8 @@ import Testing
       .setSlaveCondition(SetSlaveCondition(slave: "scs-9", condition: .draining))
     ).check()
     try await sample.apply(.setQuota(SetQuota(site: "north", maximumFiles: 9))).check()
+    let onlyBytes = SetQuota(site: "south", maximumBytes: 500, knownVersion: .max)
+    try await sample.apply(.setQuota(onlyBytes)).check()
     try await expectEqualRebuild()
     try await checkpoint()
     #expect(try await blocks().count == 3)
