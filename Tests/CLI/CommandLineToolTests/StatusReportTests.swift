@@ -47,6 +47,19 @@ import Testing
     #expect(answers.lines[0].hasSuffix("NO, too few slaves") && !report.isHealthy)
   }
 
+  @Test mutating func aSiteAtItsQuotaCannotStoreAlthoughTheClusterWorks() {
+    report.state?.ownSite = SiteUsage(files: 5, bytes: 100, maximumBytes: 1 << 40)
+    #expect(answers.lines[0].hasSuffix("yes"))
+    let works = report.works
+    report.state?.ownSite?.maximumBytes = 101
+    #expect(answers.lines[0].hasSuffix("yes, but the site's quota has less than 1 MiB left"))
+    report.state?.ownSite?.maximumBytes = 99
+    #expect(answers.lines[0].contains("NO, the site has reached its quota of bytes"))
+    report.state?.ownSite = SiteUsage(files: 4, maximumFiles: 5, pendingFiles: 1)
+    #expect(answers.lines[0].contains("NO, the site has reached its quota of files"))
+    #expect(report.works == works)
+  }
+
   @Test mutating func aJournalWithTooFewVerifiedCopiesIsNotHealthy() {
     report.state?.journal?.neededCopies = 2
     #expect(report.isHealthy)

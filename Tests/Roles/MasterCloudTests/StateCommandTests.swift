@@ -181,6 +181,16 @@ import Testing
     #expect(try await stored.state.sites().map(\.maximumBytes) == [500])
   }
 
+  @Test func aSiteWithoutFilesIsListedOnlyWhileItHasAQuota() async throws {
+    var stored = try await Stored()
+    _ = try await stored.apply(.setQuota(SetQuota(site: "mian", maximumBytes: 500)))
+    let before = try await stored.state.read { try $0.siteTable.sitesInUse() }
+    #expect(before.map(\.site) == ["main", "mian"])
+    _ = try await stored.apply(.setQuota(SetQuota(site: "mian", knownVersion: 1)))
+    let after = try await stored.state.read { try $0.siteTable.sitesInUse() }
+    #expect(after.map(\.site) == ["main"])
+  }
+
   @Test func uploadsBeyondTheQuotaAreRefused() async throws {
     var stored = try await Stored()
     var quota = SetQuota(site: "main", maximumBytes: 250, knownVersion: .max)

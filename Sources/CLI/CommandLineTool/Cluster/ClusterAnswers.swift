@@ -59,8 +59,9 @@ struct ClusterAnswers {
     let hasIndex = report.daemons.contains { $0.status?.indexCompleteMilliseconds ?? 0 > 0 }
     let outage = report.state == nil && hasIndex ? "; the own cases are found for a day" : ""
     let findWarning = health.findWarning ?? frontEndWarning
+    let storeWarning = health.storeWarning ?? frontEndWarning
     return [
-      "can store:       \(answer(health.storeProblem, warning: frontEndWarning))",
+      "can store:       \(answer(health.storeProblem, warning: storeWarning))",
       "can find:        \(answer(health.findProblem, warning: findWarning))" + outage,
       "safe:            \(safety)",
       "all bytes read:  \(reading)",

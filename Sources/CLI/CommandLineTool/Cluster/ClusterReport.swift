@@ -284,6 +284,7 @@ struct ClusterReport: Sendable {
     line["cluster"] = .string(cluster)
     line["node"] = nil
     line["slaves"] = nil
+    line["own_site"] = nil
     line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresAt.milliseconds)
     ClusterAnswers(report: self).add(to: &line)
     line["delayed_erasures"] = .array(

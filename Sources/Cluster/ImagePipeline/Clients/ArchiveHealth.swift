@@ -28,7 +28,38 @@ package struct ArchiveHealth {
   /// Why the person's site cannot store files; nil if it can.
   package var storeProblem: String? {
     guard let state else { return Self.noMaster }
-    return state.storeProblem ?? problem(of: .imageOwner)
+    return state.storeProblem ?? problem(of: .imageOwner) ?? quotaProblem
+  }
+
+  /// A warning that the quota of the person's site may refuse an upload, or nil if it has room.
+  /// The masters refuse a whole object that does not fit, so a site seldom reaches its quota.
+  package var storeWarning: String? {
+    if let bytes = bytesLeft, bytes < 256 << 20 {
+      return "the site's quota has less than \(bytes / (1 << 20) + 1) MiB left"
+    }
+    if let files = filesLeft, files < UInt64(ObjectLimits.files) {
+      return "the site's quota has only \(SubjectLevel.file.text(count: files)) left"
+    }
+    return nil
+  }
+
+  private var quotaProblem: String? {
+    guard bytesLeft == 0 || filesLeft == 0 else { return nil }
+    let unit = bytesLeft == 0 ? "bytes" : "files"
+    return "the site has reached its quota of \(unit); an operator can raise it with "
+      + "'sfmedir admin quota'"
+  }
+
+  /// The bytes that the site's quota still allows; nil if it has no such limit.
+  private var bytesLeft: UInt64? {
+    guard let site = state?.ownSite, site.maximumBytes > 0 else { return nil }
+    return site.maximumBytes - min(site.maximumBytes, site.bytes.addingClamped(site.pendingBytes))
+  }
+
+  /// The files that the site's quota still allows; nil if it has no such limit.
+  private var filesLeft: UInt64? {
+    guard let site = state?.ownSite, site.maximumFiles > 0 else { return nil }
+    return site.maximumFiles - min(site.maximumFiles, site.files.addingClamped(site.pendingFiles))
   }
 
   /// Why the person's site cannot find and open all files; nil if it can.

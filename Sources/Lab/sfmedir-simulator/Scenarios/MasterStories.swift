@@ -105,6 +105,8 @@ enum MasterStories {
     await sfmedir.expect("upload /scans")
     let site = await sfmedir.expect("admin quota").lines[0]
     trace.expect(site.integer("files") == 2 && site.integer("maximum_bytes") == 1 << 30)
+    let limited = await sfmedir.expect("admin quota main --files 2").lines[0]
+    trace.expect(limited.integer("maximum_bytes") == 1 << 30)
   }
 
   static func aRemovalCanBeUndoneForADayOfRunningTime() async {

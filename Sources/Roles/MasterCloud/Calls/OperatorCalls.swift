@@ -21,7 +21,9 @@ struct OperatorCalls: Sendable {
   let poller: SlavePoller
 
   func register(on router: inout Router) {
-    router.unary(MasterCloudMethods.clusterStatus) { _, _ in try await status() }
+    router.unary(MasterCloudMethods.clusterStatus) { _, context in
+      try await status(for: context.identity.site)
+    }
     router.unary(MasterCloudMethods.listEndangered) { request, _ in
       try await listEndangered(request)
     }
@@ -30,11 +32,12 @@ struct OperatorCalls: Sendable {
       try await log.readBarrier()
       // The version must not be newer than the quotas.
       let version = try await state.read { try $0.siteTable.quotaVersion() }
-      return ListSitesReply(sites: try await state.sites(), quotaVersion: version)
+      let sites = try await state.read { try $0.siteTable.sitesInUse() }
+      return ListSitesReply(sites: sites, quotaVersion: version)
     }
   }
 
-  private func status() async throws -> ClusterStatusReply {
+  private func status(for site: String) async throws -> ClusterStatusReply {
     // If the log of this master has failed, the caller must learn that and nothing else.
     try await log.readBarrier()
     // Poll again: the last poll may be too old for a person who is waiting for a change.
@@ -64,6 +67,7 @@ struct OperatorCalls: Sendable {
       _ = try policy.placesForNewObject(on: slaves.snapshots(), entropy: Runtime.entropy)
     } catch { reply.placementProblem = error.message }
     reply.journal = try await journal.status()
+    reply.ownSite = try await state.read { try $0.siteTable.sites(named: site).first }
     return reply
   }
 

@@ -64,7 +64,12 @@ package struct SiteTable: StateTable {
       """, [.text(site), .integer(files), .integer(bytes)])
   }
 
-  /// Returns all sites that have files or quotas, or only the named one.
+  /// Returns the sites that store files, upload files or have a quota now.
+  package func sitesInUse() throws(DatabaseError) -> [SiteUsage] {
+    try sites().filter { $0 != SiteUsage(site: $0.site) }
+  }
+
+  /// Returns all sites that have or had files or quotas, or only the named one.
   package func sites(named site: String? = nil) throws(DatabaseError) -> [SiteUsage] {
     var sites: [SiteUsage] = []
     try database.query(

@@ -34,6 +34,7 @@ struct HealthRoutes {
     ]
     return HTTPResponse(json: [
       "store_problem": .string(health.storeProblem ?? ""),
+      "store_doubt": .string(health.storeWarning ?? ""),
       "find_problem": .string(health.findProblem ?? ""),
       "find_doubt": .string(health.findWarning ?? ""), "slaves_may_fail": JSONValue(health.margin),
       "safe_until": time(state.journal?.safeUntilMilliseconds ?? 0),

@@ -69,7 +69,9 @@ function answers(state) {
   const hasLoss = state.loss_alarms_at.length > 0;
   const safety = margin ? `${counted(margin, "slave")} may fail` : "No slave may fail";
   return [
-    answer("Can store", store ? "bad" : "good", store ? "No" : "Yes", store),
+    store
+      ? answer("Can store", "bad", "No", store)
+      : answer("Can store", state.store_doubt ? "warning" : "good", "Yes", state.store_doubt),
     find
       ? answer("Can find", "bad", "No", find)
       : answer("Can find", state.find_doubt ? "warning" : "good", "Yes", state.find_doubt),

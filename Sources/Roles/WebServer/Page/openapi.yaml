@@ -206,6 +206,7 @@ paths:
                 type: object
                 properties:
                   store_problem: {type: string, description: "Why the site cannot store files."}
+                  store_doubt: {type: string, description: "A warning that the site's quota is nearly used."}
                   find_problem: {type: string, description: "Why the site cannot find and open all files."}
                   find_doubt: {type: string, description: "A warning that some files may be unreadable."}
                   slaves_may_fail: {type: integer, description: "At least this many further slaves may fail without a loss of data."}
