@@ -226,8 +226,8 @@ class Archive:
         The id of a file means only that file. Returns the manifest.csv, which has the labels of
         each file. Each file is compared with its SHA-256.
 
-        `pseudonymised` writes the form for researchers. `attrs["left_out"]` counts the others, and
-        `attrs["left_out_ids"]` names them.
+        `pseudonymised` writes the form for researchers. `attrs["left_out"]` counts the others,
+        `attrs["left_out_ids"]` names them, and `attrs["left_out_causes"]` says why for each id.
         """
         folder, ids = Path(folder), self._ids(cases)
         if not ids:
@@ -243,15 +243,17 @@ class Archive:
             if digest(folder / path) != expected:
                 raise Error(f"{folder / path} differs from the stored file.", 502)
         _warn("files are missing", dict(manifest[manifest.problem != ""][["id", "problem"]].values))
-        manifest.attrs.update(left_out=left_out, left_out_ids=[])
+        manifest.attrs.update(left_out=left_out, left_out_ids=[], left_out_causes={})
         if left_out:
             # The ZIP file is passed on, so it does not name these files.
             request = {"json": {"cases": ids}, "params": {"pseudonymised": True}}
             plan = self._http.request("POST", "downloads", **request).json()
             manifest.attrs["left_out_ids"] = plan["left_out_ids"]
+            causes = zip(plan["left_out_ids"], plan["left_out_causes"])
+            manifest.attrs["left_out_causes"] = dict(causes)
             warnings.warn(
                 f"{left_out} files cannot be pseudonymised, and are left out; "
-                'attrs["left_out_ids"] names them', stacklevel=2)
+                'attrs["left_out_causes"] names them and says why', stacklevel=2)
         return manifest
 
     def volume(self, id: str) -> _volume.Volume:

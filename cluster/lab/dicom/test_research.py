@@ -80,6 +80,8 @@ def test_planted_names_pass_no_interface(sites, rita, lab, charset, codec, name,
     assert summary["not_pseudonymised"] == manifest.attrs["left_out"] == len(ids) - len(cases)
     left_out = sorted(line["file_id"] for line in lines if line["type"] == "not_pseudonymised")
     assert left_out == manifest.attrs["left_out_ids"] == sorted(set(ids) - set(manifest["id"]))
+    causes = {line["file_id"]: line["cause"] for line in lines if "cause" in line}
+    assert causes == manifest.attrs["left_out_causes"] and all(causes.values())
     assert contents(folder / "reader") == contents(folder / "page")
     forms = written_forms(codec, name, number) | {b"20260301", b"2026-03-01"}
     answers = rita.seen + contents(folder)

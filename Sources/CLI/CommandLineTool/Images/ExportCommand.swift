@@ -29,10 +29,10 @@ struct ExportCommand: ClusterCommand {
       JSON: a line {"type":"file"} for each file with file_id, series_id, study_id, patient_id, \
       path, and for a missing one error, advice, code, reason; a line {"type":"leftover"} with \
       path for each other file; a line {"type":"uncorrected"} with study_id for each study whose \
-      corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids for each \
-      file that --pseudonymised leaves out; then one {"type":"summary"} with exported, series, \
-      studies, patients, failed, withheld and not_pseudonymised (files left out), and with --all \
-      omitted_list_entries.
+      corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids and cause \
+      for each file that --pseudonymised leaves out; then one {"type":"summary"} with exported, \
+      series, studies, patients, failed, withheld and not_pseudonymised (files left out), and with \
+      --all omitted_list_entries.
 
       Exit codes: 0; 1 some files, labels or corrections are missing; 66 nothing matches.
       """)
@@ -203,21 +203,21 @@ struct ExportCommand: ClusterCommand {
       }
     }
     plan.notPseudonymised = wanted.count
-    let leftOut = named.files.map(\.file).filter { wanted.contains($0.fileID) }
-    for file in leftOut {
-      var line: JSONObject = ["type": "not_pseudonymised"]
+    var leftOut: [LeftOutFile] = []
+    for (_, file) in named.files where wanted.contains(file.fileID) {
+      let omitted = LeftOutFile(file)
+      leftOut.append(omitted)
+      var line: JSONObject = ["type": "not_pseudonymised", "cause": .string(omitted.cause)]
       CaseLine.add(ids: file.subjectIDs, to: &line)
       output.emit(line)
     }
-    let names = ExportManifest.names(ofLeftOut: leftOut.map(\.fileID))
-    let remark = "\(ExportManifest.remark(leftOut: wanted.count)): \(names)"
+    for line in LeftOutFile.lines(for: leftOut) { output.remark("left out: \(printable(line))") }
     guard !plan.files.isEmpty else {
       throw CommandFailure(
-        .notFound, remark,
-        advice: "an owner's rule with allow_faces or allow_burnt_in_text can admit such pictures",
+        .notFound, "all files are left out, because they cannot be pseudonymised",
+        advice: "an owner's rule with allow_faces or allow_burnt_in_text can admit some pictures",
         code: "NOT_FOUND")
     }
-    if !wanted.isEmpty { output.remark(remark) }
     return plan
   }
 

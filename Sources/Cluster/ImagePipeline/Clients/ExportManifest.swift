@@ -91,13 +91,6 @@ package struct ExportManifest {
     return (isDevice ? "_" : "") + name + (name.last == "." ? "_" : "")
   }
 
-  /// Returns the sentence with which a pseudonymised export reports the number of files that it
-  /// lacks.
-  package static func remark(leftOut count: Int) -> String {
-    "left out: \(SubjectLevel.file.text(count: count)) that cannot be pseudonymised, such as"
-      + " reports, or whose pixels may show text or a face"
-  }
-
   /// Returns a text for people that names the files that were left out of a pseudonymised export.
   /// It has the abbreviated ids of the first ten, and the number of the others.
   package static func names(ofLeftOut ids: [[UInt8]]) -> String {

@@ -17,8 +17,9 @@ struct ExportPlan: Sendable {
   private(set) var entries: [CaseListEntry] = []
   private(set) var name = "cases"
   let isPseudonymised: Bool
-  /// The ids of the chosen files that have no pseudonymised form.
-  private(set) var leftOut: [[UInt8]] = []
+  /// The chosen files that have no pseudonymised form. Until `dropNames` has run, the list has all
+  /// named files.
+  private(set) var leftOut: [LeftOutFile] = []
 
   /// The most files of an export, because the manifest and the ZIP directory stay in memory until
   /// the end.
@@ -67,18 +68,18 @@ struct ExportPlan: Sendable {
     cases.removeAll { found[$0] == nil }
     for id in cases { namedFiles[id]?.formIntersection(found[id] ?? []) }
     guard !cases.isEmpty || leftOut.isEmpty else {
-      let names = ExportManifest.names(ofLeftOut: leftOut)
+      let causes = LeftOutFile.lines(for: leftOut).joined(separator: ". ")
       throw Problem(
-        409, "Everything is \(ExportManifest.remark(leftOut: leftOut.count)): \(names).",
-        advice: "Your administrator can admit such pictures by a rule.")
+        409, "All files are left out, because they cannot be pseudonymised. \(causes).",
+        advice: "Your administrator can admit some pictures by a rule.")
     }
   }
 
-  /// Returns the ids of the chosen files that are not in `found`, which has ids by their series.
+  /// Returns the chosen files that are not in `found`, which has ids by their series.
   private func chosenFiles(besides found: [[UInt8]: [[UInt8]]], _ site: SiteClient) async throws
-    -> [[UInt8]]
+    -> [LeftOutFile]
   {
-    var chosen = Set(namedFiles.values.joined())
+    var chosen = leftOut
     for page in pages {
       let partial = page.filter { id in
         let count = UInt64(found[id]?.count ?? 0)
@@ -86,9 +87,11 @@ struct ExportPlan: Sendable {
       }
       if partial.isEmpty { continue }
       let reply = try await site.list(ListSeriesRequest(withFiles: true, ids: partial))
-      chosen.formUnion(reply.files.map(\.fileID))
+      chosen += reply.files.map { LeftOutFile($0) }
     }
-    return chosen.subtracting(found.values.joined()).sorted { $0.lexicographicallyPrecedes($1) }
+    var seen: Set<[UInt8]> = Set(found.values.joined())
+    let missing = chosen.filter { seen.insert($0.id).inserted }
+    return missing.sorted { $0.id.lexicographicallyPrecedes($1.id) }
   }
 
   /// Returns the ids of the chosen files that have a pseudonymised form, by their series.
@@ -162,6 +165,7 @@ struct ExportPlan: Sendable {
     if namedFiles[series] == nil { cases.append(series) }
     sizes[series] = row.series.files
     namedFiles[series, default: []].insert(row.file.fileID)
+    if isPseudonymised { leftOut.append(LeftOutFile(row.file)) }
     try count(files: 1)
   }
 

@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import ImagePipeline
 import Messages
 
 /// The routes that export cases as a ZIP file, directly or by a link that works once.
@@ -32,7 +33,8 @@ struct ExportRoutes {
       status: 201,
       json: [
         "url": .string("/api/downloads/\(secret)"), "left_out": JSONValue(plan.leftOut.count),
-        "left_out_ids": .array(plan.leftOut.map { .string($0.hex) }),
+        "left_out_ids": .array(plan.leftOut.map { .string($0.id.hex) }),
+        "left_out_causes": .array(plan.leftOut.map { .string($0.cause) }),
       ])
   }
 

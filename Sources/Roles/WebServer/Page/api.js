@@ -100,12 +100,12 @@ export async function retrying(attempt, signal, seconds = 30) {
   }
 }
 
-// Returns the ids of the files that have no pseudonymised form.
+// Returns the id and the cause of each file that has no pseudonymised form.
 export async function download(parameters, json) {
   const ticket = await request("POST", `downloads?${new URLSearchParams(parameters)}`, { json });
   const href = serverInUse() + ticket.url;
   Object.assign(document.createElement("a"), { href, download: "" }).click();
-  return ticket.left_out_ids;
+  return ticket.left_out_ids.map((id, index) => ({ id, cause: ticket.left_out_causes[index] }));
 }
 
 // Yields the matching cases page by page.

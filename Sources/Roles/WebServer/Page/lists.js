@@ -117,10 +117,11 @@ export async function askToAdd(what, resolve) {
   });
 }
 
-function showLeftOut(ids) {
-  const list = h("textarea", { readOnly: true, rows: 12, cols: 36, value: ids.join("\n") });
+function showLeftOut(files) {
+  const value = files.map(({ id, cause }) => `${id}: ${cause}`).join("\n");
+  const list = h("textarea", { readOnly: true, rows: 12, cols: 72, value });
   const close = button("Close", () => node.close());
-  const node = dialog("Files that are left out", field("Ids", list), h("div.row", close));
+  const node = dialog("Files that are left out", field("Ids and causes", list), h("div.row", close));
 }
 
 // The parameters name the cases, or else `resolve(signal, report)` returns them.
@@ -145,7 +146,7 @@ export function askToExport(what, parameters, resolve) {
     const leftOut = await download({ ...parameters, pseudonymised: nameless.checked }, json);
     if (leftOut.length === 0) return notify("The download has begun.");
     const files = counted(leftOut.length, "file");
-    const show = button("Show ids", () => showLeftOut(leftOut));
+    const show = button("Show why", () => showLeftOut(leftOut));
     notify(`The download has begun. ${files} cannot be pseudonymised: left out.`, true, show);
   });
 }

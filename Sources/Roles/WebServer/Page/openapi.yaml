@@ -519,7 +519,7 @@ paths:
         <<: *problems
         "201":
           description: The path of the link, and the number and the ids of the files without a pseudonymised form.
-          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts}}}}
+          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts, left_out_causes: *texts}}}}
   /api/cases/{id}/viewer:
     post:
       operationId: makeViewerLink
