@@ -148,7 +148,7 @@ store_and_kill() {
   grep '"status":"failed"' "$log" | text error >&2 || true
   # IMAGES may have files that are refused, and damaged ones.
   local refused failed again
-  refused=$(grep -cE '"reason":"(UndecodableImage|NotAnImage|UnreadableArchive)"' "$log" || true)
+  refused=$(grep -cE '"reason":"(UndecodablePicture|NoPicture|UnreadableArchive)"' "$log" || true)
   failed=$(grep -c '"status":"failed"' "$log" || true)
   [ "$failed" -eq "$refused" ] || fail "not every file was stored (exit code $status)"
   [ "$status" -eq 0 ] || [ "$refused" -gt 0 ] || grep -q 'it is damaged' "$log" ||

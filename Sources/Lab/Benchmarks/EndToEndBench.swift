@@ -112,9 +112,9 @@ struct EndToEndBench: Sendable {
         stored.append(outcome.item)
         figures.bytes += outcome.item.sizeBytes
       // A folder of images may contain other files, such as a manifest.
-      case .notAnImage: figures.notImages += 1
+      case .noPicture: figures.notImages += 1
       case .failed(let failure):
-        guard failure.isUndecodableImage else { throw failure }
+        guard failure.isUndecodablePicture else { throw failure }
         figures.notImages += 1
       case .notTried: throw CancellationError()
       // The same image is stored and counted once.

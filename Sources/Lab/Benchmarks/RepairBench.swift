@@ -185,7 +185,7 @@ struct RepairBench: Sendable {
           throw CommandFailure(.internalError, "a stored file has no valid id")
         }
         ids.append(id)
-      case .alreadyStored, .duplicate, .notAnImage: break
+      case .alreadyStored, .duplicate, .noPicture: break
       case .failed(let failure): throw failure
       case .notTried: throw CancellationError()
       }

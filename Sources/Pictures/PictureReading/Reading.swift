@@ -179,8 +179,8 @@ public enum Unreadable: Error, Equatable, Sendable, CustomStringConvertible {
 extension Unreadable: RPCErrorConvertible {
   public var rpcError: RPCError {
     let text = "this file cannot be stored or searched: \(self)"
-    if case .noPicture = self { return RPCError(.notAnImage, text) }
-    return RPCError(.undecodableImage, "\(text); export it again, best without compression")
+    if case .noPicture = self { return RPCError(.noPicture, text) }
+    return RPCError(.undecodablePicture, "\(text); export it again, best without compression")
   }
 }
 

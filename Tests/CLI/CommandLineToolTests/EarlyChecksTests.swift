@@ -53,6 +53,6 @@ import Testing
   @Test func queriesThatAreNotImagesAreNotSent() async throws {
     try folder.write("setup.exe", text: "MZ a program")
     let error = try await failure(["query", "\(folder.path)/setup.exe"])
-    #expect(error.status == .badInput && error.reason == .notAnImage)
+    #expect(error.status == .badInput && error.reason == .noPicture)
   }
 }

@@ -65,8 +65,8 @@ import Testing
     #expect(keys(.duplicate(of: "b")) == common + ["duplicate_of"])
     #expect(keys(.notTried) == common)
     let failure = CommandFailure(
-      RPCError(.undecodableImage, "no picture"), during: "storing")
-    #expect(failure.isUndecodableImage)
+      RPCError(.undecodablePicture, "no picture"), during: "storing")
+    #expect(failure.isUndecodablePicture)
     #expect(keys(.failed(failure)) == common + ["error", "advice", "code", "reason"])
   }
 
@@ -80,7 +80,7 @@ import Testing
     let ofSummary = words(help[summary.upperBound...])
     let item = UploadItem(path: "a.png", sizeBytes: 3)
     let results: [UploadOutcome.Result] = [
-      .stored(StoreReply()), .duplicate(of: "b"), .notAnImage("text"),
+      .stored(StoreReply()), .duplicate(of: "b"), .noPicture("text"),
       .failed(CommandFailure(.badInput, "no picture")),
     ]
     for result in results {

@@ -140,7 +140,7 @@ private struct InterruptedOwner: UploadTarget {
         RPCError(.unavailable, "starting"),
         RPCError(.queueFull, "busy"),
       ],
-      "b": [RPCError(.undecodableImage, "not a picture")],
+      "b": [RPCError(.undecodablePicture, "not a picture")],
       "d": [RPCError(.fileTooLarge, "too large")],
     ])
     let progress = Locked(ProgressState())
@@ -224,13 +224,13 @@ private struct InterruptedOwner: UploadTarget {
     // A file that the user named must be an image.
     let named = await uploader.run([UploadItem(path: items[1].path, sizeBytes: 1)])
     let failure = UploadReport(outcomes: named, unreadable: [], seconds: 1).onlyFailure
-    #expect(failure?.status == .badInput && failure?.reason == .notAnImage)
+    #expect(failure?.status == .badInput && failure?.reason == .noPicture)
   }
 
   /// Studies contain reports and presentation states, which must not make a nightly upload fail.
   @Test func dicomFilesWithoutAPictureAreNotFailures() async throws {
     let items = try items(["image.dcm": "1", "report.dcm": "2"])
-    let refusal = RPCError(.notAnImage, "the file holds no picture")
+    let refusal = RPCError(.noPicture, "the file holds no picture")
     let uploader = uploader(FakeOwner(failures: ["report.dcm": [refusal, refusal]]))
     let outcomes = await uploader.run(items)
     #expect(statuses(outcomes) == ["stored", "no_picture"])
@@ -238,7 +238,7 @@ private struct InterruptedOwner: UploadTarget {
     // If the user named the file, it should have been stored.
     let named = await uploader.run([UploadItem(path: items[1].path, sizeBytes: 1)])
     let failure = UploadReport(outcomes: named, unreadable: [], seconds: 1).onlyFailure
-    #expect(failure?.status == .badInput && failure?.reason == .notAnImage)
+    #expect(failure?.status == .badInput && failure?.reason == .noPicture)
   }
 
   @Test func invalidNamesAreNotSent() async throws {
@@ -290,7 +290,7 @@ private struct InterruptedOwner: UploadTarget {
   }
 
   @Test func eachFileOfAnArchiveIsReportedOnce() async throws {
-    let errors = [RPCError(.unavailable, "no leader"), RPCError(.undecodableImage, "cut off")]
+    let errors = [RPCError(.unavailable, "no leader"), RPCError(.undecodablePicture, "cut off")]
     let outcomes = await uploader(FakeOwner(failures: ["y": errors])).run(try items(["a.zip": "1"]))
     #expect(outcomes.map(\.item.path) == [scratch.path("a.zip/x"), scratch.path("a.zip/y")])
     #expect(statuses(outcomes) == ["stored", "failed"])

@@ -104,7 +104,7 @@ import Testing
     #expect(error?.rpcError.code == .invalidArgument)
     // Text is not an image. The other files are damaged images, which must be reported differently.
     let isText = String(validating: bytes, as: UTF8.self)?.isEmpty == false
-    #expect(error?.rpcError.reason == (isText ? .notAnImage : .undecodableImage))
+    #expect(error?.rpcError.reason == (isText ? .noPicture : .undecodablePicture))
   }
 
   @Test func errorsNameMissingKeys() async throws {

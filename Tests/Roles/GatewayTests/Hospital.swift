@@ -197,7 +197,9 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
   func similar(to file: SpoolFile, purpose: String) throws -> [UInt8] {
     let query = try file.header().dataSet
     change { $0.queries.append("\(query.string(.instanceUID)!) \(purpose)") }
-    if state.damaged.contains(query.string(.instanceUID)!) { throw RPCError(.undecodableImage, "") }
+    if state.damaged.contains(query.string(.instanceUID)!) {
+      throw RPCError(.undecodablePicture, "")
+    }
     return DataSet.answer(
       to: query, pixels: [0, 0], width: 2, height: 1, seriesUID: "9",
       instanceUID: DicomUID.random(),

@@ -138,7 +138,7 @@ import Testing
       [], Array("a text that somebody called a.png".utf8), Array(TestImages.png().dropLast(30)),
     ]
     let reasons = try await fixture.store(all: files, name: "a.png").map(\.failure?.error.reason)
-    #expect(reasons == [.undecodableImage, .notAnImage, .undecodableImage])
+    #expect(reasons == [.undecodablePicture, .noPicture, .undecodablePicture])
     #expect(fixture.master.calls(MasterCloudMethods.putObject) == 0)
   }
 

@@ -154,7 +154,7 @@ import Testing
       #expect(error?.code == .invalidArgument)
     }
     let text = await refusalOf { _ = try await fixture.query(Array("no picture".utf8)) }
-    #expect((text?.code, text?.reason) == (.invalidArgument, .notAnImage))
+    #expect((text?.code, text?.reason) == (.invalidArgument, .noPicture))
     let large = await refusalOf {
       _ = try await fixture.query(Array(repeating: 0, count: (4 << 20) + 1))
     }

@@ -30,10 +30,10 @@ package enum QuerySource {
       switch try item.verdict() {
       case .store: self = .file(path, sizeBytes: item.sizeBytes)
       case .unpack:
-        throw CommandFailure.notAnImage(
+        throw CommandFailure.noPicture(
           path, "the file is an archive or is compressed", advice: "unpack it; \(Self.advice)")
       case .skip(let why), .refuse(let why, _):
-        throw CommandFailure.notAnImage(path, why, advice: Self.advice)
+        throw CommandFailure.noPicture(path, why, advice: Self.advice)
       }
     }
   }

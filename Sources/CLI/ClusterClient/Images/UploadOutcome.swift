@@ -13,7 +13,7 @@ package struct UploadOutcome: Sendable {
     /// stored.
     case duplicate(of: String)
     /// The file was found in a folder and skipped for its format, such as a program or a DICOMDIR.
-    case notAnImage(String)
+    case noPicture(String)
     case failed(CommandFailure)
     /// The upload stopped before this file, or was cancelled before the owner answered.
     case notTried
@@ -26,7 +26,7 @@ package struct UploadOutcome: Sendable {
   package var stored: StoreReply? {
     switch result {
     case .stored(let reply), .alreadyStored(let reply): reply.dropped.isEmpty ? reply : nil
-    case .duplicate, .notAnImage, .failed, .notTried: nil
+    case .duplicate, .noPicture, .failed, .notTried: nil
     }
   }
 
@@ -38,16 +38,16 @@ package struct UploadOutcome: Sendable {
 extension UploadItem {
   /// Returns the outcome of a file that is no picture: a failure if the person named it directly.
   func skipped(_ why: String) -> UploadOutcome.Result {
-    isNamed ? refused(why, advice: FolderRule.advice) : .notAnImage(why)
+    isNamed ? refused(why, advice: FolderRule.advice) : .noPicture(why)
   }
 
   func refused(_ why: String, advice: String) -> UploadOutcome.Result {
-    .failed(.notAnImage(path, why, advice: "it was not stored; \(advice)"))
+    .failed(.noPicture(path, why, advice: "it was not stored; \(advice)"))
   }
 
   func failed(_ error: any Error) -> UploadOutcome.Result {
     var failure = CommandFailure(error, during: "storing \(printable(path))")
-    if failure.isUndecodableImage { failure.advice = "it was not stored; \(FolderRule.advice)" }
+    if failure.isUndecodablePicture { failure.advice = "it was not stored; \(FolderRule.advice)" }
     return .failed(failure)
   }
 }

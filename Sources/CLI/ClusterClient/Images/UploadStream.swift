@@ -123,7 +123,7 @@ package final class UploadStream: Sendable {
       return begun.withLock { $0[index, default: []].append(outcome) }
     }
     if refusals.withLock({ $0[index] != nil }) { return }
-    if error?.reason == .notAnImage {
+    if error?.reason == .noPicture {
       return ledger.finish(index, item.skipped("the file contains no picture"))
     }
     if let error {

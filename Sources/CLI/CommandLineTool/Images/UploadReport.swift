@@ -65,7 +65,7 @@ struct UploadReport {
         { (outcome.item.path, $0) }
       case .alreadyStored: alreadyStored += 1
       case .duplicate: duplicates += 1
-      case .notAnImage(let why):
+      case .noPicture(let why):
         notImages += 1
         if why == FolderRule.copyOnMedium { copies += 1 }
       case .failed(let failure): failures.append((outcome.item.path, failure))
@@ -149,7 +149,7 @@ struct UploadReport {
     case .duplicate(let path):
       line["status"] = "duplicate"
       line["duplicate_of"] = .string(path)
-    case .notAnImage(let why):
+    case .noPicture(let why):
       line["status"] = "no_picture"
       line["remark"] = .string(why)
     case .failed(let failure): Self.add(failure, to: &line)

@@ -64,15 +64,15 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
   }
 
   /// Returns the failure for a local file that is not an image; `why` is the explanation for the
-  /// person. Its `reason` is `notAnImage`, as if a daemon had refused the file.
-  package static func notAnImage(_ path: String, _ why: String, advice: String) -> CommandFailure {
+  /// person. Its `reason` is `noPicture`, as if a daemon had refused the file.
+  package static func noPicture(_ path: String, _ why: String, advice: String) -> CommandFailure {
     var failure = CommandFailure(.badInput, "\(printable(path)): \(why)", advice: advice)
-    failure.reason = .notAnImage
+    failure.reason = .noPicture
     return failure
   }
 
   /// Whether the failure is about a file whose picture cannot be decoded.
-  package var isUndecodableImage: Bool { reason == .undecodableImage }
+  package var isUndecodablePicture: Bool { reason == .undecodablePicture }
 
   /// Adds this failure's `error`, `advice`, `code` and `reason` to the JSON line of a failed item.
   package func add(to line: inout JSONObject) {

@@ -127,9 +127,10 @@ struct StoreStream: Sendable {
         case .store: try await start(work(for: slot, first, content))
         case .skip(let reason): try await answers.send([slot.reply { $0.dropped = reason }])
         case .refuse(let reason, let advice):
-          throw RPCError(.undecodableImage, "\(reason); \(advice)")
+          throw RPCError(.undecodablePicture, "\(reason); \(advice)")
         case .unpack:
-          throw RPCError(.undecodableImage, "the file is an archive in an archive; upload it alone")
+          throw RPCError(
+            .undecodablePicture, "the file is an archive in an archive; upload it alone")
         }
       } catch {
         try await answers.send([slot.reply(error)])

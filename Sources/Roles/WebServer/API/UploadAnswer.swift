@@ -19,7 +19,7 @@ struct UploadAnswer {
 
     init(_ reply: StoreReply) {
       if let failure = reply.failure {
-        self = failure.error.reason == .notAnImage ? .skipped : .failed
+        self = failure.error.reason == .noPicture ? .skipped : .failed
       } else if !reply.dropped.isEmpty {
         self = .dropped
       } else if reply.unpacked {

@@ -41,8 +41,9 @@ struct UploadRoutes {
       switch FolderRule.verdict(name: file.name, start: start, isOnMedium: isOnMedium) {
       case .store, .unpack:
         return try await owner.send(file, header) { try await body.read(limit: $0) }
-      case .skip(let why): refusal = RPCError(.notAnImage, why)
-      case .refuse(let why, let advice): refusal = RPCError(.undecodableImage, "\(why); \(advice)")
+      case .skip(let why): refusal = RPCError(.noPicture, why)
+      case .refuse(let why, let advice):
+        refusal = RPCError(.undecodablePicture, "\(why); \(advice)")
       }
       try await body.skip(count: header.fileBytes)
       try answer.withLock { try $0.add(StoreReply(failure: ItemFailure(refusal)), for: file) }

@@ -143,7 +143,7 @@ private struct StorageResults {
     if problem.endsRequest { refusal = problem }
     let failure: Failure =
       switch problem.reason {
-      case .damagedObject, .notAnImage, .undecodableImage: .cannotUnderstand
+      case .damagedObject, .noPicture, .undecodablePicture: .cannotUnderstand
       case .instanceConflict, .lossyCorrection: .duplicate
       default:
         problem.endsRequest || problem.reason == .quotaExceeded ? .outOfResources : .processing

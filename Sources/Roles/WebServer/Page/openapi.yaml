@@ -687,7 +687,7 @@ components:
         status: {type: integer, description: "The HTTP status."}
         detail: {type: string, description: What has happened.}
         advice: {type: string, description: "What to do, or empty."}
-        reason: {type: string, description: "A stable name such as NotAnImage, or empty."}
+        reason: {type: string, description: "A stable name such as NoPicture, or empty."}
     Case:
       type: object
       description: A series. Texts are empty if they are unknown. Those of other sites are pseudonymised.
