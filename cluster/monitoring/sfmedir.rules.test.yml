@@ -164,7 +164,7 @@ tests:
   - name: slaves fail, and files lose shadows
     interval: 1m
     input_series:
-      - { series: 'sfmedir_repair_lost_images{cluster="h",node="mcs-1"}', values: "3x60" }
+      - { series: 'sfmedir_repair_lost_files{cluster="h",node="mcs-1"}', values: "3x60" }
       - { series: 'sfmedir_repair_waiting_shadows{cluster="h",node="mcs-1"}', values: "0x60" }
       - { series: 'sfmedir_repair_fewest_losses_survived{cluster="h",node="mcs-1"}', values: "0x60" }
       - { series: 'sfmedir_slave_reachable{cluster="h",node="mcs-1",slave="scs-1"}', values: "0x60" }
@@ -178,16 +178,16 @@ tests:
       - { series: 'sfmedir_slave_free_bytes{cluster="h",slave="scs-5"}', values: "4e8x60" }
       - { series: 'sfmedir_slave_reserve_bytes{cluster="h",slave="scs-5"}', values: "5e8x60" }
     alert_rule_test:
-      - { eval_time: 4m, alertname: SfmedirImagesLost }
+      - { eval_time: 4m, alertname: SfmedirFilesLost }
       - eval_time: 6m
-        alertname: SfmedirImagesLost
+        alertname: SfmedirFilesLost
         exp_alerts:
           - exp_labels: { cluster: h, severity: critical, runbook: images-endangered }
             exp_annotations:
               summary: "3 files cannot be restored now: bring back slaves that are away."
-      - { eval_time: 29m, alertname: SfmedirImagesEndangered }
+      - { eval_time: 29m, alertname: SfmedirFilesEndangered }
       - eval_time: 31m
-        alertname: SfmedirImagesEndangered
+        alertname: SfmedirFilesEndangered
         exp_alerts:
           - exp_labels: { cluster: h, severity: critical, runbook: images-endangered }
             exp_annotations:

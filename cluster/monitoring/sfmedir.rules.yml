@@ -97,15 +97,15 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.node }} is full within a week."
 
-  - name: sfmedir-images
+  - name: sfmedir-files
     rules:
-      - alert: SfmedirImagesLost
-        expr: max by (cluster) (sfmedir_repair_lost_images) > 0
+      - alert: SfmedirFilesLost
+        expr: max by (cluster) (sfmedir_repair_lost_files) > 0
         for: 5m
         labels: { severity: critical, runbook: images-endangered }
         annotations:
           summary: "{{ $value }} files cannot be restored now: bring back slaves that are away."
-      - alert: SfmedirImagesEndangered
+      - alert: SfmedirFilesEndangered
         expr: |
           max by (cluster) (sfmedir_repair_waiting_shadows) > 0
             or min by (cluster) (sfmedir_repair_fewest_losses_survived) == 0

@@ -148,12 +148,12 @@ def lose_bucket(cluster):
         file.write('[bucket]\nurl = "https://127.0.0.1:1/shadows"\nupload_after_seconds = 1\n')
 
 
-@fault("kill two of five slaves", "SfmedirSlaveUnhealthy scs-3", "SfmedirImagesEndangered")
+@fault("kill two of five slaves", "SfmedirSlaveUnhealthy scs-3", "SfmedirFilesEndangered")
 def kill_two_slaves(cluster):
     cluster.kill("scs-3", "scs-4")
 
 
-@fault("kill two more slaves", "SfmedirImagesLost", "SfmedirJournalBehind")
+@fault("kill two more slaves", "SfmedirFilesLost", "SfmedirJournalBehind")
 def kill_more_slaves(cluster):
     cluster.kill("scs-1", "scs-2")
 

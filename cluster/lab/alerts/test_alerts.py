@@ -36,7 +36,7 @@ def missing_metrics(cluster):
         "sfmedir_consensus_log_bytes": cluster.of_role(*VOTERS),
         "sfmedir_consensus_log_limit_bytes": cluster.of_role("witness"),
         "sfmedir_consensus_lag_entries": ["mcs-1"],
-        "sfmedir_images": ["mcs-1"],
+        "sfmedir_files": ["mcs-1"],
         "sfmedir_repair_pending_shadows": ["mcs-1"],
         "sfmedir_slave_reachable": ["mcs-1"],
         "sfmedir_store_shadows": cluster.of_role("scs"),

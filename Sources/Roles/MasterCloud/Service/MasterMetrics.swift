@@ -19,8 +19,8 @@ extension MasterService {
     // Other masters have no current figures, and sums over all masters would count twice.
     guard status.leadership.role == .leader else { return }
     if let counts = try? await state.counts() {
-      page.gauge("sfmedir_images", "Stored files.", counts.files)
-      page.gauge("sfmedir_image_bytes", "The size of stored files.", counts.fileBytes)
+      page.gauge("sfmedir_files", "Stored files.", counts.files)
+      page.gauge("sfmedir_files_bytes", "The size of stored files.", counts.fileBytes)
       page.gauge("sfmedir_shadows", "Shadows of stored files.", counts.shadows)
       page.gauge("sfmedir_pending_uploads", "Uploads in progress.", counts.pendingUploads)
       page.gauge(
@@ -46,9 +46,9 @@ extension MasterService {
 extension RepairStatus {
   fileprivate func collect(into page: inout MetricsPage) {
     page.gauge(
-      "sfmedir_repair_lost_images", "Files with too few good shadows to restore them.", lostFiles)
+      "sfmedir_repair_lost_files", "Files with too few good shadows to restore them.", lostFiles)
     page.gauge(
-      "sfmedir_repair_pending_images", "Files with missing shadows, or shadows that move.",
+      "sfmedir_repair_pending_files", "Files with missing shadows, or shadows that move.",
       pendingFiles)
     page.gauge(
       "sfmedir_repair_pending_shadows", "Shadows to rebuild or to move.", pendingShadows)
@@ -78,7 +78,7 @@ extension SlaveHealth {
     page.gauge(
       "sfmedir_slave_bad_shadows", "Shadows that the slave cannot read.", badShadows, labels)
     page.gauge(
-      "sfmedir_slave_unknown_shadows", "Shadows on the slave that no image has.", unknownShadows,
+      "sfmedir_slave_unknown_shadows", "Shadows on the slave that no object has.", unknownShadows,
       labels)
     page.gauge("sfmedir_slave_stored_bytes", "The size of its shadows.", storedBytes, labels)
     page.gauge("sfmedir_slave_free_bytes", "Free space on its disk.", freeBytes, labels)
