@@ -42,7 +42,7 @@ tests:
           - exp_labels:
               { job: sfmedir, role: mcs, node: mcs-1, cluster: h, severity: warning, runbook: master-away }
             exp_annotations:
-              summary: "mcs-1 does not run. Read its log: exit code 74 means a damaged journal or disk."
+              summary: "mcs-1 does not run. Read its log: exit code 74 means a damaged write-ahead log or disk."
 
   - name: the other voters are silent, and an election resets the metric after two hours
     interval: 1m

@@ -44,12 +44,12 @@ groups:
         annotations:
           summary: "{{ $labels.voter }} is away: now both masters are needed."
       - alert: SfmedirVoterStopped
-        # A voter with a damaged journal exits at each start with 74.
+        # A voter with a damaged write-ahead log exits at each start with 74.
         expr: up{job="sfmedir", role=~"mcs|witness"} == 0 or sfmedir_consensus_halted == 1
         for: 15m
         labels: { severity: warning, runbook: master-away }
         annotations:
-          summary: "{{ $labels.node }} does not run. Read its log: exit code 74 means a damaged journal or disk."
+          summary: "{{ $labels.node }} does not run. Read its log: exit code 74 means a damaged write-ahead log or disk."
       - alert: SfmedirVoterRestored
         expr: sfmedir_consensus_lost_entries > 0
         labels: { severity: critical, runbook: voter-restored }

@@ -63,7 +63,8 @@ public final class Node: Sendable {
     context.process.collect(into: &page)
     DaemonStatusReply(workers).collect(into: &page)
     if case let flushes = DurationHistogram.ofFlushes.withLock({ $0 }), flushes.sumNanoseconds > 0 {
-      page.histogram("sfmedir_fsync_seconds", "Flushes of the journal or of shadows.", flushes)
+      page.histogram(
+        "sfmedir_fsync_seconds", "Flushes of the write-ahead log or of shadows.", flushes)
     }
     auditLog.collect(into: &page)
     page.flag(

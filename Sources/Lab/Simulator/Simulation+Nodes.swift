@@ -29,12 +29,12 @@ extension Simulation {
       guard node.isCorrupted, error is WriteAheadDamage else {
         throw violation(.start, "\(id) cannot start: \(error)")
       }
-      log("\(id) refuses its journal: \(error)")
+      log("\(id) refuses its write-ahead log: \(error)")
       try replaceLost(node)
       return
     }
     guard !node.isCorrupted else {
-      throw violation(.start, "\(id) starts from a corrupted journal")
+      throw violation(.start, "\(id) starts from a corrupted write-ahead log")
     }
     log("\(id) starts: \(node.raft!.leadership), log ends at \(node.raft!.lastPosition)")
     queue.add(.tick(id, incarnation: node.incarnation), at: time + draw(1...10))

@@ -330,7 +330,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     case .success(let written):
       writeAheadLog.wrote(written)
       if let number = written.number { perform(replica.step(.persisted(number: number), at: now)) }
-    case .failure(let error): perform(replica.halt("the journal cannot be written: \(error)"))
+    case .failure(let error):
+      perform(replica.halt("the write-ahead log cannot be written: \(error)"))
     }
   }
 

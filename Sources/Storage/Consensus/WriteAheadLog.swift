@@ -112,7 +112,7 @@ public final class WriteAheadLog {
       directory: directory, disk: disk, configuration: configuration)
     guard report.valueRecords == 0, report.damages.isEmpty else {
       throw WriteAheadDamage(
-        "\(directory) is not empty: a new node cannot use the journal of another one")
+        "\(directory) is not empty: a new node cannot use the write-ahead log of another one")
     }
     var record = WriteAheadRecord()
     record.identity = .init(cluster: cluster, node: node)
@@ -376,7 +376,7 @@ struct WriteAheadReplay {
       }
       guard identity == expected else {
         throw WriteAheadDamage(
-          "it is the journal of node \(identity.node) in cluster \(identity.cluster), not of "
+          "it is the log of node \(identity.node) in cluster \(identity.cluster), not of "
             + "\(expected.node) in \(expected.cluster)")
       }
       isIdentified = true
@@ -420,7 +420,8 @@ struct WriteAheadReplay {
 
   func finish() throws(WriteAheadDamage) -> StoredLog {
     guard let base, let hardState, isIdentified else {
-      throw WriteAheadDamage("there is no node: it was never created here, or its journal is lost")
+      throw WriteAheadDamage(
+        "there is no node: it was never created here, or its write-ahead log is lost")
     }
     guard base.position.term <= hardState.term else {
       throw WriteAheadDamage("the log begins after \(base.position) in term \(hardState.term)")

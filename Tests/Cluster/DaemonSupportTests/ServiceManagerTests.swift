@@ -237,7 +237,7 @@ private struct StartFailure: Error {}
     let stopped = Locked<Duration?>(nil)
     let status = await run { context in
       let halt = { @Sendable in
-        context.fail(RPCError(.dataLoss, "the journal cannot be written"))
+        context.fail(RPCError(.dataLoss, "the log cannot be written"))
         context.fail(StartFailure())
       }
       if failsAtStart { halt() } else { Task { halt() } }
@@ -246,7 +246,7 @@ private struct StartFailure: Error {}
     #expect(status == .inputOutput)
     #expect(stopped.withLock { $0 } == Duration.seconds(1))
     #expect(log.contains("critical stopped by an error"))
-    #expect(log.contains("the journal cannot be written"))
+    #expect(log.contains("the log cannot be written"))
     #expect(!log.contains("notice stopped"))
   }
 

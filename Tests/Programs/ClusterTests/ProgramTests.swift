@@ -72,7 +72,7 @@ import Testing
     }
   }
 
-  /// The runbook for damaged journals depends on this exit code.
+  /// The runbook for damaged write-ahead logs depends on this exit code.
   @Test func mastersWithADamagedStateExitWith74() async throws {
     let credentials = try TestAuthority(cluster: "hospital").credentials(.master, "mcs-1")
     try FileManager.default.createDirectory(

@@ -126,7 +126,7 @@ public enum ConsensusFolder {
   ) async throws {
     guard !exists(in: directory) else {
       throw WriteAheadDamage(
-        "\(path(in: directory)) already has a journal, which must not be overwritten")
+        "\(path(in: directory)) already has a write-ahead log, which must not be overwritten")
     }
     let disk = Runtime.disk
     // Create the write-ahead log under a temporary name, so that a crash leaves no partial one.

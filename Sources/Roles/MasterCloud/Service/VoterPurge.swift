@@ -40,7 +40,7 @@ extension WitnessService {
 }
 
 extension ConsensusNode {
-  /// Purges the state and then the journal.
+  /// Purges the state and then the write-ahead log.
   ///
   /// - Parameters:
   ///   - polls: The limit of each of the two waits, in steps of 20 ms.
