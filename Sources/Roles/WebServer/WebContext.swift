@@ -41,7 +41,7 @@ final class WebContext: Sendable {
     self.logger = logger
     self.stateDirectory = stateDirectory
     logins = try LoginStore(
-      path: stateDirectory + "/logins", idleMilliseconds: settings.idleMilliseconds, clock: clock)
+      path: stateDirectory + "/logins", idleTimeout: settings.idleTimeout, clock: clock)
     accessAudit = AccessAudit(audit: audit, clock: clock)
     siteLogins = SiteLogins(cache: logins, site: site, clock: clock)
     provider = ProviderClient(

@@ -11,7 +11,7 @@ struct WebSettings: Sendable {
   /// The root of the site's OHIF, without a last slash.
   var viewerURL: String?
   var tlsFiles: (certificate: String, key: String)?
-  var idleMilliseconds: UInt64 = 120 * 60_000
+  var idleTimeout = Duration.hours(2)
 
   var isSecure: Bool { url.hasPrefix("https://") }
 
@@ -38,7 +38,8 @@ extension WebSettings {
       throw file.invalid("url", "is missing; name the address that browsers use")
     }
     self.init(listen: listen, url: url)
-    idleMilliseconds = 60_000 * UInt64(try file.integer("idle_minutes", default: 120, in: 1...600))
+    let idleMinutes = UInt64(try file.integer("idle_minutes", default: 120, in: 1...600))
+    idleTimeout = Duration.seconds(60 * idleMinutes)
     if let viewer = try file.optionalString("viewer_url") {
       guard
         ["https://", "http://127.0.0.1:", "http://localhost:"].contains(where: viewer.hasPrefix),

@@ -20,7 +20,7 @@ import Testing
     #expect(await status("POST /api/session", used) == 200)
     try site.restart()
     #expect(await status("POST /api/session", used) == 401)
-    site.clock.advance(seconds: Logins.linkMilliseconds / 1000)
+    site.clock.advance(by: Logins.linkLifetime)
     #expect(await status("POST /api/session", late) == 401)
     await site.stop()
   }

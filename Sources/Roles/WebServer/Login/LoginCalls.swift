@@ -32,12 +32,12 @@ struct LoginCalls {
     let link = WebLogin(
       kind: .link, person: person.uri, title: person.name, name: view,
       endsAt: min(
-        key.expiresAtMilliseconds, web.logins.now.milliseconds + Logins.sessionMilliseconds),
+        key.expiresAtMilliseconds, (web.logins.now + Logins.sessionLifetime).milliseconds),
       keyDigest: key.digest, purpose: call.context.purpose ?? "")
     try await call.send(
       LoginLink(
         link: try await LoginRoutes(web: web).url(of: link),
-        validSeconds: UInt32(Logins.linkMilliseconds / 1000)))
+        validSeconds: UInt32(Logins.linkLifetime.components.seconds)))
   }
 
   private func admit(_ provider: IdentityProvider, _ context: CallContext) async throws
@@ -77,13 +77,13 @@ struct LoginCalls {
           + " and roles among reader, researcher and uploader")
     }
     context.audit(detail: "\(name): \(holder.roleNames), \(account.days) days")
-    let end = web.logins.now.milliseconds + UInt64(account.days) * 86_400_000
+    let end = web.logins.now + Duration.days(Int(account.days))
     let (token, secret) = try await web.siteLogins.issue(
       WebLogin(
         kind: .token, person: holder.uri,
-        title: "\(holder.roleNames) until \(timeText(milliseconds: end).prefix(10))",
+        title: "\(holder.roleNames) until \(timeText(milliseconds: end.milliseconds).prefix(10))",
         name: account.name,
-        endsAt: end, isService: true))
+        endsAt: end.milliseconds, isService: true))
     try await web.siteLogins.end {
       $0.isService && $0.holder == token.holder && $0.digest != token.digest
     }

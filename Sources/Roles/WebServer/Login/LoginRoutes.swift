@@ -189,7 +189,7 @@ struct LoginRoutes {
       guard web.logins.provider == provider else { return failure("provider") }
       let link = WebLogin(
         kind: .link, person: person.uri, title: token.title,
-        endsAt: web.logins.now.milliseconds + Logins.sessionMilliseconds)
+        endsAt: (web.logins.now + Logins.sessionLifetime).milliseconds)
       var response = Self.redirect(try await url(of: link))
       response.fields["Set-Cookie"] = cookie("attempt", "", "Lax") + "; Max-Age=0"
       return response

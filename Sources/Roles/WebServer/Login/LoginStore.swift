@@ -14,7 +14,7 @@ final class LoginStore: Sendable {
   private let revokedKeys = Locked<Set<[UInt8]>>([])
 
   /// Reads the saved logins, if there are any. Blocks on the disk.
-  init(path: String, idleMilliseconds: UInt64, clock: any Clock) throws {
+  init(path: String, idleTimeout: Duration, clock: any Clock) throws {
     self.path = path
     self.clock = clock
     let bytes =
@@ -22,7 +22,7 @@ final class LoginStore: Sendable {
     guard let state = try? WebState(decoding: bytes) else {
       throw RPCError(.dataLoss, "\(path) is damaged; delete it; people then log in again")
     }
-    logins = Locked(Logins(state, idleMilliseconds: idleMilliseconds))
+    logins = Locked(Logins(state, idleTimeout: idleTimeout))
     written = Locked(state)
   }
 

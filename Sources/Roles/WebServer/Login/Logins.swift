@@ -7,12 +7,12 @@ import RPC
 /// Only the digests of their secrets are kept, so neither a copy of the file nor the time of a
 /// lookup reveals one.
 struct Logins {
-  static let linkMilliseconds: UInt64 = 5 * 60_000
+  static let linkLifetime = Duration.seconds(5 * 60)
   /// The longest life of a session, which covers a long working day.
-  static let sessionMilliseconds: UInt64 = 12 * 3_600_000
+  static let sessionLifetime = Duration.hours(12)
   static let maximumTokenDays: UInt64 = 90
   /// The time after a person's last login at which that person's tokens end.
-  static let absenceMilliseconds: UInt64 = 7 * 86_400_000
+  static let maximumAbsence = Duration.days(7)
   static let maximumOfPerson = 32
   private static let maximumLogins = 20_000
   /// The number of settings up to which sessions are shared. It leaves room for tokens among the
@@ -22,7 +22,7 @@ struct Logins {
   private(set) var provider: IdentityProvider?
   /// Whether the site has other web servers, which need the links and sessions too.
   var sharesSessions = false
-  private let idleMilliseconds: UInt64
+  private let idleTimeout: Duration
   private var entries: [[UInt8]: WebLogin] = [:]
   /// The revocations that this server has made or applied, by their digests. They keep a token
   /// invalid even if the site's settings return to an earlier state.
@@ -30,9 +30,9 @@ struct Logins {
   /// The last login of each person, also a refused one, by ``WebLogin/holder``.
   private var lastLogins: [String: WebLogin] = [:]
 
-  init(_ state: WebState = WebState(), idleMilliseconds: UInt64) {
+  init(_ state: WebState = WebState(), idleTimeout: Duration) {
     provider = state.provider
-    self.idleMilliseconds = idleMilliseconds
+    self.idleTimeout = idleTimeout
     for login in state.logins {
       if login.kind == .revocation {
         revocations[login.digest] = login
@@ -65,16 +65,17 @@ struct Logins {
     var admitted: IdentityProvider?
     var changes: [SiteSetting] = []
     let states = settings.map { (try? WebState(decoding: $0.value)) ?? WebState() }
-    var published: [String: UInt64] = [:]
+    var published: [String: Timestamp] = [:]
     for last in states.flatMap(\.logins) where last.kind == .lastLogin {
-      published[last.name] = last.createdAt
-      if last.createdAt > lastLogins[last.name]?.createdAt ?? 0 { lastLogins[last.name] = last }
+      published[last.name] = last.creation
+      let known: Timestamp = lastLogins[last.name]?.creation ?? .earliest
+      if last.creation > known { lastLogins[last.name] = last }
     }
     for (setting, state) in zip(settings, states) {
       if setting.id == SiteSetting.providerID { admitted = state.provider }
       guard var login = state.logins.first else { continue }
       let isRevoked = revocations[login.digest] != nil || revokedKeys.contains(login.keyDigest)
-      if login.endsAt <= now.milliseconds
+      if login.end <= now
         || login.kind == .token && (isRevoked || limited(login, at: now) == nil)
       {
         changes.append(SiteSetting(id: setting.id))
@@ -104,7 +105,7 @@ struct Logins {
       .compactMap {
         lastLogins[$0]
       }
-      .filter { $0.createdAt > published[$0.name] ?? 0 && now.milliseconds < $0.endsAt }
+      .filter { $0.creation > published[$0.name, default: Timestamp.earliest] && now < $0.end }
     return changes + news.map(SiteSetting.init(login:))
   }
 
@@ -115,13 +116,13 @@ struct Logins {
     var login = shared
     login.usedAt = max(shared.usedAt, own?.usedAt ?? 0)
     // A write for each request would be too many, so the stored time of use may lag by this much.
-    let lag = idleMilliseconds / 4
-    let life = login.kind == .link ? Self.linkMilliseconds : idleMilliseconds + lag
-    guard !isRevoked, now.milliseconds < login.usedAt.addingClamped(life) else {
+    let lag: Duration = idleTimeout / 4
+    let life: Duration = login.kind == .link ? Self.linkLifetime : idleTimeout + lag
+    guard !isRevoked, now < login.lastUse + life else {
       return [SiteSetting(id: SiteSetting(login: login).id)]
     }
     entries[login.digest] = login
-    return login.usedAt - shared.usedAt > lag ? [SiteSetting(login: login)] : []
+    return login.lastUse.duration(since: shared.lastUse) > lag ? [SiteSetting(login: login)] : []
   }
 
   /// Limits all credentials of a person to the roles of this login, and ends those without any.
@@ -137,10 +138,11 @@ struct Logins {
     // A token that has ended must not return.
     removeWithoutRights(of: holder, at: now)
     // Another server's clock may be ahead.
-    let time = max(now.milliseconds, (lastLogins[holder]?.createdAt ?? 0).addingClamped(1))
+    let previous: Timestamp = lastLogins[holder]?.creation ?? .earliest
+    let time = max(now, previous + Duration.milliseconds(1))
     lastLogins[holder] = WebLogin(
       kind: .lastLogin, digest: sha256(Array(holder.utf8)), person: person?.uri ?? "", name: holder,
-      createdAt: time, endsAt: now.milliseconds + Self.absenceMilliseconds)
+      createdAt: time.milliseconds, endsAt: (now + Self.maximumAbsence).milliseconds)
     removeWithoutRights(of: holder, at: now)
   }
 
@@ -156,12 +158,11 @@ struct Logins {
     guard let own = login.identity else { return nil }
     guard let last = lastLogins[Identity.person(named: own.node)] else {
       // The record of the last login has expired, or has not arrived yet.
-      return now.milliseconds < login.createdAt.addingClamped(Self.sessionMilliseconds)
-        ? login : nil
+      return now < login.creation + Self.sessionLifetime ? login : nil
     }
-    if last.person == login.person { return now.milliseconds < last.endsAt ? login : nil }
+    if last.person == login.person { return now < last.end ? login : nil }
     let roles = last.identity?.tokenRoles.intersection(own.roles) ?? []
-    guard now.milliseconds < last.endsAt,
+    guard now < last.end,
       let person = Identity(cluster: own.cluster, roles: roles, node: own.node)
     else { return nil }
     var limited = login
@@ -248,12 +249,12 @@ struct Logins {
 
   mutating func removeEnded(at now: Timestamp) {
     entries = entries.filter { isValid($0.value, at: now) }
-    revocations = revocations.filter { now.milliseconds < $1.endsAt }
-    lastLogins = lastLogins.filter { now.milliseconds < $1.endsAt }
+    revocations = revocations.filter { now < $1.end }
+    lastLogins = lastLogins.filter { now < $1.end }
   }
 
   func isValid(_ login: WebLogin, at now: Timestamp) -> Bool {
-    guard entries[login.digest] != nil, now.milliseconds < login.endsAt,
+    guard entries[login.digest] != nil, now < login.end,
       limited(login, at: now) != nil
     else {
       return false
@@ -262,8 +263,8 @@ struct Logins {
       return false
     }
     switch login.kind {
-    case .link: return now.milliseconds < login.createdAt.addingClamped(Self.linkMilliseconds)
-    case .session: return now.milliseconds < login.usedAt.addingClamped(idleMilliseconds)
+    case .link: return now < login.creation + Self.linkLifetime
+    case .session: return now < login.lastUse + idleTimeout
     default: return true
     }
   }
@@ -293,6 +294,10 @@ extension WebLogin {
   var identity: Identity? { Identity(uri: person) }
   /// The name that identifies the person, whatever the roles and the user name are.
   var holder: String { Identity.person(named: identity?.node ?? "") }
+
+  var creation: Timestamp { Timestamp(milliseconds: createdAt) }
+  var lastUse: Timestamp { Timestamp(milliseconds: usedAt) }
+  var end: Timestamp { Timestamp(milliseconds: endsAt) }
 
   var isInSettings: Bool { kind == .token || isShared }
   var isOfProvider: Bool { keyDigest.isEmpty && !isService }

@@ -130,7 +130,7 @@ final class SiteLogins: Sendable {
   func end(person name: String) async throws -> Int {
     let revocation = WebLogin(
       kind: .revocation, digest: Runtime.entropy.bytes(32), name: name.shortened(toBytes: 200),
-      endsAt: cache.now.milliseconds + Logins.sessionMilliseconds)
+      endsAt: (cache.now + Logins.sessionLifetime).milliseconds)
     return try await end(committing: [SiteSetting(login: revocation)]) { $0.isOf(name: name) }
   }
 

@@ -20,7 +20,7 @@ struct TokenRoutes {
     let session = context.login
     let person = context.site.person
     // Emergency access lasts one hour, and must not be prolonged. Clocks may differ.
-    guard session.kind == .session, session.endsAt > session.createdAt + 2 * 3_600_000 else {
+    guard session.kind == .session, session.end > session.creation + Duration.hours(2) else {
       throw Problem(
         403, "Only a new session on the page can make a token.", advice: "Log in again.")
     }
@@ -37,7 +37,7 @@ struct TokenRoutes {
     token.kind = .token
     token.person = holder.uri
     token.name = name
-    token.endsAt = logins.now.milliseconds + days * 86_400_000
+    token.endsAt = (logins.now + Duration.days(Int(days))).milliseconds
     token.purpose = "token \(name)"
     try await LoginRoutes(web: context.web).record(
       "made a web token", token, detail: "\(name), \(days) days")
