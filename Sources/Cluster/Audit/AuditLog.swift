@@ -192,7 +192,7 @@ public final class AuditLog: AuditTrail {
     let now = clock.wallTime()
     let date = SteadyDate(folder: journal.folder.path, disk: journal.folder.disk)
     // A daemon with a wrong date cannot call others, so operators notice it within a week.
-    guard await blocking({ date.observe(now.milliseconds) }) >= 7 * 86_400_000 else { return }
+    guard await blocking({ date.observe(now) }) >= Duration.days(7) else { return }
     try await journal.expire(
       before: now - .seconds(UInt64(settings.retentionDays) * 86_400),
       at: now, keeping: export?.cursor.segment ?? .max)

@@ -132,6 +132,6 @@ private struct OwnCertificate: CertificateSource {
     guard try store.contents.authority(at: now).certificate.expiresAt <= now else {
       return
     }
-    try await store.change { try $0.maintain(configuration.policy, at: now, steady: 0) }
+    try await store.change { try $0.maintain(configuration.policy, at: now, steady: .zero) }
   }
 }

@@ -75,7 +75,7 @@ import Testing
   @Test func signaturesExpireAfterADay() throws {
     let decision = try propose()
     try sign(decision, "eva", "max")
-    rules.now += .milliseconds(TrustPolicy.day)
+    rules.now += .days(1)
     #expect(errorOf { try sign(decision, "north/ida") }?.reason == .noSuchDecision)
     #expect(try propose()?.signers == "")
   }

@@ -72,7 +72,7 @@ import Testing
     let first = try receipt(purgedBy: ["mcs", "mu", "mo-1"])
     #expect(
       first.contains(
-        "by \(timeText(milliseconds: rules.now.milliseconds + 15 * TrustPolicy.day).prefix(10))"))
+        "by \(timeText(milliseconds: (rules.now + .days(15)).milliseconds).prefix(10))"))
     report { $0.awaitedObjects = [id] }
     report { $0.stage = .waiting }
     #expect(stage == .deleting)
@@ -123,7 +123,7 @@ import Testing
     #expect(try rules.contents.revokeFormerVoters(of: alone, at: rules.now) == [])
     // Both leave between two reports, and the next one comes days later.
     for name in ["second", "third", "scs"] { rules.contents.release(name, at: rules.now) }
-    rules.contents.expireReleases(at: rules.now + .milliseconds(2 * TrustPolicy.day))
+    rules.contents.expireReleases(at: rules.now + .days(2))
     #expect(try rules.contents.revokeFormerVoters(of: alone, at: rules.now) == ["second", "third"])
     #expect(rules.contents.state.voters == ["mcs"])
     #expect(!rules.contents.state.releases.contains { $0.node == "scs" })

@@ -208,7 +208,7 @@ extension CertificateAuthority {
   func issue(
     _ identity: Identity, _ key: PublicKey, days: UInt64, clock: ManualClock = ManualClock()
   ) throws -> Certificate {
-    try issue(identity, key, lifetime: days * TrustPolicy.day, at: clock.wallTime())
+    try issue(identity, key, lifetime: .days(Int(days)), at: clock.wallTime())
   }
 }
 

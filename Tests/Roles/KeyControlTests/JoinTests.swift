@@ -50,7 +50,7 @@ import Testing
     for name in ["certificate", "key", "authority"] {
       #expect(permissions(of: folder.path("state/identity/\(name).pem")) == 0o600)
     }
-    let end = fixture.clock.wallMilliseconds() + 7 * TrustPolicy.day
+    let end = (fixture.clock.wallTime() + .days(7)).milliseconds
     #expect(joined.expiresAt.milliseconds == end / 1000 * 1000)
     #expect(try fixture.audited("Join OK", "sfmedir://hospital/main/mcs/mcs-1, serial") == 1)
 
@@ -197,7 +197,8 @@ import Testing
 
   @Test func certificatesAreRenewedInTheirLastThird() async throws {
     let (other, first) = try await joined(daysAgo: 5)
-    let clock = ManualClock(wallMilliseconds: SystemClock().wallMilliseconds() - TrustPolicy.day)
+    let yesterday = SystemClock().wallTime() - .days(1)
+    let clock = ManualClock(wallMilliseconds: yesterday.milliseconds)
     func certificate(_ address: Address) async throws -> String {
       try await load(keyControl: address, clock: clock).credentials.certificatePEM
     }
@@ -250,7 +251,7 @@ import Testing
   /// All clocks were a day ahead when the node joined.
   @Test func aCertificateThatIsNotValidYetIsReplaced() async throws {
     let rules = try Rules()
-    rules.now += .milliseconds(TrustPolicy.day)
+    rules.now += .days(1)
     try rules.admit(.master, "mcs-1")
     let other = try await Fixture(rules)
     try folder.install(other.member("mcs-1"))

@@ -240,7 +240,7 @@ import Testing
     let identity = try Fixture.identity(.imageUser, "mu-1")
     let now = SystemClock().wallTime()
     let leaf = try authority.issue(
-      identity, key.publicKey, lifetime: 3_600_000, at: now - .seconds(7200))
+      identity, key.publicKey, lifetime: .hours(1), at: now - .seconds(7200))
     let credentials = Credentials(
       certificatePEM: leaf.pem, privateKeyPEM: key.pem, authorityPEM: authority.certificate.pem)
     let channel = fixture.channel(try TLSContext.client(credentials))

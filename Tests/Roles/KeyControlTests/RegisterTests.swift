@@ -14,14 +14,14 @@ import Testing
   init() throws { rules = try Rules(["eva": .officer, "scs-1": .slave]) }
 
   @Test func thereIsNoNewCertificateBeforeTheLastThird() throws {
-    for (role, hours) in [(Role.master, 168 as UInt64), (.reader, 12)] {
+    for (role, hours) in [(Role.master, 168), (.reader, 12)] {
       let first = try rules.admit(role, role.rawValue)
-      let start: UInt64 = rules.now.milliseconds / 1000 * 1000
-      #expect(first.expiresAt.milliseconds == start + hours * TrustPolicy.hour)
-      let hoursBeforeDue: UInt64 = hours * 2 / 3 - 1
-      rules.now += .milliseconds(hoursBeforeDue * TrustPolicy.hour)
+      let start = Timestamp(milliseconds: rules.now.milliseconds / 1000 * 1000)
+      #expect(first.expiresAt == start + Duration.hours(hours))
+      let hoursBeforeDue: Int = hours * 2 / 3 - 1
+      rules.now += .hours(hoursBeforeDue)
       #expect(try rules.renew(role.rawValue).der == first.der)
-      rules.now += .milliseconds(TrustPolicy.hour)
+      rules.now += .hours(1)
       let second = try rules.renew(role.rawValue)
       #expect(
         rules.contents.member(named: role.rawValue)?.serials == [first.serial, second.serial])
@@ -40,8 +40,8 @@ import Testing
 
   @Test func aRevokedKeyIsNotRenewedAfterItsRevocationHasLapsed() throws {
     try rules.revoke("scs-1")
-    rules.now += .milliseconds(40 * TrustPolicy.day)
-    try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
+    rules.now += .days(40)
+    try rules.contents.maintain(rules.policy, at: rules.now, steady: .days(365))
     #expect(rules.contents.state.revocations.isEmpty)
     #expect(errorOf { try rules.renew("scs-1") }?.reason == .revoked)
   }

@@ -75,7 +75,7 @@ import Testing
     #expect(contents.state.rootSerial > rules.contents.state.rootSerial)
     // The member may have renewed its certificate after the root.
     try contents.revoke("mo-1", by: "test", at: rules.now)
-    let inAYear = rules.now + .milliseconds(365 * TrustPolicy.day)
+    let inAYear = rules.now + .days(365)
     #expect(contents.state.revocations[1].untilMilliseconds > inAYear.milliseconds)
     configuration.common.cluster = "clinic"
     #expect(throws: KeyStoreError.self) { try store.install(as: configuration) }

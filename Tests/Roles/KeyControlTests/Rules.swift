@@ -18,7 +18,7 @@ final class Rules {
   private(set) var credentials: [String: Credentials] = [:]
 
   init(daysAgo: UInt64 = 0, _ members: KeyValuePairs<String, Role> = [:]) throws {
-    now = SystemClock().wallTime() - .milliseconds(daysAgo * TrustPolicy.day)
+    now = SystemClock().wallTime() - .days(Int(daysAgo))
     contents = try KeyStoreContents(cluster: Fixture.cluster, at: now)
     contents.use(recoveryKey, at: now)
     for (name, role) in members { try admit(role, name) }

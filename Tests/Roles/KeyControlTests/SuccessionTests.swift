@@ -29,8 +29,8 @@ import Testing
       return new
     }
     for step in 1...25 * 366 / 2 {
-      rules.now += .milliseconds(2 * TrustPolicy.day)
-      try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
+      rules.now += .days(2)
+      try rules.contents.maintain(rules.policy, at: rules.now, steady: .days(365))
       for (place, old) in nodes.enumerated() {
         try #require(old.isValid(at: rules.now))
         if old.isDue(at: rules.now) { nodes[place] = try renew(old.publicKey) }
@@ -52,11 +52,11 @@ import Testing
 
   @Test func aMemberThatKnowsOnlyThePredecessorRenews() async throws {
     let rules = try Rules(daysAgo: 60, ["mcs-1": .master])
-    try rules.change { try $0.addAuthority(usedFrom: $1 + .milliseconds(TrustPolicy.day), at: $1) }
+    try rules.change { try $0.addAuthority(usedFrom: $1 + .days(1), at: $1) }
     #expect(
       rules.refusal { try $0.addAuthority(usedFrom: $1, at: $1) }?.reason == .successionPending)
     try rules.contents.maintain(
-      rules.policy, at: rules.now + .milliseconds(59 * TrustPolicy.day), steady: .max)
+      rules.policy, at: rules.now + .days(59), steady: .days(365))
     #expect(rules.contents.secrets[KeyID(.authority, 1)] == nil)
     let fixture = try await Fixture(rules)
     let folder = try TemporaryDirectory()
@@ -72,13 +72,13 @@ import Testing
     try rules.revoke("thief")
     if duringSuccession {
       try rules.change {
-        try $0.addAuthority(usedFrom: $1 + .milliseconds(TrustPolicy.day), at: $1)
+        try $0.addAuthority(usedFrom: $1 + .days(1), at: $1)
       }
     }
     let today = rules.now
     let before = rules.contents
-    for steady in [0, 6 * TrustPolicy.day] {
-      rules.now = Timestamp(milliseconds: (year - 1970) * 365 * TrustPolicy.day + steady)
+    for steady in [Duration.zero, Duration.days(6)] {
+      rules.now = Timestamp.earliest + Duration.days(Int(year - 1970) * 365) + steady
       try rules.contents.maintain(rules.policy, at: rules.now, steady: steady)
       _ = try rules.renew("mcs-1")
     }
@@ -87,12 +87,12 @@ import Testing
     #expect(rules.contents.state.revocations == before.state.revocations)
     var rotated = rules.contents
     try rotated.addAuthority(
-      usedFrom: today + .milliseconds(3 * TrustPolicy.day),
-      at: today + .milliseconds(TrustPolicy.day))
+      usedFrom: today + .days(3),
+      at: today + .days(1))
     for _ in 0..<24 {
       #expect(try rules.renew("mcs-1").isValid(at: rules.now))
-      rules.now += .milliseconds(180 * TrustPolicy.day)
-      try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
+      rules.now += .days(180)
+      try rules.contents.maintain(rules.policy, at: rules.now, steady: .days(365))
     }
     #expect(rules.contents.trustedAuthorities.count == 1)
   }
@@ -122,8 +122,10 @@ import Testing
 
   @Test func aDateIsSteadyOverRestartsUntilItJumps() throws {
     let folder = try TemporaryDirectory()
-    let days: [UInt64] = [100, 101, 102, 9000, 9001, 103, 104]
-    let steady = days.map { SteadyDate(folder: folder.path("")).observe($0 * TrustPolicy.day) }
-    #expect(steady.map { $0 / TrustPolicy.day } == [0, 1, 2, 0, 1, 0, 1])
+    let days = [100, 101, 102, 9000, 9001, 103, 104]
+    let dates = days.map { Timestamp.earliest + Duration.days($0) }
+    let steady = dates.map { SteadyDate(folder: folder.path("")).observe($0) }
+    let expected = [0, 1, 2, 0, 1, 0, 1].map { Duration.days($0) }
+    #expect(steady == expected)
   }
 }

@@ -17,7 +17,7 @@ import Testing
   init() async throws {
     let rules = try Rules(
       daysAgo: 5, ["mcs-1": .master, "mcs-2": .master, "mo-1": .imageOwner, "mu-1": .imageUser])
-    rules.now += .milliseconds(5 * TrustPolicy.day)
+    rules.now += .days(5)
     for name in ["eva", "max", "ida"] { try rules.admit(.officer, name) }
     try rules.contents.addKey(.index, at: rules.now)
     fixture = try await Fixture(rules)

@@ -169,7 +169,7 @@ package struct RestoredKeyStore: Sendable {
     // A root does not record renewals, and a later revocation must outlast renewed certificates.
     for (place, member) in contents.state.members.enumerated() where member.isActive {
       contents.state.members[place].expiresAtMilliseconds = max(
-        member.expiresAtMilliseconds, now.milliseconds + configuration.policy.nodeLifetime)
+        member.expiresAtMilliseconds, (now + configuration.policy.nodeLifetime).milliseconds)
     }
     try contents.promote(configuration.common.node, at: now)
     let bytes = KeyStoreFormat.seal(

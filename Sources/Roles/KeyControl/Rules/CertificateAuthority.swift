@@ -8,7 +8,7 @@ import RPC
 struct CertificateAuthority: Sendable {
   /// How far in the past a certificate starts, so that it is valid on machines whose clock is
   /// behind.
-  static let backdatedMilliseconds: UInt64 = 300_000
+  static let backdating = Duration.seconds(300)
 
   let certificate: Certificate
   /// A certificate with the same name and key, signed by the preceding authority. The first
@@ -16,25 +16,25 @@ struct CertificateAuthority: Sendable {
   let endorsement: Certificate?
   let key: SigningKey
 
-  /// Issues a certificate. `lifetime` is in milliseconds.
-  func issue(_ identity: Identity, _ publicKey: PublicKey, lifetime: UInt64, at now: Timestamp)
+  /// Issues a certificate.
+  func issue(_ identity: Identity, _ publicKey: PublicKey, lifetime: Duration, at now: Timestamp)
     throws(CertificateError) -> Certificate
   {
     try certificate.issue(
       to: publicKey, name: identity.name, uri: identity.uri, signedWith: key,
-      from: now - .milliseconds(Self.backdatedMilliseconds),
+      from: now - Self.backdating,
       // A certificate that outlived its authority would become invalid before its own date.
-      to: min(now + .milliseconds(lifetime), certificate.expiresAt))
+      to: min(now + lifetime, certificate.expiresAt))
   }
 }
 
 /// The succession of authorities. A new one is trusted before it is used, and the old one until its
 /// last certificate has expired.
 extension KeyStoreContents {
-  private static let authorityLifetime = 3650 * TrustPolicy.day
+  private static let authorityLifetime = Duration.days(3650)
   /// How long before an authority expires its successor is made. A member that was away for less
   /// than this still recognizes the key control entity.
-  private static let overlap = 730 * TrustPolicy.day
+  private static let overlap = Duration.days(730)
 
   /// The certificates of the trusted authorities, DER.
   var trustedAuthorities: [[UInt8]] {
@@ -52,7 +52,7 @@ extension KeyStoreContents {
 
   /// The version of the authority in use.
   func authorityVersion(at now: Timestamp) -> UInt32 {
-    let used = authorities(begunAt: now).last { $0.stored.usedFromMilliseconds <= now.milliseconds }
+    let used = authorities(begunAt: now).last { $0.stored.usedFrom <= now }
     return (used ?? authorities(begunAt: .latest).first)?.version ?? 0
   }
 
@@ -96,8 +96,8 @@ extension KeyStoreContents {
     // Each part of a name has at most 64 characters (RFC 5280), so the cluster is a separate part.
     let certificate = try Certificate.authority(
       key, organization: state.cluster, name: "SFMedIR authority \(id.version)",
-      from: now - .milliseconds(CertificateAuthority.backdatedMilliseconds),
-      to: now + .milliseconds(Self.authorityLifetime))
+      from: now - CertificateAuthority.backdating,
+      to: now + Self.authorityLifetime)
     var stored = StoredAuthority(
       certificate: certificate.der, usedFromMilliseconds: usedFrom.milliseconds)
     if !state.authorities.isEmpty {
@@ -116,26 +116,23 @@ extension KeyStoreContents {
   ///
   /// - Parameter steady: The time since the date last jumped. Authorities and revocations stay
   ///   until all certificates from before the jump have expired, because the date may be wrong.
-  mutating func maintain(_ policy: TrustPolicy, at now: Timestamp, steady: UInt64) throws {
+  mutating func maintain(_ policy: TrustPolicy, at now: Timestamp, steady: Duration) throws {
     let version = authorityVersion(at: now)
     let end = try authority(at: now).certificate.expiresAt
-    if !isSuccessionPending(at: now), now + .milliseconds(Self.overlap) >= end {
+    if !isSuccessionPending(at: now), now + Self.overlap >= end {
       // All members must trust the new authority before it is used.
-      let trustedAt = now + .milliseconds(30 * TrustPolicy.day)
+      let trustedAt = now + .days(30)
       try addAuthority(usedFrom: max(now, min(end, trustedAt)), at: now)
     }
-    let latestExpiry = now + .milliseconds(2 * TrustPolicy.day)
-    state.decisions.removeAll {
-      let expiry = Timestamp(milliseconds: $0.expiresAtMilliseconds)
-      return expiry <= now || expiry > latestExpiry
-    }
+    let latestExpiry = now + .days(2)
+    state.decisions.removeAll { $0.expiresAt <= now || $0.expiresAt > latestExpiry }
     expireReleases(at: now)
     guard steady > policy.nodeLifetime else { return }
-    let usedFrom = Timestamp(milliseconds: state.authorities[Int(version) - 1].usedFromMilliseconds)
-    if now > usedFrom + .milliseconds(policy.nodeLifetime + TrustPolicy.day) {
+    let usedFrom = state.authorities[Int(version) - 1].usedFrom
+    if now > usedFrom + policy.nodeLifetime + Duration.days(1) {
       for former in 1..<version { secrets[KeyID(.authority, former)] = nil }
     }
-    state.revocations.removeAll { $0.untilMilliseconds <= now.milliseconds }
+    state.revocations.removeAll { $0.until <= now }
   }
 
   /// Makes credentials for the KCE's own server. Their key never leaves this process.

@@ -54,12 +54,12 @@ extension KeyStoreContents {
     _ act: (inout KeyStoreContents, Decision) throws -> Value
   ) throws -> Verdict<Value> {
     let requester = state.members[try place(ofMember: caller.node)]
-    state.decisions.removeAll { $0.expiresAtMilliseconds <= now.milliseconds }
+    state.decisions.removeAll { $0.expiresAt <= now }
     var decision =
       state.decisions.first { $0.statement == proposal.statement }
       ?? Decision(
         id: Runtime.entropy.bytes(4), statement: proposal.statement, requestedBy: requester.name,
-        expiresAtMilliseconds: now.milliseconds + TrustPolicy.day)
+        expiresAtMilliseconds: (now + Duration.days(1)).milliseconds)
     state.decisions.removeAll { $0.statement == proposal.statement }
     let officers = officers
     decision.signatures.removeAll { signature in
@@ -90,7 +90,7 @@ extension KeyStoreContents {
     let member = try officer(caller)
     guard
       let place = state.decisions.firstIndex(where: {
-        $0.id == request.id && $0.expiresAtMilliseconds > now.milliseconds
+        $0.id == request.id && $0.expiresAt > now
       })
     else {
       throw RPCError(.noSuchDecision, "there is no such open decision")

@@ -120,8 +120,8 @@ extension KeyStoreContents {
     where erasure.awaitsPurge && reports.awaited(for: erasure, self).isEmpty {
       if erasure.stage == .purging {
         // One day is for the rewrites and the slaves' purge.
-        erasure.dueAtMilliseconds =
-          now.milliseconds + UInt64((erasure.outcome?.undoDays ?? 0) + 1) * TrustPolicy.day
+        let undoDays: UInt32 = erasure.outcome?.undoDays ?? 0
+        erasure.dueAtMilliseconds = (now + Duration.days(Int(undoDays) + 1)).milliseconds
       }
       erasure.stage.rawValue += 1
       let text = ReceiptText(erasure: erasure, contents: self, reports: reports).text(at: now)

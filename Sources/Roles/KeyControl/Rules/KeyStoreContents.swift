@@ -7,7 +7,6 @@ import RPC
 /// Everything that the key control entity knows. It is secret and must not be lost.
 ///
 /// Its extensions hold the rules. They read no clock and no disk, so tests can simulate decades.
-/// All times are in milliseconds since 1970.
 struct KeyStoreContents: Equatable, Sendable {
   var state: KeyStoreState
   /// The values of the keys. Invariant: it has every key of `state` that is not retired, and those
@@ -33,10 +32,7 @@ public struct TrustPolicy: Equatable, Sendable {
 
   public init() {}
 
-  static let hour: UInt64 = 3_600_000
-  static let day = 24 * hour
+  var nodeLifetime: Duration { Duration.days(certificateDays) }
 
-  var nodeLifetime: UInt64 { UInt64(certificateDays) * Self.day }
-
-  func lifetime(of role: Role) -> UInt64 { role.isPerson ? 12 * Self.hour : nodeLifetime }
+  func lifetime(of role: Role) -> Duration { role.isPerson ? Duration.hours(12) : nodeLifetime }
 }

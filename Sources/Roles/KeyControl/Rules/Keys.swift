@@ -57,12 +57,12 @@ extension KeyStoreContents {
       ($0.kind.rawValue, $0.scope, $0.version) < ($1.kind.rawValue, $1.scope, $1.version)
     }
     let authorities = zip(state.authorities, UInt32(1)...).map { stored, version in
+      let start: Timestamp = Certificate(der: stored.certificate)?.startsAt ?? .earliest
       let key = KnownKey(
         kind: .authority, version: version,
         fingerprint: Array(sha256(stored.certificate).prefix(KeyRing.fingerprintBytes)),
         state: secrets[KeyID(.authority, version)] == nil ? .retired : .open,
-        createdAtMilliseconds: (Certificate(der: stored.certificate)?.startsAt.milliseconds ?? 0)
-          + CertificateAuthority.backdatedMilliseconds)
+        createdAtMilliseconds: (start + CertificateAuthority.backdating).milliseconds)
       return KeySummary(key: key, current: version == authorityVersion(at: now))
     }
     return keys.map { KeySummary(key: $0, current: current[$0.name] == $0) } + authorities

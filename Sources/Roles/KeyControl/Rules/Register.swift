@@ -34,7 +34,7 @@ extension KeyStoreContents {
   private static let keptSerials = 16
   private static let keptAlarms = 256
   /// How long a revocation is still published after the key's last certificate has expired.
-  private static let revocationMargin = 30 * TrustPolicy.day
+  private static let revocationMargin = Duration.days(30)
 
   func member(named name: String) -> MemberRecord? { state.members.first { $0.answers(to: name) } }
 
@@ -114,7 +114,7 @@ extension KeyStoreContents {
     if isFull(identity.site) {
       state.members.removeAll {
         !$0.isActive && $0.site == identity.site
-          && $0.expiresAtMilliseconds + Self.revocationMargin < now.milliseconds
+          && $0.expiresAt + Self.revocationMargin < now
       }
     }
     guard !isFull(identity.site) else {
@@ -186,11 +186,9 @@ extension KeyStoreContents {
     let place = try place(ofMember: name)
     let member = state.members[place]
     // Another key control entity may have renewed the certificate.
-    let unseen = isReplicated ? UInt64(state.certificateDays) * TrustPolicy.day : 0
-    var revocation = Revocation(
-      keyDigest: member.keyDigest,
-      untilMilliseconds: max(now.milliseconds + unseen, member.expiresAtMilliseconds)
-        + Self.revocationMargin)
+    let unseen = Duration.days(isReplicated ? Int(state.certificateDays) : 0)
+    let until: Timestamp = max(now + unseen, member.expiresAt) + Self.revocationMargin
+    var revocation = Revocation(keyDigest: member.keyDigest, untilMilliseconds: until.milliseconds)
     revocation.signature = try authority(at: now).key.signature(for: revocation.signedBytes)
     add(revocation, by: by, at: now)
     return state.members[place]
@@ -224,19 +222,20 @@ extension KeyStoreContents {
         cluster: state.cluster, roles: member.roleSet.union([.reader]), node: member.name),
       let key = Certificate(der: member.certificate)?.publicKey
     else { throw RPCError(.dataLoss, "the register's entry of \(member.name) cannot be read") }
+    let hourAgo = now - Duration.hours(1)
+    let inAnHour = now + Duration.hours(1)
     // Otherwise an officer could push an alarm out of the bulletin before a daemon has it.
     guard
       state.alarms.count(where: {
         !$0.isAppointment && $0.person == identity.uri
-          && $0.atMilliseconds + TrustPolicy.hour > now.milliseconds
-          && $0.atMilliseconds < now.milliseconds + TrustPolicy.hour
+          && $0.raisedAt > hourAgo && $0.raisedAt < inAnHour
       }) < 3
     else {
       throw RPCError(
         .resourceExhausted, "\(member.name) has taken emergency access three times in this hour")
     }
     let certificate = try authority(at: now).issue(
-      identity, key, lifetime: TrustPolicy.hour, at: now)
+      identity, key, lifetime: Duration.hours(1), at: now)
     record(certificate, of: try place(ofMember: member.name))
     return (certificate, publish(Alarm(person: identity.uri, reason: reason), at: now))
   }
@@ -263,7 +262,7 @@ extension KeyStoreContents {
   /// The authority has signed both.
   mutating func restore(from report: NodeReport, of caller: Identity, at now: Timestamp) throws {
     for revocation in report.lostRevocations.prefix(100)
-    where revocation.untilMilliseconds > now.milliseconds && !isRevoked(revocation.keyDigest)
+    where revocation.until > now && !isRevoked(revocation.keyDigest)
       && hasSigned(revocation.signedBytes, signature: revocation.signature)
     {
       add(revocation, by: "restored from \(caller.node)", at: now)
@@ -272,7 +271,7 @@ extension KeyStoreContents {
     guard member(named: caller.node) == nil, let certificate = Certificate(der: report.certificate),
       certificate.identity == caller, certificate.isValid(at: now),
       certificate.expiresAt.duration(since: certificate.startsAt)
-        > .milliseconds(2 * TrustPolicy.hour),
+        > .hours(2),
       trustedAuthorities.compactMap({ Certificate(der: $0) }).contains(
         where: certificate.isSigned(by:))
     else { return }

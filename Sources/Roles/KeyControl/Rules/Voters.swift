@@ -45,7 +45,7 @@ extension KeyStoreContents {
   mutating func expireReleases(at now: Timestamp) {
     state.releases = state.releases.filter {
       let time = Timestamp(milliseconds: $0.atMilliseconds)
-      return max(now, time).duration(since: min(now, time)) < .milliseconds(TrustPolicy.day)
+      return max(now, time).duration(since: min(now, time)) < .days(1)
         || canVote($0.node)
     }
   }

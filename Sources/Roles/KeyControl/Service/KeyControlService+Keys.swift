@@ -96,7 +96,7 @@ extension KeyControlService {
       return try await decide(Proposal(statement: "start the succession of the authority"), context)
       { contents, _, now in
         ChangedKeys(keys: [
-          try contents.addAuthority(usedFrom: now + .milliseconds(TrustPolicy.day), at: now)
+          try contents.addAuthority(usedFrom: now + .days(1), at: now)
         ])
       }
     }

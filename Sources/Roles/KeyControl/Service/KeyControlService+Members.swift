@@ -22,7 +22,7 @@ extension KeyControlService {
     router.streaming(TrustMethods.listDecisions) { [self] call in
       _ = try await call.receiveMessage()
       for decision in store.contents.state.decisions
-      where decision.expiresAtMilliseconds > now.milliseconds {
+      where decision.expiresAt > now {
         try await call.send(decision)
       }
     }

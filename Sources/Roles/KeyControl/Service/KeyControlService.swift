@@ -173,7 +173,7 @@ final class KeyControlService: Sendable {
     let before = bulletin.authorities
     let date = SteadyDate(folder: configuration.common.stateDirectory)
     try await change(nil) { [self] contents, now in
-      try contents.maintain(policy, at: now, steady: date.observe(now.milliseconds))
+      try contents.maintain(policy, at: now, steady: date.observe(now))
       configuration.record(in: &contents.state)
     }
     guard bulletin.authorities != before else { return }
