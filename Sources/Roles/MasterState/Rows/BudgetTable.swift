@@ -9,7 +9,7 @@ struct BudgetTable: StateTable {
   let database: Database
   let site: String
 
-  private static let periodMilliseconds: Int64 = 86_400_000
+  private static let period = Duration.days(1)
 
   /// Returns the caller's sums including this commit. Throws `TooManyRemovals` if they exceed the
   /// commit's budget of removals.
@@ -47,10 +47,11 @@ struct BudgetTable: StateTable {
   /// Returns the time 24 hours later. Sums that begin after it come from a wrong date, and must not
   /// block their caller until then.
   private static func periodAfter(_ time: Timestamp) -> DatabaseValue {
-    .number(time.milliseconds.addingClamped(UInt64(periodMilliseconds)))
+    .number((time + period).milliseconds)
   }
 
+  /// Returns the time 24 hours earlier. Unlike a timestamp, it may lie before 1970.
   private static func periodBefore(_ time: Timestamp) -> DatabaseValue {
-    .integer(Int64(clamping: time.milliseconds) - periodMilliseconds)
+    .integer(Int64(clamping: time.milliseconds) - period.components.seconds * 1000)
   }
 }

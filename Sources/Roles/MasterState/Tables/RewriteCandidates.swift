@@ -9,10 +9,10 @@ package struct RewriteCandidates: StateTable {
 
   /// The age up to which objects may be merged. With this limit a stolen owner cannot replace the
   /// whole archive.
-  private static let mergeMilliseconds: UInt64 = 3 * 86_400_000
+  private static let maximumMergeAge = Duration.days(3)
 
   static func oldestMerged(at now: Timestamp) -> Timestamp {
-    now - .milliseconds(mergeMilliseconds)
+    now - maximumMergeAge
   }
 
   /// Returns the site's objects that still contain files that are erased or whose removal can no
@@ -21,19 +21,19 @@ package struct RewriteCandidates: StateTable {
   package func list(
     _ request: ListRewritesRequest, of site: String, at now: Timestamp, mergingAtMost limit: UInt64
   ) throws -> ListRewritesReply {
-    let oldest = Self.oldestMerged(at: now).milliseconds
-    let quiet = (now - .milliseconds(request.quietMilliseconds)).milliseconds
+    let oldest = Self.oldestMerged(at: now)
+    let quiet = now - .milliseconds(request.quietMilliseconds)
+    let scanned = Timestamp(milliseconds: request.scannedUntilMilliseconds)
     // A position in the future comes from a wrong date.
-    let start =
-      request.scannedUntilMilliseconds > now.milliseconds
-      ? oldest : max(oldest, request.scannedUntilMilliseconds)
+    let start = scanned > now ? oldest : max(oldest, scanned)
     let period =
       "FROM objects INDEXED BY objects_by_time"
       + " WHERE site = ?1 AND stored_at > ?2 AND stored_at <= ?3"
     let end = try database.first(
       "SELECT stored_at \(period) ORDER BY stored_at LIMIT 1 OFFSET 500",
-      [.text(site), .number(start), .number(quiet)]
-    ) { UInt64($0.integer(0)) }
+      [.text(site), .number(start.milliseconds), .number(quiet.milliseconds)]
+    ) { Timestamp(milliseconds: UInt64($0.integer(0))) }
+    let until: Timestamp = end ?? quiet
     // A series that has got an object too recently is found again when the scan reaches that
     // object.
     let candidates = try database.all(
@@ -43,7 +43,8 @@ package struct RewriteCandidates: StateTable {
       GROUP BY series HAVING max(stored_at) <= ?4 AND sum(kept < ?5) > 1
       """,
       [
-        .text(site), .number(start), .number(end ?? quiet), .number(quiet),
+        .text(site), .number(start.milliseconds), .number(until.milliseconds),
+        .number(quiet.milliseconds),
         .number(ObjectLimits.files / 2),
       ]
     ) { (id: $0.blob(0), objects: UInt64($0.integer(1))) }
@@ -55,7 +56,8 @@ package struct RewriteCandidates: StateTable {
     }
     return ListRewritesReply(
       objectIDs: try withGoneFiles(at: site, after: request.after).map(\.bytes), seriesIDs: series,
-      scannedUntilMilliseconds: end ?? quiet, oldestMilliseconds: oldest, more: end != nil)
+      scannedUntilMilliseconds: until.milliseconds, oldestMilliseconds: oldest.milliseconds,
+      more: end != nil)
   }
 
   /// Returns the objects to rewrite because files in them are gone. An expired file waits for the
