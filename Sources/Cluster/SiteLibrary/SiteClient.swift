@@ -143,8 +143,9 @@ package struct SiteClient: Sendable {
 
   /// Returns the person's saved list of cases that has the given id, or all saved lists of the
   /// person if the id is nil.
-  package func lists(_ id: [UInt8]? = nil) async throws -> [CaseList] {
-    try await stream(ImageUserMethods.getLists, GetListsRequest(listID: id ?? [])) { call in
+  package func lists(_ id: ListID? = nil) async throws -> [CaseList] {
+    let request = GetListsRequest(listID: id?.bytes ?? [])
+    return try await stream(ImageUserMethods.getLists, request) { call in
       var lists: [CaseList] = []
       while let list = try await call.receiveMessage() { lists.append(list) }
       return lists

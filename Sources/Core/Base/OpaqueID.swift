@@ -9,6 +9,12 @@ public struct OpaqueID<Kind: OpaqueIDKind>: Hashable, Sendable, CustomStringConv
     self.bytes = bytes
   }
 
+  /// Parses an id. Returns nil unless the text has two hexadecimal digits for each of its bytes.
+  public init?(hex: String) {
+    guard let bytes = [UInt8](hex: hex) else { return nil }
+    self.init(bytes)
+  }
+
   /// Makes an id from the start of `bytes`. The caller must supply enough bytes.
   public init(prefixOf bytes: [UInt8]) {
     precondition(
@@ -36,6 +42,10 @@ public enum OpaqueIDKinds {
   public enum Consent: OpaqueIDKind { public static let byteCount = 16 }
   /// The kind of an ``InstanceToken``.
   public enum Instance: OpaqueIDKind { public static let byteCount = 16 }
+  /// The kind of a ``ListID``.
+  public enum List: OpaqueIDKind { public static let byteCount = 16 }
+  /// The kind of a ``DecisionID``.
+  public enum Decision: OpaqueIDKind { public static let byteCount = 4 }
 }
 
 /// The random id of a campaign of federated training.
@@ -47,3 +57,7 @@ public typealias QueryID = OpaqueID<OpaqueIDKinds.Query>
 public typealias ConsentToken = OpaqueID<OpaqueIDKinds.Consent>
 /// A keyed hash of a SOP Instance UID, by which masters find a file without learning the UID.
 public typealias InstanceToken = OpaqueID<OpaqueIDKinds.Instance>
+/// The random id of a saved list of cases.
+public typealias ListID = OpaqueID<OpaqueIDKinds.List>
+/// The random id of a decision: a change that several officers must sign.
+public typealias DecisionID = OpaqueID<OpaqueIDKinds.Decision>

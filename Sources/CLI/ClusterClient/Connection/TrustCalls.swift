@@ -33,12 +33,14 @@ package struct TrustCalls: Sendable {
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> Reply {
     defer { changedAt.withLock { $0 = channel.lastNode } }
-    let id: [UInt8]
+    let id: DecisionID
     do { return try await remote.call(method, request) } catch {
-      guard let pending = (error as? RPCError)?.detail(Decision.self) else {
+      guard let pending = (error as? RPCError)?.detail(Decision.self),
+        let pendingID = DecisionID(pending.id)
+      else {
         throw CommandFailure(error, during: action)
       }
-      id = pending.id
+      id = pendingID
     }
     guard cluster.person.roles.contains(.officer) else {
       throw Self.unsigned(id, "waits for officers", by: "they run", during: action)
@@ -52,11 +54,11 @@ package struct TrustCalls: Sendable {
   }
 
   private static func unsigned(
-    _ id: [UInt8], _ state: String, by signers: String, during action: String
+    _ id: DecisionID, _ state: String, by signers: String, during action: String
   ) -> CommandFailure {
     var failure = CommandFailure(
-      .temporary, "\(action): not done yet, decision \(id.hex) \(state)",
-      advice: "\(signers) 'sfmedir admin decision --sign \(id.hex)'; then run this command again")
+      .temporary, "\(action): not done yet, decision \(id) \(state)",
+      advice: "\(signers) 'sfmedir admin decision --sign \(id)'; then run this command again")
     failure.reason = .signaturesNeeded
     return failure
   }
@@ -99,11 +101,11 @@ package struct TrustCalls: Sendable {
     }
   }
 
-  package func decision(_ id: [UInt8]) async throws -> Decision {
+  package func decision(_ id: DecisionID) async throws -> Decision {
     let open = try await list(TrustMethods.listDecisions, Empty(), during: "listing the decisions")
-    guard let decision = open.first(where: { $0.id == id }) else {
+    guard let decision = open.first(where: { $0.id == id.bytes }) else {
       throw CommandFailure(
-        .notFound, "there is no open decision \(id.hex)",
+        .notFound, "there is no open decision \(id)",
         advice: "'sfmedir admin decision' lists them", code: "NOT_FOUND")
     }
     return decision

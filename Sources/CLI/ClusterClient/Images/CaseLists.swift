@@ -13,7 +13,7 @@ package struct CaseLists {
   /// lists of the person. If `wanted` is a name, ``named`` and ``only()`` select by it.
   package init(at user: Remote, for wanted: String) async throws {
     self.wanted = wanted
-    let request = GetListsRequest(listID: FileID(hex: wanted)?.bytes ?? [])
+    let request = GetListsRequest(listID: ListID(hex: wanted)?.bytes ?? [])
     all = try await Self.lists(request, at: user)
   }
 
@@ -27,7 +27,7 @@ package struct CaseLists {
   }
 
   /// The fetched lists that have the name or id which the person has asked for.
-  package var named: [CaseList] { all.filter { FileID(hex: wanted) != nil || $0.name == wanted } }
+  package var named: [CaseList] { all.filter { ListID(hex: wanted) != nil || $0.name == wanted } }
 
   /// Returns the list with the requested name or id. Throws unless there is exactly one.
   package func only() throws -> CaseList {

@@ -35,15 +35,19 @@ struct DecisionCommand: ClusterCommand {
   var waitsForEvents: Bool { sign != nil }
 
   func validate() throws {
-    guard let sign else { return }
-    guard [UInt8](hex: sign)?.count == 4 else {
+    if let sign { _ = try Self.decisionID(sign) }
+  }
+
+  private static func decisionID(_ text: String) throws -> DecisionID {
+    guard let id = DecisionID(hex: text) else {
       throw ValidationError("a decision's id has 8 hexadecimal digits")
     }
+    return id
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
-    if let sign { return try await signDecision(sign, calls, output) }
+    if let sign { return try await signDecision(Self.decisionID(sign), calls, output) }
     let decisions = try await calls.list(
       TrustMethods.listDecisions, Empty(), during: "listing the decisions")
     for decision in decisions { decision.show(to: output) }
@@ -52,9 +56,9 @@ struct DecisionCommand: ClusterCommand {
   }
 
   private func signDecision(
-    _ id: String, _ calls: TrustCalls, _ output: Output
+    _ id: DecisionID, _ calls: TrustCalls, _ output: Output
   ) async throws -> ExitStatus {
-    let decision = try await calls.decision([UInt8](hex: id) ?? [])
+    let decision = try await calls.decision(id)
     if isatty(STDIN_FILENO) == 1, !output.json {
       output.print(printable("\(decision.requestedBy) asks to \(decision.statement)"))
       output.print("type 'yes' to sign")

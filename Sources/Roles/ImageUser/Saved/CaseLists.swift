@@ -27,8 +27,15 @@ struct CaseLists: Sendable {
     }
   }
 
-  func list(_ id: [UInt8], _ context: CallContext) async throws -> CaseList {
-    guard let list = Self.list(in: try await rows.row(id, context)) else { throw Self.unknown }
+  /// Reads the id in a request. Throws `NoSuchList` if no list can have it.
+  static func id(_ bytes: [UInt8]) throws(RPCError) -> ListID {
+    guard let id = ListID(bytes) else { throw unknown }
+    return id
+  }
+
+  func list(_ id: ListID, _ context: CallContext) async throws -> CaseList {
+    let row = try await rows.row(id.bytes, context)
+    guard let list = Self.list(in: row) else { throw Self.unknown }
     return list
   }
 
@@ -137,7 +144,7 @@ struct CaseLists: Sendable {
   }
 
   private static func check(_ list: CaseList) throws(RPCError) {
-    guard list.listID.count == ObjectLimits.tokenBytes else {
+    guard ListID(list.listID) != nil else {
       throw RPCError(.invalidArgument, "the id of a list has 16 bytes")
     }
     guard list.author.utf8.count <= maximumNameBytes else {

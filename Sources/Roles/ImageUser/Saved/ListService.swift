@@ -28,7 +28,7 @@ struct ListService {
         lists.removeAll { !$0.isBy(context.identity.author) }
       }
     } else {
-      lists = [try await user.lists.list(request.listID, context)]
+      lists = [try await user.lists.list(CaseLists.id(request.listID), context)]
       context.audit(detail: "list \(request.listID.hex)")
     }
     for list in lists { try await call.send(shown(list, in: view)) }
@@ -44,7 +44,7 @@ struct ListService {
     change.put = try await files(of: request.put, in: view)
     let wider = Set(request.remove.filter { Subject($0)?.level ?? .file != .file })
     if !wider.isEmpty {
-      let saved = try await user.lists.list(request.listID, context).entries
+      let saved = try await user.lists.list(CaseLists.id(request.listID), context).entries
       change.remove += try await view.entries(saved.compactMap { FileID($0.fileID) }).stored
         .filter { !wider.isDisjoint(with: [$0.seriesID, $0.studyID, $0.patientID]) }.map(\.fileID)
     }

@@ -58,7 +58,8 @@ extension KeyStoreContents {
     var decision =
       state.decisions.first { $0.statement == proposal.statement }
       ?? Decision(
-        id: Runtime.entropy.bytes(4), statement: proposal.statement, requestedBy: requester.name,
+        id: Runtime.entropy.bytes(OpaqueIDKinds.Decision.byteCount), statement: proposal.statement,
+        requestedBy: requester.name,
         expiresAtMilliseconds: (now + Duration.days(1)).milliseconds)
     state.decisions.removeAll { $0.statement == proposal.statement }
     let officers = officers

@@ -20,7 +20,8 @@ struct ListRoutes {
   }
 
   func describe() async throws -> HTTPResponse {
-    let list = try await context.site.lists(context.id()).first ?? CaseList()
+    let id = ListID(prefixOf: try context.id())
+    let list = try await context.site.lists(id).first ?? CaseList()
     let series = try await context.site.series(of: list.entries.map(\.fileID))
     let known = Dictionary(series.map { ($0.central?.fileID, $0) }) { $1 }
     var json = summary(list)

@@ -117,7 +117,8 @@ struct ExportPlan: Sendable {
   ) async throws {
     if let id = try parameters.text("list") {
       _ = try context.parameters(["list", "pseudonymised"])
-      let list = try await context.site.lists(JSONFields.id(id, "list", 16)).first ?? CaseList()
+      let listID = ListID(prefixOf: try JSONFields.id(id, "list", OpaqueIDKinds.List.byteCount))
+      let list = try await context.site.lists(listID).first ?? CaseList()
       name = ExportManifest.safe(list.name, or: name)
       entries = list.entries
       for page in Self.pages(of: entries.map(\.fileID)) {
