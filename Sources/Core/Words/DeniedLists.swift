@@ -1,6 +1,6 @@
-/// Finds the lists of a report that stand below a denial, such as "No evidence of:".
+/// Finds the lists of a report that follow a denial, such as "No evidence of:".
 ///
-/// A list ends at the first line that may be something else. A denied item that counts as a finding
+/// A list ends at the first item that may be something else. A denied item that counts as a finding
 /// does less harm than a lost finding.
 struct DeniedLists {
   let passage: Passage
@@ -28,12 +28,14 @@ struct DeniedLists {
   /// Returns the positions of the denied words of all lists.
   func words() -> Set<Int> {
     var denied: Set<Int> = []
-    for first in passage.words.indices.dropFirst()
-    where passage.gaps[first].isSuperset(of: [.colon, .line]) {
-      let line = (0..<first).last { passage.gaps[$0].contains(.line) } ?? 0
-      guard endsWithOpenDenial(line..<first) else { continue }
-      if marker(at: first).isPlain {
-        denied.formUnion(plainItems(from: first))
+    var line = 0
+    for first in passage.words.indices.dropFirst() {
+      if beginsLine(first - 1) { line = first - 1 }
+      guard passage.gaps[first].contains(.colon), endsWithOpenDenial(line..<first) else { continue }
+      if !beginsLine(first) {
+        denied.formUnion(punctuatedItems(from: first))
+      } else if marker(at: first).isPlain {
+        denied.formUnion(plainItems(from: first) + punctuatedItems(from: first))
       } else {
         denied.formUnion(markedItems(from: first, below: line))
       }
@@ -119,17 +121,81 @@ struct DeniedLists {
     return denied
   }
 
+  /// Returns the denied words of a list without bullets whose items end with semicolons, or stand
+  /// on their own lines and end with periods.
+  private func punctuatedItems(from first: Int) -> [Int] {
+    guard let opening = shortSentence(at: first) else { return [] }
+    let hasSemicolons = passage.gaps[opening.upperBound].contains(.semicolon)
+    // "No evidence of: mass or edema" is a complete list.
+    if passage.meanings[opening].contains(where: \.isConjunction) {
+      guard hasSemicolons, beginsLine(first) else { return [] }
+    }
+    // The first item usually belongs to the sentence of the denial, which denies it.
+    let standsAlone = sentenceStarts.contains(first)
+    if standsAlone, !isPunctuatedItem(opening) { return [] }
+    var end = opening.upperBound
+    while end < count, followsItem(end, inListFrom: first, hasSemicolons: hasSemicolons),
+      let item = shortSentence(at: end), isPunctuatedItem(item),
+      hasSemicolons || passage.gaps[item.upperBound].contains(.period)
+    {
+      end = item.upperBound
+    }
+    if end == opening.upperBound { return [] }
+    let start = standsAlone ? first : opening.upperBound
+    return Array(start..<end)
+  }
+
+  /// Returns the words up to the end of their sentence, if they are few and have neither a comma, a
+  /// line break nor a second statement.
+  private func shortSentence(at start: Int) -> Range<Int>? {
+    let ends = (start + 1..<count + 1).prefix(Self.plainItemWords)
+    guard let end = ends.first(where: { $0 == count || sentenceStarts.contains($0) }) else {
+      return nil
+    }
+    let words = start..<end
+    let isDivided = words.dropFirst().contains {
+      !passage.gaps[$0].isDisjoint(with: [.comma, .line])
+    }
+    return isDivided || isStatement(words) || endOfClause(in: words) < end ? nil : words
+  }
+
+  /// Whether the punctuation and the layout before a word continue the list that begins at `first`.
+  private func followsItem(_ at: Int, inListFrom first: Int, hasSemicolons: Bool) -> Bool {
+    let gap = passage.gaps[at]
+    let isCapitalised = passage.isCapitalised(at)
+    if gap.contains(.paragraph) || isCapitalised && !passage.isCapitalised(first) { return false }
+    guard hasSemicolons ? gap.contains(.semicolon) : gap.contains(.period) else { return false }
+    // Within a line, a period ends the list: "No evidence of: fracture. Effusion."
+    guard beginsLine(at) else { return hasSemicolons }
+    if beginsLine(first) { return marker(at: at) == marker(at: first) }
+    return hasSemicolons && !isCapitalised && marker(at: at).isPlain
+  }
+
+  /// Whether a short sentence only names a thing. "Effusion persists" and "spleen enlarged" do
+  /// more, so the last word must be a finding, unless a semicolon ends a line of its own.
+  private func isPunctuatedItem(_ item: Range<Int>) -> Bool {
+    let after = passage.gaps[item.upperBound]
+    let fillsLine = beginsLine(item.lowerBound) && after.isSuperset(of: [.semicolon, .line])
+    return (fillsLine || passage.meanings[item.upperBound - 1].isFinding) && !describes(item)
+  }
+
+  /// Whether words have a size, a side, a suspicion, a "but" or the fillers of a sentence.
+  private func describes(_ words: Range<Int>) -> Bool {
+    let sections: [Language.Section] = [.beginsStatement, .fillers, .sides, .supposes]
+    return passage.words[words].contains(where: \.hasDigit)
+      || passage.meanings[words].contains { meaning in sections.contains { meaning.isIn($0) } }
+      || passage.phrase(at: words.lowerBound, before: words.upperBound, in: [.endsClause]) != nil
+  }
+
   /// Whether a short line only names a thing. A heading, a sentence, and a finding with a size or a
   /// side do more.
   private func isPlainItem(_ line: Range<Int>) -> Bool {
-    let meanings = passage.meanings[line]
     let isCapitalised = passage.isCapitalised(line.lowerBound)
     let hasLowercase = passage.text(of: line).contains(where: \.isLowercase)
-    let hasFinding = meanings.contains(where: \.isFinding)
+    let hasFinding = passage.meanings[line].contains(where: \.isFinding)
     if isCapitalised, passage.gaps[line.upperBound].contains(.period) { return false }
     if isCapitalised, !hasFinding, line.count == 1 || !hasLowercase { return false }
-    if passage.words[line].contains(where: \.hasDigit) { return false }
-    return !meanings.contains { $0.isIn(.beginsStatement) || $0.isIn(.fillers) }
+    return !describes(line)
   }
 
   /// Whether a line has a heading, a field or a denial of its own.

@@ -14,6 +14,7 @@ struct Passage {
     static let paragraph = Gap(rawValue: 64)
     static let closingBracket = Gap(rawValue: 128)
     static let question = Gap(rawValue: 256)
+    static let semicolon = Gap(rawValue: 512)
   }
 
   let bytes: [UInt8]
@@ -123,7 +124,8 @@ extension Passage.Gap {
       case ":", "：": insert(.colon)
       case ".": insert(.period)
       case "?" where isEmpty: formUnion([.stop, .question])
-      case ";", "?", "!", "。", "；", "？", "！", "।", "•", "|": insert(.stop)
+      case ";", "；": formUnion([.stop, .semicolon])
+      case "?", "!", "。", "？", "！", "।", "•", "|": insert(.stop)
       case "-" where contains(.line), "*" where contains(.line): insert(.stop)
       case ")": insert(.closingBracket)
       case _ where character.isNewline: formUnion(contains(.line) ? .paragraph : [.line, .space])

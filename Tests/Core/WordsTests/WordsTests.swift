@@ -56,6 +56,11 @@ import Testing
     "No evidence of:\nmass,\neffusion or\npneumothorax of the apex.",
     "Kein Nachweis von:\n- Erguss\n- Pneumothorax", "Kein Hinweis auf:\nErguss\nPneumothorax",
     "Nicht nachweisbar sind:\n1) Erguss\n2) Pneumothorax",
+    "No evidence of: effusion; pneumothorax; mass.", "No evidence of: mass; or pneumothorax.",
+    "No evidence of:\nMass;\nMass effect;\nPneumothorax.", "No evidence of:\nmass; pneumothorax",
+    "No evidence of:\nPleural effusion.\nPneumothorax.\nThe heart is normal.",
+    "No evidence of:\n\nPneumothorax.\nMass.", "No evidence of: mass; edema;\npneumothorax.",
+    "Kein Nachweis von: Erguss; Pneumothorax.", "Kein Nachweis von:\nErguss.\nPneumothorax.",
   ])
   func omitsTheItemsOfADeniedList(report: String) {
     #expect(!finds("pneumothorax", in: report) && finds("\"pneumothorax\"", in: report))
@@ -71,6 +76,17 @@ import Testing
     "No change in:\n- pneumothorax", "Cannot be excluded:\n- pneumothorax",
     "CT chest without:\n- pneumothorax", "Previously not seen:\n- pneumothorax",
     "Kein Nachweis von:\n- Erguss\nBeurteilung:\n- Pneumothorax", "CT ohne KM:\n- Pneumothorax",
+    "No evidence of: mass; edema. Pneumothorax.", "No evidence of:\nMass;\nEdema.\nPneumothorax.",
+    "No evidence of: Mass. Pneumothorax.", "No evidence of: Mass.\nPneumothorax.",
+    "No evidence of: mass; small pneumothorax.", "No evidence of: mass; pneumothorax persists.",
+    "No evidence of: mass; but pneumothorax.", "No evidence of: mass; possible pneumothorax.",
+    "No evidence of: mass, edema; pneumothorax.", "No evidence of mass; pneumothorax.",
+    "No evidence of:\nMass or edema.\nPneumothorax.", "No evidence of:\nMass.\n\nPneumothorax.",
+    "No evidence of:\n  Mass.\n  Edema.\nPneumothorax.", "No evidence of:\nmass.\nPneumothorax.",
+    "No evidence of:\nMass.\nHeart enlarged.\nPneumothorax.", "No change in: mass; pneumothorax.",
+    "No evidence of:\nMass.\nIncreasing pneumothorax.", "- No evidence of: mass;\n- pneumothorax",
+    "No evidence of:\nMass.\nImpression:\nPneumothorax.",
+    "Kein Nachweis von: Erguss; Pneumothorax rechts.",
   ])
   func keepsFindingsThatAreNoItemsOfADeniedList(report: String) {
     #expect(finds("pneumothorax", in: report) && !finds("no pneumothorax", in: report))
