@@ -1,4 +1,5 @@
 import ImageTestSupport
+import Imaging
 import TestScheduling
 import TestSupport
 import Testing
@@ -45,6 +46,20 @@ import Testing
       try await cluster.expect("lists file", ids[3])
       try await cluster.expect("rm \(ids[3])")
       try await cluster.expect("export out-\(ids[2]) \(ids[2])", "1 file besides this export")
+    }
+  }
+
+  @Test func labelNamesTheLevelThatHasChanged() async throws {
+    try await run { cluster in
+      for number in 1...2 {
+        let picture = Phantom.pngFile(seed: 1, index: number, side: 64)
+        try cluster.directory.write("\(number).png", picture)
+      }
+      try await cluster.expect("upload 1.png 2.png")
+      try await cluster.expect("label 1.png grade=4", "labels of 1 series changed")
+      let table = try cluster.directory.write("grades.csv", text: "path,grade\n1.png,4\n2.png,3")
+      try await cluster.expect("label --import \(table)", "1 series changed; 1 series unchanged")
+      try await cluster.expect("label 1.png finding=cyst --box 1,1,4,4", "labels of 1 file changed")
     }
   }
 

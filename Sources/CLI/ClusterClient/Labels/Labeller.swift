@@ -9,8 +9,10 @@ import Terminal
 /// series or files that the row has matched and changed, or the reason why it has failed.
 package struct LabelResult: Sendable {
   /// The ids of the patients, studies, series or files that the ``LabelAssignment`` has matched.
-  /// `changedIDs` has the subset whose labels have changed.
   package var ids: [[UInt8]] = []
+  /// The ids of the subjects that hold the labels. For a PNG file, this is its series.
+  package var holderIDs: [[UInt8]] = []
+  /// The ids of the subjects whose labels have changed.
   package var changedIDs: [[UInt8]] = []
   /// The number of files to which the labels of the ``LabelAssignment`` apply.
   package var files: UInt64 = 0
@@ -220,7 +222,8 @@ extension LabelResult {
       return
     }
     ids += outcome.ids
-    if outcome.changed { changedIDs += outcome.ids }
+    holderIDs += outcome.holderIDs
+    if outcome.changed { changedIDs += outcome.holderIDs }
     files = files.addingClamped(outcome.counts?.files ?? 0)
     if remark.isEmpty { remark = outcome.remark }
   }

@@ -39,7 +39,7 @@ struct LabelReport {
     output.emit(summary)
     let changed = Set(results.flatMap(\.changedIDs))
     if rows.count == 1, changed.isEmpty, let failure = failures.first { return failure.status }
-    let unchanged = Set(results.flatMap(\.ids)).subtracting(changed)
+    let unchanged = Set(results.flatMap(\.holderIDs)).subtracting(changed)
     let total = Units.count(rows.count, noun)
     var parts = [
       changed.isEmpty ? "nothing has changed" : "labels of \(Self.text(changed)) changed"

@@ -99,7 +99,16 @@ struct Labelling {
       }
       try follow(changes, of: subject, in: object)
     }
-    if names.map({ draft[$0].content.labels }) != before { outcome.changed = true }
+    let after = names.map { draft[$0].content.labels }
+    if after != before { outcome.changed = true }
+    var holders = [subject]
+    if subject.level == .file, after != before {
+      if after[0] == before[0] { holders = [] }
+      if after[1] != before[1] { holders.append(.series(series)) }
+    } else if subject.level == .file, object.common.isSeriesOfItsOwn, !isVerbatim {
+      if !changes.contains(where: \.hasPlace) { holders = [.series(series)] }
+    }
+    outcome.holderIDs = Array((outcome.holderIDs + holders.map(\.bytes)).prefix(16))
     for object in objects where object.view?.visibleFiles != 0 && outcome.remark.isEmpty {
       outcome.remark = remark(on: changes, of: subject, in: object) ?? ""
     }
