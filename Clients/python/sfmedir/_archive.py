@@ -87,6 +87,7 @@ class Archive:
 
     def cases(self, limit: int | None = None, **filters: Any) -> Cases:
         """A row for each series that matches, the latest studies first."""
+        self._warn_of_reports(filters)
         return case_table(self._list(filters, limit), self.preview)
 
     def search(
@@ -106,6 +107,7 @@ class Archive:
         options |= {name: self._examples(given) or None for name, given in examples.items()}
         if "region" in options:
             options["region"] = ",".join(str(int(number)) for number in options["region"])
+        self._warn_of_reports(options)
         params = _query(self._filters(options), k=k)
         if isinstance(queries, pd.DataFrame) and "file_id" in queries:
             queries = queries.file_id
@@ -341,6 +343,14 @@ class Archive:
 
     def _ids(self, cases: Named) -> list[str]:
         return list(dict.fromkeys(map(self._id, _items(cases))))
+
+    def _warn_of_reports(self, filters: dict[str, Any]) -> None:
+        roles = self.person.get("roles", ())
+        has_words = any(filters.get(name) is not None for name in ("text", "find"))
+        if has_words and "researcher" in roles and "reader" not in roles:
+            warnings.warn(
+                "reports are not searched for researchers, only descriptions and codes of "
+                "diagnoses; ask a reader to select cases by their findings", stacklevel=3)
 
     def _filters(self, given: dict[str, Any]) -> dict[str, Any]:
         within = given.get("within")

@@ -128,6 +128,11 @@ def test_no_guess_is_confirmed(sites, rita):
     assert "does not match" not in (sites.cluster.folder / "logs/mu-1.log").read_text()
 
 
+def test_a_researcher_learns_that_reports_are_not_searched(rita):
+    with pytest.warns(UserWarning, match="reports are not searched"):
+        rita.db.cases(text="nodule")
+
+
 def check_erasure(lab, server=None):
     """Also for the index in PostgreSQL."""
     sites = Sites(lab, mu=server.settings if server else "")

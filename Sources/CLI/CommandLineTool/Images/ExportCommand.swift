@@ -67,6 +67,7 @@ struct ExportCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let user = try await connection.remote(.imageUser, output)
+    try filters.remarkOnReports(to: user.cluster.person, output)
     var plan = try await all ? planSite(user) : planCases(user, output)
     if pseudonymised { plan = try await withoutNames(plan, user, output) }
     try OutputPaths.makeImageFolder(folder)

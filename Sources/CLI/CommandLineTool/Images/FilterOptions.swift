@@ -1,7 +1,9 @@
 import ArgumentParser
+import ClusterClient
 import Dicom
 import ImagePipeline
 import Messages
+import RPC
 import Terminal
 
 /// The filters of `ls` and `query`.
@@ -60,6 +62,12 @@ struct FilterOptions: ParsableArguments, Sendable {
       labels: labels, ages: try age.map(Self.ages), since: try Self.date(since, of: "--since"),
       until: try Self.date(until, of: "--until"), text: text.joined(separator: ", "),
       find: find ?? "")
+  }
+
+  /// Tells a researcher who searches by words that the search omits reports.
+  func remarkOnReports(to person: Identity, _ output: Output) throws {
+    let warning = QueryRemarks.reportsWarning(try filter(), isResearcher: person.isResearcher)
+    if let warning { output.remark(warning) }
   }
 
   private static func split(_ texts: [String]) -> [String] {

@@ -59,7 +59,15 @@ export class Filters {
       event.preventDefault();
       this.change({ [boxName]: box.value.trim() });
     };
-    this.form = h("form.words", { role: "search", onsubmit }, box, h("button", "Find"));
+    const omitsReports =
+      session.isResearcher() && (parameters.has("text") || parameters.has("find"));
+    this.form = h(
+      "form.words",
+      { role: "search", onsubmit },
+      box,
+      h("button", "Find"),
+      omitsReports && h("small.literal", "Reports are not searched for researchers."),
+    );
   }
 
   change(changes) {

@@ -22,7 +22,8 @@ x-shared:
   filters:
     - &text {name: text, in: query, schema: {type: string, minLength: 1},
              description: "Findings that reports, labels or descriptions affirm, with commas between them.
-               `no X` excludes, and quotation marks search literally."}
+               `no X` excludes, and quotation marks search literally.
+               Reports are not searched for researchers."}
     - &find {name: find, in: query, schema: {type: string, minLength: 1},
              description: "As `text`, or the beginnings of names, Patient IDs, accession numbers and words; or a UID."}
     - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
