@@ -1998,7 +1998,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__label_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__target_outcome__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__target_outcome__field_descriptors[6] =
 {
   {
     "failure",
@@ -2060,18 +2060,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__target_outcome__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "holder_ids",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__TargetOutcome, n_holder_ids),
+    offsetof(Sfmedir__V1__TargetOutcome, holder_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__target_outcome__field_indices_by_name[] = {
   3,   /* field[3] = changed */
   2,   /* field[2] = counts */
   0,   /* field[0] = failure */
+  5,   /* field[5] = holder_ids */
   1,   /* field[1] = ids */
   4,   /* field[4] = remark */
 };
 static const ProtobufCIntRange sfmedir__v1__target_outcome__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor =
 {
@@ -2081,7 +2094,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor =
   "Sfmedir__V1__TargetOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__TargetOutcome),
-  5,
+  6,
   sfmedir__v1__target_outcome__field_descriptors,
   sfmedir__v1__target_outcome__field_indices_by_name,
   1,  sfmedir__v1__target_outcome__number_ranges,
@@ -2459,7 +2472,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_selection__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__history_entry__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__history_entry__field_descriptors[11] =
 {
   {
     "command",
@@ -2557,21 +2570,60 @@ static const ProtobufCFieldDescriptor sfmedir__v1__history_entry__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "added_files",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, added_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_files",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, removed_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__history_entry__field_indices_by_name[] = {
   3,   /* field[3] = action */
+  8,   /* field[8] = added_files */
   5,   /* field[5] = change */
   0,   /* field[0] = command */
   7,   /* field[7] = is_kept */
   6,   /* field[6] = obstacle */
   1,   /* field[1] = person */
+  9,   /* field[9] = removed_files */
+  10,   /* field[10] = series */
   4,   /* field[4] = subject */
   2,   /* field[2] = time_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__history_entry__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor =
 {
@@ -2581,7 +2633,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor =
   "Sfmedir__V1__HistoryEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HistoryEntry),
-  8,
+  11,
   sfmedir__v1__history_entry__field_descriptors,
   sfmedir__v1__history_entry__field_indices_by_name,
   1,  sfmedir__v1__history_entry__number_ranges,

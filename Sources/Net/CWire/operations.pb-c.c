@@ -783,7 +783,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__repair_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__repair_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[19] =
 {
   {
     "node",
@@ -1001,6 +1001,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "own_site",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, own_site),
+    &sfmedir__v1__site_usage__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[] = {
   6,   /* field[6] = applied_index */
@@ -1010,6 +1022,7 @@ static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[]
   9,   /* field[9] = level */
   11,   /* field[11] = missing_keys */
   0,   /* field[0] = node */
+  18,   /* field[18] = own_site */
   12,   /* field[12] = patients */
   5,   /* field[5] = pending_deletions */
   4,   /* field[4] = pending_uploads */
@@ -1026,7 +1039,7 @@ static const ProtobufCIntRange sfmedir__v1__cluster_status_reply__number_ranges[
 {
   { 1, 0 },
   { 20, 16 },
-  { 0, 18 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
 {
@@ -1036,7 +1049,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
   "Sfmedir__V1__ClusterStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ClusterStatusReply),
-  18,
+  19,
   sfmedir__v1__cluster_status_reply__field_descriptors,
   sfmedir__v1__cluster_status_reply__field_indices_by_name,
   2,  sfmedir__v1__cluster_status_reply__number_ranges,

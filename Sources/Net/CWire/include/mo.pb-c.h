@@ -620,10 +620,16 @@ struct  Sfmedir__V1__TargetOutcome
    * What has not become as requested and why, or empty.
    */
   char *remark;
+  /*
+   * For a change of labels: the subjects that hold them, such as the series of a PNG file; at most
+   * 16. If the labels of a file or of its series have changed, the unchanged one is omitted.
+   */
+  size_t n_holder_ids;
+  ProtobufCBinaryData *holder_ids;
 };
 #define SFMEDIR__V1__TARGET_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__target_outcome__descriptor) \
-    , NULL, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string }
+    , NULL, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -796,10 +802,22 @@ struct  Sfmedir__V1__HistoryEntry
    * Whether the obstacle is a rule of undo, and no failure.
    */
   protobuf_c_boolean is_kept;
+  /*
+   * The number of files that the change has stored or restored.
+   */
+  uint32_t added_files;
+  /*
+   * The number of files that the change has removed.
+   */
+  uint32_t removed_files;
+  /*
+   * The id of the series of these files; empty for other changes.
+   */
+  ProtobufCBinaryData series;
 };
 #define SFMEDIR__V1__HISTORY_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__history_entry__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL} }
 
 
 /*

@@ -333,10 +333,14 @@ struct  Sfmedir__V1__ClusterStatusReply
    * A lower bound for the number of slaves whose loss each complete object survives.
    */
   uint32_t tolerated_slaves;
+  /*
+   * The usage and the limits of the caller's site. Absent if it never had files or a quota.
+   */
+  Sfmedir__V1__SiteUsage *own_site;
 };
 #define SFMEDIR__V1__CLUSTER_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__cluster_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0, 0,NULL, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0, 0,NULL, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, NULL }
 
 
 /*
@@ -684,7 +688,7 @@ struct  Sfmedir__V1__SiteUsage
 
 
 /*
- * The usage and the limits of each site.
+ * The usage and the limits of each site that has files or a quota.
  */
 struct  Sfmedir__V1__ListSitesReply
 {

@@ -658,7 +658,7 @@ struct  Sfmedir__V1__RaftAppend
   uint64_t previous_term;
   uint64_t previous_index;
   /*
-   * Consecutive entries, in the format of a voter's journal (docs/formats/raft-log.md).
+   * Consecutive entries, in the format of a voter's log (docs/formats/raft-log.md).
    */
   ProtobufCBinaryData entries;
   /*
@@ -771,7 +771,7 @@ struct  Sfmedir__V1__RaftBase
   uint64_t term;
   uint64_t index;
   /*
-   * The voters at that position, in the format of a voter's journal (docs/formats/raft-log.md).
+   * The voters at that position, in the format of a voter's log (docs/formats/raft-log.md).
    */
   ProtobufCBinaryData membership;
 };

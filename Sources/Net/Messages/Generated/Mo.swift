@@ -588,17 +588,19 @@ public struct TargetOutcome: WireMessage, Equatable {
   public var counts: SubjectCounts?
   public var changed: Bool = false
   public var remark: String = ""
+  public var holderIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     failure: ItemFailure? = nil, ids: [[UInt8]] = [], counts: SubjectCounts? = nil,
-    changed: Bool = false, remark: String = ""
+    changed: Bool = false, remark: String = "", holderIDs: [[UInt8]] = []
   ) {
     self.failure = failure
     self.ids = ids
     self.counts = counts
     self.changed = changed
     self.remark = remark
+    self.holderIDs = holderIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TargetOutcome>) { sfmedir__v1__target_outcome__init(c) }
@@ -608,6 +610,7 @@ public struct TargetOutcome: WireMessage, Equatable {
     try a.copy(&counts, &c.counts)
     try a.copy(&changed, &c.changed)
     try a.copy(&remark, &c.remark)
+    try a.copy(&holderIDs, &c.holder_ids, &c.n_holder_ids)
   }
 }
 
@@ -750,12 +753,16 @@ public struct HistoryEntry: WireMessage, Equatable {
   public var change: String = ""
   public var obstacle: String = ""
   public var isKept: Bool = false
+  public var addedFiles: UInt32 = 0
+  public var removedFiles: UInt32 = 0
+  public var series: [UInt8] = []
 
   public init() {}
   public init(
     command: [UInt8] = [], person: String = "", timeMilliseconds: UInt64 = 0,
     action: RowAction = RowAction(rawValue: 0), subject: [UInt8] = [], change: String = "",
-    obstacle: String = "", isKept: Bool = false
+    obstacle: String = "", isKept: Bool = false, addedFiles: UInt32 = 0, removedFiles: UInt32 = 0,
+    series: [UInt8] = []
   ) {
     self.command = command
     self.person = person
@@ -765,6 +772,9 @@ public struct HistoryEntry: WireMessage, Equatable {
     self.change = change
     self.obstacle = obstacle
     self.isKept = isKept
+    self.addedFiles = addedFiles
+    self.removedFiles = removedFiles
+    self.series = series
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HistoryEntry>) { sfmedir__v1__history_entry__init(c) }
@@ -777,6 +787,9 @@ public struct HistoryEntry: WireMessage, Equatable {
     try a.copy(&change, &c.change)
     try a.copy(&obstacle, &c.obstacle)
     try a.copy(&isKept, &c.is_kept)
+    try a.copy(&addedFiles, &c.added_files)
+    try a.copy(&removedFiles, &c.removed_files)
+    try a.copy(&series, &c.series)
   }
 }
 

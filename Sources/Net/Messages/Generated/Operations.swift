@@ -205,6 +205,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
   public var journal: JournalStatus?
   public var placementProblem: String = ""
   public var toleratedSlaves: UInt32 = 0
+  public var ownSite: SiteUsage?
 
   public init() {}
   public init(
@@ -213,7 +214,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     slaves: [SlaveHealth] = [], repair: RepairStatus? = nil, level: UInt32 = 0,
     removedFiles: UInt64 = 0, missingKeys: [KeyUsage] = [], patients: UInt64 = 0,
     studies: UInt64 = 0, series: UInt64 = 0, journal: JournalStatus? = nil,
-    placementProblem: String = "", toleratedSlaves: UInt32 = 0
+    placementProblem: String = "", toleratedSlaves: UInt32 = 0, ownSite: SiteUsage? = nil
   ) {
     self.node = node
     self.files = files
@@ -233,6 +234,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     self.journal = journal
     self.placementProblem = placementProblem
     self.toleratedSlaves = toleratedSlaves
+    self.ownSite = ownSite
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ClusterStatusReply>) { sfmedir__v1__cluster_status_reply__init(c) }
@@ -255,6 +257,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     try a.copy(&journal, &c.journal)
     try a.copy(&placementProblem, &c.placement_problem)
     try a.copy(&toleratedSlaves, &c.tolerated_slaves)
+    try a.copy(&ownSite, &c.own_site)
   }
 }
 

@@ -62,9 +62,9 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// unpacking needs too many bytes, files or seconds
   case archiveTooLarge = "ArchiveTooLarge"
   /// the file's picture cannot be decoded
-  case undecodableImage = "UndecodableImage"
+  case undecodablePicture = "UndecodablePicture"
   /// the file contains no picture
-  case notAnImage = "NotAnImage"
+  case noPicture = "NoPicture"
   /// labels or a file name exceed their limits
   case unusableLabels = "UnusableLabels"
   /// a filter is too long, has an empty range, or has a text without words
@@ -448,8 +448,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noRoomForUpload: .resourceExhausted
     case .unreadableArchive: .invalidArgument
     case .archiveTooLarge: .invalidArgument
-    case .undecodableImage: .invalidArgument
-    case .notAnImage: .invalidArgument
+    case .undecodablePicture: .invalidArgument
+    case .noPicture: .invalidArgument
     case .unusableLabels: .invalidArgument
     case .unusableFilter: .invalidArgument
     case .severalPatients: .invalidArgument
