@@ -1,8 +1,10 @@
 """Steps that store whole series."""
 
 import contextlib
+import os
 import pathlib
 import shutil
+import signal
 import sqlite3
 import sys
 import time
@@ -205,7 +207,8 @@ def _repair(run, before):
             return sum(now.values()) - now[victim] >= sum(shadows.values())
 
         def lose():
-            cluster.dev("down", "--kill", victim)
+            # The programs of --before may lack `dev down --kill`.
+            os.kill(cluster.pid(victim), signal.SIGKILL)
             wait_for("the end of the repair", repaired, pause=8, seconds=900)
 
         return meter.by_role(lose, shadows[victim] * slices_of_shadow)
