@@ -133,9 +133,11 @@ struct DeniedLists {
     // The first item usually belongs to the sentence of the denial, which denies it.
     let standsAlone = sentenceStarts.contains(first)
     if standsAlone, !isPunctuatedItem(opening) { return [] }
+    let isColumn = hasSemicolons && beginsLine(first)
     var end = opening.upperBound
     while end < count, followsItem(end, inListFrom: first, hasSemicolons: hasSemicolons),
       let item = shortSentence(at: end), isPunctuatedItem(item),
+      isBareName(item) || (isColumn && beginsLine(end)),
       hasSemicolons || passage.gaps[item.upperBound].contains(.period)
     {
       end = item.upperBound
@@ -177,6 +179,16 @@ struct DeniedLists {
     let after = passage.gaps[item.upperBound]
     let fillsLine = beginsLine(item.lowerBound) && after.isSuperset(of: [.semicolon, .line])
     return (fillsLine || passage.meanings[item.upperBound - 1].isFinding) && !describes(item)
+  }
+
+  /// Whether words are only the name of a finding. Any other word before it may affirm it, as
+  /// "residual" and "suspected" do, and no list has all such words.
+  private func isBareName(_ item: Range<Int>) -> Bool {
+    let name = Array(passage.meanings[item].drop(while: { $0.isConjunction }))
+    guard let head = name.first else { return false }
+    if name.allSatisfy({ $0.isFinding || $0.isConjunction }) { return true }
+    let stems: [String] = name.map { $0.stem }
+    return head.synonyms.contains { $0.stems == stems }
   }
 
   /// Whether words have a size, a side, a suspicion, a "but" or the fillers of a sentence.

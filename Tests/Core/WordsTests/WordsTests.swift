@@ -60,6 +60,7 @@ import Testing
     "No evidence of:\nMass;\nMass effect;\nPneumothorax.", "No evidence of:\nmass; pneumothorax",
     "No evidence of:\nPleural effusion.\nPneumothorax.\nThe heart is normal.",
     "No evidence of:\n\nPneumothorax.\nMass.", "No evidence of: mass; edema;\npneumothorax.",
+    "No evidence of: mass; pleural effusion; pneumothorax.",
     "Kein Nachweis von: Erguss; Pneumothorax.", "Kein Nachweis von:\nErguss.\nPneumothorax.",
   ])
   func omitsTheItemsOfADeniedList(report: String) {
@@ -87,6 +88,9 @@ import Testing
     "No evidence of:\nMass.\nIncreasing pneumothorax.", "- No evidence of: mass;\n- pneumothorax",
     "No evidence of:\nMass.\nImpression:\nPneumothorax.",
     "Kein Nachweis von: Erguss; Pneumothorax rechts.",
+    "No evidence of: mass; residual pneumothorax.", "No evidence of: mass; likely pneumothorax.",
+    "No evidence of:\nMass.\nSuspected pneumothorax.",
+    "Kein Nachweis von: Erguss; minimaler Pneumothorax.",
   ])
   func keepsFindingsThatAreNoItemsOfADeniedList(report: String) {
     #expect(finds("pneumothorax", in: report) && !finds("no pneumothorax", in: report))
