@@ -60,6 +60,13 @@ import Testing
     #expect(report.works == works)
   }
 
+  @Test mutating func aWarningAboutTheQuotaHidesNoFailedGateway() {
+    report.state?.ownSite = SiteUsage(files: 4, maximumFiles: 5)
+    report.daemons.append(DaemonReport(role: .gateway, address: "h:2", node: "gw-1"))
+    report.daemons[1].problem = "full"
+    #expect(answers.lines[0].hasSuffix("1 file left; perhaps not through gw-1"))
+  }
+
   @Test mutating func aJournalWithTooFewVerifiedCopiesIsNotHealthy() {
     report.state?.journal?.neededCopies = 2
     #expect(report.isHealthy)

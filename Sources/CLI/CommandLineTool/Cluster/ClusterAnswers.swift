@@ -59,7 +59,8 @@ struct ClusterAnswers {
     let hasIndex = report.daemons.contains { $0.status?.indexCompleteMilliseconds ?? 0 > 0 }
     let outage = report.state == nil && hasIndex ? "; the own cases are found for a day" : ""
     let findWarning = health.findWarning ?? frontEndWarning
-    let storeWarning = health.storeWarning ?? frontEndWarning
+    let doubts: [String] = [health.storeWarning, frontEndWarning].compactMap { $0 }
+    let storeWarning: String? = doubts.isEmpty ? nil : doubts.joined(separator: "; ")
     return [
       "can store:       \(answer(health.storeProblem, warning: storeWarning))",
       "can find:        \(answer(health.findProblem, warning: findWarning))" + outage,
