@@ -98,6 +98,19 @@ import Testing
     #expect(try await outsider.rows(.kind(.consent)) == commit.rows)
   }
 
+  @Test func theStatusHasTheUsageOfTheCallersSiteOnly() async throws {
+    // A grant for the files of a site does not reveal its usage.
+    let before = try await north.ask(MasterCloudMethods.clusterStatus, Empty())
+    #expect(before.ownSite == nil)
+    let quota = SetQuotaRequest(site: "north", maximumFiles: 9, knownVersion: .max)
+    _ = try await harness.channel(.operator, "alice").ask(MasterCloudMethods.setQuota, quota)
+    let after = try await north.ask(MasterCloudMethods.clusterStatus, Empty())
+    #expect(after.ownSite == SiteUsage(site: "north", maximumFiles: 9))
+    let status = try await harness.status()
+    let own = try #require(status.ownSite)
+    #expect(own.site == "main" && own.files == 5 && own.maximumFiles == 0)
+  }
+
   @Test func usersReadAndWriteOnlyListsAndSettings() async throws {
     let rows = [SealedRow(.list, object.id), SealedRow(.setting, object.id)]
     try await harness.user.commit(rows)
