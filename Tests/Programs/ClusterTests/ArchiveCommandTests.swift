@@ -43,7 +43,7 @@ import Testing
       try await cluster.expect("rm e00000000000", status: 66)
       let deletion = try await cluster.lines(of: ["lists", "file", "--delete"])
       try await cluster.expect("undo \(try #require(deletion.last?["command_id"]?.text)) --yes")
-      try await cluster.expect("lists file", ids[3])
+      try await cluster.expect("lists file", ids[3], "  title  note")
       try await cluster.expect("rm \(ids[3])")
       try await cluster.expect("export out-\(ids[2]) \(ids[2])", "1 file besides this export")
     }

@@ -13,16 +13,16 @@ struct ListsCommand: ClusterCommand {
     discussion: """
       These are the lists of the page. The first --add makes a list. The id of a list, which its \
       link contains, also shows the list of another reader. A series is saved by its central file. \
-      Adding a case again replaces its label and note. A list hides removed and withheld cases.
+      Adding a case again replaces its title and note. A list hides removed and withheld cases.
 
       EXAMPLE
         sfmedir lists
         sfmedir lists teaching --add ef9c2a1b7d40 --label glioma --note "ring enhancement"
         sfmedir lists teaching
 
-      JSON: for one list a line {"type":"entry"} for each case with file_id, frame_number, label, \
-      note, patient; then a line {"type":"list"} for each list with list_id, name, author, cases; \
-      after a change one {"type":"summary"} with command_id.
+      JSON: for one list a line {"type":"entry"} for each case with file_id, frame_number, label \
+      (the title), note, patient; then a line {"type":"list"} for each list with list_id, name, \
+      author, cases; after a change one {"type":"summary"} with command_id.
 
       Exit codes: 0; 66 no such list or id.
       """)
@@ -30,7 +30,7 @@ struct ListsCommand: ClusterCommand {
   @Argument(help: "The name or the id of a list.") var list: String?
   @Option(help: ArgumentHelp("Add this file, or the series of this id.", valueName: "id")) var add:
     [IDPrefix] = []
-  @Option(help: ArgumentHelp("The label of the added cases.", valueName: "text")) var label = ""
+  @Option(help: ArgumentHelp("The title of the added cases.", valueName: "text")) var label = ""
   @Option(help: ArgumentHelp("The note on the added cases.", valueName: "text")) var note = ""
   @Option(
     help: ArgumentHelp("Take this file, or the series of this id, off the list.", valueName: "id"))
@@ -91,7 +91,7 @@ struct ListsCommand: ClusterCommand {
   private func show(_ list: CaseList, at user: Remote, _ output: Output) async {
     let files = await describeFiles(of: list, at: user, output)
     var table = Table([
-      .init("file id"), .init("patient"), .init("label"), .init("note", isCut: true),
+      .init("file id"), .init("patient"), .init("title"), .init("note", isCut: true),
     ])
     for entry in list.entries {
       let metadata = files[entry.fileID] ?? FileMetadata()
