@@ -46,6 +46,7 @@ def test_the_undo_of_an_upload_counts_all_its_cases_first(hospital):
     press(page, "Store")
     press(page, "Undo…")
     expect(effects).to_contain_text("This removes 3 files of 2 series.")
+    page.screenshot(path=hospital.options.out / "upload-undo.png")
     press(page, "Cancel")
     assert len(hospital.db.cases(patient=patients)) == 2
 
@@ -73,6 +74,7 @@ def test_store_counts_only_the_cases_that_the_library_lists(hospital):
     press(page, "Store")
     expect(page.locator(".totals")).to_contain_text(
         "1 patient, 1 study, 1 case, 2 files. The library leaves out 1 further series")
+    page.screenshot(path=hospital.options.out / "upload-localizer.png")
     command = page.locator(".totals").inner_text().split()[-1]
     press(page, "Done")
     page.goto(f"{hospital.url}/#library?find=CT-312")
