@@ -19,7 +19,7 @@ import Testing
     "expiry", "drain", "dead-standby", "missing-shadows", "corrupt-shadows", "suspended-repair",
     "unconfirmed-change", "missed-key", "repeated-retirement", "stalled-drain", "false-root",
     "withdrawn-thumbnail", "grant-in-minority", "missed-retirement", "status-after-promotion",
-    "isolated-primary", "abandoned-call", "held-retirement", "replaced-primary",
+    "isolated-primary", "abandoned-call", "held-retirement", "replaced-primary", "revived-key",
   ])
   func aStoryEndsAsExpected(story: String) async throws {
     try await simulate(story)

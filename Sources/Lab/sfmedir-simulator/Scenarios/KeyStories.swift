@@ -66,6 +66,29 @@ enum KeyStories {
     await Checks(archive: archive).all()
   }
 
+  /// Checks that a standby does not bring a key back if a new leader, which knows of the key's
+  /// retirement only from the log, asks it for keys.
+  static func aLaggingStandbyRevivesNoKey() async {
+    let archive = await Archive(Cluster.Layout(sites: ["main"], slaves: 3, hasStandby: true))
+    let cluster = archive.cluster
+    await cluster.sfmedir.expect("admin keys rotate index")
+    await cluster.sfmedir.expect("admin keys rewrap --wait")
+    let (leader, follower) = await MasterStories.masters(of: cluster)
+    let others = [cluster[.keyControl][1], follower] + cluster[.witness]
+    let heal = Fault.cut([cluster.primary.host], from: others.map(\.host))
+    await scheduler.sleep(for: .seconds(12))
+    cluster.alarms.expect(after: .retirement)
+    async let retirement = cluster.sfmedir("admin keys retire index 1")
+    await scheduler.sleep(for: .seconds(4))
+    leader.stop()
+    await scheduler.sleep(for: .seconds(20))
+    heal()
+    leader.start()
+    _ = await retirement
+    await cluster.sfmedir.insist("admin keys rotate image")
+    await Checks(archive: archive).all()
+  }
+
   /// Checks that `status` finds the new primary KCE although the operator's disk is full, so that
   /// the command line keeps the addresses from before the promotion.
   static func theStatusFindsThePrimaryAfterAPromotion() async {

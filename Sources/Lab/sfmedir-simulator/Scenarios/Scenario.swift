@@ -25,6 +25,7 @@ struct Scenario: ExpressibleByArgument {
     "repeated-retirement": KeyStories.aRepeatedRetirementSkipsTheKeyThatIsInUse,
     "grant-in-minority": KeyStories.aMinorityConfirmsNoGrant,
     "missed-retirement": KeyStories.aFollowerThatHasMissedARetirementRaisesNoAlarm,
+    "revived-key": KeyStories.aLaggingStandbyRevivesNoKey,
     "status-after-promotion": KeyStories.theStatusFindsThePrimaryAfterAPromotion,
     "withdrawn-thumbnail": KeyStories.aViewerLosesAWithdrawnCaseAtOnce,
     "full-key-store": KeyStories.aFullKeyStoreDiskIsNamed,

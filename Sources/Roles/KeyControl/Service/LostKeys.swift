@@ -65,7 +65,10 @@ extension KeyControlService {
     let (own, revived) = try await change(context) { contents, _ in
       // This closes keys, so the stolen key of a former authority must not be enough.
       let isTrusted = contents.hasSigned(signed, by: contents.trustedAuthorities)
+      let before = contents.state.keys
       let revived = isTrusted ? contents.adoptStates(of: keys) : []
+      // A standby only lags. If it revived a key, the primary would take that key for a lost one.
+      if contents.state.isStandby, contents.state.keys != before { throw StandbyGate.missedKeys }
       let own = contents.state.keys.map { ($0.id, $0.fingerprint) }
       return (Dictionary(own) { first, _ in first }, revived)
     }
@@ -79,7 +82,6 @@ extension KeyControlService {
     // Only a person can decide which key is right. Continue to serve nodes without such keys.
     let contradictions = keys.filter { own[$0.id] != nil && own[$0.id] != $0.fingerprint }
     guard contradictions.isEmpty else {
-
       throw RPCError(
         .otherKey,
         "the key store's \(contradictions.names) differ from the keys that this node was given")
@@ -105,5 +107,4 @@ extension KeyControlService {
         metadata: ["folder": "\(tokens.directory)", "reason": "\(error)"])
     }
   }
-
 }

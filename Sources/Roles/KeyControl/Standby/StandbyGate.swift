@@ -18,6 +18,8 @@ final class StandbyGate: ServerInterceptor {
 
   static let refusal = RPCError(
     .standby, "this key control entity is a standby; changes wait for the primary or a promotion")
+  static let missedKeys = RPCError(
+    .standbyBehind, "this standby has missed a change of keys or grants")
 
   init(_ store: KeyStore) { self.store = store }
 
@@ -49,7 +51,7 @@ final class StandbyGate: ServerInterceptor {
   func requireKeys() throws(RPCError) {
     let state = store.contents.state
     guard state.isStandby, recent.values.contains(where: { $0 > state.keysSerial }) else { return }
-    throw RPCError(.standbyBehind, "this standby has missed a change of keys or grants")
+    throw Self.missedKeys
   }
 
   func begins(_ context: CallContext) throws(RPCError) {
