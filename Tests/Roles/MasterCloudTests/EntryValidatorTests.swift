@@ -17,14 +17,16 @@ import Testing
   private let validator: EntryValidator
   private let clock = ManualClock()
   private let applied: Locked<AppliedTime>
+  private let bulletin: Locked<Bulletin?>
 
   init() throws {
     authority = try TestAuthority()
     let applied = Locked(
       AppliedTime(running: RunningTime(milliseconds: 100 * 86_400_000), date: clock.wallTime()))
     self.applied = applied
+    bulletin = Locked(authority.bulletin())
     validator = EntryValidator(
-      keys: .unchanging(.master()), bulletin: Locked(authority.bulletin()), undoDays: 14,
+      keys: .unchanging(.master()), bulletin: bulletin, undoDays: 14,
       audit: trail, clock: clock, applied: { applied.withLock { $0 } })
   }
 
@@ -60,6 +62,24 @@ import Testing
       #expect(try await !takes(forged, at: index, from: .witness))
     }
     #expect(validator.alarm.contains("thief") && trail.events.map(\.isAlarm) == [true])
+  }
+
+  @Test(arguments: [Role.witness, .master])
+  func keysThatAStandbyMayLackRaiseAnAlarmOnlyAfterAMinute(sender: Role) async throws {
+    bulletin.withLock {
+      $0?.directory = ["kce-1", "kce-2"].map {
+        NodeAddress(node: $0, role: Role.keyControl.rawValue)
+      }
+    }
+    let key = KnownKey(KeyID(.threshold, 1))
+    let forget = entry(.forgetHistory(ForgetHistory(retiredKey: key)))
+    let unknownMAC: [UInt8] = [0, 0, 0, 9] + repeatElement(0, count: 16)
+    let doubtful = Entry(term: 1, payload: forget.payload, mac: unknownMAC)
+    for (seconds, isAlarmDue) in [(0, false), (59, false), (1, true)] {
+      clock.advance(by: .seconds(seconds))
+      #expect(try await !takes(doubtful, from: sender))
+      #expect(validator.alarm.isEmpty != isAlarmDue)
+    }
   }
 
   @Test func anEarlyErasureNeedsTheOfficersSignatures() async throws {

@@ -14,6 +14,8 @@ import Raft
 final class EntryValidator: Sendable {
   private static let macBytes = 16
   private static let dateTolerance = Duration.hours(1)
+  /// The time in which a standby catches up, or learns from the voters that it lags.
+  private static let standbyLag = Duration.seconds(60)
 
   private let keys: KeySource
   private let bulletin: Locked<Bulletin?>
@@ -24,6 +26,8 @@ final class EntryValidator: Sendable {
   private let running = Locked(RunningTimeLimit())
   private let dateAlarmMinute = Locked<UInt64?>(nil)
   private let refusal = Locked<(text: String, at: Instant)?>(nil)
+  /// The last entry that the keys did not explain, and when it first came.
+  private let doubt = Locked<(index: Index, since: Instant)?>(nil)
 
   init(
     keys: KeySource, bulletin: Locked<Bulletin?>, undoDays: Int, audit: (any AuditTrail)?,
@@ -84,6 +88,21 @@ final class EntryValidator: Sendable {
     keys.ring.retired.contains(key) || keys.ring.closed.contains { $0.id == key && $0.revivals > 0 }
   }
 
+  /// Throws UNAVAILABLE while an entry that contradicts this master's keys may be explained by a
+  /// standby KCE, which has not heard of a rotation or a retirement yet.
+  private func allowForStandby(at index: Index) throws(RPCError) {
+    let directory = bulletin.withLock { $0?.directory } ?? []
+    guard directory.count(where: { $0.role == Role.keyControl.rawValue }) > 1 else { return }
+    let now = clock.now
+    let since = doubt.withLock { doubt in
+      if let doubt, doubt.index == index { return doubt.since }
+      doubt = (index, now)
+      return now
+    }
+    guard now < since + Self.standbyLag else { return }
+    throw RPCError(.keysNotFresh, "entry \(index) needs later keys than this master has got")
+  }
+
   private func runningLimit() async throws -> RunningTime {
     let time = try await applied()
     return running.withLock { $0.limit(after: time, on: clock) }
@@ -122,6 +141,7 @@ final class EntryValidator: Sendable {
     if sender.role != .master {
       guard let version = UInt32(bigEndian: entry.mac, at: 0) else { return "no master wrote" }
       let ring = try await keys.ring(meeting: [.key(.threshold, version: version)])
+      if ring.key(.threshold, version: version) == nil { try allowForStandby(at: index) }
       guard constantTimeEqual(entry.mac, Self.mac(entry, at: index, ring, version: version)) else {
         return "no master wrote"
       }
@@ -138,7 +158,10 @@ final class EntryValidator: Sendable {
     if case .forgetHistory(let forget) = command.command {
       if let key = forget.retiredKey?.id, !wasRetired(key) {
         try await keys.refresh()
-        guard wasRetired(key) else { return "deletes the history under a key that is not retired" }
+        guard wasRetired(key) else {
+          try allowForStandby(at: index)
+          return "deletes the history under a key that is not retired"
+        }
       }
       return try await hasExpired(RunningTime(milliseconds: forget.replacedUntilMilliseconds))
         ? nil : "deletes history before this master's undo_days have passed"
