@@ -89,6 +89,34 @@ enum KeyStories {
     await Checks(archive: archive).all()
   }
 
+  /// Checks that a former primary KCE, which has not heard of the promotion, does not bring back a
+  /// key that its successor has retired.
+  static func aFormerPrimaryRevivesNoKey() async {
+    let archive = await Archive(Cluster.Layout(sites: ["main"], slaves: 3, hasStandby: true))
+    let cluster = archive.cluster
+    await cluster.sfmedir.expect("admin keys rotate index")
+    await cluster.sfmedir.expect("admin keys rewrap --wait")
+    let (leader, follower) = await MasterStories.masters(of: cluster)
+    let former = cluster.primary
+    let successor = cluster[.keyControl][1]
+    let others = cluster.daemons.filter { $0 !== follower }.map(\.host) + [cluster.sfmedir.host]
+    let heals = [
+      Fault.cut([former.host], from: others), Fault.cut([successor.host], from: [follower.host]),
+    ]
+    await Administrator(archive: archive).promote()
+    await scheduler.sleep(for: .seconds(12))
+    cluster.alarms.expect(after: .retirement)
+    async let retirement = cluster.sfmedir("admin keys retire index 1")
+    await scheduler.sleep(for: .seconds(12))
+    leader.stop()
+    await scheduler.sleep(for: .seconds(20))
+    for heal in heals { heal() }
+    leader.start()
+    _ = await retirement
+    await cluster.sfmedir.insist("admin keys rotate image")
+    await Checks(archive: archive).all()
+  }
+
   /// Checks that `status` finds the new primary KCE although the operator's disk is full, so that
   /// the command line keeps the addresses from before the promotion.
   static func theStatusFindsThePrimaryAfterAPromotion() async {

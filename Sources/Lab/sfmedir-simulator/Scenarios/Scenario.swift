@@ -26,6 +26,7 @@ struct Scenario: ExpressibleByArgument {
     "grant-in-minority": KeyStories.aMinorityConfirmsNoGrant,
     "missed-retirement": KeyStories.aFollowerThatHasMissedARetirementRaisesNoAlarm,
     "revived-key": KeyStories.aLaggingStandbyRevivesNoKey,
+    "key-of-former-primary": KeyStories.aFormerPrimaryRevivesNoKey,
     "status-after-promotion": KeyStories.theStatusFindsThePrimaryAfterAPromotion,
     "withdrawn-thumbnail": KeyStories.aViewerLosesAWithdrawnCaseAtOnce,
     "full-key-store": KeyStories.aFullKeyStoreDiskIsNamed,
