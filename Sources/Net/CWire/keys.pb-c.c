@@ -153,7 +153,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__known_key__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__known_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__key_inventory__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__key_inventory__field_descriptors[3] =
 {
   {
     "cluster",
@@ -179,15 +179,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_inventory__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "promotion_term",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyInventory, promotion_term),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__key_inventory__field_indices_by_name[] = {
   0,   /* field[0] = cluster */
   1,   /* field[1] = keys */
+  2,   /* field[2] = promotion_term */
 };
 static const ProtobufCIntRange sfmedir__v1__key_inventory__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__key_inventory__descriptor =
 {
@@ -197,7 +210,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_inventory__descriptor =
   "Sfmedir__V1__KeyInventory",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__KeyInventory),
-  2,
+  3,
   sfmedir__v1__key_inventory__field_descriptors,
   sfmedir__v1__key_inventory__field_indices_by_name,
   1,  sfmedir__v1__key_inventory__number_ranges,

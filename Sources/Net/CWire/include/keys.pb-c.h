@@ -121,10 +121,14 @@ struct  Sfmedir__V1__KeyInventory
   char *cluster;
   size_t n_keys;
   Sfmedir__V1__KnownKey **keys;
+  /*
+   * The term of the last promotion that the signer knew. 0: there was none.
+   */
+  uint64_t promotion_term;
 };
 #define SFMEDIR__V1__KEY_INVENTORY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_inventory__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, 0 }
 
 
 /*

@@ -63,19 +63,22 @@ public struct KnownKey: WireMessage, Equatable {
 public struct KeyInventory: WireMessage, Equatable {
   public var cluster: String = ""
   public var keys: [KnownKey] = []
+  public var promotionTerm: UInt64 = 0
 
   public init() {}
   public init(
-    cluster: String = "", keys: [KnownKey] = []
+    cluster: String = "", keys: [KnownKey] = [], promotionTerm: UInt64 = 0
   ) {
     self.cluster = cluster
     self.keys = keys
+    self.promotionTerm = promotionTerm
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyInventory>) { sfmedir__v1__key_inventory__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__KeyInventory, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&cluster, &c.cluster)
     try a.copy(&keys, &c.keys, &c.n_keys)
+    try a.copy(&promotionTerm, &c.promotion_term)
   }
 }
 

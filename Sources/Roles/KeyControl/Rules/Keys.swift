@@ -15,7 +15,9 @@ extension KeyStoreContents {
   static let maximumInventoryBytes = 300 << 10
   private static let inventoryLabel = Array("sfmedir-key-inventory-1\n".utf8)
 
-  var inventory: KeyInventory { KeyInventory(cluster: state.cluster, keys: state.keys) }
+  var inventory: KeyInventory {
+    KeyInventory(cluster: state.cluster, keys: state.keys, promotionTerm: term)
+  }
 
   var liveKeys: [KnownKey] { state.keys.filter { $0.state != .retired } }
 

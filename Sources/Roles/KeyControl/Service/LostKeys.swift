@@ -61,14 +61,17 @@ extension KeyControlService {
     guard store.contents.hasSigned(signed) else {
       throw RPCError(.invalidArgument, "this cluster's authority did not sign the inventory")
     }
-    let keys = signed.keys
+    let inventory = (try? KeyInventory(decoding: signed.inventory)) ?? KeyInventory()
+    let keys = inventory.keys
     let (own, revived) = try await change(context) { contents, _ in
       // This closes keys, so the stolen key of a former authority must not be enough.
       let isTrusted = contents.hasSigned(signed, by: contents.trustedAuthorities)
       let before = contents.state.keys
       let revived = isTrusted ? contents.adoptStates(of: keys) : []
-      // A standby only lags. If it revived a key, the primary would take that key for a lost one.
-      if contents.state.isStandby, contents.state.keys != before { throw StandbyGate.missedKeys }
+      // A standby or a replaced primary only lags. If it revived a key, the true primary would take
+      // that key for a lost one.
+      let lags = contents.state.isStandby || inventory.promotionTerm > contents.term
+      if lags, contents.state.keys != before { throw StandbyGate.missedKeys }
       let own = contents.state.keys.map { ($0.id, $0.fingerprint) }
       return (Dictionary(own) { first, _ in first }, revived)
     }

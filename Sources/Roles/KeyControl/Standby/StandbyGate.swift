@@ -19,7 +19,7 @@ final class StandbyGate: ServerInterceptor {
   static let refusal = RPCError(
     .standby, "this key control entity is a standby; changes wait for the primary or a promotion")
   static let missedKeys = RPCError(
-    .standbyBehind, "this standby has missed a change of keys or grants")
+    .standbyBehind, "this key control entity has missed a change of keys or grants")
 
   init(_ store: KeyStore) { self.store = store }
 
