@@ -105,6 +105,11 @@ struct ReceiptOptions: ParsableArguments, Sendable {
         TrustMethods.listErasures, ListErasuresRequest(number: number),
         during: "following the erasure")
       guard let first = found.first, first.order?.number == number else {
+        if isNew {
+          throw CommandFailure(
+            .temporary, "erasure \(number) was lost by a promotion or a restore of the key store",
+            advice: "the files may still be stored; repeat the command")
+        }
         throw CommandFailure(
           .notFound, "there is no erasure \(number)",
           advice: "'sfmedir admin erasure' lists the last 100", code: "NOT_FOUND")
