@@ -1,3 +1,5 @@
+import KeyControl
+
 /// Fixed scenarios about keys, grants and revocations, in which key control entities fail.
 enum KeyStories {
   private static let withStandby = Cluster.Layout(
@@ -234,9 +236,10 @@ enum KeyStories {
     await archive.setGranted(true)
     await scheduler.sleep(for: .seconds(2))
     _ = Fault.cut([cluster.primary.host], from: cluster.daemons.map(\.host))
+    // A withdrawal makes a key, so it must begin while the primary's lease lasts.
+    async let withdrawal = cluster.sfmedir("admin grant withdraw research north")
     await scheduler.sleep(for: .seconds(6))
     async let revocation = cluster.sfmedir("admin member revoke mu-1")
-    async let withdrawal = cluster.sfmedir("admin grant withdraw research north")
     async let erasure = cluster.sfmedir("rm --erase \(archive.model.cases[number].seriesID)")
     await scheduler.sleep(for: .seconds(1))
     cluster.primary.stop()
@@ -270,17 +273,51 @@ enum KeyStories {
     layout.sites.append("north")
     let archive = await Archive(layout)
     let cluster = archive.cluster
-    await archive.setGranted(true)
+    let number = await archive.store(slices: 1)
+    let series = archive.model.cases[number].seriesID
     await scheduler.sleep(for: .seconds(2))
     let former = cluster.primary
     _ = Fault.cut([former.host], from: cluster.daemons.map(\.host))
     await Administrator(archive: archive).promote()
     await scheduler.sleep(for: .seconds(6))
-    async let withdrawal = cluster.sfmedir.expect("admin grant withdraw research north", .temporary)
+    async let grant = cluster.sfmedir.expect("admin grant add research north", .temporary)
+    async let erasure = cluster.sfmedir.expect("rm --erase \(series)", .temporary)
     await scheduler.sleep(for: .seconds(1))
     former.stop()
-    trace.expect("\(await withdrawal)".contains("not the primary any more"))
-    await cluster.sfmedir.expect("admin grant withdraw research north")
+    trace.expect("\(await grant)".contains("not the primary any more"))
+    trace.expect("\(await erasure)".contains("was lost"))
+    await cluster.sfmedir.expect("admin grant add research north")
+  }
+
+  /// Checks that a replaced primary KCE, which only the owner still reaches, makes no key. The
+  /// owner would encrypt with it, and the masters would refuse each upload.
+  static func aReplacedPrimaryMakesNoKey() async {
+    let archive = await Archive(withStandby)
+    let cluster = archive.cluster
+    let others = cluster.daemons.filter { $0.role != .imageOwner }
+    let heal = Fault.cut([cluster.primary.host], from: others.map(\.host))
+    await Administrator(archive: archive).promote()
+    await cluster.sfmedir("admin keys rotate image")
+    heal()
+    await archive.store(slices: 1)
+    await Checks(archive: archive).all()
+  }
+
+  /// Checks that a standby that has only lost its link to the primary KCE is not promoted. The
+  /// primary has the voters, and still makes keys.
+  static func aStandbyWithoutVotersIsNotPromoted() async {
+    let archive = await Archive(withStandby)
+    let cluster = archive.cluster
+    let standby = cluster[.keyControl][1].host
+    let heal = Fault.cut([cluster.primary.host], from: [standby])
+    await scheduler.sleep(for: .seconds(1))
+    let promotion: Void? = try? await standby.run { _ in
+      try await KeyControlConfiguration(path: Daemon.configuration).promote()
+    }
+    trace.expect(promotion == nil, .story, "the standby was promoted")
+    await cluster.sfmedir.expect("admin keys rotate image")
+    heal()
+    await Checks(archive: archive).all()
   }
 
   static func aUserThatLacksANewKeyRaisesNoAlarm() async {

@@ -20,6 +20,8 @@ struct Scenario: ExpressibleByArgument {
     "unconfirmed-change": KeyStories.aLaggingStandbyConfirmsNoChange,
     "isolated-primary": KeyStories.anIsolatedPrimaryConfirmsNoRevocation,
     "replaced-primary": KeyStories.aNewPrimaryConfirmsNoChangeOfTheFormer,
+    "key-after-promotion": KeyStories.aReplacedPrimaryMakesNoKey,
+    "promotion-without-voters": KeyStories.aStandbyWithoutVotersIsNotPromoted,
     "missed-key": KeyStories.aUserThatLacksANewKeyRaisesNoAlarm,
     "waiting-command": KeyStories.aWaitingCommandReturnsToThePrimary,
     "repeated-retirement": KeyStories.aRepeatedRetirementSkipsTheKeyThatIsInUse,

@@ -50,10 +50,12 @@ extension KeyControlService {
     }
   }
 
-  /// Throws unless a master has confirmed the key store and no key is lost. Only masters know all
-  /// earlier keys, and a new key with the version of a lost one would hide the loss.
+  /// Throws unless this KCE holds its lease, a master has confirmed the key store and no key is
+  /// lost. Only masters know all earlier keys, and a new key with the version of a lost one would
+  /// hide the loss.
   private func checkMayAddKeys() throws(RPCError) {
     try checkNoKeyIsLost()
+    try lease.require(store.contents)
     guard isConfirmed.withLock({ $0 }) else {
       throw RPCError(
         .storeNotConfirmed,

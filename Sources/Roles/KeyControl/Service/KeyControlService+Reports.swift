@@ -60,6 +60,7 @@ extension KeyControlService {
     if !caller.role.isPerson { withReports { $0.record(report, from: caller.node) } }
     do {
       try await yield(to: report.promotion)
+      if !caller.role.isPerson { lease.renew(by: caller.node) }
       if caller.role == .coordinator { try publish() }
       try await followHolds()
       if store.contents.member(named: caller.node) == nil || !report.lostRevocations.isEmpty {

@@ -22,6 +22,7 @@ final class KeyControlService: Sendable {
   let configuration: KeyControlConfiguration
   let store: KeyStore
   let standby: StandbyGate
+  let lease: PrimaryLease
   let clock: any Clock
   let limiter: FailureLimiter
   /// Limits how often a daemon changes its address, because each change makes a new root.
@@ -51,6 +52,7 @@ final class KeyControlService: Sendable {
     self.configuration = configuration
     self.store = store
     standby = StandbyGate(store)
+    lease = PrimaryLease(of: configuration.common.node, clock: clock)
     self.certificates = certificates
     self.audit = audit
     self.clock = clock

@@ -28,7 +28,7 @@ actor Peers {
     try await service.report(own: ownReport, as: node.identity)
     // Take the last changes of a running primary before a promotion, and tell it at once after one.
     let problem = await exchange()
-    if try await promoteIfAsked() {
+    if try await promoteIfAsked(followsPrimary: problem == nil) {
       _ = await exchange()
       try await blocking { [service] in
         try Runtime.disk.write(Array("promoted\n".utf8), to: service.configuration.promotionPath)
@@ -84,14 +84,19 @@ actor Peers {
 
   /// Promotes this standby if the request file asks for that. Returns whether a request was carried
   /// out.
-  private func promoteIfAsked() async throws -> Bool {
+  ///
+  /// - Parameter followsPrimary: whether the primary has answered just now. Otherwise most voters
+  ///   must have left it, because it still makes keys while they report to it.
+  private func promoteIfAsked(followsPrimary: Bool) async throws -> Bool {
     let path = service.configuration.promotionPath
     guard await blocking({ try? Runtime.disk.read(path, maximumBytes: 64) }) == [] else {
       return false
     }
-    // A standby without all keys and revocations must not make changes.
+    guard followsPrimary || !contents.state.isStandby || service.standby.hasMostVoters else {
+      return false
+    }
+    // A standby without all keys must not make changes.
     do {
-      try service.standby.requireCurrent()
       try service.standby.requireKeys()
       try service.checkNoKeyIsLost()
     } catch { return false }

@@ -33,6 +33,13 @@ final class StandbyGate: ServerInterceptor {
     confirmations.withLock { $0.filter { .now < $1.until }.mapValues(\.keysSerial) }
   }
 
+  /// Whether most voters have recently confirmed the key store.
+  var hasMostVoters: Bool {
+    let voters = store.contents.state.voters
+    let recent = recent
+    return voters.count(where: { recent[$0] != nil }) > voters.count / 2
+  }
+
   /// Throws on a standby unless the primary or most voters have recently confirmed its key store.
   /// One voter is not enough, because the missed revocation may be its own.
   ///
@@ -40,8 +47,8 @@ final class StandbyGate: ServerInterceptor {
   ///   certificate to confirm the store.
   func requireCurrent(for node: String? = nil) throws(RPCError) {
     let state = store.contents.state
-    guard state.isStandby, !state.voters.contains(where: { $0 == node }), case let recent = recent,
-      recent[nil] == nil, state.voters.count(where: { recent[$0] != nil }) <= state.voters.count / 2
+    guard state.isStandby, !state.voters.contains(where: { $0 == node }), recent[nil] == nil,
+      !hasMostVoters
     else { return }
     throw RPCError(
       .standbyBehind, "this standby hears neither from the primary nor from most voters")
