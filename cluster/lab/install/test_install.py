@@ -71,7 +71,9 @@ def test_init_with_folders_refuses_bad_input_and_outlasts_interruptions(lab, pac
         refused(server, "init /mnt/new /mnt/a /mnt/b", 65, "sfmedir restore")
         server.run(f"{restore} --rekey new-sheet <sheet")
         assert contents(server) == before
-        server.run("sfmedir check /mnt/{a,b,new} --key new-sheet")
+        # The restore does not wait until the lost folder's shadows are rebuilt.
+        server.retry("the repair", "sfmedir check /mnt/{a,b,new} --key new-sheet", seconds=300,
+                     pause=2)
 
 
 def test_one_server_with_three_buckets_is_installed_rebooted_and_restored(lab, packages, options):
