@@ -355,7 +355,7 @@ def test_a_receipt_names_the_end_of_an_object_lock(lab, kind):
 
 @pytest.mark.timeout(3600)
 def test_kills_between_requests_lose_nothing(lab):
-    """Kills a slave after each of its requests, before it has the answer."""
+    """Kills a slave before each answer during an upload, and each fifth during an erasure."""
     server = Server(lab, "minio")
     proxy = Proxy(lab, server)
     cluster = lab.cluster(*NO_SPARE, scs=NO_DELAY + server.settings(proxy.port, **AT_ONCE))
@@ -402,6 +402,7 @@ def test_kills_between_requests_lose_nothing(lab):
         assert sum(piece in left for piece in pieces) < len(pieces), "nothing is erased"
         return was_killed
 
-    for work in (store, erase):
-        count = next(step for step in itertools.count(1) if not work(step)) - 1
+    # An erasure makes about 200 requests, and each attempt takes half a minute.
+    for work, stride in (store, 1), (erase, 5):
+        count = len(list(itertools.takewhile(work, itertools.count(1, stride))))
         print(f"  {work.__name__}: {count} kills without harm")
