@@ -311,11 +311,11 @@ package.targets += layer(
     argumentParser]),
   .executableTarget(name: "sfmedir-reader", dependencies: ["Base", "CArchive", "CPoppler",
     "CSandbox", "CSystem", "CZlib", "Messages", "PictureReading", argumentParser]),
-  .testTarget(name: "ClusterTests", dependencies: ["Base", "ClusterClient", "Consensus",
-    "DevCluster", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
-    "ImageTestSupport", "Imaging", "KeyControl", "Keys", "LearningMessages", "LearningPolicy",
-    "Messages", "RPC", "Raft", "SQLite", "SegmentStore", "Similarity", "TestScheduling",
-    "TestSupport", logging], exclude: ["hub.py"]))
+  .testTarget(name: "ClusterTests", dependencies: ["ArchiveReader", "Base", "ClusterClient",
+    "Consensus", "DevCluster", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder",
+    "ImagePipeline", "ImageTestSupport", "Imaging", "KeyControl", "Keys", "LearningMessages",
+    "LearningPolicy", "Messages", "RPC", "Raft", "SQLite", "SegmentStore", "Similarity",
+    "Terminal", "TestScheduling", "TestSupport", logging], exclude: ["hub.py"]))
 
 // Training and federation, with their own programs. No program of the archive links them.
 package.targets += layer(

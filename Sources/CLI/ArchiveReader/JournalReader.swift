@@ -59,10 +59,10 @@ struct JournalReader {
     roots.sort { $0.sequence < $1.sequence }
     var unopened = 0
     for name in roots.reversed() {
-      let root = try BlockCopies(name, in: index)
-      guard root.hasArrived(before: before) else { continue }
-      guard var store = root.open({ RestoredKeyStore($0, key: key) })?.value else {
-        if !root.isDeleted(before: before) { unopened += 1 }
+      let dates = try index.dates(of: name)
+      guard dates.hasArrived(before: before) else { continue }
+      guard var store = try index.open(name, { RestoredKeyStore($0, key: key) })?.value else {
+        if !dates.isDeleted(before: before) { unopened += 1 }
         continue
       }
       try requireKnown(format: store.format)
@@ -73,8 +73,7 @@ struct JournalReader {
       }
       var laterFormat: UInt32 = 0
       for other in roots where other != name {
-        guard
-          let opened = try BlockCopies(other, in: index).open({ RestoredKeyStore($0, key: key) })
+        guard let opened = try index.open(other, { RestoredKeyStore($0, key: key) })
         else { continue }
         let isLater = other.sequence > name.sequence
         store.merge(opened.value, isLater: isLater)
@@ -108,19 +107,23 @@ struct JournalReader {
 
   /// Finds the end of the journal. Searches backwards from the highest block name for a complete
   /// change that is authentic and not deleted.
-  func end(keys: KeyRing) throws -> End {
+  func end(keys: KeyRing, repetitions: Int = RecordIndex.repetitions) throws -> End {
+    let refreshes = index.refreshes
     var skipped = SkippedBlocks()
     var next = try index.name(before: nil)
     while let name = next, !name.isRoot {
       try Task.checkCancellation()
       findings.progress.show("looking for the end of the journal: block \(name.sequence)")
       next = try index.name(before: name)
-      let copies = try BlockCopies(name, in: index)
-      let hasArrived = copies.hasArrived(before: before)
-      let isDeleted = copies.isDeleted(before: before)
-      guard let block = copies.open({ BlockCipher.open($0, keys: keys) })?.value,
-        name.generation < 1 << 31
-      else {
+      let dates = try index.dates(of: name)
+      let block = try index.open(name) { BlockCipher.open($0, keys: keys) }?.value
+      // A new listing may have a later end, which has replaced the blocks that were skipped.
+      if index.refreshes != refreshes, repetitions > 0 {
+        return try end(keys: keys, repetitions: repetitions - 1)
+      }
+      let hasArrived = dates.hasArrived(before: before)
+      let isDeleted = dates.isDeleted(before: before)
+      guard let block, name.generation < 1 << 31 else {
         if hasArrived, !isDeleted { skipped.unopened += 1 }
         continue
       }
@@ -130,17 +133,18 @@ struct JournalReader {
         skipped.addObjections(in: block, keys: keys)
         skipped.laterFormat = max(skipped.laterFormat, block.format)
       } else if isDeleted {
-        skipped.firstDeleted = (block.previous, copies)
+        skipped.firstDeleted = (block.previous, dates)
       } else if !block.continues {
-        return try end(at: copies, block, after: skipped, keys: keys)
+        return try end(at: name, block, dates, after: skipped, keys: keys)
       }
     }
-    if let deleted = skipped.firstDeleted { reportDeletion(of: deleted.copies) }
+    if let deleted = skipped.firstDeleted { reportDeletion(of: deleted.dates) }
     throw nothingFound("journal")
   }
 
   private func end(
-    at last: BlockCopies, _ block: JournalBlock, after skipped: SkippedBlocks, keys: KeyRing
+    at last: BlockName, _ block: JournalBlock, _ dates: BlockDates, after skipped: SkippedBlocks,
+    keys: KeyRing
   ) throws -> End {
     try requireKnown(format: block.format)
     reportIfLater(format: skipped.laterFormat, of: "later blocks", mayLose: "their objections")
@@ -150,29 +154,29 @@ struct JournalReader {
           + " the last changes may be missing"
       )
     }
-    if let deleted = skipped.firstDeleted, deleted.previous == last.name.bytes {
-      reportDeletion(of: deleted.copies)
+    if let deleted = skipped.firstDeleted, deleted.previous == last.bytes {
+      reportDeletion(of: deleted.dates)
     }
-    if let rival = try index.name(before: last.name), !rival.isRoot,
-      rival.sequence == last.name.sequence,
-      rival.generation == last.name.generation, case let copies = try BlockCopies(rival, in: index),
-      copies.hasArrived(before: before), !copies.isDeleted(before: before),
-      copies.open({ BlockCipher.open($0, keys: keys) }) != nil
+    if let rival = try index.name(before: last), !rival.isRoot,
+      rival.sequence == last.sequence, rival.generation == last.generation,
+      case let rivalDates = try index.dates(of: rival),
+      rivalDates.hasArrived(before: before), !rivalDates.isDeleted(before: before),
+      try index.open(rival, { BlockCipher.open($0, keys: keys) }) != nil
     {
       findings.report("the journal has two different last blocks; see the runbook voter-stolen")
     }
     let used =
-      skipped.generations.filter { $0 <= last.name.generation + Self.largestStep }.max() ?? 0
+      skipped.generations.filter { $0 <= last.generation + Self.largestStep }.max() ?? 0
     let origin = StateBuilder.Origin(
-      last: last.name, generation: used + 1, highestSequence: skipped.highestSequence,
+      last: last, generation: used + 1, highestSequence: skipped.highestSequence,
       copies: block.copies)
     return End(
-      origin: origin, arrival: last.arrival ?? Timestamp(milliseconds: block.atMilliseconds),
+      origin: origin, arrival: dates.arrival ?? Timestamp(milliseconds: block.atMilliseconds),
       objections: Array(skipped.objections.values))
   }
 
-  private func reportDeletion(of block: BlockCopies) {
-    let time = Units.time(milliseconds: block.copies.compactMap { $0.deletion?.date }.min() ?? 0)
+  private func reportDeletion(of block: BlockDates) {
+    let time = Units.time(milliseconds: block.firstDeletion?.milliseconds ?? 0)
     findings.report(
       "a master has deleted the end of the journal at \(time); if it was stolen, use --before")
   }
@@ -198,8 +202,7 @@ struct JournalReader {
         format = max(format, known.format)
         return known
       }
-      guard let block = try BlockCopies(name, in: index).open({ BlockCipher.open($0, keys: keys) })
-      else {
+      guard let block = try index.open(name, { BlockCipher.open($0, keys: keys) }) else {
         gaps += 1
         try atGap(name.sequence)
         if gaps <= Self.namedGaps {
@@ -252,7 +255,7 @@ private struct SkippedBlocks {
   var highestSequence: UInt64 = 0
   /// The highest format among the blocks that arrived after the time limit.
   var laterFormat: UInt32 = 0
-  var firstDeleted: (previous: [UInt8], copies: BlockCopies)?
+  var firstDeleted: (previous: [UInt8], dates: BlockDates)?
   /// The latest objection of each patient, by row id and site.
   var objections: [[UInt8]: Fact] = [:]
 

@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Glibc
 import SQLite
 import SegmentStore
 import SlaveCloud
@@ -31,6 +32,11 @@ final class RecordIndex {
     var parts: [Int: Place] = [:]
     /// The deletion marker, if the slave was told to delete this copy.
     var deletion: Place?
+
+    /// Whether a running slave has compacted a segment with this copy since it was listed.
+    fileprivate var hasMoved: Bool {
+      (parts.values + [deletion].compactMap { $0 }).contains { store.hasReplaced($0.file) }
+    }
   }
 
   let readBytes = Locked<UInt64>(0)
@@ -40,9 +46,13 @@ final class RecordIndex {
   private(set) var journals: [[UInt8]: UInt64] = [:]
   private(set) var hasShadows = false
   private(set) var emptySources: [String] = []
+  /// How often a store has been listed again.
+  private(set) var refreshes = 0
   private let database: Database
   private let findings: Findings
 
+  /// How often a step is repeated if running slaves move what it reads.
+  static let repetitions = 3
   private static let markerPart = -1
 
   init(path: String, findings: Findings) throws {
@@ -62,7 +72,7 @@ final class RecordIndex {
   /// Adds a store. One that cannot be read is reported, because the others may be enough.
   func add(_ origin: StoreCopy.Origin) throws {
     let store: StoreCopy?
-    do { store = try StoreCopy(origin, counting: readBytes) } catch {
+    do { store = try list(origin) } catch {
       return findings.report("\(error)", ["source": .string(origin.name)])
     }
     guard let store else {
@@ -80,20 +90,46 @@ final class RecordIndex {
   /// there were any.
   func refresh(_ copies: [Copy]) throws -> Bool {
     var hasChanged = false
-    for copy in copies where copy.parts.values.contains(where: { $0.store.hasReplaced($0.file) }) {
-      guard let number = stores.firstIndex(where: { $0 === copy.store }),
-        let store = try? StoreCopy(copy.store.origin, counting: readBytes)
+    for copy in copies where copy.hasMoved {
+      guard let number = stores.firstIndex(where: { $0 === copy.store }), try listAgain(number)
       else { continue }
-      stores[number] = store
-      try database.query("DELETE FROM records WHERE store = ?", [.integer(Int64(number))])
       try index(number)
       hasChanged = true
     }
     return hasChanged
   }
 
+  /// Lists the segments of a store. A running slave may remove one before its header is read.
+  private func list(_ origin: StoreCopy.Origin) throws -> StoreCopy? {
+    for _ in 0..<Self.repetitions {
+      do { return try StoreCopy(origin, counting: readBytes) } catch let error as DiskError
+        where error.code == ENOENT
+      {}
+    }
+    return try StoreCopy(origin, counting: readBytes)
+  }
+
+  /// Lists the segments of a store again, and forgets its records. Returns false, and changes
+  /// nothing, if the store cannot be read.
+  private func listAgain(_ number: Int) throws -> Bool {
+    guard let store = try? list(stores[number].origin) else { return false }
+    stores[number] = store
+    try database.query("DELETE FROM records WHERE store = ?", [.integer(Int64(number))])
+    refreshes += 1
+    return true
+  }
+
   private func index(_ number: Int) throws {
+    for _ in 0..<Self.repetitions {
+      if try indexSegments(number) || !listAgain(number) { return }
+    }
+    _ = try indexSegments(number)
+  }
+
+  /// Returns false if a running slave has removed a segment, whose records are now in another one.
+  private func indexSegments(_ number: Int) throws -> Bool {
     let store = stores[number]
+    var isComplete = true
     try database.begin()
     for (place, file) in store.files.enumerated() {
       try Task.checkCancellation()
@@ -101,7 +137,9 @@ final class RecordIndex {
         "listing \(printable(store.origin.name)): segment \(place + 1) of \(store.files.count)")
       var records: [StoreCopy.Record] = []
       do { records = try store.records(of: file) } catch {
-        if !store.hasReplaced(file) {
+        if store.hasReplaced(file) {
+          isComplete = false
+        } else {
           findings.report(
             "\(error)", ["source": .string(store.origin.name), "file": .string(file.name)])
         }
@@ -109,6 +147,7 @@ final class RecordIndex {
       for record in records { try insert(record, store: number, file: place) }
     }
     try database.commit()
+    return isComplete
   }
 
   private func insert(_ record: StoreCopy.Record, store: Int, file: Int) throws {
@@ -139,7 +178,36 @@ final class RecordIndex {
       """, [.integer(isBlock ? 1 : 0), .blob(name)] + numbers.map { .integer(Int64($0)) })
   }
 
-  func copies(of block: BlockName) throws -> [Copy] { try copies(block.bytes, isBlock: true) }
+  /// Tries the copies of a block or a root until `body` opens one.
+  func open<Value>(_ name: BlockName, _ body: (SealedBlock) -> Value?) throws
+    -> (value: Value, sealed: SealedBlock)?
+  {
+    for _ in 0...Self.repetitions {
+      let copies = try copies(name.bytes, isBlock: true)
+      for place in copies.compactMap({ $0.parts[0] }) {
+        let count = place.bytes.count - StoredKey.dateBytes
+        guard (0...BlockName.maximumBytes).contains(count),
+          let bytes = place.read(StoredKey.dateBytes..<place.bytes.count)
+        else { continue }
+        let sealed = SealedBlock(name: name, bytes: bytes)
+        if let value = body(sealed) { return (value, sealed) }
+      }
+      guard try refresh(copies) else { break }
+    }
+    return nil
+  }
+
+  /// Reads when a block or a root arrived at the slaves, and when it was deleted there.
+  func dates(of name: BlockName) throws -> BlockDates {
+    var repetitions = Self.repetitions
+    while true {
+      let copies = try copies(name.bytes, isBlock: true)
+      let dates = BlockDates(copies, slaves: journals.count)
+      // No seal proves a date, so only its segment shows that it was read at the right place.
+      guard repetitions > 0, try refresh(copies) else { return dates }
+      repetitions -= 1
+    }
+  }
 
   func shadows(startingWith prefix: [UInt8]) throws -> [Copy] { try copies(prefix, isBlock: false) }
 
@@ -178,61 +246,5 @@ final class RecordIndex {
       ORDER BY name DESC LIMIT 1
       """, [.blob(name?.bytes ?? [0xff])]
     ) { $0.blob(0) }.flatMap { BlockName($0) }
-  }
-}
-
-/// All copies of a block or a root. Its seal proves its content; the dates of its arrival and
-/// deletion are taken from the majority of the slaves.
-struct BlockCopies {
-  let name: BlockName
-  let copies: [RecordIndex.Copy]
-  /// The number of slaves that must confirm a date. If one were enough, an attacker could pick a
-  /// slave with a wrong clock.
-  private let witnesses: Int
-
-  init(_ name: BlockName, in index: RecordIndex) throws {
-    self.name = name
-    copies = try index.copies(of: name)
-    witnesses = index.journals.count > 2 ? 2 : 1
-  }
-
-  /// Tries the copies until one opens.
-  func open<Value>(_ body: (SealedBlock) -> Value?) -> (value: Value, sealed: SealedBlock)? {
-    for place in copies.compactMap({ $0.parts[0] }) {
-      let count = place.bytes.count - StoredKey.dateBytes
-      guard (0...BlockName.maximumBytes).contains(count),
-        let bytes = place.read(StoredKey.dateBytes..<place.bytes.count)
-      else { continue }
-      let sealed = SealedBlock(name: name, bytes: bytes)
-      if let value = body(sealed) { return (value, sealed) }
-    }
-    return nil
-  }
-
-  /// The copies, grouped by slave. An attacker can add copies under the same name, but cannot
-  /// replace one.
-  private var bySlave: [[RecordIndex.Copy]] {
-    Array(Dictionary(grouping: copies, by: \.store.identity).values)
-  }
-
-  /// The median of the times at which the block arrived at the slaves, or nil if too few have it.
-  var arrival: Timestamp? {
-    let dates = bySlave.compactMap { $0.compactMap { $0.parts[0]?.date }.min() }.sorted()
-    guard dates.count >= witnesses else { return nil }
-    return Timestamp(milliseconds: dates[max(witnesses - 1, (dates.count - 1) / 2)])
-  }
-
-  func hasArrived(before time: Timestamp?) -> Bool {
-    time.map { (arrival ?? .latest) < $0 } ?? true
-  }
-
-  /// Returns whether most slaves were told to delete the block, before `time` if that is given.
-  func isDeleted(before time: Timestamp?) -> Bool {
-    func isMarked(_ copy: RecordIndex.Copy) -> Bool {
-      guard let marker = copy.deletion else { return false }
-      return time.map { marker.date ?? 0 < $0.milliseconds } ?? true
-    }
-    let slaves = bySlave
-    return 2 * slaves.count { $0.allSatisfy(isMarked) } > slaves.count
   }
 }

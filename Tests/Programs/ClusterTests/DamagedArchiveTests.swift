@@ -1,9 +1,12 @@
+import ArchiveReader
 import Base
 import Enrollment
 import Foundation
+import KeyControl
 import Keys
 import Messages
 import SegmentStore
+import Terminal
 import TestScheduling
 import TestSupport
 import Testing
@@ -21,6 +24,7 @@ import Testing
       try await archive.oneSlaveCannotBackdateABlock()
       try await archive.rottenShadowsAreNamedByPatientAndSeries()
       try await archive.aGapIsReportedAndCostsOnlyItsOwnFiles()
+      try await archive.aCompactionOfTheJournalMakesNoGap()
       try await archive.eachOfAHundredChangedBytesIsFound()
       try await archive.killedRestoresContinue()
       try await archive.aBlockThatTheRestoreHasMissedRaisesAnAlarm()
@@ -203,6 +207,39 @@ private struct StoppedArchive {
       #expect(outcome.problems.contains { $0["problem"]?.text?.contains("gap") == true })
       #expect(try restoredFiles() == 4 && outcome.status == 1, outcome.comment)
     }
+  }
+
+  /// Running slaves may move all blocks after a restore has listed them.
+  func aCompactionOfTheJournalMakesNoGap() async throws {
+    let sheet = try (cluster.sheet, contents(of: cluster.sheet))
+    for before in [nil, Runtime.clock.wallTime()] {
+      let journals = try slaves.indices.map { number in
+        let copy = cluster.directory.path("journal-\(number)")
+        try Runtime.disk.removeTree(copy)
+        try FileManager.default.copyItem(atPath: slaves[number] + "/journal", toPath: copy)
+        return copy
+      }
+      let archive = try Archive(
+        journals.map(SlaveSource.init(folder:)), key: RecoveryKey(sheets: [sheet]), before: before,
+        workFolder: cluster.directory.path("work"), findings: Findings(Output(json: false)))
+      for journal in journals { try await Self.moveAllRecords(in: journal) }
+      let state = try archive.buildState()
+      try #expect(archive.findings.problems == 0 && state.sitesWithRows() == ["main"])
+      let end = try #require(archive.endsAt)
+      #expect(end.distance(to: Runtime.clock.wallTime()) < .seconds(3600))
+      try archive.close()
+    }
+  }
+
+  /// Writes the first record of a store again, and removes its old bytes.
+  private static func moveAllRecords(in folder: String) async throws {
+    let key = try #require(records(in: folder).first).key
+    let store = try await blocking {
+      try SegmentStore.open(directory: folder, disk: Runtime.disk).0
+    }
+    _ = try await store.append([(key, #require(await store.read(key: key)))])
+    _ = try await store.purge(maximumBytesPerSecond: 0)
+    await store.close()
   }
 
   /// The full check changes one byte at a time.
