@@ -122,8 +122,8 @@ def test_training_does_not_slow_uploads(consortium):
     say(f"ratios of the pairs: {' '.join(f'{ratio:.2f}' for ratio in ratios)}")
     figure("uploads per second without and with training",
            [statistics.median(rates[is_on]) for is_on in (False, True)])
-    assert figure(f"ratio, median of {PAIRS} pairs", statistics.median(ratios)) >= 0.95
-    figure("  lowest, highest", [min(ratios), max(ratios)])
     figure(f"trainer's CPU seconds during {FILES} uploads", statistics.median(used))
+    figure("ratio, lowest and highest", [min(ratios), max(ratios)])
+    assert figure(f"ratio, median of {PAIRS} pairs", statistics.median(ratios)) >= 0.95
     assert figure("the same trainer continues after the uploads",
                   "yes" if wait_for_training(site) == trainer else "no") == "yes"
