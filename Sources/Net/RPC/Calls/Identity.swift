@@ -8,7 +8,7 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
 
   public let cluster: String
   /// The roles of the holder: one role, or several roles of people. Invariant: they are in the
-  /// order of ``Role/allCases``.
+  /// order of `Role.allCases`.
   public let roles: [Role]
   /// The node's name in the cluster: `NAME` at the site ``mainSite``, `SITE/NAME` at any other.
   public let node: String

@@ -53,7 +53,7 @@ extension CallContext {
   ///
   /// The last error is thrown if this call's deadline leaves no time for another attempt, because
   /// it tells more than DEADLINE_EXCEEDED would. It is also thrown once its reason has lasted for
-  /// the time that ``Reason/retryWindow`` allows.
+  /// the time that `Reason.retryWindow` allows.
   ///
   /// - Parameter attempts: the most attempts, which keeps short the work that a person waits for.
   ///   The limit does not apply to the error that a server is not the leader.
