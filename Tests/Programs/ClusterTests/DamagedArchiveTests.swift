@@ -1,4 +1,3 @@
-import ArchiveReader
 import Base
 import Enrollment
 import Foundation
@@ -10,6 +9,8 @@ import Terminal
 import TestScheduling
 import TestSupport
 import Testing
+
+@testable import ArchiveReader
 
 /// `restore` and `check` with wrong keys, damaged slaves and kills. The cases share one archive,
 /// because its cluster takes most of the time.
@@ -227,6 +228,10 @@ private struct StoppedArchive {
       try #expect(archive.findings.problems == 0 && state.sitesWithRows() == ["main"])
       let end = try #require(archive.endsAt)
       #expect(end.distance(to: Runtime.clock.wallTime()) < .seconds(3600))
+      // The blocks may also move after the end is found.
+      for journal in journals { try await Self.moveAllRecords(in: journal) }
+      let last = try #require(try archive.index.name(before: nil))
+      #expect(try archive.index.open(last, { BlockCipher.open($0, keys: archive.keys) }) != nil)
       try archive.close()
     }
   }
