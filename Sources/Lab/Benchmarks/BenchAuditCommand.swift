@@ -80,7 +80,7 @@ struct BenchAuditCommand: ToolCommand {
   private func prepare(_ cluster: DevCluster, _ setting: String, _ items: [UploadItem]) async throws
     -> (ClusterConnection, [UploadItem])
   {
-    try await cluster.restart(with: setting)
+    try await cluster.restart(cluster.plan.nodes, with: setting)
     let connection = try await cluster.connect()
     let target = ImageOwnerTarget(try connection.remote(.imageOwner))
     let stored = await Uploader(target: target, concurrency: Self.clients).run(items).compactMap {

@@ -40,7 +40,8 @@ struct BenchClusterOptions: ParsableArguments, Sendable {
 
   @Flag(help: "Log connections on standard error.") var verbose = false
 
-  /// Runs the body with a temporary cluster.
+  /// Runs the body with a temporary cluster. Its user's daemon has no cache, so each read of a file
+  /// reaches the slaves.
   func run<Figures>(
     _ settings: DevSettings, _ output: Output, _ body: (DevCluster) async throws -> Figures
   ) async throws -> Figures {
@@ -48,21 +49,26 @@ struct BenchClusterOptions: ParsableArguments, Sendable {
     var settings = settings
     settings.model = model
     settings.encoder = try EncoderSource.chosenPath(option: encoder ?? EncoderSource.none)
-    return try await DevCluster.temporarily(settings, output: output, verbose: verbose, body)
+    return try await DevCluster.temporarily(settings, output: output, verbose: verbose) { cluster in
+      try await cluster.restart(cluster.plan.nodes(.imageUser), with: "cache_bytes = 0")
+      return try await body(cluster)
+    }
   }
 }
 
 extension DevCluster {
-  /// Restarts all daemons with one more setting at the top of their configuration files.
+  /// Restarts daemons with one more setting at the top of their configuration files.
   ///
-  /// - Parameter setting: a line of TOML for all daemons.
-  func restart(with setting: String) async throws {
-    try stop(plan.nodes)
-    for path in plan.nodes.map({ folder.configuration($0.name) }) {
-      let others = try Runtime.disk.read(path, maximumBytes: 1 << 20)
-      try Runtime.disk.write(Array("\(setting)\n".utf8) + others, to: path)
+  /// - Parameter setting: a line of TOML that each of these daemons accepts.
+  func restart(_ nodes: [DevNode], with setting: String) async throws {
+    try await blocking {
+      try stop(nodes)
+      for path in nodes.map({ folder.configuration($0.name) }) {
+        let others = try Runtime.disk.read(path, maximumBytes: 1 << 20)
+        try Runtime.disk.write(Array("\(setting)\n".utf8) + others, to: path)
+      }
     }
-    try await start(plan.nodes, timeout: .seconds(60)) { _ in }
+    try await start(nodes, timeout: .seconds(60)) { _ in }
   }
 }
 

@@ -11,7 +11,8 @@ struct BenchEndToEndCommand: ToolCommand {
     discussion: """
       Starts a cluster in a temporary folder, with the daemons next to this program, and removes \
       it afterwards. Uploads all images, 4 at a time. Then queries with each of them (at most \
-      200), one after another, for 5 results with their originals.
+      200), one after another, for 5 results with their originals. The user's daemon has no \
+      cache.
 
       EXAMPLE
         sfmedir-lab bench e2e --images scans/ --json

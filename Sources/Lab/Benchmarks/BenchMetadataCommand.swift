@@ -11,11 +11,11 @@ struct BenchMetadataCommand: ToolCommand {
     abstract:
       "Measure small replicated writes and linearizable reads of two masters and a witness.",
     discussion: """
-      Starts two masters and a witness in a temporary folder (TMPDIR selects the disk), and \
-      removes them afterwards. A write sets a site's quota: a ping to its caller, and one log \
-      entry that is durable on two voters and applied before it is acknowledged. A read lists the \
-      objects that miss shadows, of which there are none, and returns the current state. Each \
-      caller waits for a reply before its next call; all share one connection.
+      Starts a cluster in a temporary folder (TMPDIR selects the disk), and removes it afterwards. \
+      A write sets a site's quota: a ping to its caller, and one log entry. It is acknowledged \
+      when the entry is durable on two voters, and its block of the journal on the slaves. A read \
+      lists the objects that miss shadows, of which there are none, and returns the current state. \
+      Each caller waits for a reply before its next call; all share one connection.
 
       'make bench WHAT=metadata' measures etcd in the same run.
 
@@ -63,7 +63,7 @@ struct BenchMetadataCommand: ToolCommand {
       DevSettings(slaves: DevPlan.fewestSlaves), output
     ) { cluster in
       // The calls are audited, and their rate exceeds the default limit for one person.
-      try await cluster.restart(with: "audit.calls_per_second = 1000000")
+      try await cluster.restart(cluster.plan.nodes, with: "audit.calls_per_second = 1000000")
       let connection = try await cluster.connect()
       let writes = QuotaWrites(masters: try connection.master())
       let load = MasterLoad(executor: connection.executor)
