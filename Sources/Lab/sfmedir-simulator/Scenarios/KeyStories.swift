@@ -262,7 +262,11 @@ enum KeyStories {
       await cluster.sfmedir.expect("admin member revoke \(name)", .temporary)
     }
     heal()
-    await cluster.sfmedir.insist("admin member revoke thief")
+    let revocation = await cluster.sfmedir.insist("admin member revoke thief")
+    // The command neither waits for nor counts a daemon that is not yet back at the primary.
+    let confirmed = Int(revocation.summary.integer("daemons") ?? 0)
+    let remaining = cluster.daemons.count { $0.name != "kce-2" }
+    if confirmed < remaining { await scheduler.sleep(for: .seconds(10)) }
     trace.expect(await !thief("ls").isSuccess)
   }
 
