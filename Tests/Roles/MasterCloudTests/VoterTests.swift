@@ -157,11 +157,11 @@ import Testing
     for number in 0..<150 {
       for command in Self.commit(number) { try await Self.propose(command, to: log) }
     }
-    // The log no longer has the entries that the second master needs.
-    let base = await first.node.driver.status()
-    // An answered command is applied; the driver may still have to count the last one.
-    #expect(base.applied >= 300)
-    #expect(base.logSizeBytes < 100_000)
+    // The log drops the entries that the second master needs, once the state has them on disk.
+    try await eventually {
+      let status = await first.node.driver.status()
+      return status.applied >= 300 && status.logSizeBytes < 100_000
+    }
 
     let two = try state("two")
     let second = try await RunningVoter(
