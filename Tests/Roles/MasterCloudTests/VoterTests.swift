@@ -157,8 +157,10 @@ import Testing
     for number in 0..<150 {
       for command in Self.commit(number) { try await Self.propose(command, to: log) }
     }
-    // The log drops the entries that the second master needs, once the state has them on disk.
+    // The log drops the entries that the second master needs after a checkpoint. Only an applied
+    // entry starts one, so repeat an upload, which stores nothing new.
     try await eventually {
+      for command in Self.commit(0) { try await Self.propose(command, to: log) }
       let status = await first.node.driver.status()
       return status.applied >= 300 && status.logSizeBytes < 100_000
     }
