@@ -34,7 +34,9 @@ def measure(build):
     if not raw:
         sys.exit(f"coverage: no profiles in {build}/profiles; run 'make check WHAT=coverage'")
     merged = build / "all.profdata"
-    subprocess.run([tool("llvm-profdata"), "merge", "-sparse", *raw, "-o", merged], check=True)
+    # A process that is killed during its exit leaves a truncated profile, which only warns.
+    merge = [tool("llvm-profdata"), "merge", "-sparse", "--failure-mode=all"]
+    subprocess.run([*merge, *raw, "-o", merged], check=True)
     tests = next((build / "debug").glob("*PackageTests.xctest"))
     report = subprocess.run(
         [tool("llvm-cov"), "export", "-summary-only", "-instr-profile", merged, tests],
