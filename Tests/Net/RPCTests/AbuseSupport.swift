@@ -113,9 +113,14 @@ final class AttackedServer: Sendable {
   }
 }
 
-/// The number of this process's sockets with this port on either side. Other tests use other ports.
+/// The number of this process's TCP sockets with this port on either side. Other tests use other
+/// TCP ports, but the process also has UDP sockets, whose ports can have the same numbers.
 func openSockets(of port: UInt16) -> Int {
   (0..<4096).count { descriptor in
+    var kind: Int32 = 0
+    var kindBytes = socklen_t(MemoryLayout<Int32>.size)
+    getsockopt(Int32(descriptor), SOL_SOCKET, SO_TYPE, &kind, &kindBytes)
+    guard kind == Int32(SOCK_STREAM.rawValue) else { return false }
     var address = sockaddr_in()
     for function in [getsockname, getpeername] {
       var length = socklen_t(MemoryLayout<sockaddr_in>.size)
