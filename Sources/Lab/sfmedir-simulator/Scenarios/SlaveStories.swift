@@ -74,10 +74,14 @@ enum SlaveStories {
 
   /// Checks that `drain --wait` gives up if the slaves' disks hang, so that no repair pass ends.
   static func theWaitForAStalledDrainEnds() async {
-    let cluster = await archive(slaves: 4, threshold: 2, shadows: 3, repairs: true).cluster
+    let archive = await archive(slaves: 4, threshold: 2, shadows: 3, repairs: true)
+    let cluster = archive.cluster
+    // Placement is random, and the drain of a slave without shadows ends at once.
+    let why = await cluster.sfmedir.expect("admin why \(archive.model.cases[0].files[0].id)")
+    let holder = why["shadow"].first?.string("slave") ?? ""
     for slave in cluster[.slave] { slave.host.diskDelay = Duration.seconds(600).wholeNanoseconds }
     let outcome = await cluster.sfmedir.expect(
-      "admin node drain scs-1 --wait --timeout 3", .temporary)
+      "admin node drain \(holder) --wait --timeout 3", .temporary)
     trace.expect("\(outcome)".contains("no progress"))
   }
 
