@@ -58,7 +58,8 @@ struct ReasonGenerator {
           }
         }
 
-        /// How long repeating the call can help. Nil if its status and deadline decide.
+        /// The longest time for which a client retries an RPC that keeps failing for this reason.
+        /// Zero forbids retries. With nil, only the RPC's status code and deadline limit them.
         public var retryWindow: Duration? {
           switch self {
       \(cases { $0.retrySeconds.map { ".seconds(\($0))" } })
@@ -66,7 +67,8 @@ struct ReasonGenerator {
           }
         }
 
-        /// What a user of the command line can do. Nil if the advice for the status applies.
+        /// The advice that the command line prints with this error, or nil if it prints the general
+        /// advice for the error's status code.
         public var advice: String? {
           switch self {
       \(cases { $0.advice.isEmpty ? nil : "\"\($0.advice == "-" ? "" : $0.advice)\"" })

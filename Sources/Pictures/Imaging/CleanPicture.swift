@@ -24,8 +24,9 @@ public struct CleanPicture: Sendable {
     }
   }
 
-  /// Returns the compressed bytes of `original` that the cleaned ``file`` lacks, with which
-  /// ``Remainder/apply(_:to:)`` rebuilds the original. Returns nil if there are too many of them.
+  /// Compresses the texts, Exif data and other parts of `original` that the copy in ``file`` leaves
+  /// out. ``Remainder/apply(_:to:)`` rebuilds the original from the copy and this result. Returns
+  /// nil if these parts exceed `Deflate.maximumBytes`.
   public func remainder(of original: [UInt8]) -> [UInt8]? {
     Remainder.make(of: original, shared: shared)
   }

@@ -11,6 +11,10 @@ package struct SearchedPictures: Sendable {
 
   /// Fetches from the index the pictures that may be among the `count` patients, series or pictures
   /// nearest to `query`. Returns a search that ranks these pictures.
+  ///
+  /// - Parameters:
+  ///   - encoded: the query's embedding, or nil to compare only descriptors.
+  ///   - examples: the pictures that a person has marked as like or unlike the wanted ones.
   package func search(
     for query: DescriptorQuery, _ encoded: Search.Encoded?, count: Int, of unit: ResultUnit,
     examples: [Feedback.Example] = []

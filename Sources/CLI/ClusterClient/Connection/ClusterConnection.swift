@@ -88,8 +88,8 @@ package final class ClusterConnection: Sendable {
   private static let joiningAdvice =
     "an officer makes a join file with 'sfmedir admin member add'; use it with 'sfmedir login FILE'"
 
-  /// Throws a permission error unless the person has this role. Commands call it so that they do
-  /// not report a separate refusal from each daemon.
+  /// Throws a permission error unless the person who is logged in has this role. The command line
+  /// calls it first, so that it does not report a separate refusal from each daemon.
   package func require(_ role: Role) throws {
     guard !person.roles.contains(role) else { return }
     var failure = CommandFailure(RPCError(.permissionDenied, ""), during: "")

@@ -33,8 +33,8 @@ package struct SiteExport {
   /// The size limit of a table. A manifest has about 600 bytes for each file.
   private static let maximumTableBytes = 4 << 30
 
-  /// Reads the tables of an export. Throws if a table is missing or invalid, or if a path in the
-  /// manifest leads out of the folder.
+  /// Reads the CSV tables of a site's exported folder (docs/formats/export.md). Throws if a table
+  /// is missing or invalid, or if a path in the table of files leads out of the folder.
   package init(folder: String) throws {
     self.folder = try Self.realPath(folder)
     try read(ExportManifest.fileName, ExportManifest.columns) { try $0.addFile($1) }

@@ -22,7 +22,7 @@ extension FileMetadata {
   static let rejectionNote = "it is a rejection note"
 
   /// Whether the file is a DICOM rejection note (IHE IOCM): a document that asks an archive to
-  /// withdraw other DICOM instances. Only the file's own site knows this.
+  /// withdraw other DICOM instances. Other sites than the file's own always see false.
   public var isRejectionNote: Bool { noCase == Self.rejectionNote }
 
   /// The size of the file's frames as they are displayed, with square pixels. Boxes are measured in

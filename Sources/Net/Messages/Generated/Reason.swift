@@ -627,7 +627,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     }
   }
 
-  /// How long repeating the call can help. Nil if its status and deadline decide.
+  /// The longest time for which a client retries an RPC that keeps failing for this reason.
+  /// Zero forbids retries. With nil, only the RPC's status code and deadline limit them.
   public var retryWindow: Duration? {
     switch self {
     case .mastersUnreachable: .seconds(1)
@@ -646,7 +647,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     }
   }
 
-  /// What a user of the command line can do. Nil if the advice for the status applies.
+  /// The advice that the command line prints with this error, or nil if it prints the general
+  /// advice for the error's status code.
   public var advice: String? {
     switch self {
     case .fileTooLarge: "store a larger file first, and search by its id; 'whole_file_bytes' in the user's configuration sets the limit for queries"

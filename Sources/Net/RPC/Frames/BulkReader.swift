@@ -11,7 +11,7 @@ public final class BulkReader: @unchecked Sendable {
   ///
   /// - Parameters:
   ///   - piece: returns the next bytes, or nil if there are none.
-  ///   - end: runs before the last bytes are returned.
+  ///   - end: runs before the last bytes are returned, so that a final check can still throw.
   public init(
     count: Int, piece: @escaping @Sendable () async throws -> [UInt8]?,
     end: @escaping @Sendable () async throws -> Void = {}

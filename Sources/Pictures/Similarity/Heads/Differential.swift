@@ -12,7 +12,7 @@ public struct Differential<Case> {
     /// label.
     ///
     /// - Parameters:
-    ///   - unit: the number of the result's patient or series. The list has each number only once.
+    ///   - unit: the number of the result's patient or series. Only one result of each is listed.
     ///   - value: the result's value of the label, or nil if it has none that the head knows.
     ///   - isCopy: whether the result is the query's own picture; see ``Match/isCopy``.
     ///   - standsOut: whether the result is much nearer to the query than those of other patients.

@@ -126,9 +126,15 @@ extension HeadSums {
     classes * (1 + size) + size * (size + 1) / 2
   }
 
-  /// Restores the sums for a head from their ``moments`` and the number of pictures. Returns nil
-  /// unless the moments have the size for these classes, and a magnitude of at most 2.
-  /// - Parameter error: the root mean square of the rounding error in each sum.
+  /// Rebuilds the sums of labelled embeddings, from which a head is fitted, from their means. It is
+  /// the inverse of ``moments``. Returns nil if `moments` has the wrong length, or a value outside
+  /// of -2...2.
+  ///
+  /// - Parameters:
+  ///   - moments: the means, which are ``momentCount(classes:)`` values.
+  ///   - pictures: the number of pictures over which the means were taken.
+  ///   - classes: the number of different label values.
+  ///   - error: the root mean square of the rounding error in each sum.
   public init?(moments: [Float], pictures: Int, classes: Int, error: Double = 0) {
     guard moments.count == Self.momentCount(classes: classes), moments.allSatisfy({ abs($0) <= 2 })
     else {
