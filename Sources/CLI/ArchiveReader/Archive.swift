@@ -14,8 +14,8 @@ import Terminal
 package final class Archive {
   package let keyStore: RestoredKeyStore
   package let findings: Findings
-  /// The time at which the last restored change arrived at the slaves.
-  /// `buildState()` sets it.
+  /// The time at which the slaves received the last journal block that ``buildState()`` has
+  /// restored, or the block's own time if that is unknown. It is nil before that function has run.
   package private(set) var endsAt: Timestamp?
   let keys: KeyRing
   let index: RecordIndex
@@ -27,11 +27,11 @@ package final class Archive {
   private let lock: any DiskLock
 
   /// Opens the archive on the given slaves: locks the work folder, indexes the slaves' journals,
-  /// and opens the root with the recovery key. If `before` is given, later roots and blocks are
-  /// ignored.
+  /// and opens the root with the recovery key. If `before` is given, roots and blocks that the
+  /// slaves received later are ignored.
   ///
-  /// The work folder keeps intermediate results that a second run can reuse. It gets only data that
-  /// masters may know. Problems in the archive are reported to `findings`.
+  /// The local `workFolder` keeps intermediate results that a second run can reuse. It gets only
+  /// data that masters may know. Problems in the archive are reported to `findings`.
   package init(
     _ sources: [SlaveSource], key: RecoveryKey, before: Timestamp?, workFolder: String,
     findings: Findings

@@ -10,7 +10,8 @@ package struct SlaveSource {
   /// The store of the shadows, or nil if only the journal was copied.
   let shadows: StoreCopy.Origin?
 
-  /// Finds the stores at `path`, which is a slave's folder or its configuration file.
+  /// Finds the stores of one slave. `path` is the slave's folder, or its configuration file, which
+  /// may name a folder, a bucket or both.
   package static func find(at path: String) throws -> [SlaveSource] {
     if Runtime.disk.isDirectory(path) { return [SlaveSource(folder: path)] }
     guard Runtime.disk.exists(path) else { throw DiskError.missing(path: path) }

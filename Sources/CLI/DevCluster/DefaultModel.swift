@@ -10,9 +10,9 @@ package enum DefaultModel {
 
   /// Returns the absolute path of the model file, and throws if there is none.
   ///
-  /// The path is the option, else SFMEDIR_MODEL, else a model in a folder `Models` next to or above
-  /// the program, as in a source tree, else the model of the Debian package. If a folder has
-  /// several models, `default.safetensors` is chosen.
+  /// The path is `option` (the value of `--model`), else SFMEDIR_MODEL, else a model in a folder
+  /// `Models` in or above `executableDirectory`, as in a source tree, else the model of the Debian
+  /// package. If a folder has several models, `default.safetensors` is chosen.
   package static func find(option: String?, executableDirectory: String) throws -> String {
     let named = option ?? getenv("SFMEDIR_MODEL").map { String(cString: $0) }
     if let named, !named.isEmpty {

@@ -10,7 +10,8 @@ import Processes
 import RPC
 import Terminal
 
-/// Settings for a cluster on one machine; nil keeps the current value, or uses the default.
+/// The requested settings for a development cluster, which runs on one machine. A property that is
+/// nil keeps an existing cluster's value, and gives a new cluster the default.
 package struct DevSettings: Sendable {
   package var slaves: Int?
   package var owners: Int?
@@ -50,7 +51,7 @@ package struct DevCluster: Sendable {
   package let processes: DevProcesses
   package let logger: Logger
 
-  /// The nodes of the plan that no operator has removed from the cluster.
+  /// The daemons of this development cluster, except those that an operator has removed from it.
   package var members: [DevNode] { folder.members(of: plan) }
 
   package static func load(_ folder: DevFolder, logger: Logger) throws -> DevCluster {
@@ -71,9 +72,11 @@ package struct DevCluster: Sendable {
       advice: "nodes are \(plan.nodes.map(\.name).joined(separator: ", "))")
   }
 
-  /// Creates the cluster if there is none, and starts the daemons that do not run.
+  /// Creates a development cluster in `folder` if there is none, and starts the daemons that do not
+  /// run. Restarts daemons whose settings have changed. If it fails, it stops the daemons that it
+  /// has started.
   ///
-  /// Stops the daemons that it started if it fails.
+  /// `timeout` limits the wait until the daemons are ready, and `remark` gets progress messages.
   package static func up(
     _ folder: DevFolder, settings: DevSettings, timeout: Duration, logger: Logger,
     remark: @escaping @Sendable (String) -> Void
@@ -238,7 +241,8 @@ package struct DevCluster: Sendable {
     }
   }
 
-  /// Starts these daemons of the development cluster, and returns the health of all its daemons.
+  /// Starts these daemons of the development cluster, waits up to `timeout` until all its daemons
+  /// are ready, and returns the health of each. `remark` gets progress messages.
   @discardableResult
   package func start(
     _ nodes: [DevNode], timeout: Duration, remark: (String) -> Void

@@ -27,7 +27,8 @@ package struct DevFolder: Sendable, Equatable {
   /// Returns the path of a copy of the node's configuration as `dev up` last wrote it.
   private func writtenCopy(_ node: String) -> String { "\(path)/run/\(node).written" }
   /// Returns the path of a configuration file for `sfmedir`: `cli.toml` for number 1, otherwise
-  /// `cli-NUMBER.toml`. That file prefers the owner's and the user's daemon with this number.
+  /// `cli-NUMBER.toml`. A development cluster numbers its owner and user daemons from 1, and
+  /// commands that use this file try the daemons with this number first.
   package func client(_ number: Int) -> String {
     number == 1 ? "\(path)/cli.toml" : "\(path)/cli-\(number).toml"
   }
@@ -69,8 +70,8 @@ package struct DevFolder: Sendable, Equatable {
     plan.nodes.filter { !Runtime.disk.exists(removalMark($0.name)) }
   }
 
-  /// Records that an operator has added a node to the cluster, or has removed it. Does nothing
-  /// unless this folder has a plan with that node.
+  /// Records that an operator has added the named node to the development cluster (`isMember` is
+  /// true), or has removed it. Does nothing unless this folder's `cluster.json` lists that node.
   package func record(_ node: String, isMember: Bool) throws {
     guard try loadPlan()?.node(node) != nil else { return }
     if isMember {
@@ -95,9 +96,10 @@ package struct DevFolder: Sendable, Equatable {
     }
   }
 
-  /// Writes the present settings into a node's configuration file, unless somebody has edited it.
+  /// Rewrites a node's configuration file with the settings that follow from `plan`, unless
+  /// somebody has edited the file by hand.
   ///
-  /// - Returns: false if there are new settings, and the file lacks them because it was edited.
+  /// - Returns: false if the file needs new settings but was left alone because it was edited.
   package func refreshConfiguration(of node: DevNode, _ plan: DevPlan) throws(DiskError) -> Bool {
     let planned = Array(DevConfigurationText(plan: plan, folder: self).daemon(node).utf8)
     let written = try? Runtime.disk.read(writtenCopy(node.name), maximumBytes: 1 << 20)

@@ -76,8 +76,10 @@ package enum EncoderSource {
 
   /// Reads or downloads a pretrained model, converts it to an encoder, and writes that to `path`.
   ///
-  /// `source` is a folder or a name on the hub. `digest` is the SHA-256, in hexadecimal, that the
-  /// model's weights must have.
+  /// `source` is a folder or a name on the Hugging Face hub. `digest` is the SHA-256, in
+  /// hexadecimal, that the model's weights must have. If it is nil, a folder is not checked, and a
+  /// download is checked against the built-in digest of the default model, or else the hub's, if it
+  /// states one.
   @discardableResult
   package static func fetch(_ source: String, digest: String?, to path: String, _ output: Output)
     async throws

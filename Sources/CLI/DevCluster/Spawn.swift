@@ -14,7 +14,8 @@ package enum Spawn {
       ?? ProcessIdentity(pid: pid, startTicks: 0, bootID: ProcessTable.bootID())
   }
 
-  /// Runs a program and returns its exit code.
+  /// Runs a program, appends its output to the file `log`, and waits for its end. Returns its exit
+  /// code, or 128 plus the number of the signal that has ended it.
   package static func run(
     _ executable: String, _ arguments: [String], log: String
   ) throws(DiskError) -> Int32 {

@@ -27,15 +27,17 @@ package struct FirstServer {
   package static let master = (node: "mcs-1", stateDirectory: "/var/lib/sfmedir/mcs")
 
   package var isRestored: Bool { stage == .restored }
-  /// The stores given for this installation that already hold an archive from an earlier one.
+  /// The slaves' folders and buckets, among those given to this installation, that an earlier
+  /// installation has used. A restore reads the archive from them.
   package var archive: [Store] { zip(stores, markers).filter { isOfArchive($1) }.map(\.0) }
   package var slaves: [String] { services.filter { $0.node.role == .slave }.map(\.node.name) }
   private var clientPath: String { ClientConfiguration.ownPath(option: nil).absolutePath }
 
   /// Prepares an installation: checks the machine and tests the stores, and changes nothing.
   ///
-  /// Without `stores`, the machine gets only the key control entity. `cluster` is the name of a new
-  /// cluster, or nil for a restore.
+  /// `stores` has a folder or bucket for each slave. If it is empty, the machine gets only the key
+  /// control entity. `cluster` is the name of a new cluster, or nil to restore a cluster from the
+  /// stores.
   package init(on machine: Machine, stores: [Store], cluster: String?) throws {
     self.machine = machine
     self.stores = stores
@@ -207,8 +209,9 @@ package struct FirstServer {
 }
 
 extension KeyControlConfiguration {
-  /// Writes a join file at `path` that admits a member with these roles for 24 hours. It replaces
-  /// an earlier file, and an earlier key of that name.
+  /// Writes a join file at `path` with which the person or node `name` can join with these roles
+  /// within 24 hours. It overwrites an existing file. If a member of that name exists, the key with
+  /// which the new one joins replaces that member's key.
   package func admit(_ name: String, as roles: Set<Role>, by path: String) throws {
     try Runtime.disk.removeTree(path)
     let request = CreateTokenRequest(

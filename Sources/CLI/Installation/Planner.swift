@@ -34,8 +34,10 @@ package struct PlannedNode: Sendable {
   var authorityFile: String { stateDirectory + "/bucket-authority.pem" }
 }
 
-/// Produces the configuration files for `init`, `join`, `restore --install`, `dev up` and Compose
-/// (docs/design/installation.md). It reads no file. cluster/config explains the settings.
+/// Produces the texts of the daemons' and the command line's configuration files, for the `sfmedir`
+/// commands `init`, `join`, `restore --install` and `dev up`, and for clusters of containers
+/// (docs/design/installation.md). It reads no file. The examples in cluster/config explain the
+/// settings.
 package struct Planner: Sendable {
   let cluster: String
   let keyControl: Address
@@ -86,6 +88,11 @@ package struct Planner: Sendable {
   }
 
   /// Returns the text of a person's configuration file `cli.toml`.
+  ///
+  /// - Parameters:
+  ///   - stateDirectory: the folder for the person's certificate and key.
+  ///   - joinFile: the path of the join file that the first command uses, or nil to name none.
+  ///   - comment: the text of the comment in the first line.
   package func client(stateDirectory: String, joinFile: String?, comment: String) -> String {
     let common = Self.lines([
       "cluster": cluster, "state_directory": stateDirectory, "join_file": joinFile,

@@ -26,8 +26,16 @@ package enum Store: Sendable, CustomStringConvertible {
   /// The name of the object that a slave writes into its bucket first.
   private static let claimName = "owner"
 
-  /// Creates a store from the path of an existing folder or the URL of a bucket. The other
+  /// Creates a store from `text`, the path of an existing folder or the URL of a bucket. The other
   /// arguments apply only to buckets.
+  ///
+  /// - Parameters:
+  ///   - text: the path or URL.
+  ///   - credentials: the path of the file with the access keys, or nil to use the role of the EC2
+  ///     instance.
+  ///   - region: the S3 region, or nil for "us-east-1".
+  ///   - authority: the path of the CA certificate that verifies the bucket's server, or nil to
+  ///     trust the system's certificates.
   package init(_ text: String, credentials: String?, region: String?, authority: String?) throws {
     guard text.contains("://") else {
       guard Runtime.disk.isDirectory(text), let resolved = realpath(text, nil) else {

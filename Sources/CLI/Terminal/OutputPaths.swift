@@ -3,7 +3,8 @@ import Glibc
 
 /// Checks the files and folders that a command will write.
 package enum OutputPaths {
-  /// Throws if a file cannot be written, is given twice, or is one of the inputs.
+  /// Throws if one of the paths in `outputs` cannot be written, occurs twice, or is the same file
+  /// as one of the command's `inputs`. Nil entries are ignored.
   package static func check(_ outputs: [String?], inputs: [String] = []) throws {
     let outputs = outputs.compactMap { $0 }
     for (number, path) in outputs.enumerated() {

@@ -30,6 +30,9 @@ extension AuditLog: CallAuditor {
   /// Writes the audit entry of a finished call. Routine calls (``AuditSettings/exemptMethods``) and
   /// redirections to the leader usually get none. Throws if `audit_required` is set and the entry
   /// cannot be written.
+  ///
+  /// `files` has the ids of the files that the call concerns, `detail` is a free text from its
+  /// handler, and `error` is nil if the call has succeeded.
   public func record(
     _ context: CallContext, files: [[UInt8]], detail: String, error: RPCError?
   ) async throws(RPCError) {

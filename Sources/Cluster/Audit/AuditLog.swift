@@ -45,8 +45,8 @@ public final class AuditLog: AuditTrail {
     }
   }
 
-  /// This log as the hook with which the RPC server records its calls, or nil if the configuration
-  /// turns the recording of calls off.
+  /// The hook with which the RPC server records its calls in the audit journal. It is this object
+  /// itself, or nil if the configuration turns the recording of calls off.
   public var auditor: (any CallAuditor)? { settings.isEnabled ? self : nil }
 
   /// Records the daemon's start, and starts the workers that export and expire audit entries. A

@@ -6,7 +6,7 @@ public struct ChainVerifier: Sendable {
   /// A place at which an audit journal fails its verification.
   public struct Finding: Sendable, Equatable {
     public let file: String
-    /// The sequence number of the audit entry that belongs at the faulty place.
+    /// The sequence number that the audit entry at the place of the fault should have.
     public let entry: UInt64
     public let offset: Int
     public let problem: Problem
@@ -47,8 +47,8 @@ public struct ChainVerifier: Sendable {
   ///   one.
   public init(remembered: ChainTip? = nil) { self.remembered = remembered }
 
-  /// The faults that were found in the audit journal. They assume that all of the journal's files
-  /// have been added to this verifier.
+  /// The faults that were found in the audit journal. Read this only after ``add(_:)`` has got all
+  /// of the journal's files; before that, it may report entries as missing.
   public var findings: [Finding] {
     var all = found + tails.values.sorted { $0.file < $1.file }
     if let missingStart { all.insert(missingStart.finding, at: 0) }

@@ -16,6 +16,7 @@ public final class LossAlarm: Sendable {
   /// - Parameters:
   ///   - action: the alarm's name in the audit journal.
   ///   - undoDays: the number of days for which deleted items are kept before they are destroyed.
+  ///   - audit: the audit journal in which the alarm is raised. If nil, no alarm is raised.
   public init(_ action: String, undoDays: Int, audit: (any AuditTrail)?) {
     self.action = action
     self.undoDays = undoDays
@@ -26,11 +27,11 @@ public final class LossAlarm: Sendable {
   /// but at least 20 and at most 10,000.
   public static func threshold(of total: UInt64) -> UInt64 { min(max(20, total / 10), 10_000) }
 
-  /// Raises the alarm if `count`, the number of items that are due for deletion, has grown by
-  /// ``threshold(of:)``. The growth is measured from the lowest count since the last alarm, or from
-  /// 0 before the first.
+  /// Raises the alarm if `count`, the number of items that are due for deletion among `total`
+  /// items, has grown by at least ``threshold(of:)``. The growth is measured from the lowest count
+  /// since the last alarm, or from 0 before the first alarm.
   ///
-  /// - Parameter what: the rest of the alarm's text, which begins with "COUNT of TOTAL".
+  /// The alarm's text is the two numbers followed by `what`, as in "30 of 200 " + `what`.
   public func check(_ count: UInt64, of total: UInt64, _ what: String) async throws {
     let isDue = reported.withLock { reported in
       let lowest = min(reported ?? baselineAtStart(count: count), count)

@@ -29,9 +29,8 @@ extension ConfigurationSection {
     return text
   }
 
-  /// Reads an integer setting.
-  ///
-  /// - Parameter range: the allowed values.
+  /// Reads the integer setting named `key`, and throws if it is outside `range`. If the setting is
+  /// absent, returns `fallback`, or throws if that is nil.
   public func integer(
     _ key: String, default fallback: Int? = nil, in range: ClosedRange<Int> = 0...Int.max
   ) throws(ConfigurationError) -> Int {
@@ -154,7 +153,9 @@ extension ConfigurationSection {
     return texts
   }
 
-  /// Reads a setting that is a list of distinct names, whose length must be in `counts`.
+  /// Reads a setting that is a list of distinct names, each of 1 to 63 of a-z, 0-9 and hyphens. The
+  /// number of names must be in `counts`. If the setting is absent, returns `fallback`, or throws
+  /// if that is nil.
   public func names(
     _ key: String, default fallback: [String]? = nil, in counts: ClosedRange<Int>
   ) throws(ConfigurationError) -> [String] {
@@ -210,7 +211,8 @@ extension ConfigurationSection {
     return .command(words)
   }
 
-  /// Reads the settings of a table `[bucket]`.
+  /// Reads this table, usually `[bucket]`, as the settings of an S3 bucket. `defaultPrefix` is the
+  /// prefix of the object names in the bucket if the table has no setting `prefix`.
   public func bucket(defaultPrefix: String) throws(ConfigurationError) -> BucketSettings {
     func isPlain(_ text: some StringProtocol, _ others: String) -> Bool {
       text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) || others.contains($0) }

@@ -3,9 +3,10 @@ import Logging
 import RPC
 
 extension ServiceClient {
-  /// Makes a client that sends its calls to the leading master.
+  /// Makes an RPC client that sends its calls to the leading master of the cluster named `cluster`.
   ///
-  /// - Parameter masters: at least one master. Followers name the leader.
+  /// `masters` must have at least one master. It need not include the leader, because the other
+  /// masters redirect the client to it.
   public static func masters(
     _ masters: [Endpoint], tls: TLSContext, cluster: String, group: EventLoopGroup,
     logger: Logger, limits: ConnectionLimits = ConnectionLimits(),
@@ -27,9 +28,9 @@ extension ServiceClient {
       interceptors: interceptors)
   }
 
-  /// Makes a client for reads that may be stale, which every master serves.
-  ///
-  /// - Parameter masters: at least one master.
+  /// Makes an RPC client that calls any master that answers, whether it leads or not. Use it for
+  /// reads that may return outdated data. `masters` must have at least one master of the cluster
+  /// named `cluster`.
   public static func anyMaster(
     _ masters: [Endpoint], tls: TLSContext, cluster: String, group: EventLoopGroup,
     logger: Logger, limits: ConnectionLimits = ConnectionLimits()

@@ -53,9 +53,9 @@ public final class Node: Sendable {
   /// the configuration turns the recording of calls off.
   public var auditor: (any CallAuditor)? { auditLog.auditor }
 
-  /// Whether this daemon should run its site's background jobs. It is false while another daemon of
-  /// the same site and role runs them. Without a KCE all run them, which wastes work but harms no
-  /// data.
+  /// Whether this daemon should run the background jobs that its site needs only once. It is false
+  /// while another daemon of the same site and role runs them. While the KCE cannot be reached, all
+  /// these daemons run them, which wastes work but harms no data.
   public var runsJobs: Bool { yieldsJobsUntil.withLock { $0 }.map { $0 <= .now } ?? true }
 
   /// Adds the metrics of the process, this build, the disk and the certificate.
@@ -146,8 +146,8 @@ public final class Node: Sendable {
 
   /// Returns the node's channel to the key control entity. It is closed with the node.
   ///
-  /// All parts share it, so that keys come from the same daemon as the bulletin that announces
-  /// them, and not from its standby.
+  /// The whole daemon shares this channel. So if a bulletin announces new keys, they are fetched
+  /// from the KCE that has sent that bulletin, and not from its standby.
   public func keyControlChannel() -> Channel {
     sharedChannel.withLock { shared in
       if let shared { return shared }
@@ -167,7 +167,8 @@ public final class Node: Sendable {
   /// keys.
   ///
   /// - Parameters:
-  ///   - inventory: the signed list of the cluster's keys that this node knew before its start.
+  ///   - inventory: the signed list of the cluster's keys that this node knew before its start, or
+  ///     nil. A KCE that has lost a key of this list delivers no keys.
   ///   - sealKey: the source of the key that encrypts the stored keys, in the file `keys.sealed` of
   ///     the state folder.
   public func keys(
@@ -195,10 +196,11 @@ public final class Node: Sendable {
     return keys
   }
 
-  /// Makes a client of the leading master, and one for reads that may be stale, which every master
-  /// serves. Both learn of new masters while the node runs.
+  /// Makes two RPC clients: `leader` calls the leading master, and `anyMaster` calls any master,
+  /// for reads that may return outdated data. Both learn of new masters while the node runs.
   ///
-  /// - Parameter named: the masters of the configuration. If empty, the bulletin names the masters.
+  /// - Parameter named: the masters that the configuration names. If empty, those in the KCE's
+  ///   bulletin are used.
   public func clients(
     of named: [ServiceClient.Endpoint]
   ) async throws -> (leader: ServiceClient, anyMaster: ServiceClient) {

@@ -83,9 +83,10 @@ public struct NodeDaemon: Sendable {
   package let start: @Sendable (DaemonContext) async throws -> RunningNode
 
   /// Defines a daemon that joins the cluster with a token and renews its certificate. At its start,
-  /// `setUp` makes the role's service and registers its methods.
+  /// `setUp` makes the role's service and registers its RPC methods.
   ///
-  /// - Parameter summary: the text that `--check` prints after "ok". Only `--check` evaluates it.
+  /// With the option `--check`, the daemon's program only validates its configuration, and prints
+  /// "ok" and `summary`. In other runs `summary` is not evaluated.
   public init(
     _ role: Role, _ settings: CommonConfiguration,
     summary: @autoclosure @escaping @Sendable () throws -> String = "", _ setUp: @escaping SetUp
@@ -140,7 +141,8 @@ public struct NodeDaemon: Sendable {
   /// - Parameters:
   ///   - path: the configuration file.
   ///   - check: whether to check only the configuration and the files that it names.
-  ///   - make: a function that returns the daemon, or nil if the program needs none.
+  ///   - make: returns the daemon to run. It returns nil if it has done a one-time task instead,
+  ///     such as initializing a log; the program then ends with success.
   /// - Returns: the exit status.
   public static func main(
     _ path: String, check: Bool, _ make: () async throws -> NodeDaemon?

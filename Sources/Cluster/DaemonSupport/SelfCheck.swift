@@ -29,8 +29,8 @@ public final class SelfCheck: Sendable {
     }
   }
 
-  /// Adds a check of something without which the daemon cannot do its work. `check` throws if it
-  /// fails.
+  /// Adds a check of something without which the daemon cannot do its work. `check` runs regularly,
+  /// and throws if it fails. `name`, such as "its login provider", begins the reported problem.
   public func need(_ name: String, _ check: @escaping @Sendable () async throws -> Void) {
     needs.withLock { $0.append((name, check)) }
   }

@@ -18,9 +18,10 @@ public struct BlockName: Hashable, Sendable {
   public static let sequenceLimit: UInt64 = 1 << 62
 
   public let isRoot: Bool
-  /// A number in the name of a journal block that begins at 0, and rises each time the masters are
-  /// restored from the slaves. In the name of a root (the key store on each slave), it is instead a
-  /// digest that changes when a key is destroyed or the recovery key is replaced.
+  /// A number that tells apart the histories of a journal. In the name of a journal block, it
+  /// begins at 0, and rises each time the masters are restored from the slaves. If ``isRoot`` is
+  /// true, it is instead a digest that changes when a key is destroyed or the recovery key is
+  /// replaced.
   public let generation: UInt32
   public let sequence: UInt64
   /// The digest of the named content: of the plain text for a block of the journal, and of the list

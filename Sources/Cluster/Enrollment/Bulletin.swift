@@ -12,12 +12,12 @@ extension Bulletin {
     }
   }
 
-  /// Merges a newly received bulletin of the KCE with this stored one, and returns the bulletin to
-  /// keep. That is `later` plus the unexpired revocations that it lacks, so that a member never
-  /// forgets one early.
+  /// Merges `later`, a newly received bulletin of the KCE, with this stored one, and returns the
+  /// bulletin to keep. That is `later` plus this bulletin's unexpired revocations that `later`
+  /// lacks, so that a member never forgets one early.
   ///
-  /// If `later` is outdated (``isBehind(_:)``), this bulletin is kept, with only the sequence
-  /// number of `later`.
+  /// If `later` comes from a replaced KCE or a lagging standby (``isBehind(_:)``), the result is
+  /// this bulletin with the sequence number of `later`.
   public func followed(by later: Bulletin, at now: Timestamp) -> Bulletin {
     if later.isBehind(self) {
       var kept = self
@@ -68,8 +68,8 @@ extension Decision {
   }
 }
 
-/// The file with the last bulletin in a member's folder. It lets revocations outlast a restart
-/// without the KCE.
+/// The file in a member's state folder that stores the last bulletin from the KCE. With it, the
+/// member still knows the revocations after a restart, even if the KCE cannot be reached.
 public struct BulletinFile: Sendable {
   private let path: String
 

@@ -54,10 +54,10 @@ public final class Certificate: Sendable {
     String(decoding: openSSLBytes { sfm_certificate_pem(pointer, $0) }, as: UTF8.self)
   }
 
-  /// Makes a self-signed certificate for an authority.
+  /// Makes a self-signed certificate for the certificate authority whose key pair is `key`.
   ///
-  /// The authority may sign leaf certificates and its successor only. Each name has at most 64
-  /// characters (RFC 5280).
+  /// The authority may sign only leaf certificates and the certificate of the next authority.
+  /// `organization` and `name` form its subject, and have at most 64 characters each (RFC 5280).
   public static func authority(
     _ key: SigningKey, organization: String, name: String, from start: Timestamp,
     to end: Timestamp
@@ -70,6 +70,14 @@ public final class Certificate: Sendable {
   }
 
   /// Issues a leaf certificate for TLS clients and servers, signed with the authority's `key`.
+  ///
+  /// - Parameters:
+  ///   - publicKey: the public key of the new certificate's holder.
+  ///   - name: the holder's common name.
+  ///   - uri: the holder's identity as a URI, which becomes the subject alternative name.
+  ///   - key: the private key of this authority.
+  ///   - start: the start of the certificate's validity.
+  ///   - end: the end of the certificate's validity.
   public func issue(
     to publicKey: PublicKey, name: String, uri: String, signedWith key: SigningKey,
     from start: Timestamp, to end: Timestamp

@@ -53,6 +53,8 @@ public final class CertificateKeeper: Sendable {
 
   /// Makes a TLS context for a server that presents the member's certificate. The context is
   /// updated whenever that certificate is renewed or reloaded.
+  ///
+  /// - Parameter allowsAnonymousClients: whether clients without a certificate may connect.
   public func serverContext(allowsAnonymousClients: Bool = false) throws(TLSError) -> TLSContext {
     try makeContext { (credentials) throws(TLSError) in
       try .server(credentials, allowsAnonymousClients: allowsAnonymousClients)

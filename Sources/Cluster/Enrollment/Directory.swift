@@ -18,8 +18,8 @@ extension Bulletin {
     return Array(all.prefix(Self.maximumOfRole))
   }
 
-  /// Returns the addresses of the primary key control entity and its standbys, followed by the
-  /// configured address.
+  /// Returns the addresses at which to look for the KCE: those of the primary and its standbys from
+  /// the bulletin, followed by `configured`, the address from the member's configuration.
   public func keyControls(or configured: Address) -> [ServiceClient.Endpoint] {
     // After a restore, a listed address may have a daemon with another name.
     daemons(.keyControl) + [.init(configured)]
@@ -39,6 +39,9 @@ extension Bulletin {
 extension Dialer {
   /// Makes a channel to the primary key control entity, or to a standby while the primary cannot be
   /// reached.
+  ///
+  /// The channel takes the addresses from the latest bulletin, which the function `bulletin`
+  /// returns, and then `configured`, the KCE's address from the member's configuration.
   public func keyControlChannel(
     cluster: String, configured: Address, bulletin: @escaping @Sendable () -> Bulletin
   ) -> Channel {
@@ -49,9 +52,12 @@ extension Dialer {
 }
 
 extension Identity {
-  /// Returns the identities of the members that one join file admits, or nil if the names or roles
-  /// are invalid. Usually there is one member. If `roles` has several roles of daemons, `name` is a
-  /// machine, and each role gets a node of its own, named ROLE-NAME.
+  /// Returns the identities of the members that one join file admits. Usually there is one member.
+  /// If `roles` has several roles of daemons, `name` is a machine, and each role gets a node of its
+  /// own, named ROLE-NAME.
+  ///
+  /// Returns nil if the names or roles are invalid, or if a master and a witness would share the
+  /// machine.
   public static func members(cluster: String, roles: Set<Role>, name: String) -> [Identity]? {
     guard roles.count > 1, roles.isDisjoint(with: Role.people) else {
       return Identity(cluster: cluster, roles: roles, node: name).map { [$0] }

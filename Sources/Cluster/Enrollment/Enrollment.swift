@@ -43,14 +43,14 @@ public struct Enrollment: CertificateSource {
     return stored
   }
 
-  /// Loads the member's identity. If there is none, joins with the one-time token in `joinFile` and
-  /// removes that file.
+  /// Loads the member's identity. If there is none, joins with the join file at the path `joinFile`
+  /// and removes that file. Throws if there is neither an identity nor a join file.
   ///
-  /// Renews a certificate in the last third of its life. If that fails while it is still valid, a
-  /// warning is logged, and starts within the next ten minutes do not try again.
+  /// Renews a certificate in the last third of its life. If that fails while the certificate is
+  /// still valid, logs a warning, and does not try again for ten minutes, even in a new process.
   ///
   /// - Parameter renewalTimeout: the time limit for renewing a certificate that is still valid. It
-  ///   is short, because the start waits.
+  ///   is short, because the program's start waits for the renewal.
   public func loadOrJoin(joinFile: String?, renewalTimeout: Duration = .seconds(1))
     async throws(EnrollmentError) -> NodeIdentity
   {

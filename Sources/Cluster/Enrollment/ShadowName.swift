@@ -3,8 +3,8 @@ import Base
 /// Makes the names under which one slave stores shadows of one object (docs/formats/segment.md).
 ///
 /// The names share a prefix, a hash of the object's id, the site and the slave, by which masters
-/// can find the shadows. Slaves do not know the id, so they cannot tell which of their shadows
-/// belong to the same object.
+/// can find the shadows. The prefix differs from slave to slave, and slaves do not know the id. So
+/// two slaves cannot tell which of their shadows belong to the same object.
 public struct ShadowName: Sendable {
   public static let prefixBytes = 8
   /// The most names that a slave returns when a master searches for the shadows whose names begin

@@ -13,9 +13,10 @@ public final class StoreClient<Item: Sendable>: Sendable {
   private let call: ClientCall<StoreHeader, StoreReply>
   private let state = Locked(State())
 
-  /// Creates a client that stores files over the given call.
+  /// Creates a client that uploads files to an owner's daemon.
   ///
-  /// - Parameter call: a call on which nothing has been sent.
+  /// - Parameter call: an open call of that daemon's method `Store`, on which nothing has been
+  ///   sent.
   public init(_ call: ClientCall<StoreHeader, StoreReply>) { self.call = call }
 
   /// The files that were passed to `send`, and for which the owner's daemon has not answered, in
@@ -50,9 +51,12 @@ public final class StoreClient<Item: Sendable>: Sendable {
     }
   }
 
-  /// Sends one file. After an error the stream takes no other file.
+  /// Sends one file to the owner's daemon. After an error no further file can be sent.
   ///
-  /// - Parameter piece: returns the next bytes of the file, at least one and at most `limit`.
+  /// - Parameters:
+  ///   - item: the value by which the caller recognizes the file when its answer arrives.
+  ///   - header: the description of the file. Its `fileBytes` must be the file's size.
+  ///   - piece: returns the next bytes of the file, at least one and at most `limit`.
   public func send(
     _ item: Item, _ header: StoreHeader, piece: (_ limit: Int) async throws -> [UInt8]
   ) async throws {

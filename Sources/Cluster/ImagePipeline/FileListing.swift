@@ -25,8 +25,9 @@ public struct FileListing: Sendable {
   /// Returns one page of the list of a site's files, with their decrypted metadata. Throws if the
   /// master lists files of another site, or files that were not asked for.
   ///
-  /// - Parameter names: the ids of the patients, studies, series, files or objects whose files are
-  ///   listed. If empty, all files are listed.
+  /// `request` says where the page starts, and how many files it may have (at most 1000). `names`
+  /// has the ids of the patients, studies, series, files or objects whose files are listed. If it
+  /// is empty, all files are listed.
   public func page(
     _ request: ListEntriesRequest, of names: [[UInt8]], at site: String, _ context: CallContext
   ) async throws -> ListEntriesReply {
@@ -94,6 +95,8 @@ public struct FileListing: Sendable {
 
   /// Returns the id of the file with the given number in an object. Returns nil if the file is
   /// removed, or if its encrypted metadata cannot be opened under the id that the master states.
+  ///
+  /// `maximumAgeMilliseconds` says how old the answering master's state may be; 0 asks the leader.
   public func id(
     ofFile number: UInt32, in object: ObjectID, maximumAgeMilliseconds: UInt64,
     _ context: CallContext
@@ -121,6 +124,11 @@ public struct FileListing: Sendable {
 
   /// Returns a list entry for each file of a record. If the record cannot be decrypted, the entries
   /// report that problem, so that the rest of a list stays usable.
+  ///
+  /// - Parameters:
+  ///   - record: the record of an object, as the masters have sent it.
+  ///   - withStoredLabels: whether each entry gets the stored labels of all levels, even overridden
+  ///     ones, as an export needs them. Otherwise it gets the labels that apply to its file.
   public func entries(of record: ObjectRecord, withStoredLabels: Bool = false) async throws
     -> [FileEntry]
   {

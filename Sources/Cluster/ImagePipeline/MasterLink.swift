@@ -13,8 +13,7 @@ public final class MasterLink: Sendable {
   /// How long probes must fail to count as an outage: longer than an election or the restart of a
   /// master.
   private static let failing = Duration.seconds(3)
-  /// How long the user's daemon trusts its cache after it last heard of changes from the masters.
-  /// The job that probes the masters also wakes up at this interval.
+  /// How long the user's daemon trusts its cache without hearing from the masters what has changed.
   public static let silence = Duration.seconds(5)
   /// The longest outage of the masters during which a site serves the data that it has.
   public static let longestOutage = Duration.seconds(24 * 3600)
@@ -28,10 +27,11 @@ public final class MasterLink: Sendable {
   /// master answers.
   public var outage: RPCError? { known.withLock { $0 } }
 
-  /// Starts the worker that probes the leading master at the given interval.
+  /// Starts the worker that probes the leading master at the given interval. An outage begins when
+  /// the probes have found no leader for 3 seconds, and ends with the next answer.
   ///
-  /// - Parameter probe: a function that calls the leader. It gets a timeout, and whether the last
-  ///   probe succeeded.
+  /// - Parameter probe: a function that calls the leader, and throws if that fails. It gets the
+  ///   timeout for its call, and whether the leader was reachable at the last probe.
   public func start(
     on workers: Workers, every interval: Duration,
     probe: @escaping @Sendable (Duration, _ wasAnswered: Bool) async throws -> Void
@@ -77,8 +77,9 @@ public final class MasterLink: Sendable {
     if (before == nil) != (outage == nil) { changes.signal() }
   }
 
-  /// Throws the error `MastersUnreachable` during an outage of the masters. Before that, it waits
-  /// for their return until one second after the arrival of the call in `context`.
+  /// Returns at once if the masters are reachable. During an outage, waits for their return, and
+  /// throws `MastersUnreachable` if they do not return in time. The wait ends one second after the
+  /// arrival of the client's request that `context` describes.
   public func require(_ context: CallContext) async throws(RPCError) {
     let seen = changes.count
     if outage == nil { return }
@@ -116,9 +117,9 @@ public final class MasterLink: Sendable {
 }
 
 extension ListSeriesReply {
-  /// The error `MastersUnreachable`, with the time of the masters' last answer. During an outage of
-  /// the masters, a list of series may be outdated or incomplete; a caller that cannot use such a
-  /// list throws this error.
+  /// The error to throw if this list of series was made during an outage of the masters, and the
+  /// caller cannot use an outdated or incomplete list. It is `MastersUnreachable`, with the time of
+  /// the masters' last answer. This property does not check whether there was an outage.
   public var outage: RPCError {
     RPCError(
       .mastersUnreachable,

@@ -22,9 +22,10 @@ public struct MasterReads: Sendable {
   /// reads continue while there is no leader.
   ///
   /// - Parameters:
-  ///   - maximumAgeMilliseconds: the largest allowed age, from the client's request. 0 requires the
-  ///     current state.
-  ///   - body: must be safe to repeat.
+  ///   - maximumAgeMilliseconds: how old the answering master's state may be. 0 requires the
+  ///     current state, which only the leader has.
+  ///   - context: the context of the client's request that is being served, with its deadline.
+  ///   - body: makes the read request with the client that it gets. It may run several times.
   public func ask<Answer: Sendable>(
     maximumAgeMilliseconds: UInt64, within context: CallContext,
     _ body: @escaping @Sendable (ServiceClient) async throws -> Answer
@@ -54,7 +55,12 @@ public struct MasterReads: Sendable {
   /// Returns a function that fetches byte ranges of a file's encrypted content from the masters.
   /// After a failure it continues at the first missing byte.
   ///
-  /// - Parameter context: a function that returns the call context for each range.
+  /// - Parameters:
+  ///   - fileID: the file to read.
+  ///   - object: the object whose copy of the file is wanted, or nil for any object that has the
+  ///     file.
+  ///   - maximumAgeMilliseconds: how old the answering master's state may be; 0 asks the leader.
+  ///   - context: a function that returns the call context, with the deadline, for each range.
   public func source(
     of fileID: FileID, in object: ObjectID? = nil, maximumAgeMilliseconds: UInt64 = 0,
     within context: @escaping @Sendable () -> CallContext

@@ -22,11 +22,11 @@ public struct ModelSet: Sendable {
     self.encoder = encoder.map(PictureEncoder.init)
   }
 
-  /// Reads the files of the hash network, of the encoder, and of the heads that were learned across
-  /// sites. Blocks on the disk.
+  /// Reads the files of the network for hash codes (`modelPath`), of the encoder for embeddings
+  /// (`encoderPath`), and of the heads that were learned across sites. Blocks on the disk.
   ///
-  /// A missing encoder file is no error, because it may not have been downloaded yet. A damaged one
-  /// is an error.
+  /// There is no encoder if its path is nil or its file is missing, because it may not have been
+  /// downloaded yet. A damaged file is an error.
   public init(modelPath: String, encoderPath: String?, headPaths: [String] = []) throws {
     model = try HashModel(path: modelPath)
     encoder = try encoderPath.flatMap {

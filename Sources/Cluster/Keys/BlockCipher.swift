@@ -53,11 +53,18 @@ public enum BlockCipher {
     return try? JournalBlock(decoding: text, memoryLimitBytes: 2 * BlockName.maximumBytes)
   }
 
-  /// The offset of the plain text in a sealed block.
+  /// The number of bytes in a sealed block of the journal that precede its encrypted content: a
+  /// header, and the content's length.
   public static let textStart = headerBytes + 4
 
-  /// Decrypts a part of a sealed block, which begins at `offset` of the plain text. This
-  /// authenticates nothing, so the caller must compare the result with a digest.
+  /// Decrypts a range of bytes from a sealed block of the journal, without the rest of the block.
+  /// This authenticates nothing, so the caller must compare the result with a digest.
+  ///
+  /// - Parameters:
+  ///   - part: the encrypted bytes, from the position ``textStart`` + `offset` of the sealed block.
+  ///   - offset: the position of these bytes in the block's decrypted content.
+  ///   - name: the block's name.
+  ///   - key: the version of the masters' key K_rEK under which the block was sealed.
   public static func decrypt(_ part: [UInt8], at offset: Int, of name: BlockName, key: SecretBytes)
     -> [UInt8]
   {

@@ -69,10 +69,9 @@ public enum KeyDelivery {
 
   /// Fetches all versions of the keys of `identity` from the KCE.
   ///
-  /// - Parameters:
-  ///   - known: the keys of earlier deliveries.
-  ///   - inventory: the signed list of the cluster's keys from an earlier delivery, for use without
-  ///     `known`. If the KCE's key store has lost a key of that list, the KCE delivers nothing.
+  /// The request includes the signed list of the cluster's keys from an earlier delivery, if there
+  /// is one. If the KCE's key store has lost a key of that list, the KCE delivers nothing. The list
+  /// is taken from `known`, the keys that the node has now, or else from `inventory`.
   public static func fetch(
     channel: Channel, identity: Identity, known: KeyRing? = nil,
     inventory: SignedInventory? = nil, timeout: Duration
@@ -91,9 +90,12 @@ public enum KeyDelivery {
     return try open(reply, recipient, identity)
   }
 
-  /// Fetches the keys and retries until the KCE can be reached, with a warning for each attempt.
+  /// Fetches all versions of the keys of `identity` from the KCE. While the KCE is unreachable or
+  /// overloaded, logs a warning and tries again. Throws any other error, and when the task is
+  /// cancelled.
   ///
-  /// Throws every other error, and when the task is cancelled.
+  /// - Parameter inventory: the signed list of the cluster's keys from an earlier delivery, if any.
+  ///   If the KCE's key store has lost a key of that list, the KCE delivers nothing.
   public static func fetchWhenReachable(
     channel: Channel, identity: Identity, inventory: SignedInventory? = nil, logger: Logger
   ) async throws -> KeyRing {

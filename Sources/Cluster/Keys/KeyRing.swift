@@ -28,7 +28,11 @@ public final class KeyRing: Sendable {
   ///
   /// - Parameters:
   ///   - keys: the keys that the node holds, of 32 bytes each.
-  ///   - known: all keys of the cluster. Those of `keys` may be omitted.
+  ///   - codeSpaces: the names of the code spaces that the cluster accepts.
+  ///   - known: the descriptions of all the cluster's keys, without their secret values. The keys
+  ///     in `keys` may be omitted.
+  ///   - grants: the grants that open collections to other sites.
+  ///   - inventory: the list of the cluster's keys as the KCE has signed it, if the node has one.
   public init(
     keys: [KeyID: SecretBytes], codeSpaces: [String] = KeyRing.defaultCodeSpaces,
     known: [KnownKey] = [],

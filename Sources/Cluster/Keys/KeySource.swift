@@ -121,6 +121,8 @@ public final class KeySource: Sendable {
   /// node keeps them.
   ///
   /// - Parameter inventory: the signed list of the cluster's keys from the masters' log, if known.
+  ///   If it is newer than the node's own list, it is sent instead, so that the KCE notices lost
+  ///   keys.
   public func refresh(inventory: SignedInventory? = nil) async throws {
     let number = state.withLock { state in
       state.started += 1
@@ -149,8 +151,9 @@ public final class KeySource: Sendable {
     if hasChanged { closings.signal() }
   }
 
-  /// Returns the node's keys. Refreshes them first if this version is missing; ignores a failed
-  /// refresh.
+  /// Returns the node's keys. If they lack the given version of the key `name`, first tries to
+  /// fetch them from the KCE again. A failure is ignored, so the result may still lack that
+  /// version.
   public func ring(holding name: KeyName, version: UInt32) async -> KeyRing {
     (try? await ring(meeting: [.key(name, version: version)])) ?? ring
   }
@@ -159,8 +162,8 @@ public final class KeySource: Sendable {
   /// spaces in `needs`.
   ///
   /// If the result still lacks one, the cluster does not have it. Throws UNAVAILABLE if that is
-  /// unknown: the key control entity cannot be reached, or the last refresh was a moment ago and
-  /// for other needs.
+  /// unknown, because the KCE is unreachable or may not be asked yet: after a fetch that failed or
+  /// did not bring what was needed, the next one waits for ``minimumRefreshInterval``.
   public func ring(meeting needs: Set<KeyNeed>) async throws(RPCError) -> KeyRing {
     while true {
       let known = ring

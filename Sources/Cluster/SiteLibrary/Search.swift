@@ -38,8 +38,9 @@ package struct Search {
   private static let rowsAtOnce = 500
   private static let tooWide = TooWide(description: "This search would read too many objects.")
 
-  /// Runs a search, and passes its matches to `take` in parts. Throws ``TooWide`` if it would read
-  /// too many objects.
+  /// Runs a search, and passes its matches to `take` in parts, some of which may be empty. Throws
+  /// ``TooWide`` if it would read more DICOM files than the query's `maximumOpened`, or look at
+  /// more than 200,000 studies.
   @discardableResult package init(
     _ query: SearchQuery, in library: Library, take: @escaping ([Match]) async throws -> Void
   ) async throws {

@@ -3,7 +3,7 @@ import DicomWeb
 import Messages
 
 /// The level at which a DICOM query searches. The raw value is the number of UIDs that name one
-/// item of this level.
+/// item of this level: 0 for a patient, 1 for a study, 2 for a series and 3 for an instance.
 package enum QueryLevel: Int, Comparable, Sendable {
   case patient, study, series, instance
 
@@ -26,7 +26,8 @@ package struct SearchQuery: Sendable {
   package var maximumOpened = 200_000
 
   /// Creates a DICOM query from its matching keys: the attributes and the values that they must
-  /// have. Throws if a key is invalid, or if it selects instances in a search at a higher level.
+  /// have. Throws if a key is invalid, or if a search for patients, studies or series has a value
+  /// for SOP Instance UID or Instance Number.
   ///
   /// - Parameter joinsTimes: whether a range of dates and a range of times, such as Study Date and
   ///   Study Time, form one interval from the first date and time to the last. Otherwise they are

@@ -9,8 +9,8 @@ package struct SiteClient: Sendable {
   private let channels: (owner: Channel, user: Channel)
   package let person: Identity
   private let purpose: String?
-  /// The time of the outdated data from which this client has received a list of series, because
-  /// the masters were unreachable. It is nil if all its lists were current.
+  /// The time at which an outdated list of series was last current, if this client has received
+  /// such a list because the masters were unreachable. It is nil if all its lists were current.
   package let asOf = Locked<Timestamp?>(nil)
 
   /// How long calls are retried: long enough for a restart of a daemon, or an election.
@@ -35,6 +35,8 @@ package struct SiteClient: Sendable {
   /// what `receive` makes of the replies. While the daemon is unavailable, the call is repeated, so
   /// `receive` may run more than once. The call stays open if `receive` succeeds, so `receive` may
   /// return it for further reading.
+  ///
+  /// `bulk` has raw bytes to send after the request, and `seconds` is the timeout of each attempt.
   package func stream<Request, Reply, Value>(
     _ method: Method<Request, Reply>, _ request: Request, bulk: [UInt8] = [], seconds: Int = 120,
     _ receive: (ClientCall<Request, Reply>) async throws -> Value
@@ -80,8 +82,8 @@ package struct SiteClient: Sendable {
   }
 
   /// Lists series or files through the user's daemon, and returns its reply messages merged into
-  /// one. Patients who have objected to the use of their files are omitted. Throws if the list is
-  /// too long, or if it lacks files because the masters do not answer.
+  /// one. Patients who have objected to the use of their files are omitted. Throws if the list has
+  /// more than 50,000 entries, or if it lacks files because the masters do not answer.
   package func list(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
     try await stream(ImageUserMethods.listSeries, request.consented) { call in
       var all = ListSeriesReply()
@@ -162,8 +164,9 @@ package struct SiteClient: Sendable {
     return options
   }
 
-  /// Runs a call, and repeats it for up to 15 seconds while the daemon is unavailable or
-  /// overloaded. All methods that the web server or the gateway may call can be repeated.
+  /// Runs `body`, which calls a daemon, and repeats it for up to 15 seconds while that daemon is
+  /// unavailable or overloaded. This is safe for all methods that the web server or the gateway may
+  /// call.
   package static func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
     let deadline = Instant.now + Self.retryWindow
     return try await Backoff(first: .milliseconds(100), longest: .seconds(1)).run(body) {

@@ -8,9 +8,10 @@ public struct AuthenticationFailure: Error, Equatable, Sendable, CustomStringCon
   }
 }
 
-/// AES-256-GCM (NIST SP 800-38D) with 12-byte nonces and 16-byte MACs.
+/// AES-256-GCM (NIST SP 800-38D) with 32-byte keys, 12-byte nonces and 16-byte MACs.
 ///
-/// The caller must use each pair of key and nonce only once.
+/// The caller must use each pair of key and nonce only once. The MAC also covers the bytes that are
+/// passed as `authenticating`, which are not encrypted.
 public enum AES256GCM {
   public static let keyBytes = 32
   public static let nonceBytes = 12

@@ -76,8 +76,8 @@ public enum HKDF {
     }
   }
 
-  /// Derives `byteCount` bytes of key material by HKDF-Extract and HKDF-Expand, with the UTF-8 of
-  /// `info` as the label.
+  /// Derives `byteCount` bytes of key material, at most 8,160, by HKDF-Extract and HKDF-Expand.
+  /// `info` names the purpose of the key, and is passed to HKDF-Expand in UTF-8.
   public static func derive(
     salt: [UInt8], inputKeyMaterial: [UInt8], info: String, byteCount: Int
   ) -> [UInt8] {

@@ -4,7 +4,8 @@ public struct DurationHistogram: Sendable, Equatable {
   /// before, from 64 microseconds to 67 seconds. Few bounds keep the pages of metrics short.
   public static let bounds: [UInt64] = (0..<11).map { 64_000 << (2 * UInt64($0)) }
 
-  /// The durations of all flushes of segment files in this process.
+  /// The durations of this process's flushes to disk of newly written shadows (on a slave) or
+  /// entries of the write-ahead log (on a voter). Daemons publish them as a metric.
   public static let ofFlushes = Locked(DurationHistogram())
 
   /// The number of durations in each bucket of the histogram. The last bucket has no upper bound.

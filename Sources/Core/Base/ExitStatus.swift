@@ -1,4 +1,4 @@
-/// The exit status of a program, after sysexits(3).
+/// The exit status of a program. The values from 64 to 78 are those of sysexits(3).
 public enum ExitStatus: Int32, Sendable, CaseIterable {
   case success = 0
   /// The command ran, but some of its items failed.

@@ -52,7 +52,8 @@ public protocol IdentifierKind: Sendable {
   static var digit: UInt8 { get }
 }
 
-/// The kinds of ids.
+/// The types that serve as the generic argument of ``Identifier``, so that the id of a study, for
+/// example, cannot be used as that of a file.
 public enum IdentifierKinds {
   /// The kind of a ``CommandID``.
   public enum Command: IdentifierKind { public static let digit: UInt8 = 0xA }

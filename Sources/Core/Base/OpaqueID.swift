@@ -15,7 +15,8 @@ public struct OpaqueID<Kind: OpaqueIDKind>: Hashable, Sendable, CustomStringConv
     self.init(bytes)
   }
 
-  /// Makes an id from the start of `bytes`. The caller must supply enough bytes.
+  /// Makes an id from the first `Kind.byteCount` of `bytes`. The caller must supply at least so
+  /// many.
   public init(prefixOf bytes: [UInt8]) {
     precondition(
       bytes.count >= Kind.byteCount, "an id needs \(Kind.byteCount) bytes, not \(bytes.count)")
@@ -32,7 +33,8 @@ public protocol OpaqueIDKind: Sendable {
   static var byteCount: Int { get }
 }
 
-/// The kinds of ids and tokens whose bytes do not show their kind.
+/// The types that serve as the generic argument of ``OpaqueID``. Each stands for one kind of id or
+/// token, and sets its length.
 public enum OpaqueIDKinds {
   /// The kind of a ``CampaignID``.
   public enum Campaign: OpaqueIDKind { public static let byteCount = 16 }
@@ -50,10 +52,11 @@ public enum OpaqueIDKinds {
 
 /// The random id of a campaign of federated training.
 public typealias CampaignID = OpaqueID<OpaqueIDKinds.Campaign>
-/// The id of a query file that a user's daemon keeps, so that a link can repeat the search.
+/// The id of a file with which a person has searched for similar pictures. The user's daemon keeps
+/// the file under this id, so that a link can repeat the search.
 public typealias QueryID = OpaqueID<OpaqueIDKinds.Query>
-/// A keyed hash of a DICOM Patient ID, or of the id of a study that has none. It is the id of the
-/// row that records the patient's consent or objection.
+/// The id of the row that records a patient's consent or objection. It is a keyed hash of the DICOM
+/// Patient ID, or of the study's id if the study has no Patient ID.
 public typealias ConsentToken = OpaqueID<OpaqueIDKinds.Consent>
 /// A keyed hash of a SOP Instance UID, by which masters find a file without learning the UID.
 public typealias InstanceToken = OpaqueID<OpaqueIDKinds.Instance>

@@ -21,7 +21,7 @@ public struct SplitMix64: RandomNumberGenerator, Sendable {
     return mixed ^ (mixed >> 31)
   }
 
-  /// Converts the upper 53 bits to a number in 0 ..< 1.
+  /// Converts 64 random bits to a uniformly distributed number in 0 ..< 1. It uses the upper 53.
   @inlinable public static func unit(_ bits: UInt64) -> Double { Double(bits >> 11) * 0x1p-53 }
 }
 

@@ -1,6 +1,8 @@
 import Glibc
 
 /// Writes all bytes to a pipe, a socket or a terminal, repeating short writes.
+///
+/// - Parameter path: the name of the destination, which is used only in the error.
 package func writeAll(_ bytes: [UInt8], to descriptor: Int32, path: String) throws(DiskError) {
   var offset = 0
   while offset < bytes.count {

@@ -69,8 +69,8 @@ package final class Connection: @unchecked Sendable {
   /// Creates a connection to the database at `url`. It connects at the first statement.
   ///
   /// - Parameters:
-  ///   - setUp: statements for each new session.
-  ///   - timeout: the limit for each statement.
+  ///   - setUp: SQL statements that run each time it has connected.
+  ///   - timeout: the longest time that one statement may take.
   package init(url: String, setUp: String = "", timeout: Duration = .seconds(30)) {
     self.url = url
     self.timeout = timeout
@@ -100,7 +100,8 @@ package final class Connection: @unchecked Sendable {
     return nil
   }
 
-  /// Makes the running call and all later ones fail. Any thread may call it.
+  /// Makes the running SQL statement and all later ones on this connection fail. Any thread may
+  /// call this method.
   package func cancel() { isCancelled.withLock { $0 = true } }
 
   /// Runs SQL statements that have no parameters, and discards their results.

@@ -33,7 +33,7 @@ package struct ChildProcess: Sendable {
   // Defined in spawn.h since glibc 2.26, but not imported by Swift.
   private static let setSession: Int32 = 0x80
 
-  /// The folder of the running program. The other programs are in the same folder.
+  /// The folder of the running executable, in which the other programs of SFMedIR are expected too.
   package static var programFolder: String {
     var buffer = [CChar](repeating: 0, count: 4096)
     let length = max(0, readlink("/proc/self/exe", &buffer, buffer.count))

@@ -206,7 +206,7 @@ package final class Database {
   }
 
   /// Gives up the connection after a failure: rolls back the open transaction, and makes all later
-  /// statements throw.
+  /// statements throw. `error` is the failure that they report.
   package func abandonTransaction(_ error: DatabaseError) {
     // SQLite may have rolled back already.
     sqlite3_exec(connection, "ROLLBACK", nil, nil, nil)
@@ -229,8 +229,8 @@ package final class Database {
     }
   }
 
-  /// Runs the queries of `body` in one transaction. Otherwise each of them would lock and unlock
-  /// the file.
+  /// Runs `body`, which only reads, in one transaction, and returns its result. This is faster than
+  /// separate queries, each of which would lock and unlock the database file.
   package func reading<Result>(_ body: () throws -> Result) rethrows -> Result {
     // If the connection is unusable, the queries report that.
     guard !isInTransaction, (try? query("BEGIN")) != nil else { return try body() }

@@ -1,8 +1,10 @@
 import Glibc
 
 /// The search terms that a full-text index keeps for the reports, descriptions and names of a
-/// series. A term is a normalized word or its stem, after one letter that says from which kind of
-/// text it comes. It has only letters, marks and digits.
+/// series.
+///
+/// A term is a normalized word or its stem, with a one-letter prefix for the kind of text that it
+/// comes from, such as "n" for a patient's name. It has only letters, combining marks and digits.
 public struct SearchTerms: Sendable {
   /// The kind of text that a term comes from. The raw value is the first letter of the term.
   enum Source: String {
@@ -53,8 +55,9 @@ public struct SearchTerms: Sendable {
   }
 }
 
-/// A condition on the search ``SearchTerms`` of a series, which each search engine translates to
-/// its own query. Invariant: no list is empty.
+/// A condition on the ``SearchTerms`` of a series, such as that they contain a phrase. The
+/// catalogue translates it to a full-text query of SQLite or PostgreSQL. Invariant: no array in a
+/// case is empty.
 public indirect enum TermQuery: Hashable, Sendable {
   /// Matches if these terms follow each other in this order.
   case phrase([String])
@@ -66,8 +69,11 @@ public indirect enum TermQuery: Hashable, Sendable {
   case any([TermQuery])
 
   /// Returns where the full-text index must look for a phrase: in the descriptions and names of a
-  /// series, in its reports, or in both. Each word of `phrase` begins with a letter that marks the
-  /// kind of text that it can match (see ``SearchTerms``); that of the first word decides.
+  /// series, in its reports, or in both.
+  ///
+  /// - Parameter phrase: consecutive search terms. Each has a one-letter prefix for the kind of
+  ///   text that it can match (see ``SearchTerms``). The prefix of the first term decides the
+  ///   result.
   public static func texts(with phrase: [String]) -> (descriptions: Bool, reports: Bool) {
     let source = phrase.first?.unicodeScalars.first.flatMap {
       SearchTerms.Source(rawValue: String($0))

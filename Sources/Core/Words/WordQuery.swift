@@ -1,5 +1,5 @@
-/// A text that a person has typed into a search, as conditions on search terms
-/// (docs/use/search.md#words).
+/// A parsed full-text search: the conditions that the words of a series' reports, descriptions and
+/// names must meet to match the text that a person has typed (docs/use/search.md#words).
 public struct WordQuery {
   /// The conditions that a series must all meet to match.
   public private(set) var required: [TermQuery] = []

@@ -1,5 +1,6 @@
-/// Turns reports and queries into search terms (docs/design/catalogue.md#words). Only one thread at
-/// a time may use it.
+/// Turns medical reports and the texts of searches into search terms: the normalized words and
+/// stems that the full-text index compares (docs/design/catalogue.md#words). Only one thread at a
+/// time may use an instance.
 public final class WordReader {
   /// The passages of reports that show why a series has matched a query.
   public struct Evidence: Sendable, Equatable {
@@ -53,13 +54,16 @@ public final class WordReader {
     return query
   }
 
-  /// Returns the search terms to index for the texts of one series.
+  /// Returns the search terms (normalized words and stems) under which the full-text index finds
+  /// one series.
+  ///
+  /// If the series has a report, a finding in the examination's description, as in "CT pulmonary
+  /// embolism", is only a suspicion, and is not indexed as present.
   ///
   /// - Parameters:
   ///   - descriptions: first the description of the examination, then the values of labels.
-  ///   - hasReport: whether the series has a report that is not in `reports`. With any report, a
-  ///     finding in the examination's description, as in "CT pulmonary embolism", counts as a
-  ///     question and not as present.
+  ///   - hasReport: true if the series has a report although `reports` is empty, because the caller
+  ///     indexes its reports separately.
   ///   - names: the patient's name and id, and the accession number.
   public func terms(
     descriptions: [String], reports: [String], hasReport: Bool = false, names: String = ""
@@ -92,6 +96,9 @@ public final class WordReader {
   }
 
   /// Returns the passages of a series' reports that match the required conditions of a query.
+  ///
+  /// - Parameter descriptions: the description of the examination, then the values of labels. They
+  ///   are never quoted, but may supply some of the words that a passage needs to match.
   public func evidence(for query: WordQuery, descriptions: [String], reports: [String]) -> Evidence
   {
     // A quotation stands in one sentence, whatever the clauses and the descriptions say.

@@ -54,8 +54,8 @@ struct EventQueue<Event> {
   }
 }
 
-/// A queue of objects in order of time, for the simulator of the whole cluster. Objects with the
-/// same time keep the order in which they were added.
+/// A queue of events in order of time, for the simulator of the whole cluster. An event is an
+/// instance of any class. Events with the same time keep the order in which they were added.
 ///
 /// It wraps `EventQueue`, because another module could not specialize that generic type.
 package struct ObjectQueue {

@@ -1,10 +1,11 @@
 import Foundation
 
-/// The sequential model of one file in the archive, for checks of linearizability. Its state is
-/// whether the file is present; at first it is absent.
+/// The rules for which answers the uploads, removals and reads of one file may get if they run one
+/// after another. Checks of linearizability compare recorded operations with these rules. The state
+/// is whether the file is present; at first it is absent.
 ///
-/// An upload that finds the file counts as one that stores it: a repeated attempt may find what an
-/// earlier one has stored.
+/// An upload gets the same answer whether or not the file was present, because a retry may find
+/// what its first attempt has stored.
 public struct PresenceModel: SequentialModel {
   /// An operation of a client on one file.
   public enum Input: String, Hashable, Sendable, Codable {
@@ -110,8 +111,11 @@ public struct PresenceHistory: Sendable {
   /// Checks the operations on each file for linearizability, and returns one finding for each file,
   /// sorted by name.
   ///
-  /// - Parameter repeats: whether clients repeat attempts, so that a call may take effect twice
-  ///   before its answer.
+  /// - Parameters:
+  ///   - repeats: whether clients retry, so that an upload or a removal may take effect twice
+  ///     before its answer.
+  ///   - maximumSteps: the limit for the search for a valid order of one file's operations. If the
+  ///     search needs more steps, the verdict is `undecided`.
   public func check(repeats: Bool = false, maximumSteps: Int = 5_000_000) -> [Finding] {
     Dictionary(grouping: lines, by: \.image).sorted { $0.key < $1.key }.map { image, lines in
       // A read without an answer does not matter.

@@ -9,10 +9,12 @@ public struct SimulationBatch: Sendable {
   public private(set) var total = Simulation.Report()
   public private(set) var seconds = 0.0
 
-  /// Simulates each seed of a range, on `threads` concurrent tasks or, for 0, on one for each
-  /// processor.
+  /// Simulates the consensus once for each seed of a range, and returns the combined results.
   ///
-  /// - Parameter wanted: the batch ends at the first violation of one of these kinds.
+  /// - Parameters:
+  ///   - threads: the number of simulations that run at once, or 0 for one on each processor.
+  ///   - wanted: no further seed starts after one of these checks has failed. If the set is empty,
+  ///     all seeds run.
   public static func run(
     seeds: ClosedRange<UInt64>, threads: Int = 0, configuration: Simulation.Configuration,
     endingAt wanted: Set<Simulation.Violation.Kind> = []
@@ -96,9 +98,10 @@ public struct SimulationBatch: Sendable {
     """
   }
 
-  /// Returns the totals and the violations of the batch as one line of JSON.
+  /// Returns the total counts and the failed checks of all seeds as one line of JSON.
   ///
-  /// - Parameter mutant: the injected bug, for the commands that repeat violations.
+  /// - Parameter mutant: the bug that was injected, or nil for none. The JSON needs it for the
+  ///   command lines that repeat the failed simulations.
   public func json(mutant: SimulationMutant? = nil) -> String {
     let line: JSONObject = [
       "seeds": JSONValue(seeds), "seeds_per_second": JSONValue(rounded(seedsPerSecond)),

@@ -10,12 +10,13 @@ public struct CampaignTerms: Sendable, Equatable {
   public struct Class: Sendable, Equatable {
     public let name: String
     /// The number of the class in the campaign's code space, which selects the fixed hash code that
-    /// the network learns for the class. It is nil if the campaign has no such numbers, and
-    /// computes codes that lie far apart instead.
+    /// the network learns for the class. It is nil if the campaign does not number its classes.
+    /// Training then chooses target codes that lie far apart.
     public let number: Int?
   }
 
-  /// The source of a campaign's first parameters: a random seed or an existing model.
+  /// The source of the network's parameters at the start of a campaign: random values from a seed,
+  /// or an existing model.
   public enum Beginning: Sendable, Equatable {
     case seed(UInt64)
     /// Training begins with an existing model, named by its version in hexadecimal.
@@ -68,13 +69,13 @@ public struct CampaignTerms: Sendable, Equatable {
     public let recipe: [String: String]
   }
 
-  /// The terms of a campaign that learns a head instead of training a network. It has one round,
-  /// which adds up the sites' sums of embeddings.
+  /// The settings of a campaign that learns a head instead of training a network. Each site sums
+  /// the embeddings of its labelled pictures, and one round adds up these sums of all sites.
   public struct Head: Sendable, Equatable {
     /// The key of the label that the head learns. The campaign's classes are values of this label.
     public let label: String
-    /// The first hexadecimal digits, at least 16, of the version of the encoder that all sites must
-    /// use.
+    /// The encoder with which all sites must compute their embeddings, given as at least the first
+    /// 16 hexadecimal digits of its version.
     public let encoder: String
     /// The number of patients that a site needs to take part in learning a head. A site also leaves
     /// out each class with fewer patients than ``minimumClassPatients``.
@@ -82,9 +83,10 @@ public struct CampaignTerms: Sendable, Equatable {
     public let minimumClassPatients: Int
   }
 
-  /// The time limits, in seconds, for the five steps in which a campaign sums its participants'
-  /// parameter changes securely after each round of training (docs/design/federation.md, section
-  /// 3.5).
+  /// The time limits, in seconds, for the five steps that sum the participants' results after each
+  /// round of training (docs/design/federation.md, section 3.5). Participants *join* the summation,
+  /// *share* the secrets of their random masks, *upload* their masked results, *agree* on whose
+  /// results count, and *open* the sum by helping to remove the masks.
   public struct Limits: Sendable, Equatable {
     public let joinSeconds: Double
     public let shareSeconds: Double
@@ -116,11 +118,12 @@ public struct CampaignTerms: Sendable, Equatable {
   public let endsAtMilliseconds: UInt64
   /// The 2 to 256 classes that the campaign learns. Invariant: either all have a number, or none.
   public let classes: [Class]
-  /// The name of the code space for which the model is trained, or nil if the model is its own code
-  /// space. Never nil for a hash network whose classes have numbers.
+  /// The name of the code space for which the model is trained. It is nil if the campaign names
+  /// none; the model's hash codes then cannot be compared with those of other models. A campaign
+  /// that trains a hash network with numbered classes always names one.
   public let codeSpace: String?
-  /// The terms for learning a head, or nil if the campaign trains a hash network. If this is not
-  /// nil, the properties that give a network's sizes are empty or 0.
+  /// The settings for learning a head, or nil if the campaign trains a network that computes hash
+  /// codes. For a head, ``depths`` and ``dims`` are empty, and ``inputSide`` and ``bits`` are 0.
   public let head: Head?
   public let depths: [Int]
   public let dims: [Int]
@@ -203,9 +206,12 @@ public struct CampaignTerms: Sendable, Equatable {
     try keys.finish()
   }
 
-  /// Returns the smallest number of participants whose training results may be summed in a round (m
-  /// in docs/design/federation.md). Unless the terms set it, it is half of the number that have
-  /// `accepted` the terms, but at least what the chosen ``Aggregation`` needs.
+  /// Returns the smallest number of participants whose training results may be combined in a round.
+  /// This is the campaign's own setting if it has one. Otherwise it is half of `accepted`, rounded
+  /// up, but at least 3, or for a trimmed mean at least 2 * `trim` + 1.
+  ///
+  /// - Parameter accepted: the number of participants that have accepted the campaign and one
+  ///   another.
   public func minimumParticipants(accepted: Int) -> Int {
     minimumParticipants ?? max(aggregation.fewestParticipants, (accepted + 1) / 2)
   }
@@ -226,9 +232,12 @@ extension CampaignTerms.Aggregation {
 }
 
 extension CampaignTerms {
-  /// Returns an upper bound on the root mean square of the error that fixed-point rounding causes
-  /// in the secure, weighted sum of the parameter changes of `counted` participants
-  /// (docs/design/federation.md, section 3.2).
+  /// Estimates the rounding error (root mean square) of each value in a sum of training results.
+  /// The error arises because participants round their results to fixed-point numbers before they
+  /// are added (docs/design/federation.md, section 3.2). In the sum, each result is weighted by its
+  /// site's number of pictures, up to ``weightCap``.
+  ///
+  /// - Parameter counted: the number of participants whose results are in the sum.
   public func roundingError(ofParticipants counted: Int) -> Double {
     let invited = Double(max(counted, participants.count))
     let step = Double(weightCap) * 2 * invited * Double(normBound) / 0x1p30

@@ -33,9 +33,10 @@ public struct CommonModel: Sendable, Equatable {
   /// pictures. Momentum restores the distance. It uses only the mean, so it suits a secure sum.
   /// - Parameters:
   ///   - mean: the mean update, with one value for each parameter.
-  ///   - steps: the sum of the participants' steps. The average then decays as fast as in a
-  ///     training on pooled pictures.
-  ///   - momentum: the final momentum, 0 to below 1. With 0 this is FedAvg.
+  ///   - steps: the sum of the participants' training steps in this round. ``average`` then decays
+  ///     as fast as in a training on pooled pictures.
+  ///   - momentum: the upper limit of the momentum factor, 0 to below 1. Up to this limit, the
+  ///     factor is `rounds / (rounds + 4)`. With 0, the mean is simply added (FedAvg).
   ///   - averageDecay: decay of ``average`` for each step. With 0 it equals ``parameters``.
   public mutating func apply(mean: [Float], steps: Int, momentum: Double, averageDecay: Double) {
     precondition(mean.count == parameters.count, "\(mean.count) of \(parameters.count) values")

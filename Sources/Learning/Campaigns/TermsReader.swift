@@ -1,10 +1,11 @@
 import Base
 import Glibc
 
-/// The reason why the terms of a campaign are invalid.
+/// The reason why a campaign's terms are invalid. The terms are the JSON file that says what the
+/// sites train together, and under which rules.
 public struct TermsError: Error, Sendable, Equatable, CustomStringConvertible {
-  /// The path of the invalid key, such as `stages[1].rounds`. Empty if the error concerns the whole
-  /// file.
+  /// The path of the invalid key in the JSON file that defines a campaign, such as
+  /// `stages[1].rounds`. Empty if the error concerns the whole file.
   public let key: String
   public let reason: String
 

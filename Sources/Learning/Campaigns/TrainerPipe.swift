@@ -29,8 +29,9 @@ public enum TrainerPipeError: Error, Sendable, Equatable, CustomStringConvertibl
 }
 
 extension TrainerMessage {
-  /// Writes this message and its raw bytes to a pipe as one frame. Blocks until the other process
-  /// takes it or ends. SIGPIPE must be ignored.
+  /// Writes this message to the pipe `descriptor`, followed by the raw bytes `bulk`, such as a
+  /// network's parameters. Blocks until the other process takes them or ends. The caller must
+  /// ignore SIGPIPE.
   public func write(bulk: [UInt8] = [], to descriptor: Int32) throws(TrainerPipeError) {
     guard let header = try? JSONEncoder().encode(self) else { throw .malformed }
     guard header.count <= Self.maximumHeaderBytes, let bulkBytes = UInt32(exactly: bulk.count)
@@ -46,8 +47,9 @@ extension TrainerMessage {
     }
   }
 
-  /// Reads one message and its raw bytes from a pipe. Blocks until the other process sends one or
-  /// ends.
+  /// Reads one message from the pipe `descriptor`, and the raw bytes that follow it (`bulk`), such
+  /// as a network's parameters. Blocks until the other process sends a message or ends. Throws if
+  /// there are more raw bytes than `maximumBulkBytes`.
   public static func read(
     from descriptor: Int32, maximumBulkBytes: Int
   ) throws(TrainerPipeError) -> (message: Self, bulk: [UInt8]) {

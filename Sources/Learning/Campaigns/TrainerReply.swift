@@ -113,8 +113,8 @@ public struct Judgement: Codable, Sendable, Equatable {
   /// classes.
   public var pictures: [Int] = []
   /// The measurements, by name, from which a participant has decided whether to object to a model,
-  /// such as its mean average precision and the loss against earlier models. They go into the
-  /// site's log.
+  /// such as the model's mean average precision and its drop against earlier models. They go into
+  /// the site's log.
   public var figures: [String: Double] = [:]
 
   public init() {}

@@ -79,17 +79,19 @@ public struct TrainerSetup: Codable, Sendable, Equatable {
   }
 }
 
-/// What the trainer process must know about one round of a campaign: the campaign's terms, a random
-/// seed, and how far the training has come.
+/// What the trainer process must know about one round of a campaign: the JSON file that defines the
+/// campaign (its terms), a random seed, and how far the training has come.
 public struct TrainerRound: Codable, Sendable, Equatable {
-  /// The campaign's terms, as the bytes of their JSON file.
+  /// The bytes of the campaign's terms: the JSON file that says what the sites train together, and
+  /// under which rules.
   public var terms: [UInt8]
   /// The participant's random seed for its training in this campaign.
   public var seed: UInt64
   /// The serial number that the coordinator has given this round of the campaign. Rounds that
   /// failed or were taken back count too.
   public var number: Int
-  /// The index of the current stage among the stages of the campaign's terms.
+  /// The index, from 0, of the current stage of training. A campaign runs a list of stages, each a
+  /// number of rounds with the same training settings.
   public var stage: Int
   /// The number of rounds whose results have been applied to the model in the current stage of
   /// training. It equals the stage's number of rounds when the participants only judge the stage's

@@ -54,9 +54,9 @@ extension [UInt8] {
     for name in names { append(short: name) }
   }
 
-  /// Appends a table of byte strings whose keys are the numbers of participants, from 1. Writes a
-  /// 64-bit mask of these numbers, and then the byte strings in the order of their numbers, without
-  /// lengths.
+  /// Appends one byte string for each of some participants. The keys of `table` are the
+  /// participants' numbers, 1 to 64. Writes a 64-bit big-endian mask in which bit u - 1 stands for
+  /// participant u, and then the byte strings in the order of their numbers, without lengths.
   package mutating func append(table: [Int: [UInt8]]) {
     append(bigEndian: ParticipantSet(table.keys).bits)
     for (_, bytes) in table.sorted(by: { $0.key < $1.key }) { self += bytes }

@@ -1,7 +1,8 @@
 import Base
 
-/// What a site has accepted for a campaign of training: its terms and the other participants. The
-/// site's participant refuses a round that has other terms or other participants.
+/// What a site has accepted for a campaign of training: the file that defines the campaign (its
+/// terms), and the other participants. The site's participant refuses a round that has other terms
+/// or other participants.
 public struct Consent: Equatable, Sendable {
   public var campaign: CampaignID
   public var termsDigest: [UInt8]
@@ -27,8 +28,9 @@ public struct Consent: Equatable, Sendable {
     self.participants = participants
   }
 
-  /// Returns the bytes that a participant signs to accept a campaign. They have the digest of the
-  /// campaign's terms, and the names and public keys of the accepted participants.
+  /// Returns the bytes that a participant signs to accept a campaign. They contain `termsDigest`,
+  /// the digest of the file that defines the campaign, and the names and public keys of the
+  /// accepted `participants`.
   public static func text(termsDigest: [UInt8], participants: [String: [UInt8]]) -> [UInt8] {
     var text = labelled("consent", termsDigest)
     for (name, key) in participants.sorted(by: { Roster.precedes($0.key, $1.key) }) {

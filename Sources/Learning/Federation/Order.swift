@@ -33,9 +33,23 @@ public struct Order: Equatable, Sendable {
   public let digest: [UInt8]
 
   /// Creates the message that starts a round of federated training, and throws if a value is out of
-  /// range. `parameters` and `statistics` are the numbers of values that each participant uploads.
-  /// The values are summed as fixed-point numbers, whose precision follows from `normBound` and the
-  /// number of `invited` participants.
+  /// range.
+  ///
+  /// - Parameters:
+  ///   - mode: whether the coordinator sees only the sum of the parameter changes, or each one.
+  ///   - minimumParticipants: the fewest participants whose results may be summed, 3 to 64.
+  ///   - invited: the number of invited participants. With `normBound`, it sets the precision of
+  ///     the fixed-point numbers that are summed.
+  ///   - campaign: the campaign to which the round belongs.
+  ///   - round: the round's serial number in the campaign, from 1.
+  ///   - parameters: the number of network parameters whose change each participant uploads, or 0
+  ///     if the round only measures a model.
+  ///   - statistics: the number of integers of `RoundStatistics` that each participant uploads.
+  ///   - weightCap: the most training pictures that count for one participant's weight in the mean.
+  ///   - normBound: the largest Euclidean length of a participant's parameter change. Longer
+  ///     changes are scaled down.
+  ///   - modelDigest: the round's starting point, from ``digest(model:stage:position:)``.
+  ///   - termsDigest: the digest of the file that defines the campaign (its terms).
   public init(
     mode: Mode, minimumParticipants: Int, invited: Int, campaign: CampaignID, round: Int,
     parameters: Int,

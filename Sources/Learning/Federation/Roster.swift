@@ -59,9 +59,10 @@ package struct Roster: Sendable {
     digest = sha256(bytes)
   }
 
-  /// Decodes the list of the participants in a secure sum. Throws if the list is malformed, has too
-  /// few or too many participants, or belongs to another round than `order` starts. It does not
-  /// verify the participants' keys and signatures.
+  /// Decodes the list of the participants in a secure sum. `order` is the coordinator's message
+  /// that has started the round. Throws if the list is malformed, belongs to another round, or has
+  /// fewer participants than the order's minimum, more than 64, or so many that their sum could
+  /// overflow. It does not verify the participants' keys and signatures.
   package init(bytes: [UInt8], order: Order) throws(FederationError) {
     var reader = Reader(bytes)
     try require(try reader.bytes(5) == Self.magic, .badRoster, "the version is unknown")

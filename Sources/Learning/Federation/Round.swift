@@ -37,8 +37,8 @@ public struct Round: Sendable {
   /// applies, and the number of the attempt to sum their results. No two waits of a round have
   /// equal timers.
   public struct Timer: Hashable, Sendable {
-    /// The steps of a round of training for which the campaign's terms set a time limit: the
-    /// training itself, and the five steps of summing its results.
+    /// The steps of a round of training that each have a time limit: the training itself, and the
+    /// five steps of summing the participants' results.
     public enum Limit: String, Sendable {
       case training, join, share, upload, agree, open
     }
@@ -105,8 +105,9 @@ public struct Round: Sendable {
   #endif
 
   /// Starts a round of training with the `invited` participants, whose public signing keys are
-  /// given by name. Throws if their number, a name or a key is invalid, or if `order` does not suit
-  /// `aggregation`.
+  /// given by name. `order` is the coordinator's message that announces the round. Throws if the
+  /// number of participants, a name or a key is invalid, or if the order's mode (masked or unmasked
+  /// results) is not the one that `aggregation` needs.
   ///
   /// `mayRollBack` says whether an earlier model exists, to which the campaign can return if
   /// participants object to the present one. If not, their objections are only recorded.

@@ -80,8 +80,8 @@ public struct RoundStatistics: Equatable, Sendable {
   public static func count(classes: Int) -> Int { leading + classes + trailing }
 
   /// One participant's statistics as the 32-bit integers that it uploads, clamped to their range.
-  /// Two places are still 0: ``SumParticipant`` fills in the length of the parameter change, and
-  /// whether that change was scaled down.
+  /// The integers at the indices 2 and 3 are still 0: ``SumParticipant`` fills in the Euclidean
+  /// length of the participant's parameter change, and whether it had to scale that change down.
   public var words: [UInt32] {
     var values = [Double(weight), Double(steps), 0, 0] + clean.values
     values += pictures.map { Double($0) }

@@ -17,11 +17,12 @@ public struct CompactModel: Sendable {
   /// the model to a lower precision has caused.
   public let largestChange: Float
 
-  /// Encodes a model in a lower precision, and compares its outputs before and after.
+  /// Encodes a model's parameters in `precision`, and compares the network's outputs for all
+  /// pictures of `set` before and after.
   ///
-  /// `set` has pictures of the size of the network's input, and `lanes` is the number of threads.
-  /// `isCancelled` is called between passes; if it returns true, the initializer throws a
-  /// `CancellationError`.
+  /// The pictures must have the size of the network's input. `lanes` is the number of threads.
+  /// `isCancelled` is called between batches of pictures; if it returns true, the initializer
+  /// throws a `CancellationError`.
   public init(
     _ model: ModelFile, precision: SafetensorsWriter.Precision = .half,
     comparedOn set: TrainingSet, lanes: Int, isCancelled: @Sendable () -> Bool = { false }

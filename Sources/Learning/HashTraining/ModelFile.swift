@@ -52,9 +52,9 @@ public struct ModelFile: Sendable {
     return (try? JSONDecoder().decode([Ancestor].self, from: Data(text.utf8))) ?? []
   }
 
-  /// Returns the ancestors of a model whose training starts from this one: this model's ancestors,
-  /// and this model.
-  /// - Parameter digest: SHA-256 of this model's file.
+  /// Returns the list of earlier models to record in a new model whose training starts from this
+  /// one: the models from which this one descends, followed by this one.
+  /// - Parameter digest: the SHA-256 of this model's file, in hexadecimal.
   public func descent(digest: String) -> [Ancestor] {
     ancestors + [
       Ancestor(
@@ -135,7 +135,8 @@ public struct ModelFile: Sendable {
     }
   }
 
-  /// Throws if the model cannot make hash codes of grey pictures.
+  /// Throws if the model cannot make hash codes of grey pictures. For that, it must take one
+  /// channel, and output a single length of code with at most 64 bits.
   public func checkMakesCodes() throws {
     if configuration.channels != 1 {
       throw ModelFileError.unusable(
@@ -273,12 +274,16 @@ public struct ModelFile: Sendable {
   }
 
   /// Returns the initial parameters for training the network `wanted`, starting from this model.
-  /// Throws if the two networks differ in their kind, depths or widths.
+  /// Throws if the two networks differ in their kind, depths or widths, or if `wanted` takes
+  /// neither this model's number of channels nor one channel.
   ///
-  /// The new network may have other channels or outputs. If it takes grey pictures and this model
-  /// does not, the kernels of the first convolution are summed over the channels. The result is the
-  /// same as for a grey picture in all channels. Output layers for new code lengths start with
-  /// random parameters.
+  /// `wantedLengths` lists the lengths in bits of the new network's hash codes; nil makes all its
+  /// outputs one code. Parameters that this model lacks, such as the output layers for new code
+  /// lengths, come from `HashNetwork.initialParameters` with `layerScale` and `seed`.
+  ///
+  /// If the new network takes grey pictures and this model does not, the kernels of the first
+  /// convolution are summed over the channels. The result is the same as for a grey picture in all
+  /// channels.
   ///
   /// A file with three channels and without metadata comes from the PyTorch library timm. Its
   /// pictures were normalised by the mean and deviation of ImageNet, which this method folds into

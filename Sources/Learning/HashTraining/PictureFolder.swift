@@ -105,8 +105,10 @@ public struct PictureFolder: Sendable {
 
   /// Lists the pictures of a folder, and splits them into training and test pictures.
   ///
-  /// `codeSpace` defines the names of the classes; nil keeps the names of the folders or the
-  /// manifest. `leftOut` names classes of the code space whose pictures are ignored.
+  /// `split` says whether the pictures of one person should stay on one side. `seed` is for
+  /// shuffling the pictures of a folder without a manifest.csv. `codeSpace` defines the names of
+  /// the classes; nil keeps the names of the folders or the manifest. `leftOut` names classes of
+  /// the code space whose pictures are ignored.
   public init(
     directory: String, split: SplitProtocol, seed: UInt64, codeSpace: CodeSpace? = nil,
     leavingOut leftOut: Set<String> = []

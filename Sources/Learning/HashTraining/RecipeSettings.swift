@@ -1,10 +1,11 @@
 import TrainingSteps
 
 /// The settings of a training that a person chooses: as options of `sfmedir-learn model train`, or
-/// as keys of a stage in the terms of a campaign.
+/// as keys of a training stage in the JSON file that defines a campaign.
 public struct RecipeSettings: Sendable {
   /// One training setting: its key, its help, and functions that read and write it as text. The key
-  /// is the name in a campaign's terms, such as `warm_up` for the option `--warm-up`.
+  /// is the setting's name in the JSON file that defines a campaign, such as `warm_up` for the
+  /// option `--warm-up`.
   public struct Setting: Sendable {
     public let key: String
     public let help: String
@@ -25,7 +26,8 @@ public struct RecipeSettings: Sendable {
   private var ownAdversarialRate: Double?
   private var ownAdversarialCodes: TrainingRecipe.ClassCodeRule?
 
-  /// The allowed step sizes and radii of an attack, in 255ths of the range of a pixel.
+  /// The allowed values for how much an adversarial attack changes a pixel, in one step (step size)
+  /// and in total (radius). The unit is 1/255 of the range from black to white.
   public static let pixelChanges = 0.001...255.0
 
   public init() {}

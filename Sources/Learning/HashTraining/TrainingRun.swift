@@ -12,9 +12,10 @@ public struct EpochReport: Sendable, Codable, Equatable {
   public var epochs: Int
   public var client: Int
   public var loss: Double
-  /// The epoch's mean loss on pictures without an attack (L_ori in the paper), before it is
-  /// weighted in the total. `adversarial`, `quantization` and `balance` are the same means of the
-  /// losses L_adl, L_quant and L_bit.
+  /// The epoch's mean loss on pictures without an adversarial attack (L_ori in the paper), before
+  /// it is weighted in the total. Likewise, `adversarial` is the mean loss on attacked pictures
+  /// (L_adl), `quantization` that for outputs that are not yet binary (L_quant), and `balance` that
+  /// for unbalanced bits (L_bit).
   public var original: Double
   public var adversarial: Double
   public var quantization: Double
@@ -204,8 +205,12 @@ public final class TrainingRun {
 
   /// Trains until all stages are complete or `observer` returns false. Writes a checkpoint at the
   /// end.
-  /// - Parameter observer: called after each batch with the results of the epoch so far, and the
-  ///   completed fraction of the run's estimated duration. Returns whether to continue.
+  /// - Parameters:
+  ///   - observer: called after each batch with the results of the epoch so far, and the completed
+  ///     fraction of the run's estimated duration. Returns whether to continue.
+  ///   - epochDone: called after each epoch of each simulated site, with that epoch's results.
+  ///   - stageDone: called after each stage, with the stage and the network parameters that are its
+  ///     result. If it throws, the run ends.
   public func run(
     observer: (EpochReport, Double) -> Bool, epochDone: (EpochReport) -> Void,
     stageDone: (TrainingPlan.Stage, [Float]) throws -> Void

@@ -5,14 +5,14 @@ import HashTraining
 import Terminal
 import TrainingSteps
 
-/// Builds the network that the terms of a campaign describe: supplies its initial parameters, and
-/// turns trained parameters into a model file.
+/// Builds the network that a campaign trains, from the file that defines the campaign (its terms).
+/// It supplies the network's initial parameters, and turns trained parameters into a model file.
 package struct CampaignModel: Sendable {
   package let plan: CampaignPlan
   private var layerScale: Float { plan.layerScale }
 
-  /// Creates the network's description from a campaign's terms. Throws if their network or recipes
-  /// are invalid.
+  /// Creates the description of the network that a campaign trains, from `terms`, the campaign's
+  /// definition. Throws if the network or the training settings in it are invalid.
   package init(_ terms: CampaignTerms) throws {
     do { plan = try CampaignPlan(terms) } catch { throw CommandFailure(.badInput, "\(error)") }
   }
@@ -20,8 +20,8 @@ package struct CampaignModel: Sendable {
   package var parameterCount: Int { plan.parameterCount }
 
   /// Returns the network's parameters with which a campaign begins: random ones, or those of an
-  /// existing model. `parent` has the bytes of the model file that the campaign's terms name in
-  /// `begins_with`, or is nil if they name a random seed.
+  /// existing model. `parent` has the bytes of the model file that the campaign's definition names
+  /// in the key `begins_with`, or is nil if that key names a random seed.
   package func firstParameters(parent: [UInt8]?) throws -> [Float] {
     if case .seed(let seed) = plan.terms.beginsWith {
       return HashNetwork.initialParameters(plan.configuration, layerScale: layerScale, seed: seed)
@@ -31,8 +31,9 @@ package struct CampaignModel: Sendable {
     } catch { throw CommandFailure(model: error) }
   }
 
-  /// Returns the bytes of the model file for the parameters with which a stage of the campaign
-  /// ended.
+  /// Returns the bytes of the model file for the `parameters` with which a stage of the campaign's
+  /// training has ended. `stage` is that stage's index. `parent` has the bytes of the model file
+  /// with which the campaign began, or is nil if it began with random parameters.
   package func file(parameters: [Float], stage: Int, parent: [UInt8]?) throws -> [UInt8] {
     let terms = plan.terms
     guard terms.stages.indices.contains(stage), parameters.count == parameterCount,

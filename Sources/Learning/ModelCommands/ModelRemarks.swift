@@ -2,10 +2,12 @@ import DeepHash
 import HashTraining
 
 extension ModelFile {
-  /// Returns the reasons why this model's codes and figures for a folder may be misleading, such as
-  /// training on its test pictures.
+  /// Returns warnings for people who evaluate this model on a folder of pictures. Each gives a
+  /// reason why the scores may mislead, for instance that the model was trained on the test
+  /// pictures.
   ///
-  /// `split` is how the folder's pictures are split, and `dataset` the name of the folder.
+  /// `split` is how the folder's pictures are split into training and test pictures, and `dataset`
+  /// is the name of the folder.
   package func remarks(split: SplitProtocol, of folder: PictureFolder, dataset: String) -> [String]
   {
     if let codeSpace = metadata[Field.codeSpace], metadata[Field.dataset] != dataset {

@@ -13,7 +13,8 @@ package struct BenchReport {
   /// The benchmark's line of JSON: all figures, with the build, the date and the machine.
   package var line: JSONObject { BenchContext.added(to: figures) }
 
-  /// Adds a figure under a JSON key. With a `name`, it also gets a row in the table.
+  /// Adds a figure to the JSON output under `key`. With a `name`, it also gets a row in the table
+  /// for people, which shows it with `digits` decimal places and its `unit`.
   package mutating func add(
     _ key: String, _ value: Double, _ name: String? = nil, digits: Int = 1, _ unit: String = ""
   ) {

@@ -93,7 +93,8 @@ enum TrainingRandom {
 }
 
 extension Augmentation {
-  /// Returns the pixels of a randomly changed copy of a picture. The same seed gives the same copy.
+  /// Returns the pixels of a randomly changed copy of the picture with the index `image` in the
+  /// set. The same seed gives the same copy.
   package func view(of set: TrainingSet, image: Int, seed: UInt64) -> [Float] {
     var random = SplitMix64(seed: seed)
     var out = [Float](repeating: 0, count: set.imageElements)

@@ -40,14 +40,15 @@ extension ClassCodes {
     }
   }
 
-  /// Returns a code for each class, with large Hamming distances between them. The values are +1 or
-  /// -1, in the shape [class][bit]. The caller ensures that `bits` allows that many distinct codes.
+  /// Returns a hash code of `bits` bits for each class, with large Hamming distances between them.
+  /// The values are +1 or -1, in the shape [class][bit]. The caller ensures that `bits` allows that
+  /// many distinct codes.
   ///
-  /// If there are enough bits, the codes are rows of a Hadamard matrix without its constant column,
-  /// repeated to the length. With m - 1 bits, where m is the next power of two, any two codes
-  /// differ in m / 2 bits, the largest possible distance (Plotkin's bound). For more classes, each
-  /// code is the one with the largest distance to the codes before it, out of a fixed set of random
-  /// candidates.
+  /// Let m be `classes` rounded up to a power of two. With at least m - 1 bits, the codes are rows
+  /// of a Hadamard matrix without its constant column, repeated to the length. Any two codes then
+  /// differ in m / 2 of the first m - 1 bits, the largest possible distance for m codes (Plotkin's
+  /// bound). With fewer bits, each code is the one with the largest distance to the codes before
+  /// it, out of a fixed set of candidates.
   public static func equidistant(classes: Int, bits: Int) -> [[Float]] {
     var order = 2
     while order < classes { order *= 2 }

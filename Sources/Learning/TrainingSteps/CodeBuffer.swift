@@ -62,8 +62,9 @@ public struct CodeBuffer: Sendable {
   /// Sum of u over the images of a class.
   func sum(of label: Int, _ bit: Int) -> Double { Double(sumUnits[label][bit]) * Self.unit }
 
-  /// Replaces the stored code of one image, and updates the sums. `value` returns the tanh of the
-  /// network's output for a bit.
+  /// Replaces the stored hash code of the image with this index, and updates the buffer's sums over
+  /// all codes. `value` gets the index of a bit, and returns the tanh of the network's output for
+  /// it.
   package mutating func replace(_ image: Int, value: (Int) -> Float) {
     count(image, -1)
     for bit in 0..<bits { put(value(bit), image, bit) }

@@ -34,15 +34,18 @@ public struct HashAttack: Sendable, Equatable {
     return [0.2, 0.3, 0.5, 0.7, 1][min(4, (step - half) * 10 / max(steps, 1))]
   }
 
-  /// Attacks pictures, and returns the adversarial images: [count][channels][height][width].
-  ///
-  /// The objective is that of the published method SAAT. With s = tanh(alpha * output) * code,
-  /// multiplied by -1 for ``Direction/away``, it maximises the sum of (2 - s) s over all bits with
-  /// s < 0.5. Other bits have reached their goal.
+  /// Changes pictures slightly so that their hash codes move towards or away from given codes, and
+  /// returns the changed pictures: [picture][channels][height][width].
   ///
   /// `images` are indices of pictures in the set, and `codes` has the code to approach or to leave
-  /// for each: [count][bit]. `seed` sets the random start. `isCancelled` is called before each
-  /// step; if it returns true, the result is incomplete.
+  /// for each, as +1 and -1: [picture][bit]. `seed` sets the random change with which the attack
+  /// starts. `isCancelled` is called before each step; if it returns true, the result is
+  /// incomplete.
+  ///
+  /// The objective is that of the published method SAAT. For each bit, let
+  /// s = tanh(alpha * output) * code, multiplied by -1 for ``Direction/away``. The factor alpha
+  /// grows from 0.1 to 1 over the steps. The attack maximises the sum of (2 - s) s over all bits
+  /// with s < 0.5. Other bits have reached their goal.
   public func run(
     against network: TrainableNetwork, on set: TrainingSet, images: [Int], codes: [[Float]],
     direction: Direction, seed: UInt64, isCancelled: @escaping @Sendable () -> Bool = { false }

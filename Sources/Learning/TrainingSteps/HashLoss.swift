@@ -4,7 +4,8 @@ import Glibc
 /// (`docs/design/training.md`; paper, Eq. 3 to 6, with the corrections in
 /// `docs/design/divergence.md`).
 public struct HashLoss: Sendable {
-  /// The choice of the loss on clean pictures (L_ori in the paper).
+  /// The choice of the training loss on pictures without an adversarial attack (L_ori in the
+  /// paper).
   public enum Original: String, Sendable, CaseIterable {
     /// A loss that makes the hash codes of two pictures agree if they have the same class, and
     /// differ otherwise: the mean of (h_i u_j / l - s_ij)^2. Here h_i is the code of a picture of
@@ -32,8 +33,9 @@ public struct HashLoss: Sendable {
 
   public var original = Original.pairwise
   public var adversarial = Adversarial.mainstay
-  /// The weight in the total loss of L_adl, the loss on attacked pictures. `phi` is the weight of
-  /// the quantization loss L_quant, and `chi` that of L_bit, the loss that balances the bits.
+  /// The weight in the total loss of the loss on adversarially attacked pictures (L_adl in the
+  /// paper). Likewise, `phi` weights the quantization loss (L_quant), and `chi` the loss that
+  /// balances the bits (L_bit).
   public var lambda = 1.0
   public var phi = 1e-4
   public var chi = 0.1

@@ -63,8 +63,9 @@ public final class HashTrainer {
 
   /// Creates a trainer for some pictures of a set. Throws if they are fewer than one batch.
   ///
-  /// `images` are the indices of the training pictures; others are not used. `codes` are the class
-  /// codes if a federation has agreed on them: [head][class][bit].
+  /// `images` are the indices of the training pictures; others are not used. `codes` are the hash
+  /// codes that the network should learn for the classes, if the sites of a federated training have
+  /// agreed on them: [code length][class][bit]. With nil, the trainer chooses them by the `recipe`.
   public init(
     network: TrainableNetwork, set: TrainingSet, images: [Int], recipe: TrainingRecipe,
     codes: [[[Float]]]? = nil
@@ -113,11 +114,12 @@ public final class HashTrainer {
     if !outputs.isEmpty { self.codes = buffers.map(\.mainstay) }
   }
 
-  /// Returns the target code of each class at the beginning of a stage (M in the paper), in the
-  /// shape [head][class][bit]. Throws if the codes are too short for the classes.
+  /// Returns the hash code that the network should learn for each class at the beginning of a
+  /// training stage (M in the paper). The shape is [code length][class][bit], with the code lengths
+  /// of the `recipe`. Throws if the codes are too short to give each class its own.
   ///
-  /// `images` are the indices of all pictures of the stage. In a federation these are the pictures
-  /// of all clients.
+  /// `images` are the indices in `set` of the stage's training pictures. In a simulated federated
+  /// training, these are the pictures of all sites.
   public static func initialCodes(
     _ network: TrainableNetwork, _ set: TrainingSet, _ images: [Int], _ recipe: TrainingRecipe
   ) throws(TrainingError) -> [[[Float]]] {
@@ -225,11 +227,12 @@ public final class HashTrainer {
 
   /// Trains on the batches of one epoch.
   /// - Parameters:
+  ///   - epoch: the index of the epoch within its stage of training, from 0.
   ///   - epochs: number of epochs of the stage, for the learning-rate schedule.
   ///   - first: the batch to start with, after an interruption.
   ///   - agreesOnCodes: whether the classes' target ``codes`` are shared with other sites, so that
   ///     training must not change them.
-  ///   - observer: receives the number and the result of each step. Returns whether to continue.
+  ///   - observer: receives the number and the result of each batch. Returns whether to continue.
   /// - Returns: the number of the next batch, or ``batchesPerEpoch`` at the end.
   public func run(
     epoch: Int, of epochs: Double, from first: Int = 0, agreesOnCodes: Bool = false,
@@ -293,8 +296,9 @@ public final class HashTrainer {
     return Step(terms: terms, gradientNorm: norm, rate: rate)
   }
 
-  /// Throws if the network's outputs for one batch are not finite. A training step does not notice
-  /// if its own update has caused that.
+  /// Runs the network on one batch of training pictures, and throws if an output is NaN or
+  /// infinite. This detects a network that has diverged in the latest training step, which that
+  /// step does not notice itself. `epoch` only goes into the error.
   public func checkGivesNumbers(epoch: Int) throws(TrainingError) {
     let outputs = network.outputs(of: set, images: Array(images.prefix(recipe.batchSize)))
     if !outputs.allSatisfy(\.isFinite) {

@@ -70,9 +70,10 @@ public final class TrainableNetwork: @unchecked Sendable {
   }
 
   /// Computes the gradient of an objective with respect to the pixels of `count` images, as an
-  /// adversarial attack needs it. `lane` is the working memory of the calling thread.
-  /// - Parameter objective: receives the network's outputs, [count][bit], and replaces them by the
-  ///   gradient with respect to them.
+  /// adversarial attack needs it, and writes it to `gradient` in the shape of `images`. `lane` is
+  /// the working memory of the calling thread.
+  /// - Parameter objective: receives the network's outputs, [count][bit], and overwrites each with
+  ///   the objective's derivative with respect to that output.
   package func imageGradient(
     lane: Lane, images: UnsafePointer<Float>, count: Int,
     into gradient: UnsafeMutablePointer<Float>,
@@ -97,8 +98,8 @@ public final class TrainableNetwork: @unchecked Sendable {
   }
 
   /// Runs the network on the pictures of a set with these indices, and returns its outputs:
-  /// [picture][output]. `isCancelled` is called between passes; if it returns true, the result is
-  /// incomplete.
+  /// [picture][output]. `isCancelled` is called between batches of pictures; if it returns true,
+  /// the result is incomplete.
   public func outputs(
     of set: TrainingSet, images: [Int], isCancelled: @Sendable () -> Bool = { false }
   ) -> [Float] {

@@ -1,7 +1,8 @@
 /// The hyperparameters of one stage of training: code lengths, optimizer, losses and attack.
 public struct TrainingRecipe: Sendable {
   /// The rule that chooses the hash code that the network should learn for each class (M in the
-  /// paper). It also decides which codes training keeps for the single pictures (u in the paper).
+  /// paper). It also decides which code the losses use for each training picture (u in the paper):
+  /// the network's latest code for that picture, or the code of the picture's class.
   public enum ClassCodeRule: String, Sendable, CaseIterable {
     /// The hash code that the network should learn for each class is computed again after every
     /// batch, from the network's codes for the pictures (paper, Algorithm 1). The first epochs use

@@ -34,7 +34,11 @@ package final class HTTPServer: ListenerOwner, Sendable {
   private let makeEngine: @Sendable (TLS?) throws(HTTPError) -> HTTPEngine
   private let state: Locked<State>
 
-  /// Creates an HTTP server that listens on the address. The lookup of its host may block.
+  /// Creates an HTTP server that listens on `address` and answers requests with `handler`.
+  /// Resolving the address's host name may block.
+  ///
+  /// If `tls` is nil, the server speaks unencrypted HTTP. If a new connection exceeds
+  /// `maximumConnections`, the server closes the one that has been idle longest.
   package init(
     address: Address, loop: EventLoop, tls: TLS? = nil, maximumConnections: Int,
     handler: @escaping Handler

@@ -5,10 +5,11 @@ import Transport
 extension HTTPServer {
   package static let maximumMetricsConnections = 16
 
-  /// Creates a server that answers GET /metrics and /ready, without encryption. The lookup of its
-  /// host may block.
+  /// Creates a server that answers GET /metrics and /ready, without encryption. Resolving the host
+  /// name of `address` may block.
   ///
-  /// - Parameter obstacle: returns why the node is not ready, or nil if it is ready.
+  /// `collect` returns the page for /metrics, which is reused for a second. `obstacle` returns why
+  /// the node is not ready, or nil if it is ready; /ready then has the status 503 or 200.
   package static func metrics(
     address: Address, loop: EventLoop, collect: @escaping @Sendable () async -> MetricsPage,
     obstacle: @escaping @Sendable () async -> String?

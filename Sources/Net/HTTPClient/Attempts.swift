@@ -22,17 +22,19 @@ public struct Attempts {
   }
 
   /// Decides whether to send an HTTP request again after a response with this status. If so, blocks
-  /// for the backoff and returns true.
+  /// for the backoff and returns true. A request gets at most 6 attempts with the statuses 429 and
+  /// 503, and 3 with 408, 500, 502 and 504. Other statuses are not retried.
   ///
   /// - Parameter retryAfter: the response's header field Retry-After, which sets the shortest pause
-  ///   in seconds. A value in the form of a date is ignored.
+  ///   in seconds, or nil if there is none. A value in the form of a date is ignored.
   public mutating func goOn(after status: Int, retryAfter: String?) -> Bool {
     pause(
       limit: Self.limits[status] ?? 0, atLeast: .seconds(retryAfter.flatMap { UInt32($0) } ?? 0))
   }
 
-  /// Decides whether to send the request again after it got no complete response. If so, blocks for
-  /// the backoff and returns true.
+  /// Decides whether to send an HTTP request again after it got no complete response. If so, blocks
+  /// for the backoff and returns true. Only a broken connection is retried, up to 3 attempts in
+  /// all.
   public mutating func goOn(after failure: HTTPClient.Failure) -> Bool {
     pause(limit: failure.isTransient ? 3 : 0, atLeast: .zero)
   }

@@ -104,8 +104,9 @@ public final class HTTPClient: Sendable {
     }
   }
 
-  /// Returns a retry counter for a caller of ``send(_:receive:finish:)``, which itself sends only
-  /// once. `backoffBudget` is the longest sum of all pauses.
+  /// Returns a new counter that decides when to repeat one HTTP request, for callers of
+  /// ``send(_:receive:finish:)``, which sends only once. `backoffBudget` limits the total time of
+  /// the pauses between the attempts.
   public func attempts(backoffBudget: Duration) -> Attempts {
     let before = interruptions.withLock { $0 }
     return Attempts(backoffBudget: backoffBudget) { self.interruptions.withLock { $0 } != before }

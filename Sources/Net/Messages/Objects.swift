@@ -17,10 +17,10 @@ public enum RowLimits {
   /// The size limit, in bytes, for the encrypted content of a row that holds a person's saved list
   /// of cases.
   public static let listBytes = 513 << 10
-  /// The limit for the size of the sealed part of a row of labels or of a setting.
+  /// The size limit, in bytes, for the encrypted content of a row that holds labels or a setting.
   public static let sealedBytes = 65 << 10
-  /// The size limit, in bytes, for the encrypted labels of all single files of one object together.
-  /// The object's record is sent with these labels, and must fit one RPC message.
+  /// The size limit, in bytes, for all rows of labels that are set on the individual files of one
+  /// object, together. The object's record is sent with these rows, and must fit one RPC message.
   public static let fileLabelBytes = 544 << 10
   /// The most rows that can decide whether one study may be shared. Such a row records a patient's
   /// consent or objection under one Patient ID. A study has one for each Patient ID that it has
@@ -29,7 +29,7 @@ public enum RowLimits {
   /// The most file ids and keyed hashes that a daemon may send in one call of the RPC `Lookup`,
   /// which asks the masters what they have stored under them.
   public static let lookupNames = 4000
-  /// The most patients, studies, series or files that one call may name, for instance to label,
+  /// The most patients, studies, series or files that one RPC call may name, for instance to label,
   /// remove or list them.
   public static let targets = 1000
 }
@@ -61,9 +61,10 @@ extension ObjectFile {
 }
 
 extension ObjectRecord {
-  /// A SHA-256 over the present hash codes, encoder ids and embeddings of the object's pictures. An
-  /// owner that replaces these values sends the digest of those that it has read. Masters make the
-  /// change only if the digest is still the same, so that no newer values are overwritten.
+  /// A SHA-256 that identifies the present hash codes, encoder ids and embeddings of the object's
+  /// pictures. An owner that wants to replace these values sends the revision that it has read.
+  /// Masters make the change only if the revision is still the same, so that no newer values are
+  /// overwritten.
   public var revision: [UInt8] {
     let codes = pictures.map {
       SearchablePicture(code: $0.code, sealedEmbedding: $0.embeddingMark, encoder: $0.encoder)
@@ -95,8 +96,8 @@ extension ObjectRecord {
     return Coding(codeSpace: code.codeSpace, model: code.model, encoder: picture.encoder)
   }
 
-  /// Returns the sort key of a file in listings: the object's id, followed by the file's number in
-  /// two bytes.
+  /// Returns the sort key in listings of the object's file with this number: the object's id,
+  /// followed by the number in two bytes, big-endian.
   public func listPosition(ofFile number: UInt32) -> [UInt8] {
     objectID + [number >> 8, number].map { UInt8(truncatingIfNeeded: $0) }
   }

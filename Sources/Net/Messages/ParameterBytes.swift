@@ -1,4 +1,5 @@
-/// Converts Float32 values to and from raw little-endian bytes, as calls transfer them.
+/// Converts Float32 values, such as a network's parameters, to and from the raw little-endian bytes
+/// in which RPC calls transfer them.
 public enum ParameterBytes {
   public static func encode(_ values: [Float]) -> [UInt8] { values.withUnsafeBytes { Array($0) } }
 

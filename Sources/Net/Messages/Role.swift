@@ -58,9 +58,9 @@ public enum Delegation {
   /// Only owners and users may.
   public static func isAllowed(to role: Role) -> Bool { role == .imageOwner || role == .imageUser }
 
-  /// Returns the roles of the people for whom a daemon of this role may call with those people's
-  /// own permissions. A server treats such a call as the person's own. Only the web server may do
-  /// this, for readers, researchers and uploaders.
+  /// Returns the roles of the people on whose behalf a daemon of this role may make RPC calls. A
+  /// server treats such a call as the person's own, with that person's permissions. The result is
+  /// reader, researcher and uploader for the web server, and empty for all other roles.
   public static func rolesStoodIn(by role: Role) -> Set<Role> {
     role == .web ? [.reader, .researcher, .uploader] : []
   }

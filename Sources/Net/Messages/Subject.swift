@@ -45,7 +45,7 @@ extension SubjectLevel {
   /// The four levels, from patient to file.
   public static let all: [SubjectLevel] = [.patient, .study, .series, .file]
 
-  /// The name of the level in messages, in the singular.
+  /// The name of the level in texts for people: "patient", "study", "series" or "file".
   public var name: String {
     switch self {
     case .patient: "patient"

@@ -1,6 +1,7 @@
 public import CWire
 
-/// A Swift type for the fields of messages, and its conversion from and to protobuf-c's type.
+/// A Swift type that a field of a protobuf message can have. It converts itself from and to the
+/// type that the C library protobuf-c uses for that field.
 public protocol WireValue {
   associatedtype Wire
   init(wire: Wire, in arena: borrowing Arena) throws(WireError)
@@ -51,11 +52,11 @@ extension Bool: WireValue {
 }
 
 extension String: WireValue {
-  /// Converts a text field of protobuf-c, and throws unless it is UTF-8, which protobuf-c does not
-  /// check.
+  /// Converts a string field that the C library protobuf-c has decoded. Throws unless it is UTF-8,
+  /// which protobuf-c does not check.
   ///
-  /// A text with a zero byte was already cut there by protobuf-c, and this is not detected. So use
-  /// bytes for important keys and names.
+  /// A text that contains a zero byte is silently cut there. So schemas should declare important
+  /// keys and names as `bytes`, not as `string`.
   public init(wire: UnsafeMutablePointer<CChar>?, in _: borrowing Arena) throws(WireError) {
     guard let wire, let text = String(validatingCString: wire) else { throw .notUTF8 }
     self = text

@@ -47,8 +47,8 @@ public struct MetricsPage: Sendable {
     if milliseconds > 0 { gauge(name, help, Double(milliseconds) / 1000, labels) }
   }
 
-  /// Adds a counter: a metric that only rises until the daemon restarts. Its name ends with
-  /// "_total".
+  /// Adds a counter: a metric that only rises until the daemon restarts. Pass a `name` that ends
+  /// with "_total".
   public mutating func counter(
     _ name: String, _ help: String, _ value: Double, _ labels: Labels = []
   ) {
@@ -61,7 +61,7 @@ public struct MetricsPage: Sendable {
     counter(name, help, Double(value), labels)
   }
 
-  /// Adds a histogram of durations, in seconds. Its name ends with "_seconds".
+  /// Adds a histogram of durations, in seconds. Pass a `name` that ends with "_seconds".
   public mutating func histogram(
     _ name: String, _ help: String, _ value: DurationHistogram, _ labels: Labels = []
   ) {

@@ -82,13 +82,14 @@ open class ByteTransport {
   /// The number of output bytes that the operating system has not accepted yet.
   package var pendingBytes: Int { output.count }
 
-  /// Returns room for `count` bytes of output, which the caller must fill at once.
+  /// Appends `count` bytes to the queued output, and returns their memory. The caller must fill it
+  /// before it uses the transport again or returns to the event loop.
   package final func reserve(_ count: Int) -> UnsafeMutableRawBufferPointer {
     flushAtRoundEnd()
     return output.reserve(count)
   }
 
-  /// Adds a part of an array to the output without copying it.
+  /// Appends `bytes[first..<last]` to the queued output without copying them.
   package final func append(slice bytes: [UInt8], from first: Int, to last: Int) {
     flushAtRoundEnd()
     output.append(slice: bytes, from: first, to: last)
@@ -129,7 +130,8 @@ open class ByteTransport {
   /// use it in ``closeAfterFlush()``. The transport closes after the first second in which the
   /// queue has not shrunk, and after 30 seconds in any case.
   ///
-  /// - Parameter rounds: the number of the second that begins, from 1. Callers leave it out.
+  /// - Parameter rounds: leave it out. The method calls itself each second, and counts those calls
+  ///   with it.
   package final func linger(_ rounds: Int = 1) {
     let pending = pendingBytes
     _ = loop.schedule(afterMilliseconds: Self.lingerMilliseconds) { [self] in

@@ -9,7 +9,8 @@ package protocol ListenerOwner: AnyObject, Sendable {
   func acceptingPaused()
 }
 
-/// A connection that a ``Listener`` has accepted. It stays open until it is used or closed.
+/// A TCP connection that a ``Listener`` has accepted. The receiver must either make a
+/// ``ByteTransport`` of it or call ``close()``; otherwise the socket leaks.
 package struct AcceptedSocket: Sendable {
   package let descriptor: Int32
 

@@ -12,8 +12,10 @@ public final class LocalSocket: Sendable {
   /// Connects to a Unix socket.
   ///
   /// - Parameters:
-  ///   - path: a file, or "@" and one of Linux's abstract names.
-  ///   - timeoutSeconds: the limit for each wait for the service.
+  ///   - kind: whether the socket carries a stream or datagrams.
+  ///   - path: the socket's file, or "@" followed by a name in Linux's abstract socket namespace.
+  ///   - timeoutSeconds: how long connecting, and each later send or receive, may block before it
+  ///     fails with ETIMEDOUT.
   public init(_ kind: Kind, at path: String, timeoutSeconds: Int) throws(DiskError) {
     var address = sockaddr_un()
     address.sun_family = sa_family_t(AF_UNIX)

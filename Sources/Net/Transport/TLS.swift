@@ -125,9 +125,9 @@ public final class TLSContext: Sendable {
   /// Creates the TLS context of a client that has no valid certificate and wants to get one from
   /// the KCE.
   ///
-  /// - Parameter authorityPEM: the certificate authority that the client trusts. It may have
-  ///   expired, if the server's chain leads to it through a valid newer authority that it has
-  ///   signed.
+  /// - Parameter authorityPEM: the certificate of the authority that the client trusts, as PEM
+  ///   text. An expired one still works if it has signed a newer, valid authority, and the server's
+  ///   certificate chain includes that newer one.
   public static func anonymous(authorityPEM: String) throws(TLSError) -> TLSContext {
     try TLSContext(
       server: false, credentials: nil, authorityPEM: authorityPEM, verify: SFM_TLS_VERIFY_REQUIRED)

@@ -51,8 +51,13 @@ extension DicomObject {
     return isImage && !Self.withoutPixels.contains(classUID) ? "the image has no pixels" : nil
   }
 
-  /// Returns a description of what a DICOM file that is too large for memory lacks, or nil if it is
-  /// complete. It reads the header of each element through `read`.
+  /// Checks a DICOM file that is too large for memory for missing parts, such as pixels. Returns a
+  /// description of the defect, or nil if the file is complete.
+  ///
+  /// - Parameters:
+  ///   - fileBytes: the size of the file.
+  ///   - read: returns a range of the file's bytes. The check reads the first MiB, and then only
+  ///     the headers of the elements.
   public static func damage(fileBytes: Int, read: FrameLocator.Read) async throws -> String? {
     let prefix = try await read(0..<min(fileBytes, 1 << 20))
     guard let header = try? DicomObject(prefix: prefix),

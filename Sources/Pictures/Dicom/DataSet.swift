@@ -13,8 +13,9 @@ public struct DataSet: Sendable, Equatable {
     }
   }
 
-  /// The value of a DICOM attribute. Its slices share the memory that was read, and their indices
-  /// are offsets in that memory.
+  /// The value of a DICOM attribute: plain bytes, the items of a sequence, or compressed pixels.
+  /// The slices of a parsed value share the memory of the parsed bytes, and their indices are
+  /// offsets in those bytes.
   package enum Value: Sendable, Equatable {
     case bytes(ArraySlice<UInt8>)
     case items([DataSet])
@@ -44,15 +45,17 @@ public struct DataSet: Sendable, Equatable {
     return bytes
   }
 
-  /// Returns an attribute's text without padding, or nil if it is absent or empty. Backslashes
-  /// separate values. Text is cut at 1,024 bytes, or at 64 KiB if the tag's type is UT.
+  /// Returns an attribute's text without padding, or nil if it is absent or empty. Several values
+  /// stay joined by backslashes. The text is cut at 1,024 bytes, or at 64 KiB if the tag's value
+  /// representation is UT (unlimited text).
   public func string(_ tag: DicomTag) -> String? {
     let limit = tag.vr == .ut ? 1 << 16 : 1024
     guard let text = bytes(tag)?.prefix(limit).unpadded, !text.isEmpty else { return nil }
     return characterSet.decode(text, as: tag.vr)
   }
 
-  /// Returns an attribute's whole text with its leading spaces, or an empty text if it is absent.
+  /// Returns an attribute's text, or an empty text if it is absent. Unlike ``string(_:)``, it keeps
+  /// leading spaces and does not cut long texts; it removes only the padding at the end.
   package func text(_ tag: DicomTag) -> String {
     var bytes = bytes(tag) ?? []
     while bytes.last == 0x20 || bytes.last == 0 { bytes = bytes.dropLast() }
@@ -73,10 +76,11 @@ public struct DataSet: Sendable, Equatable {
     return bytes
   }
 
-  /// Returns a copy of the data set with all values in little endian, and without group lengths.
+  /// Returns a copy of the data set with all values in little endian, and without the group length
+  /// attributes (gggg,0000).
   ///
-  /// - Parameter type: a function that returns the type of each element whose type the file does
-  ///   not state. It gets the element's tag and data set.
+  /// - Parameter type: returns the value representation of an attribute for which the file states
+  ///   none, or UN. It gets the attribute's tag, and the data set that contains the attribute.
   package func littleEndian(type: (DicomTag, DataSet) -> ValueRepresentation = { tag, _ in tag.vr })
     -> DataSet
   {
@@ -151,7 +155,8 @@ public struct DataSet: Sendable, Equatable {
     self[tag] = .bytes(bytes[...])
   }
 
-  /// Sets an integer attribute of type US, UL or IS.
+  /// Sets an attribute to an integer. The value is stored in binary if the tag's value
+  /// representation is US or UL, and otherwise as decimal text, as IS needs.
   public mutating func set(_ tag: DicomTag, _ value: Int) {
     guard tag.vr == .us || tag.vr == .ul else { return set(tag, String(value)) }
     var bytes: [UInt8] = []

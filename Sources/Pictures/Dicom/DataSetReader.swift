@@ -5,8 +5,8 @@ extension DataSet {
   ///   - isPrefix: whether `bytes` may be only the start of the data set. Parsing then stops
   ///     without an error at the pixel data, at a defect or at the end of the bytes, and takes time
   ///     and memory in proportion to the bytes.
-  ///   - inflatedLimit: the most bytes to which a deflated data set may expand, if that is below
-  ///     the built-in limit.
+  ///   - inflatedLimit: the most bytes to which a data set in the deflated transfer syntax may
+  ///     expand. Values above 128 MiB count as 128 MiB.
   public init(
     _ bytes: ArraySlice<UInt8>, transferSyntax: String, isPrefix: Bool = false,
     inflatedLimit: Int = .max

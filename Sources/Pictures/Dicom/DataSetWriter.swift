@@ -7,7 +7,8 @@ extension DataSet {
     return writer.output
   }
 
-  /// Encodes a DIMSE command set, and adds its group length.
+  /// Encodes the data set as a command of DICOM's network protocol (DIMSE): in implicit VR little
+  /// endian, and with the attribute Command Group Length added.
   public func encodedCommand() -> [UInt8] {
     encoded(asGroup: 0, transferSyntax: TransferSyntax.implicitLittleEndian)
   }

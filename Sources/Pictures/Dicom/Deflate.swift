@@ -12,14 +12,14 @@ package enum Deflate {
     return result.bytes
   }
 
-  /// Expands a raw deflate stream to at most `limit` bytes. After a failure, the result has the
-  /// error and the part that could be expanded.
+  /// Expands a raw deflate stream. If the stream is damaged or expands to more than `limit` bytes,
+  /// the result has the error and the bytes up to that point.
   package static func expand(_ bytes: ArraySlice<UInt8>, limit: Int) -> Result {
     run(bytes, limit: limit, sfm_inflate_start, inflateEnd) { inflate($0, Z_NO_FLUSH) }
   }
 
-  /// Expands a gzip file with one or several members to at most `limit` bytes. After a failure, the
-  /// result has the error and the part that could be expanded.
+  /// Expands a gzip file, or several that are concatenated. If the input is damaged or expands to
+  /// more than `limit` bytes, the result has the error and the bytes up to that point.
   package static func gunzip(_ bytes: ArraySlice<UInt8>, limit: Int) -> Result {
     run(bytes, limit: limit, sfm_gunzip_start, inflateEnd) { stream in
       let status = inflate(stream, Z_NO_FLUSH)

@@ -9,8 +9,9 @@ public struct DicomObject: Sendable {
   /// The offset of the data set in the file. C-STORE sends the bytes from here on.
   public let dataSetOffset: Int
 
-  /// Parses a whole DICOM file. The values share its memory.
-  /// - Parameter inflatedLimit: lowers the limit for the size of a deflated data set.
+  /// Parses a whole DICOM file. The attributes' values share the memory of `file`.
+  /// - Parameter inflatedLimit: the most bytes to which a file in the deflated transfer syntax may
+  ///   expand. Values above 128 MiB count as 128 MiB.
   public init(_ file: [UInt8], inflatedLimit: Int = .max) throws(DicomError) {
     try self.init(file, isPrefix: false, inflatedLimit)
   }
@@ -52,8 +53,8 @@ public struct DicomObject: Sendable {
     return copy
   }
 
-  /// Whether the bytes begin a DICOM file: they have the magic word (PS3.10, section 7.1), or start
-  /// with valid elements.
+  /// Whether the bytes are the start of a DICOM file: they have "DICM" at offset 128 (PS3.10,
+  /// section 7.1) or at offset 0, or they start with valid DICOM attributes.
   public static func recognizes(_ header: [UInt8]) -> Bool {
     guard let start = start(of: header) else { return false }
     return start > 0 || TransferSyntax.plain.contains(where: EncodingProbe(header[...]).starts)

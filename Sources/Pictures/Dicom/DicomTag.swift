@@ -1,6 +1,7 @@
-/// The number of an attribute, with its value representation. Only numbers are compared.
+/// The number (group and element) of a DICOM attribute, with its value representation, which is its
+/// data type. Comparisons of tags ignore the value representation.
 ///
-/// Declare other tags in an extension, in the module that uses them.
+/// To add a constant for a further tag, declare it in an extension in the module that uses it.
 public struct DicomTag: Hashable, Comparable, Sendable, CustomStringConvertible {
   public let number: UInt32
   public let vr: ValueRepresentation
@@ -95,7 +96,8 @@ public struct DicomTag: Hashable, Comparable, Sendable, CustomStringConvertible 
   static let sequenceEnd = DicomTag(0xFFFE, 0xE0DD, .un)
 }
 
-/// The type of a value (PS3.5, section 6.2). The raw value holds its two letters.
+/// The data type of a DICOM attribute's value (PS3.5, section 6.2). The raw value holds the two
+/// ASCII letters of its name, the first in the high byte.
 public enum ValueRepresentation: UInt16, Sendable {
   case ae = 0x4145
   case `as` = 0x4153
@@ -143,7 +145,8 @@ public enum ValueRepresentation: UInt16, Sendable {
     }
   }
 
-  /// The size of the units whose bytes are swapped between byte orders, or 1 if this type has none.
+  /// The size in bytes of one binary number of this type, whose bytes are reversed between big and
+  /// little endian. It is 1 for texts and other types that do not depend on the byte order.
   package var wordBytes: Int {
     switch self {
     case .at, .ow, .ss, .us: 2

@@ -29,7 +29,8 @@ public enum DicomUID {
 
   public static func random() -> String { derived(from: Runtime.entropy.bytes(16)) }
 
-  /// Makes a UID under 2.25 from the first 16 bytes of a hash, as a UUID of version 8.
+  /// Makes a UID from a hash of at least 16 bytes: "2.25." and a decimal number, which is the first
+  /// 16 bytes marked as a UUID of version 8. The same hash always gives the same UID.
   public static func derived(from hash: [UInt8]) -> String {
     var uuid = Array(hash[..<16])
     uuid[6] = uuid[6] & 0x0F | 0x80

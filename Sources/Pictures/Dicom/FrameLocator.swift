@@ -32,6 +32,10 @@ public struct FrameLocator: Sendable {
 
   /// Reads a DICOM file's header and its table of frame offsets. Returns nil if the file has no
   /// frames that can be read one by one.
+  ///
+  /// - Parameters:
+  ///   - fileBytes: the size of the whole file.
+  ///   - read: a function that returns a range of the file's bytes.
   public init?(fileBytes: Int, read: Read) async throws {
     var prefix = try await read(0..<min(fileBytes, 64 << 10))
     guard let start = try? DicomObject(prefix: prefix),
@@ -71,15 +75,17 @@ public struct FrameLocator: Sendable {
   }
 
   /// Returns the file's unchanged header followed by the pixels of one frame only, or nil if the
-  /// frame is missing or too large.
+  /// frame is missing or exceeds about ``maximumFrameBytes`` (64 MiB). `index` counts from 0.
   ///
-  /// Without a table of offsets it reads all compressed frames before this one, once.
+  /// If the file has no table of frame offsets, it reads all compressed frames before this one,
+  /// once.
   public mutating func excerpt(ofFrame index: Int, read: Read) async throws -> [UInt8]? {
     try await pixels(ofFrame: index, after: header, read)
   }
 
-  /// Returns a valid DICOM file that has only this frame and no per-frame functional groups, or nil
-  /// if the frame is missing or too large.
+  /// Returns a valid DICOM file that has only the frame with this index, from 0, and no per-frame
+  /// functional groups. Returns nil if the frame is missing or exceeds about ``maximumFrameBytes``
+  /// (64 MiB).
   public mutating func file(ofFrame index: Int, read: Read) async throws -> [UInt8]? {
     if shortHeader.isEmpty {
       guard let object = try? DicomObject(header + [0, 0, 0, 0]) else { return nil }

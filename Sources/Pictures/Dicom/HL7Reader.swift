@@ -3,7 +3,8 @@ import Base
 /// The report and diagnosis in one order (OBR) of an HL7 v2 result message, or the reason why the
 /// order or a whole message is skipped (docs/formats/labels.md).
 public struct HL7Result: Sendable, Equatable {
-  /// The line of the result's OBR or MSH segment in the HL7 file, from 1.
+  /// The number, from 1, of the line in the HL7 file at which the result's order (its OBR segment)
+  /// begins. If a whole message is skipped, it is the line of that message's header (MSH).
   public var line = 0
   public var accession = ""
   /// The code of the diagnosis in an HL7 result, such as C71.1. This code and its coding `system`

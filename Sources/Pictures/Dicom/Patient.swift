@@ -12,9 +12,12 @@ public struct Patient: Hashable, Sendable {
   /// If that is missing too, the array is empty.
   public let name: [String]
 
-  /// Creates a patient from the values that a file states.
+  /// Creates a patient from the values that a DICOM file states.
   ///
-  /// - Parameter birthDate: the date as YYYYMMDD, or empty.
+  /// - Parameters:
+  ///   - stated: the Patient ID. A placeholder such as ANONYMOUS counts as missing.
+  ///   - birthDate: the date as YYYYMMDD, or empty.
+  ///   - study: the Study Instance UID, which identifies the patient if the Patient ID is missing.
   public init(id stated: String, birthDate: String = "", study: String = "") {
     id = Self.id(from: stated)
     // Anonymisers write the first day of a century.

@@ -11,9 +11,9 @@ public struct Pseudonymiser: Sendable {
     self.allowed = allowed
   }
 
-  /// Pseudonymises a DICOM file, or throws the reason why it must stay at its site. The same file
-  /// and secret always give the same pseudonymised file. So do two files that differ only in
-  /// removed attributes.
+  /// Pseudonymises a DICOM file, or throws the reason why it must stay at its site. With the same
+  /// secret key (given to the initializer), a file always gives the same pseudonymised file. So do
+  /// two files that differ only in attributes that pseudonymisation removes.
   public func pseudonymise(_ file: [UInt8]) throws(StaysAtSite) -> Pseudonymised {
     let object: DicomObject
     do { object = try DicomObject(file) } catch { throw .unparsable(error) }
@@ -99,7 +99,8 @@ public struct Pseudonymiser: Sendable {
   ].map { DataSet([.codeValue: $0.0, .codingScheme: "DCM", .codeMeaning: $0.1]) }
 }
 
-/// A pseudonymised DICOM file, with the remainder that rebuilds its original.
+/// A pseudonymised DICOM file, with its remainder: the bytes that it lacks, and that are needed to
+/// rebuild the original file.
 public struct Pseudonymised: Sendable {
   public let file: [UInt8]
   /// The bytes that the pseudonymised file lacks, with which ``Remainder/apply(_:to:)`` rebuilds

@@ -11,8 +11,8 @@ public enum Remainder {
   private static let stepBytes = 24
 
   /// Returns the remainder of a file: the compressed bytes that its pseudonymised form lacks, with
-  /// which ``apply(_:to:)`` rebuilds the original. Returns nil if there are too many of them to be
-  /// expanded again.
+  /// which ``apply(_:to:)`` rebuilds the original. Returns nil if they exceed 128 MiB
+  /// (`Deflate.maximumBytes`) before compression.
   ///
   /// - Parameter shared: the ranges of `original` that the pseudonymised file has too, ascending.
   package static func make(of original: [UInt8], shared: [Shared]) -> [UInt8]? {

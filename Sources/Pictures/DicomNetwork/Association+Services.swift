@@ -4,10 +4,12 @@ import Transport
 // MARK: both sides
 
 extension Association {
-  /// Waits for the peer's next DIMSE command, at most for `limit` or the association's timeout.
+  /// Waits for the peer's next DIMSE command, and returns it.
   ///
-  /// - Parameter releasesIfIdle: whether a timeout between two messages ends the association with a
-  ///   release instead of an abort.
+  /// - Parameters:
+  ///   - limit: the longest time to wait; nil for the association's timeout.
+  ///   - releasesIfIdle: whether a timeout between two messages ends the association with a release
+  ///     instead of an abort.
   package func receiveCommand(within limit: Duration? = nil, releasesIfIdle: Bool = false)
     async throws -> Command
   {
@@ -42,7 +44,8 @@ extension Association {
 
   package func send(_ command: Command) async throws { try await submit(.send(command)) }
 
-  /// Sends a piece of the data set that belongs to the last command sent.
+  /// Sends a piece of the data set that belongs to the last DIMSE command sent. `isLast` tells the
+  /// peer that this piece ends the data set.
   package func send(data bytes: [UInt8], isLast: Bool = true) async throws {
     try await submit(.sendData(bytes, isLast: isLast))
   }
@@ -81,8 +84,11 @@ extension Association {
   /// Opens a DICOM association with the node at `address`, runs `body` with it, and then releases
   /// it. If `body` throws, the association is aborted.
   ///
-  /// - Parameter tls: the TLS context, and the host name that the peer's certificate must have; nil
-  ///   connects without encryption.
+  /// - Parameters:
+  ///   - request: the AE titles, and the SOP classes and transfer syntaxes to propose.
+  ///   - tls: the TLS context, and the host name that the peer's certificate must have; nil
+  ///     connects without encryption.
+  ///   - timeout: the default limit of each wait for the peer.
   package static func with<Value>(
     _ request: Negotiation, at address: Address, tls: (context: TLSContext, name: String)? = nil,
     loop: EventLoop, timeout: Duration, _ body: (Association) async throws -> Value
@@ -137,8 +143,12 @@ extension Association {
     _ = try await next()
   }
 
-  /// Sends a DIMSE request with its data set, and waits for its last response. Throws unless that
-  /// reports success; see ``finish(_:within:match:)``.
+  /// Sends a DIMSE request with its data set, and returns the final response. Throws unless that
+  /// response reports success, or a warning for a C-STORE.
+  ///
+  /// - Parameters:
+  ///   - limit: the timeout for each response; nil for the association's timeout.
+  ///   - match: a function that gets the data set of each pending response to a C-FIND or C-MOVE.
   @discardableResult
   package func call(
     _ request: Command, _ data: DataSet, within limit: Duration? = nil,

@@ -30,7 +30,7 @@ package final class Association: TransportOwner, @unchecked Sendable {
   private var waiter: Waiter?
 
   /// Creates an association on a transport, and starts the transport. Call it only on the thread of
-  /// the transport's event loop.
+  /// the transport's event loop. `timeout` is the default limit of each wait for the peer.
   package init(_ transport: ByteTransport, timeout: Duration) {
     self.transport = transport
     self.timeout = timeout
@@ -39,7 +39,7 @@ package final class Association: TransportOwner, @unchecked Sendable {
     transport.start()
   }
 
-  /// Whether the peer has shown a certificate for this name.
+  /// Whether the peer has shown a TLS certificate for this host name.
   package func peerHasName(_ name: String) async -> Bool {
     await withCheckedContinuation { continuation in
       loop.execute { [self] in continuation.resume(returning: transport.peerHasName(name)) }

@@ -24,8 +24,11 @@ package struct Negotiation: Sendable, Equatable {
 }
 
 extension Negotiation {
-  /// Creates an association request from one AE title to another. It proposes each given pair of
-  /// SOP class and transfer syntax; there may be at most 128.
+  /// Creates an association request from one AE title to another.
+  ///
+  /// - Parameters:
+  ///   - proposing: the pairs of SOP class and transfer syntax to propose, at most 128.
+  ///   - providing: the UIDs of the SOP classes for which the requester acts as the provider (SCP).
   package init(
     from calling: String, to called: String, proposing: [Syntax], providing: [String] = []
   ) {

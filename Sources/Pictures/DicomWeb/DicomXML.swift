@@ -1,6 +1,7 @@
 import Dicom
 
-/// Writes the answer of STOW-RS in the Native DICOM Model (PS3.19, annex A.1).
+/// Writes the answer to a DICOMweb upload (STOW-RS) as XML, in the Native DICOM Model (PS3.19,
+/// annex A.1).
 public enum DicomXML {
   public static let mediaType = "application/dicom+xml"
 

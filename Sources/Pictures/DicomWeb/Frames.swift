@@ -19,7 +19,7 @@ public struct Frames: Sendable {
   public var count: Int { stored.frames }
   public var isCompressed: Bool { stored.native == nil }
 
-  /// The size of a frame after its decompression.
+  /// The number of bytes of one frame's pixel values after decompression.
   public var sampleBytes: Int {
     stored.rows * stored.columns * stored.samplesPerPixel * ((stored.bitsAllocated + 7) / 8)
   }

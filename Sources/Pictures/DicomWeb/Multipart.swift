@@ -12,6 +12,11 @@ public struct MultipartWriter: Sendable {
   }
 
   /// Returns the boundary and the header fields that precede the bytes of a part.
+  ///
+  /// - Parameters:
+  ///   - type: the part's Content-Type.
+  ///   - location: the part's URL, for Content-Location.
+  ///   - sizeBytes: the part's Content-Length, or nil to omit that field.
   public func start(type: String, location: String, sizeBytes: UInt64?) -> [UInt8] {
     let length = sizeBytes.map { "Content-Length: \($0)\r\n" } ?? ""
     let fields = "Content-Type: \(type)\r\nContent-Location: \(location)\r\n"

@@ -49,10 +49,11 @@ public struct EncoderModel: Sendable {
     }
   }
 
-  /// Converts a model of the Hugging Face hub with the layout of DINOv2 or of a plain ViT into an
-  /// encoder's file.
+  /// Converts a model of the Hugging Face hub with the layout of DINOv2 or of a plain vision
+  /// transformer (ViT) into an encoder's file.
   ///
   /// - Parameters:
+  ///   - name: the encoder's name for people, such as "facebook/dinov2-small".
   ///   - settings: the content of `config.json`, and then that of `preprocessor_config.json` if
   ///     there is one.
   ///   - weights: the content of `model.safetensors`.

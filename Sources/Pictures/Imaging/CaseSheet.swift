@@ -16,7 +16,8 @@ public struct CaseSheet: Sendable {
     public var band: String?
     /// The text that the card shows in the place of a missing picture.
     public var placeholder = "Hidden: may contain a name"
-    /// The part of the card's picture that is outlined, if any.
+    /// The rectangle that is outlined on the card's picture, in that picture's pixels, or nil for
+    /// none.
     public var region: Region?
 
     /// Creates the tile that shows one picture with its caption on a ``CaseSheet``.

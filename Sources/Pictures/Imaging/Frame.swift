@@ -39,8 +39,8 @@ public struct Frame: Sendable {
   /// through a fixed curve. Each access computes it.
   public var measured: GrayImage { place() }
 
-  /// The picture for people, with the file's window and colours. It has the size of ``measured``.
-  /// Each access computes it.
+  /// The frame as people see it, with the file's colours and its window (the range of values shown
+  /// from black to white). It has the size of ``measured``. Each access computes it.
   public var shown: ShownImage { render() ?? ShownImage(measured) }
 
   /// The frame's pixel values before any window (a range of values shown from black to white)

@@ -2,12 +2,13 @@
 public enum ModelInput {
   /// The side of the canvas in pixels. The canvas is the square into which each picture is fitted.
   public static let canvasSide = 128
-  /// Side of the network's input in pixels, if the model does not specify it.
+  /// The side of the hash network's square input in pixels, if the model file does not specify it.
   public static let defaultSide = 64
   /// The sides of the hash network's input, in pixels, that a model file may specify.
   public static let sides = 32...512
 
-  /// Returns the picture fitted into a square with 8 bits and black padding; see ``FittedPicture``.
+  /// Returns the picture scaled to fit into a square of `side` pixels, with 8 bits per sample and
+  /// black padding; see ``FittedPicture``.
   public static func canvas(_ image: GrayImage, side: Int = canvasSide) -> GrayImage {
     FittedPicture(image, side: side).canvas
   }
@@ -20,9 +21,9 @@ public enum ModelInput {
   /// Returns the hash network's input for a picture: the picture fitted into a square (its canvas),
   /// as `side * side` values in 0...1, row by row.
   ///
-  /// If the side divides 128, each value is the mean of a block of the 128 x 128 canvas (2 x 2 for
-  /// a side of 64). Integers are summed first and divided once, so each value is the correctly
-  /// rounded mean. Any other side has its own canvas.
+  /// If `side` divides 128, each value is the mean of a block of the 128 x 128 canvas (2 x 2 for a
+  /// side of 64). Integers are summed first and divided once, so each value is the correctly
+  /// rounded mean. Otherwise the picture is fitted directly into a square of `side` pixels.
   public static func pixels(_ image: GrayImage, side: Int = defaultSide) -> [Float] {
     let factor = canvasSide % side == 0 ? canvasSide / side : 1
     let canvas = canvas(image, side: factor * side)
@@ -75,8 +76,8 @@ public struct FittedPicture: Sendable {
     return GrayImage(width: side, height: side, bitsPerSample: 8, samples: samples)
   }
 
-  /// Whether the picture is almost uniform: without the padding, 99 % of the pixels are within 16
-  /// of 256 greys.
+  /// Whether the picture is almost uniform: without the padding, 99 % of the pixels lie within a
+  /// range of 16 of the 256 grey levels.
   public var isNearlyConstant: Bool {
     var counts = [Int](repeating: 0, count: 256)
     for sample in content.samples { counts[Int(sample)] += 1 }

@@ -35,8 +35,8 @@ public struct PhantomSlice: Sendable, Equatable {
 public enum Phantom {
   public static let defaultSide = 256
 
-  /// Returns the class of the synthetic slice with this index. The classes alternate: it has class
-  /// number `index % 4`.
+  /// Returns the class of the synthetic slice with this index, from 0. The four classes take turns
+  /// in the order of `PhantomClass.allCases`.
   public static func phantomClass(index: Int) -> PhantomClass {
     precondition(index >= 0, "slices count from 0: \(index)")
     return PhantomClass.allCases[index % PhantomClass.allCases.count]
@@ -79,8 +79,8 @@ public enum Phantom {
     return (index + index / PhantomClass.allCases.count) % 2 == 0 ? .png : .dicom
   }
 
-  /// Generates a synthetic slice as a file in its
-  /// ``format(index:)``, with a name such as `phantom-0005-ring-lesion.png`.
+  /// Generates the synthetic slice of a seed and an index as a PNG or DICOM file, as
+  /// ``format(index:)`` decides. The file has a name such as `phantom-0005-ring-lesion.png`.
   public static func file(
     seed: UInt64, index: Int, side: Int = defaultSide
   ) -> (name: String, bytes: [UInt8]) {

@@ -65,9 +65,11 @@ public struct PictureFile: Sendable {
   /// shows one. If it is nil, single frames may still be excluded; see ``Frame/exclusion``.
   public var exclusion: Exclusion? { source.exclusion }
 
-  /// The index of the frame that represents the file, from 0: its middle frame. If the file has
-  /// several volumes (stacks of slices), it is the first of the first four volumes' middle frames
-  /// that is not excluded from searches, or else the middle of the first volume.
+  /// The index of the frame that represents the file, from 0: its middle frame.
+  ///
+  /// If the file has several volumes (stacks of slices), the middle frames of the four largest are
+  /// tried, the largest first. The first that is not excluded from searches is taken. If all are
+  /// excluded, it is the middle frame of the largest volume.
   public var middleFrame: Int {
     guard let middles = geometry?.middles else { return frameCount / 2 }
     guard middles.count > 1, exclusion == nil else { return middles[0] }
@@ -91,12 +93,13 @@ public struct PictureFile: Sendable {
     return try source.frame(index)
   }
 
-  /// Decodes the wanted frames and calls `each` for them in ascending order. No frame is decoded
-  /// twice.
+  /// Decodes the frames with the indices `wanted`, from 0, and passes each index and its frame to
+  /// `each`, in ascending order. No frame is decoded twice.
   ///
-  /// - Returns: for DICOM, a digest under `digestKey` of the size and the samples of all frames,
-  ///   not only the wanted ones. It is the same in all lossless transfer syntaxes. Nil for other
-  ///   formats.
+  /// - Parameter digestKey: the key of the returned digest. A secret key prevents an attacker from
+  ///   making two pictures with the same digest.
+  /// - Returns: for DICOM, a digest of the size and the samples of all frames, not only the wanted
+  ///   ones. It is the same in all lossless transfer syntaxes. Nil for other formats.
   public func read(frames wanted: [Int], digestKey: [UInt8] = [], each: (Int, Frame) -> Void)
     throws(ImageError) -> [UInt8]?
   {

@@ -26,14 +26,16 @@ public struct ValueImage: Sendable {
 /// and the frame time.
 public struct FrameNotes: Sendable, Equatable {
   /// The direction in the patient towards the frame's right edge, such as "L" (PS3.3 C.7.6.1.1.1).
-  /// Empty if it is not known.
+  /// The letters L, R, A, P, H and F mean left, right, anterior, posterior, head and foot. Empty if
+  /// it is not known.
   public internal(set) var right = ""
-  /// The direction in the patient towards the frame's lower edge, such as "PF". Empty if it is not
-  /// known.
+  /// The direction in the patient towards the frame's lower edge, in the letters of ``right``, such
+  /// as "PF" for mainly posterior and partly towards the feet. Empty if it is not known.
   public internal(set) var down = ""
-  /// The time between the frames of a film; 0 if it is not known.
+  /// The time between the frames of a film (a cine loop); 0 if it is not known.
   public internal(set) var frameMilliseconds = 0.0
-  /// The width of a stored pixel; 0 if it is not known.
+  /// The physical width of one pixel as the file stores it, before pixels are made square; 0 if it
+  /// is not known.
   public internal(set) var pixelWidthMillimetres = 0.0
   public internal(set) var pixelHeightMillimetres = 0.0
   /// Whether the pixel size is that of a projection, such as a radiograph, without a calibration.

@@ -64,8 +64,9 @@ public struct ServedEncoder: Sendable {
     probe = (EncoderCalibration.input(0, side: self.input.side), embedding)
   }
 
-  /// Describes the model at a URL of an inference server: asks the server about it, and runs it on
-  /// synthetic pictures.
+  /// Creates an encoder for the model at a URL such as `https://HOST/v2/models/NAME`. It asks the
+  /// inference server for the model's input and output, runs the model on synthetic pictures, and
+  /// records the results in ``file``.
   public init(url given: String, transport: @escaping Transport = Self.http) throws(InferenceError)
   {
     let (url, name) = try Self.checked(given)

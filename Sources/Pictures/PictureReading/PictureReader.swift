@@ -32,11 +32,13 @@ package struct PictureReader {
   /// Answers the daemon's requests in the reader's process, until the daemon closes the socket.
   ///
   /// - Parameters:
-  ///   - failure: why the process is not confined, or nil. With a failure it reads no request.
+  ///   - descriptor: the file descriptor of the socket to the daemon.
+  ///   - failure: why the process could not confine itself, or nil if it is confined. A failure is
+  ///     sent to the daemon, and no request is read.
   ///   - textOfPDF: a function that extracts the text of a PDF. It is passed in because only the
   ///     reader's program links its library.
-  ///   - unpack: a function that does a job of unpacking, and returns whether it has succeeded. It
-  ///     is passed in for the same reason.
+  ///   - unpack: a function that unpacks one archive or compressed file, and returns whether it has
+  ///     succeeded. It is passed in for the same reason.
   package static func serve(
     on descriptor: Int32, failure: String?, textOfPDF: @escaping (ArraySlice<UInt8>) -> String,
     unpack: (UnpackChannel) throws -> Bool

@@ -34,8 +34,13 @@ public struct ReadJob: Sendable {
       withValues: withValues, encodesAsShown: encodesAsShown)
   }
 
-  /// Creates a job that returns the decompressed samples of DICOM frames. `sizeBytes` is the size
-  /// of all these samples together.
+  /// Creates a job that returns the decompressed samples (pixel values) of DICOM frames.
+  ///
+  /// - Parameters:
+  ///   - frames: the indices of the frames, from 0.
+  ///   - sizeBytes: the size of the samples of all these frames together.
+  ///   - keepsYBR: if true, a file in the colour space YBR_FULL or YBR_FULL_422 (luma and chroma)
+  ///     yields YBR_FULL instead of RGB.
   public init(samplesOf frames: [UInt32], sizeBytes: Int, keepsYBR: Bool = false) {
     self.init(.samples, frames: frames)
     request.keepsYbr = keepsYBR

@@ -116,8 +116,9 @@ public final class ReaderPool: Sendable {
     }
   }
 
-  /// Starts `count` readers and loads their networks, so that the first files do not wait. A
-  /// failure is reported later, with those files.
+  /// Starts `count` reader processes with the hash network `model`, and one more with `encoder`
+  /// unless it is nil, so that the first files do not wait. A failure is reported later, with those
+  /// files.
   public func prepare(_ count: Int, with model: HashModel, encoder: EncoderModel? = nil) async {
     guard host == nil else { return }
     for duty in repeatElement(Duty.files, count: count) + (encoder == nil ? [] : [.encoder]) {
@@ -133,8 +134,11 @@ public final class ReaderPool: Sendable {
   /// Runs a job on a file in a confined reader. A fault of the file is returned as the reading's
   /// `failure`; this throws only if the machine fails or is overloaded.
   ///
-  /// - Parameter inBackground: whether to use a reader process of low priority. The job then takes
-  ///   no place in the queues in which other files wait for a reader.
+  /// - Parameters:
+  ///   - caller: the member for whom the job runs, so that no member can occupy all readers; nil
+  ///     for the daemon's own jobs.
+  ///   - inBackground: whether to use a reader process of low priority. The job then takes no place
+  ///     in the queues in which other files wait for a reader.
   public func read(
     _ file: [UInt8], _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {
@@ -181,7 +185,12 @@ public final class ReaderPool: Sendable {
   }
 
   /// Runs the encoder on a picture's ``Reading/Picture/encoderInput`` in a confined reader. Returns
-  /// nil if its outputs are not usable.
+  /// nil if the encoder's outputs give no valid embedding.
+  ///
+  /// - Parameters:
+  ///   - caller: the member for whom the job runs, so that no member can occupy all readers; nil
+  ///     for the daemon's own jobs.
+  ///   - inBackground: whether to use a reader process of low priority, outside the usual queue.
   public func encode(
     _ input: [UInt8], with encoder: EncoderModel, for caller: Identity?, inBackground: Bool = false
   ) async throws -> EncodedPicture? {

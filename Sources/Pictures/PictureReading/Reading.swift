@@ -4,8 +4,8 @@ import Messages
 import RPC
 import Similarity
 
-/// The result of a confined reader's job on a file. All values are checked, because the file may
-/// have taken over the reader.
+/// The result of a confined reader's job on a file. The daemon checks all its values, because a
+/// malicious file may have taken control of the reader process.
 public struct Reading: Sendable {
   /// One decoded frame of a file, with what the job has computed from it.
   public struct Picture: Sendable {
@@ -37,8 +37,9 @@ public struct Reading: Sendable {
   /// It is nil unless all frames of a DICOM file were decoded.
   public private(set) var pixelDigest: [UInt8]?
   public private(set) var preview: ShownImage?
-  /// What a viewer needs to display the preview: its window, rescale, directions and size. Its
-  /// numbers are finite.
+  /// What a viewer needs to display ``preview``: the range of values to show (the window), the
+  /// slope and intercept of the values, the directions in the patient, and the physical size. All
+  /// its numbers are finite.
   public private(set) var display = FrameDisplay()
   /// The distance between neighbouring frames, or 0 if it is not known.
   public private(set) var frameSpacingMicrometres: UInt32 = 0
@@ -66,8 +67,10 @@ public struct Reading: Sendable {
 
   /// Runs a job frame by frame and merges the results, for a file that is too large for a reader.
   ///
-  /// - Parameter read: a function that gets the index of a frame, and runs the given job on an
-  ///   excerpt of the file with that frame.
+  /// - Parameters:
+  ///   - count: the number of frames in the file.
+  ///   - read: a function that gets the index of a frame and a job. It runs that job on an excerpt
+  ///     of the file: the header with the pixels of that frame only.
   public init(
     of job: ReadJob, frameCount count: Int, read: (Int, ReadJob) async throws -> Reading
   ) async throws {

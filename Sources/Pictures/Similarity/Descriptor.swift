@@ -83,7 +83,8 @@ public struct Descriptor: Sendable, Equatable {
     Descriptor(parts: (parts.0, parts.1, parts.2, Part()))
   }
 
-  /// The descriptor's 64 values as unsigned bytes, as they are encrypted.
+  /// The descriptor's 64 values as unsigned bytes with the same bits, the form in which they are
+  /// encrypted and stored.
   public var bytes: [UInt8] { values.map { UInt8(bitPattern: $0) } }
 
   /// Returns the distance between two pictures: a + min(b, 2a), where a is the squared Euclidean

@@ -7,10 +7,10 @@ public struct DescriptorQuery: Sendable {
 
   var viewCount: Int { views.count / Descriptor.appearanceBytes }
 
-  /// The first 48 descriptor values, which describe the appearance, of the unchanged query picture
-  /// and of its mirror image. A query that was made from a single descriptor has only the former.
-  /// The query's rotated, scaled and shifted variants are left out, because they are near the
-  /// unchanged picture.
+  /// The appearance (the first 48 descriptor values) of the two views of the query that are far
+  /// apart: the unchanged picture, and then its mirror image. The rotated, scaled and shifted views
+  /// are left out, because they are near the unchanged picture. A query that was made from a single
+  /// descriptor has no mirror image.
   package var distantViews: [ArraySlice<Int8>] {
     let size = Descriptor.appearanceBytes
     return [views.prefix(size)] + (viewCount > 1 ? [views.suffix(size)] : [])
@@ -61,8 +61,8 @@ public struct DescriptorQuery: Sendable {
     self.views = views
   }
 
-  /// Creates a query from a described picture, with its rotated, scaled, shifted and mirrored
-  /// views.
+  /// Creates a query from the result of `HashModel.description(of:)` for a picture. It also
+  /// computes the appearance of rotated, scaled, shifted and mirrored variants of the picture.
   public init(_ description: PictureDescription) {
     self.init(
       canvas: description.canvas.fractions,

@@ -30,7 +30,7 @@ public struct Embedding: Sendable, Equatable {
 
   public var bytes: [UInt8] { values.withUnsafeBytes(Array.init) }
 
-  /// The embedding as a vector of length 1.
+  /// The embedding's 768 values, scaled to the Euclidean length 1.
   public var unit: [Float] { values.map { Float($0) * scale } }
 
   /// Returns many embeddings as vectors of length 1, in the shape [embedding][768].
@@ -46,7 +46,8 @@ public struct Embedding: Sendable, Equatable {
     }
   }
 
-  /// Returns the distance e between two embeddings: 2 - 2 times their cosine, from 0 to 4.
+  /// Returns the distance between two embeddings, from 0 to 4: 2 - 2 * cos(a), where a is the angle
+  /// between them. Formulas call it e.
   public func distance(to other: Embedding) -> Float {
     var product: Int32 = 0
     sfmedir_embedding_products(values, 1, other.values, &product)
@@ -149,7 +150,9 @@ extension [Float] {
     return folded
   }
 
-  /// Expands a folded vector to `size` values, by the transpose of the linear map ``folded(to:)``.
+  /// Expands a vector that ``folded(to:)`` has shortened to `size` values, by the transpose of that
+  /// linear map: each value is copied, with the same pseudo-random signs, to all indices that were
+  /// added into it. This does not restore the original vector.
   package func unfolded(to size: Int) -> [Float] {
     (0..<size).map { Self.sign($0, count) * self[$0 % count] }
   }

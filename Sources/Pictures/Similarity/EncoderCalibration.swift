@@ -10,14 +10,15 @@ public enum EncoderCalibration {
   /// The mean distance between the test pictures' embeddings for facebook/dinov2-small.
   private static let standardDistance = 0.084
 
-  /// Returns a synthetic test picture as an encoder's input: 8-bit samples in the shape
-  /// [3][side][side].
+  /// Returns the synthetic test picture with this index, one of ``pictures``, as an encoder's
+  /// input: 8-bit samples in the shape [3][side][side].
   public static func input(_ index: Int, side: Int) -> [UInt8] {
     ShownImage(Phantom.slice(seed: 1, index: index, side: 128).image).fitted(side: side)
   }
 
-  /// Returns an encoder's spread: the mean distance between its embeddings of the test pictures,
-  /// relative to that of the standard encoder. Throws if they are nearly equal.
+  /// Returns an encoder's spread: the mean distance between its `embeddings` of the test pictures
+  /// (``input(_:side:)``), relative to that of facebook/dinov2-small. Throws if the embeddings are
+  /// nearly equal, with a spread below 0.002.
   public static func spread(of embeddings: [Embedding]) throws(EncoderError) -> Double {
     let sum = embeddings.reduce(0) { sum, one in
       embeddings.reduce(sum) { $0 + Double(one.distance(to: $1)) }

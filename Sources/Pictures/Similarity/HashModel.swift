@@ -113,8 +113,12 @@ public struct HashModel: Sendable {
       isNearlyConstant: fitted.isNearlyConstant)
   }
 
-  /// Computes a picture's hash code and descriptor from its fitted square and the network's outputs
-  /// for it.
+  /// Computes a picture's hash code and descriptor without running the hash network again.
+  ///
+  /// - Parameters:
+  ///   - canvas: the picture fitted into a square of 128 pixels.
+  ///   - outputs: the network's outputs for the picture, one for each bit of the code.
+  ///   - isNearlyConstant: whether the picture is almost uniform. It is copied to the result.
   package func description(canvas: GrayImage, outputs: [Float], isNearlyConstant: Bool)
     -> PictureDescription
   {
@@ -134,8 +138,8 @@ public struct HashModel: Sendable {
     return (description, DescriptorQuery(description))
   }
 
-  /// Runs the hash network on a picture, and returns one output for each bit of the code, before
-  /// sign. `canvas` is the picture fitted into the standard square.
+  /// Runs the hash network on a picture, and returns one real number for each bit of the hash code;
+  /// its sign gives the bit. `canvas` is the same picture fitted into a square of 128 pixels.
   package func outputs(of image: GrayImage, canvas: GrayImage) -> [Float] {
     // The default canvas is already fitted. A side that does not divide it needs its own canvas.
     let source = readsCanvas ? canvas : image

@@ -65,8 +65,10 @@ public struct RegionQuery: Sendable {
   /// The distance of a finding's look if its cells are missing: half of that of unrelated ones.
   private static let unknownLook: Float = 1
 
-  /// Creates a query for a rectangle of a picture, given the picture's size and the encoder's
-  /// output for it. The rectangle must lie inside the picture.
+  /// Creates a query for the rectangle `area`, which must lie inside a picture of `size` pixels.
+  ///
+  /// - Parameter picture: the encoder's output for the whole picture. If it is nil, the region can
+  ///   be compared only by place and size, not by appearance.
   public init(_ area: Area, of size: Size, in picture: EncodedPicture?) {
     precondition(area.fits(size), "\(area) is not inside \(size)")
     bounds = Bounds(area, of: size)
@@ -80,7 +82,13 @@ public struct RegionQuery: Sendable {
   }
 
   /// Returns the distance between the query's region and a box that a person has drawn on another
-  /// picture, by appearance, place and size.
+  /// picture, by appearance, place and size. A smaller value means more similar.
+  ///
+  /// - Parameters:
+  ///   - area: the drawn box.
+  ///   - size: the other picture's size in pixels.
+  ///   - cells: the appearance of the other picture's parts. If it is nil or ``hasPatches`` is
+  ///     false, the appearance adds the fixed distance 1.
   public func distance(to area: Area, of size: Size, in cells: PatchCells?) -> Float {
     let other = Bounds(area, of: size)
     let geometry = [(bounds.across, other.across), (bounds.down, other.down)].map { own, marked in

@@ -4,9 +4,9 @@
 public struct PictureProperties: Sendable, Equatable {
   public var series: UInt32
   public var plane: UInt8
-  /// Flags for properties of the picture, which the catalogue assigns: that it has no modality,
-  /// shows the head, or shows the body below the head. A ``SearchScope`` can rank pictures with
-  /// certain flags last.
+  /// Bit flags that the catalogue derives from the picture's DICOM attributes: 1 if they state no
+  /// modality, 2 if the picture shows the head, and 4 if it shows the body below the head. A
+  /// ``SearchScope`` can rank pictures with chosen flags last.
   public var traits: UInt8
 
   public init(series: UInt32 = 0, plane: UInt8 = 0, traits: UInt8 = 0) {
@@ -16,7 +16,8 @@ public struct PictureProperties: Sendable, Equatable {
   }
 }
 
-/// A set of series, by their numbers. It stores one bit for each number up to the largest.
+/// A set of series, by the numbers that the catalogue gives them. It stores one bit for each number
+/// up to the largest.
 public struct SeriesSet: Sendable {
   private var words: [UInt64] = []
 
@@ -54,8 +55,8 @@ public struct SeriesSet: Sendable {
     return common
   }
 
-  /// The set as bytes with one bit for each number of a series. The lowest bit of each byte comes
-  /// first.
+  /// The set as bytes: bit n % 8 of byte n / 8 is set if the set has the series with the number n.
+  /// Bit 0 is the lowest.
   package var bitmap: [UInt8] { words.map(\.littleEndian).withUnsafeBytes(Array.init) }
 
   public func contains(_ series: UInt32) -> Bool {
@@ -81,11 +82,15 @@ public struct SearchScope: Sendable {
   /// The descriptors' distance at or above which a penalised picture without an embedding is last.
   private static let penaltyThreshold: UInt32 = 30_000
 
-  /// Creates a filter that lets a search compare only the pictures of the given series and
-  /// anatomical planes. Nil admits all series, or all planes.
-  /// - Parameter penalisedTraits: a mask of the flags in ``PictureProperties/traits``, such as that
-  ///   for another region of the body. A picture with one of these flags comes last if it is far
-  ///   from the query.
+  /// Creates a filter that lets a search compare only some of the stored pictures.
+  ///
+  /// - Parameters:
+  ///   - series: the series to compare, or nil for all.
+  ///   - planes: the anatomical planes to compare, or nil for all. The catalogue numbers them: 0
+  ///     unknown, 1 axial, 2 coronal, 3 sagittal, 4 oblique.
+  ///   - penalisedTraits: a mask of the flags in ``PictureProperties/traits`` (1 no modality, 2
+  ///     head, 4 below the head). A picture with one of these flags ranks last if it is hardly like
+  ///     the query.
   public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, penalisedTraits: UInt8 = 0) {
     self.series = series
     self.planes = planes?.reduce(0) { $0 | 1 << UInt64($1) } ?? .max
@@ -116,14 +121,14 @@ public struct SearchScope: Sendable {
 public enum ResultUnit: Sendable {
   case picture, series, patient
 
-  /// Returns the number of a picture's patient if the unit is `patient`, and otherwise that of its
-  /// series.
+  /// Returns the number by which pictures are grouped into results: that of the picture's patient
+  /// if this unit is `patient`, and otherwise that of its series.
   public func name(of picture: Match) -> UInt64 {
     self == .patient ? picture.patient : UInt64(picture.series)
   }
 
-  /// Returns the first picture of each patient or series, in the same order; at most `limit`. The
-  /// unit `picture` keeps every picture.
+  /// Reduces ranked pictures to at most `limit` results, in the same order. The units `patient` and
+  /// `series` keep only the first picture of each patient or series; `picture` keeps all.
   public func first(_ limit: Int, of pictures: [Match]) -> [Match] {
     var seen: Set<UInt64> = []
     var first: [Match] = []

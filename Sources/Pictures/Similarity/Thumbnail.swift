@@ -16,7 +16,8 @@ extension GrayImage {
   }
 }
 
-/// Reduces a picture to 16 x 16 values without brightness and contrast: mean 0, length 1.
+/// Reduces a picture to 16 x 16 values, from which a part of its descriptor is computed. The values
+/// have the mean 0 and the Euclidean length 1, so brightness and contrast do not matter.
 public enum Thumbnail {
   /// The side in pixels of the square picture from which a thumbnail is computed.
   public static let canvasSide = 128
@@ -28,8 +29,9 @@ public enum Thumbnail {
 
   /// Computes the 256 values of a picture's thumbnail.
   ///
-  /// - Parameter canvas: 128 x 128 or 32 x 32 values from 0 to 1, row by row.
-  /// - Returns: the means of 16 x 16 blocks minus their mean, divided by their length + 1e-6.
+  /// - Parameter canvas: the picture as 128 x 128 or 32 x 32 values from 0 to 1, row by row.
+  /// - Returns: the mean of each cell of a 16 x 16 grid, row by row, shifted to the mean 0 and then
+  ///   divided by the Euclidean length of all values plus 1e-6.
   public static func values(of canvas: [Float]) -> [Float] {
     var means = reduced(canvas, to: side)
     let mean = means.reduce(0, +) / Double(count)
@@ -109,8 +111,8 @@ package struct QueryView: Sendable {
     self.down = down
   }
 
-  /// The rotation, scaling, shift and mirroring as a 2 x 3 affine matrix, row by row. It maps
-  /// coordinates in the changed picture to those in the original.
+  /// The rotation, scaling, shift and mirroring as a 2 x 3 affine matrix, row by row. It maps a
+  /// position in the changed picture to that in the original, both in pixels from the centre.
   package var map: [Float] {
     let angle = degrees * .pi / 180
     let cosine = cos(angle) / scale

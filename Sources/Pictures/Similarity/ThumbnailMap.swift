@@ -75,14 +75,17 @@ extension ThumbnailMap {
 
   private static let ridge = 0.1
 
-  /// Fits a thumbnail map by a linear discriminant analysis in which each picture, with its
-  /// modified copies, is a class.
+  /// Fits a thumbnail map by a linear discriminant analysis in which the modified copies of each
+  /// picture are one class.
   ///
-  /// Solves S_b w = lambda S_w w with w^T S_w w = 1 and returns the vectors with the largest lambda
-  /// first. The largest entry of each w is positive.
+  /// Solves S_b w = lambda S_w w with w^T S_w w = 1, where S_b is the covariance between classes
+  /// and S_w that within them. The map's columns are the vectors w, with the largest lambda first.
+  /// The largest entry of each w is positive.
   /// - Parameters:
-  ///   - copies: thumbnails of modified copies: [copy][picture][256].
-  ///   - originals: thumbnails of the unchanged pictures, [picture][256]. They determine the step.
+  ///   - copies: thumbnails of modified copies of more than 256 pictures: [copy][picture][256].
+  ///   - originals: thumbnails of the unchanged pictures, [picture][256]. They determine ``step``,
+  ///     the unit in which the map's outputs are rounded to bytes.
+  ///   - dimensions: the number of the map's outputs.
   public static func fit(
     copies: [[[Float]]], originals: [[Float]], dimensions: Int
   ) throws(FitError) -> Fit {

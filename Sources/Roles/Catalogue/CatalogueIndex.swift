@@ -68,7 +68,8 @@ package actor CatalogueIndex {
   }
 
   /// Applies a message of the masters' stream of changes to the index. Applying a message twice has
-  /// no effect. In a database, a message is one transaction.
+  /// no effect. In a database, a message is one transaction. `keys` decrypt its records, and
+  /// `watch` is told if it has a row in an older version than the masters have sent before.
   ///
   /// - Returns: the new progress, or nil if another daemon has changed the index in PostgreSQL
   ///   since ``refresh()``. Nothing was applied then.
@@ -217,8 +218,8 @@ package actor CatalogueIndex {
   }
 
   /// Returns, for each object in a message from the masters, the encoded version numbers of its
-  /// rows as this index knows them. When a new index is filled to replace this one, it uses them to
-  /// notice that masters send a row in an older version than before.
+  /// rows as this index knows them. A new index that replaces this one gets the result, so that it
+  /// notices if masters send a row in an older version than before.
   package func versions(ofObjectsIn message: ObjectChanges) throws -> [ObjectID: [UInt8]] {
     try message.changes.compactMap { ObjectID($0.objectID) }.reduce(into: [:]) {
       $0[$1] = try engine.entry(of: $1)?.versions
@@ -262,7 +263,8 @@ package actor CatalogueIndex {
   /// - Parameters:
   ///   - mark: the position in the masters' changes, which ``load(keys:)`` returns later.
   ///   - keys: the keys that seal the checkpoint.
-  ///   - purges: whether to remove the words of deleted rows from the text index first.
+  ///   - purges: whether to compact the index of the text search first, so that the copy has no
+  ///     words of deleted series and reports.
   package func save(at mark: ObjectChanges, keys: KeyRing, purges: Bool = false) async throws {
     guard let folder, let engine = try committed().engine as? EmbeddedEngine else { return }
     if purges { try engine.texts.forgetDeletedTerms() }
@@ -300,8 +302,8 @@ package actor CatalogueIndex {
     try engine.pictures(of: id)
   }
 
-  /// Returns the boxes that people have drawn in each of these series, up to a limit for each
-  /// series.
+  /// Returns the boxes that people have drawn on frames of these series, at most 64 for each
+  /// series. `numbers` are the catalogue's numbers of the series.
   package func findings(inSeries numbers: [UInt32]) throws -> [[MarkedFinding]] {
     try numbers.map(catalogue.findings)
   }
@@ -356,8 +358,8 @@ package actor CatalogueIndex {
   /// Returns a page of the series that meet the condition. The latest studies come first, and
   /// series without a date last.
   ///
-  /// - Parameter position: the position of the last row of the previous page, or 0 for the first
-  ///   page.
+  /// - Parameter position: the ``SeriesRow/position`` of the last series of the previous page, or 0
+  ///   for the first page.
   package func series(meeting condition: Condition, after position: Int64 = 0, limit: Int) throws
     -> [SeriesRow]
   {
@@ -365,7 +367,8 @@ package actor CatalogueIndex {
   }
 
   /// Returns how many of the series that meet the condition have each modality, plane, body part,
-  /// sex, site and label. Only the latest series and the most frequent values are counted.
+  /// sex, site and label. Only the latest 50,000 such series are counted, and only the 12 most
+  /// frequent values of each property are returned.
   package func counts(meeting condition: Condition) throws -> FilterCounts {
     try committed().counts(meeting: condition)
   }
@@ -385,12 +388,14 @@ package actor CatalogueIndex {
     try ids.map(catalogue.object)
   }
 
-  /// Returns the catalogue's file for each id, or nil for an unknown id. The catalogue knows only
-  /// the file ids that records list. If several sites have an id, the own site's file is preferred.
+  /// Returns the catalogue's file for each id, or nil for an unknown id. A stored file can be
+  /// unknown too, because the masters send the ids of only some files of an object. If several
+  /// sites have an id, the own site's file is preferred.
   package func files(_ ids: [FileID]) throws -> [CatalogueFile?] { try ids.map(catalogue.file) }
 
-  /// Returns some ids of the own site's patients, studies, series or files that begin with the
-  /// prefix. This is slow, and is meant for an outage of the masters.
+  /// Returns ids of the own site's patients, studies, series or files that begin with the prefix:
+  /// at most two file ids, or the other ids of up to 1,000 objects, possibly repeated. This is
+  /// slow, and is meant for an outage of the masters.
   package func ownIDs(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
     try catalogue.ownIDs(startingWith: prefix)
   }
@@ -409,11 +414,14 @@ package actor CatalogueIndex {
     return try files.map { try committed().slice(of: $0, quoting: query) }
   }
 
-  /// Returns whether the index knows that a fetched object must be withheld from use, for example
-  /// because its patient has objected. That is so if the index has marked this object as withheld,
-  /// or an undamaged object of the same study. If the index's own record of the object is damaged,
-  /// the result is also true if the fetched object has a row in an older version than the index has
-  /// seen.
+  /// Returns whether an object that was fetched from the masters (`view`) must be withheld from use
+  /// according to the index, for example because its patient has objected.
+  ///
+  /// That is so in three cases:
+  /// - The index has marked this object as withheld.
+  /// - The index has marked an undamaged object of the same study as withheld.
+  /// - The index's record of the object is damaged, and `view` has a row in an older version than
+  ///   the index has seen.
   package func contradictsConsent(of view: CaseView) throws -> Bool {
     if let known = try engine.entry(of: view.id) {
       if known.flags.contains(.withheld) { return true }

@@ -9,9 +9,9 @@ package struct SeriesRow: Sendable {
   /// The sort key of the series among all series, which is above 0. The next page starts after it.
   package let position: Int64
   package var entry: SeriesEntry
-  /// The middle file of the series, which represents it in lists, if the masters' record does not
-  /// list that file's id; otherwise nil. If it is not nil, `entry` describes the nearest file with
-  /// a known id as the series' central file instead.
+  /// The middle file of the series if the catalogue does not know that file's id; otherwise nil.
+  /// Lists show a series by its middle file, `entry.central`. If this value is not nil, that field
+  /// has the nearest file with a known id as a substitute.
   package var unnamedCentral: CatalogueFile?
 }
 

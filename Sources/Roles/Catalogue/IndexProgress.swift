@@ -30,11 +30,11 @@ package struct IndexProgress: Codable, Sendable {
     /// The number of searchable files that still lack the embeddings of the encoder that the index
     /// uses.
     package var toEmbed = 0
-    /// Whether the index has left records out, because it has reached its limit for records that
-    /// cannot be decrypted.
+    /// Whether the index has left records out, because it has reached its limit of 1,000,000
+    /// records that cannot be decrypted.
     package var isFull = false
-    /// The number of indexed objects that are withheld from use, because the patient has objected
-    /// to the use of the data, or because a damaged row leaves that open.
+    /// The number of indexed objects that are withheld from use: the patient has objected, or a row
+    /// is damaged so that an objection cannot be ruled out.
     package var withheld = 0
 
     package init() {}

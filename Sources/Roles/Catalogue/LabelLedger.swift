@@ -3,9 +3,9 @@ import ImagePipeline
 import Messages
 import SQLite
 
-/// Tracks changes of the labels from which heads are fitted. These are the labels of files that
-/// have an embedding and are not withheld from use, as they are after a patient's objection. The
-/// SQL table `labels` has each such file's class for each label key.
+/// Tracks changes of the labels from which heads are fitted. Only files count that have an
+/// embedding and are not withheld, for example because of an objection. For each label key, the SQL
+/// table `labels` has each such file's class, which stands for the label's value.
 package struct LabelLedger: Codable, Sendable {
   /// The version of the labels with one key. A head must be fitted again when the stamp of its key
   /// changes.

@@ -79,7 +79,7 @@ package final class GatewayService: NodeService {
 
   /// Answers a request to purge erased files, but deletes nothing: without keys, the gateway cannot
   /// tell which DICOM objects in its spool on disk are copies of such files. Returns a remark for
-  /// the operator if the spool is not empty.
+  /// the operator if the spool is not empty. `logIndex` is ignored.
   package func purge(through logIndex: UInt64) async throws -> [String] {
     let status = status
     guard status.spoolBytes > 0 else { return [] }

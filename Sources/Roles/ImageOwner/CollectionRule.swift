@@ -15,9 +15,10 @@ public struct CollectionRule: Sendable {
 
   /// Creates a rule that puts matching files into `collection`.
   ///
-  /// A file matches if it has the label `label` with `value`, the modality and the body part, as
-  /// far as these are not nil. The two flags allow sharing files whose pixels may show text, or
-  /// from which a face may be rebuilt.
+  /// A file matches if it has the label `label`=`value`, the DICOM modality `modality` and the body
+  /// part `bodyPart`; a nil argument matches every file. Other sites may get the collection, so a
+  /// file whose pixels may show text needs `allowsBurntInText`, and a file from whose series a face
+  /// may be rebuilt needs `allowsFaces`.
   public init(
     label: String? = nil, value: String = "", modality: String? = nil, bodyPart: String? = nil,
     collection: String, allowsBurntInText: Bool = false, allowsFaces: Bool = false

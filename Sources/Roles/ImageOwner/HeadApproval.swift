@@ -6,8 +6,7 @@ import Messages
 ///
 /// The site contributes sums of its embeddings. Two sums that differ by one picture reveal that
 /// picture's embedding. So the owner computes sums only for the approved campaign and selection of
-/// pictures, and never gives two different sums. This also holds if the participant's key is
-/// stolen.
+/// pictures, and never gives two different sums, even to a thief of the participant's key.
 public struct HeadApproval: Sendable {
   private let code: String
   /// The path of the file with the digest of the sums that the owner has given.
@@ -34,8 +33,9 @@ public struct HeadApproval: Sendable {
 
   func covers(_ question: HeadQuestion) -> Bool { code == Self.code(of: question) }
 
-  /// Uses up the approval: records on disk that the owner gives these sums of embeddings to the
-  /// campaign. Returns false if it has given different sums before. Blocks on the disk.
+  /// Uses up the approval: records on disk that the owner gives `sums`, the encoded sums of this
+  /// site's embeddings, to the campaign that fits a head. Returns false if the owner has given
+  /// different sums before; it must not send these then. Blocks on the disk.
   package func spend(on sums: [UInt8]) throws(DiskError) -> Bool {
     let digest = sha256(sums)
     if try Runtime.disk.contains(path) {

@@ -107,8 +107,8 @@ public final class ImageOwner: Sendable {
   /// current keys after a key rotation, rewrite objects to drop erased files and to merge small
   /// objects, and compute missing hash codes and embeddings.
   ///
-  /// - Parameter runsJobs: returns false while another owner of the site does this work on the
-  ///   stored data.
+  /// - Parameter runsJobs: returns whether this owner should do the sealing, rewriting and
+  ///   computing now. It returns false while another owner of the site does them.
   public func start(on workers: Workers, runsJobs: @escaping @Sendable () -> Bool = { true }) {
     damage.start(on: workers)
     link.start(on: workers, every: .seconds(2)) { [master] timeout, _ in

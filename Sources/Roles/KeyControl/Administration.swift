@@ -110,9 +110,9 @@ extension KeyControlConfiguration {
     return try body()
   }
 
-  /// Checks that the key store opens, as far as that is possible without officers' shares. Returns
-  /// a remark for the operator if the store is sealed or this is a new standby, and otherwise an
-  /// empty text.
+  /// Checks that the key store opens with the configured seal key, which encrypts it. Returns a
+  /// remark for the operator if only officers' shares of that key can open the store, or if this is
+  /// a new standby without a store. Otherwise returns an empty text.
   public func check() throws -> String {
     if common.keyControl != nil, !Runtime.disk.exists(storePath) { return "a new standby" }
     guard let key = try storedSealKey() else {
@@ -142,11 +142,17 @@ extension KeyControlConfiguration {
     return key
   }
 
-  /// Creates the key store of a new cluster, with the seal key that encrypts it, the recovery
-  /// sheet, the certificate authority and the first keys.
+  /// Creates the key store of a new cluster with its certificate authority and first keys, and
+  /// writes the recovery sheet. Throws if a key store exists.
   ///
-  /// Overwrites nothing: an existing key store is an error. An existing seal key is used, unless
-  /// `split` says that the daemon starts only with officers' shares of that key.
+  /// The store is encrypted under the configured seal key, whose file is created if it is missing.
+  /// If `split` is given and not unattended, a new seal key is used that exists only as shares.
+  ///
+  /// - Parameters:
+  ///   - split: How the seal key and the recovery key are split into shares for officers, or nil to
+  ///     split neither. Each officer gets a recovery sheet in the folder of the shares.
+  ///   - sheet: The path of the recovery sheet, or nil for ``sheetPath``. It is ignored with
+  ///     `split`.
   public func initialize(split: SealSplit? = nil, sheet: String? = nil) throws {
     do throws(DiskError) { try Runtime.disk.createDirectories(common.stateDirectory) } catch {
       throw KeyStoreError.file(error)
@@ -168,15 +174,16 @@ extension KeyControlConfiguration {
     }
   }
 
-  /// Encrypts the key store under a new key, its seal key. The daemon must be stopped. If `split`
-  /// (shares of the key for officers) or `sheet` (the path of a new recovery sheet) is given, a KCE
-  /// that is no standby also gets a new recovery key.
+  /// Replaces the seal key, which encrypts the key store. The daemon must be stopped. If `split` or
+  /// `sheet` is given, a KCE that is no standby also gets a new recovery key.
   ///
   /// The new key is durable before the store needs it, so a crash leaves a store that opens.
   ///
   /// - Parameters:
   ///   - shares: The paths of officers' shares of the present seal key, if they are needed.
-  ///   - old: The settings that give the present seal key, if these settings do not.
+  ///   - split: How the new keys are split into shares for officers, or nil to keep them whole.
+  ///   - old: The former configuration, if only that gives the present seal key; otherwise nil.
+  ///   - sheet: The path for the new recovery sheet. It is ignored with `split`.
   /// - Returns: False for a standby, which keeps the recovery key of the primary KCE.
   @discardableResult
   public func reseal(shares: [String], split: SealSplit?, old: Self? = nil, sheet: String? = nil)
@@ -231,8 +238,8 @@ extension KeyControlConfiguration {
   /// Asks the running standby KCE on this machine to become the primary, and waits until it is.
   /// Throws UNAVAILABLE after 30 s.
   ///
-  /// An empty file is the request, and the daemon writes its answer into it. A starting daemon
-  /// deletes the file, so its absence proves nothing.
+  /// It asks by creating an empty file, into which the daemon writes its answer. A starting daemon
+  /// deletes that file, so it is created again if it is missing.
   public func promote() async throws {
     try asDaemon { try Runtime.disk.write([], to: promotionPath) }
     defer { asDaemon { try? Runtime.disk.remove(promotionPath) } }
@@ -249,7 +256,8 @@ extension KeyControlConfiguration {
         + " the masters; see the runbook kce-sealed")
   }
 
-  /// Sends an officer's share of the seal key to the daemon that waits to open its key store.
+  /// Sends an officer's share of the seal key, which encrypts the key store, to the daemon that
+  /// waits to open that store. `path` is the file with the share.
   ///
   /// - Returns: How many different shares the daemon has and needs, or nil if it is unsealed now.
   public func unseal(share path: String) async throws -> (given: Int, needed: Int)? {
@@ -260,11 +268,14 @@ extension KeyControlConfiguration {
   }
 
   /// Makes a one-time token with which a new member enrols, and writes it to a join file at `path`,
-  /// together with the authority's certificate. Removes the token if the file cannot be written.
-  /// Returns the new member's identity.
+  /// together with the certificate of the cluster's certificate authority. Removes the token if the
+  /// file cannot be written. Returns the new member's identity.
   ///
-  /// - Parameter replaces: Whether a member of that name may exist already. Its present key is then
-  ///   revoked when the token is used.
+  /// - Parameters:
+  ///   - replaces: Whether a member with the name in `request` may exist already. Its present key
+  ///     is then revoked when the token is used.
+  ///   - shares: The paths of officers' shares of the seal key, which opens the key store. If there
+  ///     are none, the configuration gives that key.
   public func makeJoinFile(
     _ request: CreateTokenRequest, replaces: Bool = false, shares: [String] = [], path: String
   ) throws -> Identity {

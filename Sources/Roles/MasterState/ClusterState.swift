@@ -45,8 +45,13 @@ package actor ClusterState: ReplicatedStateMachine {
 
   /// Opens the state in the SQLite file at `path`, and creates the file if it is missing.
   ///
-  /// - Parameter indexedAtOnce: The number of objects that are read in one step to fill the search
-  ///   index. Everything else waits during a step, and an object has up to 32 codes.
+  /// - Parameters:
+  ///   - keptChanges: The number of recent changes of objects that are kept, so that clients with a
+  ///     copy of the records can catch up.
+  ///   - indexedAtOnce: The number of objects that are read in one step to fill the search index.
+  ///     Everything else waits during a step, and an object has up to 64 hash codes.
+  ///   - highestLevel: The highest ``ClusterLevel`` (set of log commands and formats) to support.
+  ///   - audit: Records the applied erasures, unless it is nil.
   package init(
     path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 64,
     highestLevel: UInt32 = ClusterLevel.highest, audit: (any AuditTrail)? = nil
@@ -112,8 +117,8 @@ package actor ClusterState: ReplicatedStateMachine {
   /// Returns the position of the last applied log entry, and the voters at that position.
   package func base() throws -> LogBase { try machine.base() }
 
-  /// Stores the membership (the list of voters) from the start of the log, unless the state has one
-  /// already.
+  /// Stores `membership`, the list of voters with which the replicated log begins, in the state.
+  /// Does nothing if the state has a list of voters already.
   package func adopt(_ membership: Membership) throws {
     if try machine.base().membership.voters.isEmpty { try machine.keep(membership) }
   }
@@ -205,7 +210,8 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.database.reading { try query(machine) }
   }
 
-  /// Records that enough slaves have stored the journal blocks with these keys.
+  /// Records that enough slaves have stored these journal blocks. Each of `keys` identifies a block
+  /// as the slaves do: by its name, followed by its checksum.
   package func markSent(_ keys: [[UInt8]]) throws {
     // If the transaction is lost, the blocks are sent again.
     try machine.database.reading { try machine.blockTable.markSent(keys) }

@@ -28,7 +28,8 @@ public struct SlaveLocation: Sendable, Hashable {
 public enum FailureDomain: String, Sendable, CaseIterable {
   case host, rack, zone
 
-  /// The kinds of failure domains over which an object's shadows are spread, most important first.
+  /// All three kinds of failure domains, in the order of priority for spreading an object's shadows
+  /// if the object must survive the loss of one domain of this kind. This kind comes first.
   package var spreadingOrder: [FailureDomain] {
     switch self {
     case .host: [.host, .zone, .rack]

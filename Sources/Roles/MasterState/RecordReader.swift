@@ -73,8 +73,9 @@ package struct RecordReader: StateTable {
   }
 
   /// Returns the record of an object that a search by hash codes has found, or nil if the caller
-  /// does not see it. If the object has at least `search.idsOnlyFromFiles` files and that limit is
-  /// not 0, the record names only the nearest picture and its file.
+  /// must not learn that it exists. The record of a large object is shortened to the nearest
+  /// picture and its file. An object is large if it has at least `search.idsOnlyFromFiles` files;
+  /// the value 0 shortens no record.
   package func record(_ id: ObjectID, foundBy search: SearchCodesRequest) throws -> ObjectRecord? {
     guard let entry = try entry(id) else { return nil }
     guard search.idsOnlyFromFiles > 0, entry.keptFiles >= search.idsOnlyFromFiles else {
@@ -119,9 +120,9 @@ package struct RecordReader: StateTable {
     return record
   }
 
-  /// Returns the first message of the reply to `SampleObjects` for one object. With that call a
-  /// site checks that it can still decrypt its objects. The message has the record, and its rows
-  /// with both sealed parts: the one for the own site and the one for other sites.
+  /// Returns an object's record for the RPC `SampleObjects`, with which a site checks that it can
+  /// still decrypt its objects. Unlike in other replies, the rows have both sealed parts: the one
+  /// for the own site and the one for other sites.
   ///
   /// Removed objects are included. Returns nil unless the object belongs to the caller's site.
   package func sample(of id: ObjectID) throws -> ObjectSample? {
@@ -150,8 +151,8 @@ package struct RecordReader: StateTable {
   }
 
   /// Prepares one file of an object for a reply: adds its encrypted size, its row of labels, and
-  /// its salt, which is an input to the file's keys. The result lacks the file's sealed
-  /// description, which must be read from the shadows.
+  /// its salt, which is an input to the file's keys. The result lacks the file's sealed metadata,
+  /// which must be read from the shadows. `entry` is the masters' summary of `object`.
   package func requested(_ file: ObjectFile, of object: StoredObject, _ entry: ObjectEntry) throws
     -> RequestedFile
   {
@@ -290,8 +291,11 @@ package struct RequestedFile: Sendable {
 }
 
 extension ObjectRecord {
-  /// Adds a file and its row of labels to the record. A caller from another site gets the file's
-  /// sealed metadata, but neither its sealed identity nor what pseudonymisation has removed.
+  /// Adds a file and its row of labels to this record, which a master sends to `audience`.
+  ///
+  /// Every caller gets the file's sealed metadata. Only a caller of the object's own site also gets
+  /// the two sealed parts that identify the patient: the metadata of the original file, and the
+  /// data that pseudonymisation has removed from it.
   package mutating func add(_ requested: RequestedFile, for audience: Audience) {
     var file = requested.file
     if audience.site != site {

@@ -29,8 +29,11 @@ package enum RecordRules {
     return id
   }
 
-  /// Checks the form and the limits of an upload's record and of the rows that are committed with
-  /// it. Throws if they break a rule. `old` names the objects that the upload replaces, if any.
+  /// Checks the form and the limits of an upload's record, and of the rows in `commit` that are
+  /// written with it. Throws if they break a rule.
+  ///
+  /// - Parameter old: The row of each object that the upload replaces, with its expected version.
+  ///   It is empty if the upload replaces none.
   package static func check(
     _ record: ObjectRecord, _ commit: RowCommit, replacing old: [RowVersion] = []
   ) throws(RPCError) {

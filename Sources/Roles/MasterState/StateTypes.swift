@@ -12,9 +12,9 @@ package struct StoredObject: Sendable, Equatable {
   package var encryptedThreshold: [UInt8]
   package var placements: [ShadowPlacement]
 
-  /// Returns the indices of the two parts of the encrypted object that hold a file's sealed
-  /// description (its metadata and identity) and its content. An object has the descriptions of all
-  /// its files first, and then their contents.
+  /// Returns the indices of the two parts of the encrypted object that belong to the file with this
+  /// number: its sealed metadata (`description`) and its content. An object has the descriptions of
+  /// all its files first, and then their contents. The indices refer to `record.partBytes`.
   package func parts(ofFile number: UInt32) -> (description: Int, content: Int) {
     (Int(number), Int(record.fileCount + number))
   }

@@ -4,7 +4,8 @@ import Messages
 import RPC
 import SegmentStore
 
-/// A slave's settings for scrubbing, compaction, free space and the expiry of deleted shadows.
+/// A slave's settings for verifying its stored bytes (scrubbing), freeing the space of deleted data
+/// (compaction), keeping disk space free, and destroying deleted shadows.
 public struct MaintenanceConfiguration: Sendable {
   /// The bytes that scrubbing reads per second to find damage. It reads faster if a pass would
   /// otherwise take more than half of ``scrubInterval``. A value of 0 turns scrubbing off.
@@ -24,8 +25,8 @@ public struct MaintenanceConfiguration: Sendable {
   /// files, which frees space.
   public var reserveBytes: UInt64 = 512 << 20
 
-  /// The number of days for which the slave must have run before it destroys a deleted shadow or
-  /// block.
+  /// The number of days for which a slave keeps a deleted shadow or journal block, so that the
+  /// deletion can be undone. Only the time during which the slave runs counts.
   public var undoDays = 14
 
   public init() {}

@@ -1,14 +1,14 @@
 import SegmentStore
 
 extension SlaveService {
-  /// Removes from the slave's files the bytes of all shadows and journal blocks whose deletion
-  /// became final before the call. A slave keeps deleted ones for `undo_days`; those that are still
-  /// within that period stay.
+  /// Removes from the slave's files the bytes of all shadows and journal blocks whose deletion can
+  /// no longer be undone. Those that were deleted within the undo period (the setting `undo_days`)
+  /// stay.
   ///
   /// Throws if the store is read-only or has no space for a compaction.
   ///
   /// - Parameter logIndex: Ignored, because a slave has no log.
-  /// - Returns: One sentence for each file that may still contain such bytes.
+  /// - Returns: A message for the operator about each file that may still contain such bytes.
   public func purge(through logIndex: UInt64) async throws -> [String] {
     try await purge(maintenance, in: "")
       + purge(journalMaintenance, in: StoreCopy.journalFolder + "/")

@@ -6,9 +6,10 @@ import Messages
 import RPC
 import SegmentStore
 
-/// The service of a slave, which stores opaque shadows under opaque names in append-only segments.
+/// The service of a slave, which stores shadows under opaque names in append-only files (segments).
 ///
-/// It has no keys and no thresholds. A shadow names neither its object nor its index.
+/// A slave has no keys. It cannot tell to which object a shadow belongs, which of the object's
+/// shadows it is, or how many shadows restore the object.
 public final class SlaveService: Sendable {
   let node: String
   public let directory: String
@@ -36,9 +37,10 @@ public final class SlaveService: Sendable {
   private static let maximumListed = 10_000
   private static let maximumShadowsInMemory = 1024
 
-  /// Opens the slave's stores of shadows and of the journal in `directory`, which blocks on the
-  /// disk. A segment file is read completely if it lacks its hint file, which lists its contents.
-  /// Maintenance begins with ``startMaintenance()``.
+  /// Opens the stores of shadows and of the journal of the slave `node` in `directory`, and blocks
+  /// while it reads them. Maintenance begins with ``startMaintenance()``. `configuration` applies
+  /// to both stores, but the journal goes to `journalBucket` (nil: to no bucket). `audit`, if any,
+  /// receives alarms about mass deletions, and can postpone the destruction of deleted data.
   public init(
     node: String, directory: String, disk: any Disk = Runtime.disk,
     configuration: SegmentStoreConfiguration, journalBucket: BucketOptions? = nil,
@@ -94,9 +96,9 @@ public final class SlaveService: Sendable {
     await blocks.segments.reopen()
   }
 
-  /// Closes the slave's stores. First saves the total time for which the slave has run, and the
-  /// newest mark of the masters' progress, by which masters detect that their state is an older
-  /// copy. Call it after the workers have stopped.
+  /// Closes the slave's stores. Call it after the workers have stopped. First saves the total time
+  /// for which the slave has run, and the newest log position that masters have reported to it, by
+  /// which they detect that they were restored from an older copy.
   public func stop() async {
     try? await marks.save(in: store)
     try? await maintenance.running.save(in: blocks.segments.store)

@@ -22,8 +22,8 @@ package enum StoredKey: Equatable {
   static let markerPrefix = [UInt8](repeating: 0xff, count: 8)
   static let partPrefix = [UInt8](repeating: 0xff, count: SlaveService.nameBytes + 1)
 
-  /// Parses the key under which a slave stores a part of a shadow, a journal block or the note of a
-  /// deletion. Returns nil if none of these keys has the length of `bytes`.
+  /// Parses the stored bytes of a key. Their length tells whether the key is that of a shadow's
+  /// part, a journal block or the marker of a deletion. Returns nil for any other length.
   package init?(_ bytes: [UInt8]) {
     let shadow = SlaveService.nameBytes
     switch bytes.count {

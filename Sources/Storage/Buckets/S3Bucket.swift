@@ -4,8 +4,8 @@ import FoundationEssentials
 import Glibc
 import HTTPClient
 
-/// A client for the objects below one prefix in a bucket of an S3-compatible store
-/// (docs/operate/buckets.md).
+/// A client for a bucket of an S3-compatible storage service. It reads and writes only the S3
+/// objects whose keys begin with one prefix (docs/operate/buckets.md).
 public final class S3Bucket: Bucket {
   private let settings: BucketSettings
   private let credentials: CredentialSource

@@ -22,11 +22,16 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   /// Creates the consensus service of one voter.
   ///
   /// - Parameters:
+  ///   - driver: the running voter, which gets the received messages and snapshots.
+  ///   - links: this voter's connections to the other voters.
   ///   - highestLevel: the highest cluster level (version of the log's commands and formats) that
   ///     this node supports.
   ///   - directory: the folder for received snapshots; must exist.
+  ///   - maximumSnapshotBytes: the size of the largest snapshot that this node accepts.
   ///   - marks: returns hashes of this node's replicated state, each with its log index; none on a
   ///     witness.
+  ///   - alarms: returns the warnings for operators that this node's status should show.
+  ///   - validator: checks received log entries, and throws to refuse them.
   public init(
     driver: ReplicaDriver<Machine>, links: PeerLinks, highestLevel: UInt32, directory: String,
     maximumSnapshotBytes: UInt64 = 256 << 30,

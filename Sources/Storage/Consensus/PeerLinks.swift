@@ -24,15 +24,20 @@ public final class PeerLinks: PeerTransport {
   private let known: [NodeID: Voter]
   private let log: LogIdentity
 
-  /// Creates the links of a voter. Each one connects when it is first used.
+  /// Creates the connections from one voter to the others. Each one connects when it is first used.
   ///
   /// - Parameters:
-  ///   - known: the voters in this node's configuration, for nodes that the log does not contain
-  ///     yet.
-  ///   - dialer: should close silent connections soon. After a network failure an old connection
-  ///     recovers slowly.
-  ///   - logIdentity: returns the identity of this node's log, or 0 if it is not known yet.
-  ///   - lost: called when a connection is refused or closed. The process may have ended.
+  ///   - node: this voter's name.
+  ///   - cluster: the name of the cluster to which the other voters must belong.
+  ///   - known: the voters in this node's configuration file. They supply the addresses of nodes
+  ///     that the log does not list yet.
+  ///   - dialer: opens the connections. It should close silent ones soon, because an old connection
+  ///     recovers slowly after a network failure.
+  ///   - logger: receives the messages about connections and snapshots.
+  ///   - logIdentity: returns the number that identifies this node's replicated log, or 0 if it is
+  ///     not known yet.
+  ///   - lost: called with a voter whose connection is refused or closed. That voter's process may
+  ///     have ended.
   public init(
     node: NodeID, cluster: String, known: [Voter], dialer: Dialer, logger: Logger,
     logIdentity: @escaping @Sendable () async -> UInt64,
@@ -111,7 +116,8 @@ public final class PeerLinks: PeerTransport {
     }
   }
 
-  /// Fetches the hashes of the replicated state from another master.
+  /// Fetches hashes of another master's replicated state, each with the log index after which it
+  /// was computed. Masters whose states agree have the same hash at the same index.
   public func stateMarks(of voter: Voter, timeout: Duration) async throws(RPCError) -> [StateMark] {
     guard let link = link(to: voter) else { return [] }
     return try await link.channel.unary(

@@ -85,9 +85,9 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
 
   /// Creates the driver of a voter. ``start(_:)`` starts it.
   ///
-  /// - Parameters:
-  ///   - directory: the folder for snapshots; must exist.
-  ///   - onLeadership: called on the driver's serial queue, as is `onHalt`. Neither may block.
+  /// `directory` is the folder for snapshots, and must exist. `onLeadership` is called when the
+  /// term, the leader or this node's role changes. `onHalt` is called with the reason if the voter
+  /// halts and a restart may help. Both run on the driver's serial queue, and must not block.
   public init(
     replica: Replica, writeAheadLog: WriteAheadLog, machine: Machine, directory: String,
     clock: any Clock = Runtime.bootClock, logger: Logger,
@@ -122,15 +122,16 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     try await withCheckedContinuation { put(.propose(command, $0), canWait: true) }.get()
   }
 
-  /// Waits until a read of this node's state is linearizable. Throws unless this node is the
-  /// leader.
+  /// Waits until this node's state contains every command that was committed before this call, so
+  /// that the caller's next read of it is linearizable. Throws unless this node is the leader.
   public func read() async throws(ConsensusFailure) {
     if readableUntil.withLock({ $0 }) > now { return }
     if let failure = await withCheckedContinuation({ put(.read($0)) }) { throw failure }
   }
 
-  /// Waits until this node's state is at most this many milliseconds old, or throws. It works on
-  /// any master, not only on the leader.
+  /// Waits until this node's state contains every command that was committed more than
+  /// `milliseconds` ago. It works on any master, not only on the leader. Throws if this node cannot
+  /// guarantee that, as when it has not heard from a leader for that long.
   public func read(noOlderThan milliseconds: UInt64) async throws(ConsensusFailure) {
     let failure = await withCheckedContinuation {
       put(.readStale(maximumAge: milliseconds, $0))
@@ -162,8 +163,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     await withCheckedContinuation { put(.status($0)) }
   }
 
-  /// Accepts Raft messages from one peer. Drops them if too many of its messages are waiting; peers
-  /// resend them.
+  /// Accepts Raft messages from one peer. Drops them if 4096 or more of that peer's messages wait
+  /// to be processed; peers resend them.
   public func receive(_ messages: [Message]) {
     guard let sender = messages.first?.from else { return }
     let isTaken = unread.withLock { unread in

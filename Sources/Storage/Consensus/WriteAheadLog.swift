@@ -24,13 +24,14 @@ public struct StoredLog: Sendable, Equatable {
   var lastIndex: Index { base.position.index + UInt64(entries.count) }
 }
 
-/// Stores a node's term, vote and log in a segment store (`docs/formats/raft-log.md`).
+/// A voter's write-ahead log: stores its Raft term, vote and log entries in append-only files
+/// (`docs/formats/raft-log.md`).
 ///
-/// Each write is one record with one synchronization. It contains all changes since the previous
-/// write. After a crash, a record is complete or missing, and never present without the earlier
-/// ones. Several records in one batch could not guarantee that.
+/// Each write puts all changes since the previous one into a single record of a `SegmentStore`, and
+/// flushes it. So after a crash, a write is complete or missing, and never present without the
+/// earlier ones. Several records in one batch could not guarantee that.
 ///
-/// Not thread-safe: only the owner of the node may use it, except for completions.
+/// Not thread-safe: call it from one serial queue. Only completion handlers run on another thread.
 public final class WriteAheadLog {
   /// The result of a completed write to a voter's write-ahead log.
   public struct Written: Sendable {
@@ -64,6 +65,9 @@ public final class WriteAheadLog {
   private static let key: [UInt8] = Array("journal".utf8)
 
   /// Returns the settings of the segment store that holds a voter's write-ahead log.
+  ///
+  /// - Parameter isStepped: true for simulations. The store then has no threads, and writes wait
+  ///   for ``performWaitingWrites()``.
   public static func configuration(isStepped: Bool = false) -> SegmentStoreConfiguration {
     var configuration = SegmentStoreConfiguration()
     // Write-ahead logs are short, and every record matters.
@@ -86,11 +90,11 @@ public final class WriteAheadLog {
 
   // MARK: creating and opening
 
-  /// Creates the voter's write-ahead log of a new node, in a folder that has none. Blocks until it
-  /// is durable.
+  /// Creates the write-ahead log of a new voter, in a folder that has none. Returns it with its
+  /// initial content. Blocks until it is durable.
   ///
-  /// - Parameter membership: empty for a node that replaces another. It learns the voters from the
-  ///   leader.
+  /// - Parameter membership: the voters with which the log begins. It is empty for a node that
+  ///   joins an existing cluster, which learns the voters from the leader.
   public static func create(
     directory: String, disk: any Disk, cluster: String, node: NodeID, membership: Membership,
     configuration: SegmentStoreConfiguration = configuration()
@@ -290,13 +294,17 @@ public final class WriteAheadLog {
     }
   }
 
-  /// Makes the stored log agree with the state machine at the start, and returns the log to start
-  /// with. Blocks.
+  /// Makes the stored Raft log agree with the state machine when a voter starts, and returns the
+  /// log to start with. Blocks.
   ///
-  /// A snapshot is installed before the log is reset. If a crash comes between the two, the state
-  /// is ahead of the log, and the log is reset now.
+  /// After a crash during the installation of a snapshot, the log may lack the last entry that the
+  /// state has applied. Then all entries are dropped, and the log begins after that entry. Throws
+  /// if entries are missing between the state and the start of the log.
   ///
-  /// - Parameter state: the last applied entry and the membership; nil for a witness.
+  /// - Parameters:
+  ///   - stored: the content that was read when this write-ahead log was opened.
+  ///   - state: the position of the state machine's last applied entry, with the voters at that
+  ///     position; nil for a witness, whose log is returned unchanged.
   public func reconcile(_ stored: StoredLog, with state: LogBase?) throws -> StoredLog {
     guard let state else { return stored }
     let base = stored.base.position

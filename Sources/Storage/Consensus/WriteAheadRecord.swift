@@ -38,7 +38,7 @@ struct WriteAheadRecord: Equatable {
 }
 
 /// The error for a voter's write-ahead log that is damaged. The node must not start, because it
-/// cannot know what it promised.
+/// cannot know which votes it has cast and which log entries it has confirmed.
 public struct WriteAheadDamage: Error, Equatable, CustomStringConvertible {
   public let description: String
 
@@ -161,8 +161,9 @@ extension WriteAheadRecord {
   }
 }
 
-/// Encodes Raft log entries for disk and wire. Each has a term (8 bytes), a kind (1), an optional
-/// MAC, a length (4), and its content.
+/// Encodes and decodes Raft log entries for disk and wire. Each has a term (8 bytes), a kind (1
+/// byte: 0 empty, 1 command, 2 membership), the length of its content (4 bytes), and the content.
+/// If the kind has the bit 0x80, a MAC follows the kind, after one byte with the MAC's length.
 public enum EntryCodec {
   static func append(_ entry: Entry, to bytes: inout [UInt8]) {
     bytes.append(bigEndian: entry.term)

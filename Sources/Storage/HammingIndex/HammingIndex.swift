@@ -78,12 +78,9 @@ public struct HammingIndex<ID: Comparable & Hashable & Sendable>: Sendable {
     }
   }
 
-  /// Returns the `limit` identifiers whose codes are nearest to a code, or all if there are fewer.
-  /// They are ordered by Hamming distance, then by identifier.
-  ///
-  /// - Parameters:
-  ///   - query: the code to compare with.
-  ///   - limit: k. With 0, the result is empty.
+  /// Returns the `limit` identifiers whose codes are nearest to `query`, or all if there are fewer.
+  /// They are ordered by Hamming distance, then by identifier. Throws if `query` has more than
+  /// ``bitCount`` bits.
   public func nearest(to query: UInt64, limit: Int) throws(HammingIndexError) -> [Hit] {
     precondition(limit >= 0, "a search for \(limit) identifiers")
     try check(query)

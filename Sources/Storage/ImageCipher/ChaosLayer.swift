@@ -49,10 +49,12 @@ package struct ChaosLayer: Sendable {
     }
   }
 
-  /// Derives from the key the seeds of the two pseudorandom generators that scramble one segment
-  /// (64 KiB) of the payload. Each generator runs 16 copies (lanes) of a chaotic map. The result
-  /// has 16 lanes of (x, y, -z, w) for the quantum logistic map, then 16 lanes of (x, R, w) for the
-  /// logistic-tent map (docs/formats/qms1.md).
+  /// Derives from the key the 896 bytes that seed the two pseudorandom generators which scramble
+  /// the 64 KiB segment number `index` of the payload.
+  ///
+  /// Each generator runs 16 copies of a chaotic map. The bytes are big-endian 64-bit words: four
+  /// for each copy of the quantum logistic map, then three for each copy of the logistic-tent map
+  /// (docs/formats/qms1.md).
   package func seeds(segment index: Int) -> [UInt8] {
     var info = Array("SFMedIR/QMS1/segment".utf8)
     info.append(bigEndian: UInt32(index))

@@ -1,8 +1,8 @@
 import Base
 
-/// Masks hash codes with a secret permutation of their bits, followed by a secret XOR mask. This is
-/// the paper's trapdoor. Each version of the index key K_IDX and each code space has its own
-/// (docs/formats/code-mask.md).
+/// Masks hash codes with a secret permutation of their bits, followed by a secret XOR mask. Both
+/// are derived from a secret key, the index key K_IDX, and differ for each version of that key and
+/// each code space (docs/formats/code-mask.md). The SFMedIR paper calls this the trapdoor.
 ///
 /// Masking keeps Hamming distances, so the masters can search masked codes. This is also its limit:
 /// it hides codes on disk and is no encryption. About 16 known pairs of plain and masked codes

@@ -1,11 +1,11 @@
 import Base
 import Glibc
 
-/// The image cipher of the QMedShield family: a chaotic permutation and diffusion of the file
-/// inside AES-256-GCM (docs/formats/qms1.md).
+/// The cipher for the contents of files. It scrambles the bytes with keyed chaotic maps, modelled
+/// on the cipher QMedShield, and then encrypts them with AES-256-GCM (docs/formats/qms1.md).
 ///
-/// Confidentiality and integrity rest on AES-256-GCM with a separate key for each image. The chaos
-/// layer is a bijection keyed by an independent HKDF output, so it can neither help nor hurt.
+/// Confidentiality and integrity rest on AES-256-GCM with a separate key for each file. The
+/// scrambling is reversible and has an independent key, so it can neither help nor hurt.
 public enum QMS1 {
   public static let keyBytes = 32
   public static let macBytes = AES256GCM.macBytes
@@ -15,7 +15,8 @@ public enum QMS1 {
   static let blockBytes = 64
   static let randomBytes = 32
 
-  /// The number of processors that this process can use.
+  /// The number of the machine's processors that are online; the default number of threads for
+  /// encrypting or decrypting one file.
   public static var availableCores: Int { max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN)))) }
 
   /// Returns the size of the encrypted form (the container: header, padded cipher text and MAC) of
@@ -25,22 +26,22 @@ public enum QMS1 {
     return Header.byteCount + blocks * blockBytes + macBytes
   }
 
-  /// Encrypts a file, byte for byte, into a sealed container.
+  /// Encrypts a file, and returns the container: header, cipher text and MAC.
   ///
   /// The nonce is a keyed hash of 32 new random bytes, the header and the file's digest. So two
-  /// different files get different nonces even if the random generator fails. The calling thread
-  /// takes part in the work and returns at the end.
+  /// different files get different nonces even if the random generator fails. The picture's
+  /// dimensions are only noted in the unencrypted header; pass 0 for those that are unknown.
   ///
   /// - Parameters:
   ///   - plaintext: the file, 0 to ``maximumPlaintextBytes`` bytes.
-  ///   - key: the image's own data key, 32 bytes.
-  ///   - width: in pixels, or 0 if unknown. Like the next three, only a description.
-  ///   - height: in pixels.
+  ///   - key: a key of 32 bytes for this file only.
+  ///   - width: the picture's width in pixels.
+  ///   - height: the picture's height in pixels.
   ///   - channels: the number of samples for each pixel.
   ///   - bitsPerSample: 8 or 16.
-  ///   - digest: the SHA-256 of the file, if the caller knows it.
+  ///   - digest: the SHA-256 of the file, or nil to compute it here.
   ///   - entropy: the source of the 32 random bytes.
-  ///   - cores: the number of threads for files with several segments of 64 KiB.
+  ///   - cores: the most threads to use, including the calling one. Each takes 64 KiB at a time.
   public static func encrypt(
     plaintext: [UInt8], key: SecretBytes, width: UInt32, height: UInt32, channels: UInt8,
     bitsPerSample: UInt8, digest: [UInt8]? = nil, entropy: some Entropy,

@@ -33,11 +33,16 @@ public final class SealedDescriptor {
     fileprivate let part: Part
     fileprivate private(set) var additional: [UInt8]
 
-    /// Describes one feature of the picture with these file and frame numbers.
+    /// Identifies one descriptor, embedding or set of regions, so that its seal is bound to it.
     ///
     /// - Parameters:
-    ///   - model: the code space of a descriptor, or else the encoder's id in hexadecimal.
-    ///   - fields: further numbers that the seal authenticates.
+    ///   - part: which of the three kinds it is.
+    ///   - file: the number of the picture's file in its object, from 0.
+    ///   - frame: the number of the picture's frame in that file, from 0.
+    ///   - model: the code space for a descriptor. For the other kinds, the hexadecimal id of the
+    ///     encoder that computed them.
+    ///   - fields: further numbers that must be the same at decryption, such as the picture's
+    ///     masked hash code.
     public init(_ part: Part, file: UInt32, frame: UInt32, model: String, fields: [UInt64] = []) {
       self.part = part
       additional = [part.rawValue]

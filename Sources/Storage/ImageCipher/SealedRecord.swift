@@ -14,6 +14,9 @@ public enum SealedRecord {
 
   /// Encrypts a small text with AES-256-GCM under a random nonce, and returns it in the format of
   /// ``SealedRecord``. The MAC also covers `additional`, which is not part of the result.
+  ///
+  /// - Parameter keyVersion: the version of `key`, which the result states unencrypted so that a
+  ///   reader can choose the key; nil to omit it.
   public static func seal(
     _ text: [UInt8], key: SecretBytes, keyVersion: UInt32? = nil,
     authenticating additional: [UInt8], entropy: some Entropy
@@ -37,8 +40,10 @@ public enum SealedRecord {
     return record
   }
 
-  /// Decrypts a sealed text, which the caller must zero if it is secret. Returns nil if the record
-  /// was altered or has another format, or if the key or the additional data differ.
+  /// Decrypts a sealed text, which the caller must zero if it is secret. Returns nil if `record`
+  /// was altered or has another format, or if `key` or `additional` differ from those at sealing.
+  ///
+  /// - Parameter hasKeyVersion: whether the text was sealed with a `keyVersion` other than nil.
   public static func open(
     _ record: [UInt8], key: SecretBytes, hasKeyVersion: Bool = false,
     authenticating additional: [UInt8]

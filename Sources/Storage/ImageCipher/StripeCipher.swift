@@ -71,8 +71,10 @@ public struct StripeCipher: Sendable {
     lengths.reduce(into: Self.magic) { $0.append(bigEndian: UInt32($1)) }
   }
 
-  /// Parses the table of stripe lengths, and returns the offset of each stripe in the encrypted
-  /// file, followed by its end. Throws if the table does not fit `sealedBytes` or the file's size.
+  /// Parses the table of stripe lengths with which an encrypted file begins. Returns the offset of
+  /// each stripe in the encrypted file, followed by the offset of the file's end. Throws if the
+  /// table does not fit `sealedBytes`, the length of the whole encrypted file, or the plain file's
+  /// size.
   public func offsets(table: [UInt8], sealedBytes: Int) throws(ImageCipherError) -> [Int] {
     guard table.count >= tableBytes, table.starts(with: Self.magic) else { throw .wrongTable }
     var offsets = [tableBytes]
@@ -89,8 +91,8 @@ public struct StripeCipher: Sendable {
 
   /// Compresses and encrypts a whole file, stripe by stripe.
   ///
-  /// - Parameter digest: the SHA-256 of the file, if the caller has it. The nonce of each stripe
-  ///   depends on a digest; without this one, each stripe is hashed.
+  /// - Parameter digest: the SHA-256 of the file, which goes into the nonce of each stripe. If it
+  ///   is nil, each stripe is hashed for its nonce, which takes longer.
   public func seal(_ file: [UInt8], digest: [UInt8]? = nil, entropy: any Entropy) -> [UInt8] {
     let sealed = stripes.map {
       seal(file[fileRange(of: $0)], stripe: $0, digest: digest, entropy: entropy)
@@ -136,7 +138,8 @@ package enum Packing: UInt8 {
   static let headerBytes = 5
 
   /// Compresses the bytes of a stripe with zstd, and pads the result to hide its exact length.
-  /// Keeps the bytes uncompressed if that is not longer.
+  /// Keeps the bytes uncompressed if that would save nothing. The result begins with a header of 5
+  /// bytes: the method and the length without padding.
   package static func pack(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
     var packed = [UInt8](repeating: 0, count: headerBytes + bytes.count)
     var method = Packing.none

@@ -170,8 +170,8 @@ public struct Membership: Hashable, Sendable {
     return min(of(voters), previous.map(of) ?? .max)
   }
 
-  /// Returns the joint membership with which a change begins, or nil if ``obstacle(to:)`` forbids
-  /// the change.
+  /// Returns the membership that holds during a change of the voters, which has both the new and
+  /// the previous voters. Returns nil if ``obstacle(to:)`` forbids the change.
   public func joint(_ change: MembershipChange) -> Membership? {
     guard obstacle(to: change) == nil else { return nil }
     return Membership(
@@ -206,8 +206,8 @@ public struct Membership: Hashable, Sendable {
 public struct MembershipChange: Hashable, Sendable {
   public var old: NodeID?
   public var new: Voter?
-  /// The addresses to record for the voters that stay. A single voter has no recorded address
-  /// before it gets a second voter.
+  /// The network addresses to record in the log for the voters that stay, by name. They are needed
+  /// when a cluster with a single voter grows, because its log has no address for that voter.
   public var addresses: [NodeID: String] = [:]
 
   public init(old: NodeID? = nil, new: Voter? = nil) {

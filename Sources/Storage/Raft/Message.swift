@@ -2,7 +2,8 @@
 public struct Message: Hashable, Sendable {
   public var from: NodeID
   public var to: NodeID
-  /// The sender's term. A pre-vote has the term that the candidate would start.
+  /// The sender's term. A request for a pre-vote, which only asks whether an election could
+  /// succeed, has the term that the candidate would start.
   public var term: Term
   public var body: Body
 
@@ -100,9 +101,9 @@ public struct Message: Hashable, Sendable {
     public var matched: Index
     /// The number of the heartbeat in this term. The answer repeats it.
     public var round: UInt64
-    /// The ``HeartbeatAnswer/stamp`` of the follower's latest answer that the leader has received.
-    /// The follower remembers when it sent that answer, so it knows that this heartbeat's commit
-    /// index is no older. It is 0 if the leader cannot know what was committed at that time.
+    /// The ``HeartbeatAnswer/stamp`` (unique number) of the last answer that the leader has
+    /// received from this follower. It tells the follower that `commit` covers everything that was
+    /// committed when it sent that answer. It is 0 if the leader cannot guarantee that.
     public var answered: UInt64
     /// The index up to which all other nodes have the log, so that the receiver may compact it.
     public var retained: Index
@@ -129,9 +130,9 @@ public struct Message: Hashable, Sendable {
     /// Whether the sender is a witness whose log has reached its limit. It still accepts entries
     /// that are already proposed.
     public var isFull: Bool
-    /// A unique number for this answer. The leader repeats it in a later heartbeat, which proves
-    /// that this heartbeat is newer than the answer. So the follower knows how stale its state can
-    /// be.
+    /// A unique number for this answer. The leader repeats it in a later heartbeat. The follower
+    /// then knows that the commit index in that heartbeat is newer than this answer, which bounds
+    /// how stale its own state can be.
     public var stamp: UInt64
 
     public init(round: UInt64, isFull: Bool = false, stamp: UInt64) {

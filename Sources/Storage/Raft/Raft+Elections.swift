@@ -141,8 +141,8 @@ extension Raft {
     }
   }
 
-  /// Whether this node processes messages from `node`: a voter or a configured node that was not
-  /// replaced.
+  /// Whether this node processes messages from `node`. It does if `node` is a voter, or if `node`
+  /// was never removed and ``RaftConfiguration/addresses`` lists it or is nil.
   public func listens(to node: NodeID) -> Bool {
     membership.admits(node, configured: configuration.addresses)
   }

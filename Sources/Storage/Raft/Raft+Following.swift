@@ -170,8 +170,9 @@ struct Freshness: Sendable {
 }
 
 extension Raft {
-  /// Returns a log index, and the maximum age that this follower's state has once it has applied
-  /// that index. Returns nil if the age is unknown. The age grows while there is no leader.
+  /// Returns how up to date this follower can be: once it has applied the log up to `index`, its
+  /// state has everything that was committed `ticks` before `now`. Returns nil if that is unknown.
+  /// `ticks` grows while there is no leader.
   public func staleness(at now: Tick) -> (ticks: Tick, index: Index)? {
     guard let point = freshness.point, now >= point.tick else { return nil }
     return (now - point.tick, point.commit)

@@ -66,12 +66,17 @@ public struct Raft: Sendable {
   /// Creates a Raft node from its stored state.
   ///
   /// - Parameters:
-  ///   - role: needed for a new node that does not know the voters yet.
+  ///   - id: this node's name.
+  ///   - role: whether this node is a master (`.data`) or the witness.
+  ///   - configuration: the timeouts and limits.
+  ///   - hardState: the stored term and vote.
+  ///   - base: the position after which the stored log begins, with the voters at that position.
   ///   - entries: the log entries after `base`.
-  ///   - acknowledged: the highest committed index that each voter has acknowledged, as it was last
-  ///     stored (see ``Persist/acknowledged``).
+  ///   - acknowledged: for each voter, the index of the last committed entry that it has confirmed
+  ///     storing, as last saved (see ``Persist/acknowledged``).
   ///   - applied: the index of the last entry that the state machine has applied, at least that of
   ///     `base`. A witness passes the index of `base`.
+  ///   - now: the present time.
   public init(
     id: NodeID, role: Voter.Role = .data, configuration: RaftConfiguration,
     hardState: HardState = HardState(),
@@ -183,8 +188,8 @@ public struct Raft: Sendable {
     }
   }
 
-  /// Returns the ``LogBase`` (position and voters) that describes a snapshot of the state at an
-  /// applied log index; nil if that entry was compacted.
+  /// Returns the ``LogBase`` (position and voters) that describes a snapshot of the state at a log
+  /// index; nil if that entry is not applied yet, or was compacted.
   public func snapshotBase(at index: Index) -> LogBase? {
     index <= applied ? log.base(at: index) : nil
   }

@@ -10,16 +10,18 @@ public struct RaftConfiguration: Sendable {
   public var restsWhenIdle = false
   /// The minimum election timeout. A voter that heard a leader within this time grants no votes.
   public var electionTicks: Tick = 200
-  /// The random part of the election timeout.
+  /// The longest random time that is added to `electionTicks` for each election timeout, so that
+  /// voters rarely start elections at the same time.
   public var electionSpreadTicks: Tick = 100
-  /// The length of a leader's lease in percent of `electionTicks`. The rest is a margin for clock
-  /// drift.
+  /// The length of a leader's lease in percent of `electionTicks`; the rest is a margin for clock
+  /// drift. The lease is the time after a heartbeat that a quorum has answered, during which no
+  /// other node can become the leader.
   public var leasePercent: Tick = 90
-  /// Whether a leader answers reads under its lease, without messages. If false, every read waits
-  /// for a quorum.
+  /// Whether a leader answers reads without messages while it has a lease: a quorum has answered a
+  /// recent heartbeat, so no other node can lead. If false, every read waits for a quorum.
   public var readsUseLease = true
-  /// The limit for the size of the log entries in one message; one entry always fits.
-  /// `maximumUncommittedBytes` limits the entries that are proposed and not committed.
+  /// The limit for the total size of the log entries in one message. A message has at least one
+  /// entry, even if that is larger.
   public var maximumAppendBytes: UInt64 = 1 << 20
   public var maximumUncommittedBytes: UInt64 = 64 << 20
   /// The maximum number of append messages in flight to one node. Later entries wait for the next
@@ -35,9 +37,9 @@ public struct RaftConfiguration: Sendable {
   /// The size of the log that a master keeps for nodes that are behind. Nodes that are further
   /// behind get a snapshot.
   public var retainedLogBytes: UInt64 = 64 << 20
-  /// The size at which the witness's log is full while a master is down. Then the leader refuses
-  /// proposals. The witness still accepts entries: a new leader must be able to commit its first
-  /// entry, and the replacement of the missing master.
+  /// The size at which the witness's log counts as full. That log grows while a master is down.
+  /// When it is full, the leader refuses new commands. The witness itself still accepts entries, so
+  /// that a new leader can commit its first entry and the missing master can be replaced.
   public var maximumWitnessLogBytes: UInt64 = 256 << 20
   /// The minimum number of entries that a compaction of the log removes.
   public var compactionStep: UInt64 = 4096

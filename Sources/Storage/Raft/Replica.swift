@@ -186,8 +186,9 @@ public struct Replica: Sendable {
     return effects + [.rewrite(raft.base, raft.entries)]
   }
 
-  /// Requests a read of a state that is not older than `maximumAge`, on any master. The effect
-  /// `.readable` or `.failed` answers it, now or later.
+  /// Requests a read of a state that is not older than `maximumAge`, on any master. Returns the
+  /// work that the caller must perform. The effect `.readable` or `.failed` answers the request,
+  /// now or later, and repeats `id`, a number that the caller chooses.
   public mutating func read(id: UInt64, maximumAge: Tick, at now: Tick) -> [Effect] {
     if raft.role == .leader || haltReason != nil { return step(.read(id: id), at: now) }
     guard let staleness = raft.staleness(at: now), staleness.ticks <= maximumAge,

@@ -13,13 +13,14 @@ public struct PurgeResult: Sendable, Equatable {
 }
 
 extension SegmentStore {
-  /// Removes all payloads that were deleted or replaced before the call from the files, and from
-  /// all versions in the bucket.
+  /// Removes the bytes of all payloads that were deleted or replaced so far, from the store's files
+  /// and from all versions of those files in its bucket. Returns the places that may still have
+  /// such bytes.
   ///
-  /// Compacts one segment at a time, in turn with ``compact(_:)``. Reads and writes continue.
-  /// After an error or a cancellation, the next call continues with the remaining segments.
+  /// Rewrites one segment file at a time, and never while ``compact(_:)`` does. Reads and writes
+  /// continue. After an error or a cancellation, the next purge continues with the remaining files.
   ///
-  /// - Parameter maximumBytesPerSecond: 0 for no limit.
+  /// - Parameter maximumBytesPerSecond: the limit for the bytes read and written; 0 for no limit.
   public func purge(maximumBytesPerSecond: Int = 0) async throws -> PurgeResult {
     if case .readOnly(let reason) = status { throw SegmentStoreError.readOnly(reason) }
     try await uploadDeletions()

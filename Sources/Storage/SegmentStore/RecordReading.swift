@@ -12,11 +12,11 @@ extension SegmentStore {
   /// verify a range.
   public typealias Wanted = (key: [UInt8], range: Range<Int>?)
 
-  /// Reads the payloads of several keys at once, and returns those of a prefix of `wanted`.
+  /// Reads the first payloads of `wanted` at once, and returns them in that order. The result may
+  /// be shorter than `wanted`, or empty.
   ///
-  /// It stops at the first payload that is missing or damaged, or that would bring the total above
-  /// ``pieceSizeBytes`` (4 MiB from a bucket). If all payloads are on the local disk, one job of a
-  /// reader thread reads them. Otherwise they are read in parallel.
+  /// It ends before the first payload that is missing or damaged, or that would bring the total
+  /// above ``pieceSizeBytes`` (4 MiB from a bucket).
   public func readFirst(of wanted: some Sequence<Wanted>) async -> [[UInt8]] {
     var found = [RecordReader]()
     var bytes = 0

@@ -1,7 +1,8 @@
 import Base
 
-/// The position at which a scrub, which verifies all checksums of a store, continues. If the
-/// segment is compacted in between, the scrub starts it again.
+/// The position (a segment file and an offset) at which a scrub continues. A scrub verifies all
+/// checksums of a store. If that file was compacted in the meantime, the scrub reads it from its
+/// start.
 public struct ScrubPosition: Sendable, Equatable {
   public internal(set) var segmentIdentifier: UInt64
   public internal(set) var generation: UInt32 = 0
@@ -11,7 +12,8 @@ public struct ScrubPosition: Sendable, Equatable {
   public static let start = ScrubPosition(segmentIdentifier: 0)
 }
 
-/// Damage that a scrub found, and what it destroyed.
+/// Damage that a scrub (a verification of a store's checksums) found, with the keys whose payloads
+/// the damage destroyed.
 public struct ScrubFinding: Sendable, Equatable {
   public let damage: SegmentDamage
   /// The keys whose latest record is in the damaged range. The list is empty if only deleted or

@@ -1,7 +1,8 @@
 import Base
 import Glibc
 
-/// Examines a segment store that no process has open. It changes no segment and no hint file.
+/// Examines the files of a segment store that no process has open, to list their contents and find
+/// damage. It changes none of the stored data.
 public final class SegmentInspector: Sendable {
   /// The summary of one segment file.
   public struct SegmentSummary: Sendable, Equatable {
@@ -122,12 +123,11 @@ public final class SegmentInspector: Sendable {
 
   public var segmentIdentifiers: [UInt64] { segments.map(\.identifier) }
 
-  /// Reads a segment from front to back. Blocks.
+  /// Reads the segment file with this identifier from front to back, and returns its summary.
+  /// Passes each stored value, deletion and damaged range to `body`, in order. Blocks.
   ///
-  /// Damage at the very end of the last segment may be a torn write, which the next start of the
-  /// daemon removes.
-  ///
-  /// - Parameter body: receives every item, in order.
+  /// Damage at the very end of the last segment may be a write that a crash interrupted. The next
+  /// start of the daemon removes it.
   public func read(
     segment identifier: UInt64, _ body: (Item) -> Void = { _ in }
   ) throws(SegmentStoreError) -> SegmentSummary {

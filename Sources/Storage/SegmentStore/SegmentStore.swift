@@ -25,8 +25,9 @@ public final class SegmentStore: Sendable {
 
   /// Opens the store in a folder, and creates both if they do not exist.
   ///
-  /// Blocks until all segments without a usable hint file are read and verified. An empty folder
-  /// is rebuilt from the store's bucket.
+  /// Blocks while it reads and verifies each segment file that has no usable saved list of its
+  /// contents (hint file). If the folder is empty and the store has a bucket, it is rebuilt from
+  /// that.
   /// - Returns: the store, and everything that was wrong with the folder. A damaged store opens
   ///   too.
   public static func open(
@@ -127,10 +128,11 @@ public final class SegmentStore: Sendable {
     writer.runWaiting()
   }
 
-  /// Stores several records in order, with as few synchronizations as the limits allow.
+  /// Stores several payloads under their keys, in order, and returns their locations. They share
+  /// flushes to the disk, as far as ``SegmentStoreConfiguration/maximumBatchSizeBytes`` allows.
   ///
   /// Returns when all of them are on stable storage. This is not a transaction: after a crash or an
-  /// error, any of the records may exist.
+  /// error, any of them may exist.
   public func append(
     _ records: [(key: [UInt8], payload: [UInt8])]
   ) async throws(SegmentStoreError) -> [RecordLocation] {
@@ -164,7 +166,7 @@ public final class SegmentStore: Sendable {
     submit([PendingWrite(action: .roll, completion: .rolled(completion))])
   }
 
-  /// Deletes the oldest closed segment files, as far as they have only writes with numbers up to
+  /// Deletes the oldest segment files, as long as all writes in them have sequence numbers up to
   /// `sequence`. The store numbers all writes and deletions in their order.
   ///
   /// The keys in these files disappear, unless they were written again later. The file that is
@@ -229,7 +231,8 @@ public final class SegmentStore: Sendable {
   /// Throws `.damaged` if a segment has damage; only a purge tries that segment again. Throws
   /// `.overloaded` if other compactions are waiting, and `.disk` for example if there is no space.
   /// Nothing has changed then.
-  /// - Returns: what was done, or nil if no segment has enough garbage.
+  /// - Returns: what was done. It is nil if no segment has enough garbage, or while the uploads to
+  ///   the store's bucket are behind.
   public func compact(
     _ settings: CompactionSettings = CompactionSettings()
   ) async throws(SegmentStoreError) -> CompactionResult? {
@@ -277,10 +280,11 @@ public final class SegmentStore: Sendable {
     }
   }
 
-  /// Continues a scrub at a position: reads about `maximumBytes` (at most one record more) and
-  /// verifies all checksums, including those of replaced and deleted records.
+  /// Performs one step of a scrub, the verification of all stored bytes. Reads about `maximumBytes`
+  /// from `position` on (at most one record more), and checks the checksums, including those of
+  /// replaced and deleted records. Returns the damage found, and where the next step begins.
   ///
-  /// Covers everything that was acknowledged before the call. Reports damage and repairs nothing.
+  /// A whole scrub covers every write that was completed before it. It repairs nothing.
   public func scrub(
     from position: ScrubPosition = .start, maximumBytes: Int = 4 << 20
   ) async throws(SegmentStoreError) -> ScrubStep {

@@ -43,8 +43,8 @@ public enum SegmentStoreStatus: Sendable, Equatable {
   case readOnly(ReadOnlyReason)
 }
 
-/// A damaged range or file of a segment store: bytes or files that differ from what was
-/// acknowledged.
+/// A damaged byte range or file of a segment store: what is on the disk differs from what the store
+/// had written successfully.
 public struct SegmentDamage: Sendable, Equatable, CustomStringConvertible {
   /// The kind of damage in a segment store.
   public enum Kind: Sendable, Equatable {

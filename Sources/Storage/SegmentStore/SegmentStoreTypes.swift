@@ -77,8 +77,8 @@ public struct SegmentRecord: Sendable, Equatable {
 
 /// Everything that opening a store found and changed.
 public struct RecoveryReport: Sendable, Equatable {
-  /// The end of the last segment that was cut off: the last batch before a crash, incomplete and
-  /// with no valid record after it.
+  /// The bytes that opening the store cut off the end of its last segment file, because a crash had
+  /// left the last writes incomplete. No valid record followed them.
   public struct TailCut: Sendable, Equatable {
     public let offsetBytes: UInt64
     public let sizeBytes: UInt64

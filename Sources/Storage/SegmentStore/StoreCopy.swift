@@ -50,7 +50,8 @@ public final class StoreCopy: Sendable {
   /// The number of segment files that exist only in the store's bucket, and so cannot be read from
   /// its folder. It is 0 if this value reads the bucket itself.
   public let evictedSegments: Int
-  /// Whether segments before the last one are missing.
+  /// Whether the store has lost segment files: an identifier below the highest one belongs to no
+  /// file, and no compaction explains its absence.
   public let hasGaps: Bool
   private let store: StoreIdentifier
   private let readBytes: Locked<UInt64>
@@ -60,7 +61,8 @@ public final class StoreCopy: Sendable {
 
   /// Opens a store for reading, and lists its segment files. Returns nil if there is no store.
   ///
-  /// - Parameter readBytes: counts all that this copy reads.
+  /// - Parameter readBytes: a counter to which this ``StoreCopy`` adds the number of bytes it
+  ///   reads.
   public init?(_ origin: Origin, counting readBytes: Locked<UInt64>) throws {
     var found: [File]
     var evicted: [SegmentHeader] = []

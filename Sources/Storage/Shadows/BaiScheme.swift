@@ -2,20 +2,21 @@ import Base
 import CKernels
 import COpenSSL
 
-/// Bai's projection scheme over the field with 65537 elements, with blocks of m x m words of 16
-/// bits (docs/formats/shadow.md).
+/// The secret sharing that splits a stripe into s shares, one for each shadow, any r of which
+/// restore it. It is Bai's matrix projection scheme, modulo 65537 (docs/formats/shadow.md).
 ///
-/// Each block S gets a new random matrix A. With P = A (A^T A)^-1 A^T, the remainder is S - P, and
-/// share i contains the vector A (1, i, i^2, ...)^T. Any r vectors span the columns of A and
-/// determine P. The remainders of all blocks are masked with a key derived from P, then
-/// erasure-coded. So each share contains 1/r of them, and fewer than r shares reveal nothing of
-/// them. All shares together have s/m + s/r times the bytes of the stripe.
+/// The stripe is cut into m x m matrices of 16-bit words; m is 16 or 64. Each matrix S gets a new
+/// random m x r matrix A, with the projection P = A (A^T A)^-1 A^T. Share i contains the vector A
+/// (1, i, i^2, ...)^T. Any r such vectors span the columns of A, and so determine P.
 ///
-/// Shares are counted from 1. Callers have checked r, the indices and all lengths.
+/// The remainders S - P are masked with a key derived from P, then erasure-coded. So each share
+/// contains 1/r of them, and fewer than r shares reveal nothing of them. All shares together have
+/// s/m + s/r times the bytes of the stripe.
+///
+/// Shares are counted from 1. Callers must check r, the indices and all lengths.
 public struct BaiScheme: Sendable {
   /// The largest threshold r that the secret sharing supports: 8. The scheme cuts data into
-  /// matrices of at least 16 x 16 words, and r may be at most half that side. Bai's condition m > 2
-  /// (r - 1) - 1 for the side m requires this, as does the limit on what fewer shares reveal.
+  /// matrices of at least 16 x 16 words, and r may be at most half their side.
   public static let maximumThreshold = Int(FIELD65537_MAXIMUM_RANK)
 
   /// The length of the longest stripe whose blocks have m = 16. Longer stripes have m = 64; shorter
@@ -77,8 +78,9 @@ public struct BaiScheme: Sendable {
       work.remainder, threshold: threshold, over: shares.map { $0 + layout.vectorByteCount })
   }
 
-  /// Restores a stripe from r shares with these indices. Returns false if the shares are
-  /// inconsistent, so that no split can have made them.
+  /// Restores a stripe of the object `objectID` from exactly r of its shares. `indices` has the
+  /// number of each share, from 1, and `stripe` must have the stripe's original length. Returns
+  /// false if the shares are inconsistent, so that no split can have made them.
   public func join(
     _ shares: [UnsafePointer<UInt8>], indices: [Int], of objectID: ObjectID,
     into stripe: UnsafeMutableRawBufferPointer
@@ -104,10 +106,10 @@ public struct BaiScheme: Sendable {
     return true
   }
 
-  /// Restores the share with the index `lost` from r other shares. Returns false if those are
-  /// inconsistent, so that no split can have made them.
+  /// Restores a stripe's share with the index `lost` from exactly r other shares, whose indices are
+  /// in `indices`. Returns false if those are inconsistent, so that no split can have made them.
   ///
-  /// Interpolates the lost vectors, which are values of one polynomial in the index.
+  /// `share` needs room for ``shareByteCount(stripeByteCount:threshold:)`` bytes.
   public func repair(
     _ lost: Int, from shares: [UnsafePointer<UInt8>], indices: [Int], stripeByteCount: Int,
     into share: UnsafeMutablePointer<UInt8>
@@ -136,7 +138,8 @@ extension BaiScheme {
   }
 
   /// Restores a stripe of `byteCount` bytes from exactly r of its shares, where r is the threshold
-  /// with which it was split. Returns nil if the number or the lengths of the shares do not fit.
+  /// with which it was split. Returns nil if the number or the lengths of the shares do not fit, or
+  /// if the shares are inconsistent.
   package func stripe(
     from shares: [(index: Int, bytes: [UInt8])], byteCount: Int, objectID: ObjectID
   ) -> [UInt8]? {

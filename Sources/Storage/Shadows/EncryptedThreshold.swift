@@ -22,11 +22,12 @@ public enum EncryptedThresholdError: Error, Equatable, Sendable, CustomStringCon
   }
 }
 
-/// An object's threshold r and the key of its shadows' MACs, encrypted with AES-256-GCM under the
-/// threshold key K_rEK. It is part of the placement record (`docs/formats/encrypted-threshold.md`).
+/// An object's threshold r and the key of its shadows' MACs, encrypted with AES-256-GCM under a key
+/// for this purpose, the threshold key K_rEK. Masters store it with the locations of the shadows
+/// (`docs/formats/encrypted-threshold.md`).
 ///
-/// The plain text always has 48 bytes: r, fifteen zeros, the key. The seal covers the object's id
-/// and the epoch, so that the threshold of one record does not open in another.
+/// The plain text always has 48 bytes: r, fifteen zeros, and the key of the MACs. It decrypts only
+/// with the same object id and the same epoch (the number of the attempt to upload the object).
 public struct EncryptedThreshold: Equatable, Sendable {
   /// The size of an encrypted threshold: key version, nonce, cipher text and MAC.
   public static let byteCount = 4 + AES256GCM.nonceBytes + plainByteCount + AES256GCM.macBytes

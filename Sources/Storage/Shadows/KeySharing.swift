@@ -27,10 +27,11 @@ public enum KeySharing {
     }
   }
 
-  /// Interpolates the sharing's polynomial at `x` from r shares. The result is the key for x = 0,
-  /// and a lost share for that share's index.
+  /// Restores the key (for `x` = 0) or the share with the index `x` from r shares, where r is the
+  /// threshold with which the key was split.
   ///
-  /// `indices` are different and 1 to 255. All `shares` have the same length.
+  /// `indices` has the index of each share; they are different and 1 to 255. All `shares` have the
+  /// same length.
   public static func value(at x: UInt8, indices: [Int], shares: [[UInt8]]) -> [UInt8] {
     let nodes = indices.map { UInt8($0) }
     var sum = [UInt8](repeating: 0, count: shares[0].count)

@@ -1,7 +1,7 @@
 import Base
 
-/// Consecutive stripes of one of the s shadows of an encrypted object. Invariant: their MACs are
-/// valid.
+/// A piece of one shadow of an encrypted object: its bytes for a range of consecutive stripes.
+/// Invariant: the MACs in these bytes are valid.
 public struct Shadow: Equatable, Sendable {
   /// The number of the shadow among the s shadows of its object, from 1 to 255.
   public let index: Int
@@ -89,8 +89,9 @@ public struct ShadowCodec: Sendable {
     return Shadow(index: index, stripes: stripes, body: body)
   }
 
-  /// Restores the bytes of the encrypted object in some stripes from the first r different shadows,
-  /// which must all have these stripes.
+  /// Joins pieces of shadows, and returns the bytes of the encrypted object in their stripes. Uses
+  /// the first r pieces with different indices, which must cover the same stripes. Throws if there
+  /// are fewer, or if they contradict each other.
   public func join(_ shadows: [Shadow]) throws(ShadowError) -> [UInt8] {
     let (bodies, indices, stripes) = try choose(shadows)
     let secret = makeBytes(layout.secretRange(of: stripes).count) { secret in

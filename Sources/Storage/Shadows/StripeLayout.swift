@@ -27,8 +27,10 @@ public struct StripeLayout: Sendable {
   /// such as the contents of its files. Each part begins with a new stripe.
   ///
   /// - Parameters:
-  ///   - scheme: test vectors pass one with fixed random bytes.
+  ///   - scheme: the secret sharing that splits the stripes. Only test vectors need another one
+  ///     than the default.
   ///   - parts: the lengths of the parts in bytes; at least one.
+  ///   - threshold: the number r of shadows that restore the object, 2 to 8.
   public init(
     scheme: BaiScheme = BaiScheme(), parts: [UInt64], threshold: Int
   )

@@ -16,7 +16,8 @@ public struct Sharing: Hashable, Sendable {
   var expansionPercent: Int { (100 * shadowCount + threshold - 1) / threshold }
 }
 
-/// The error that the policy allows no pair (r, s) with the present number of live slaves.
+/// The error that a ``ThresholdPolicy`` allows no threshold r and number of shadows s for a new
+/// object, as when too few slaves are alive.
 public struct NoSharingAllowed: Error, Equatable, Sendable, CustomStringConvertible {
   public let policy: ThresholdPolicy
 

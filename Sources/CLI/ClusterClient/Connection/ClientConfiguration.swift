@@ -41,7 +41,7 @@ package struct ClientConfiguration: Sendable {
   /// ~/.config/sfmedir/cli.toml and ./sfmedir-dev/cli.toml.
   ///
   /// The user's own file has priority, because the current folder may be shared and contain someone
-  /// else's cluster.
+  /// else's cluster. `environment` looks up an environment variable, and `exists` tests a path.
   package static func find(
     option: String?, environment: (String) -> String?, exists: (String) -> Bool
   ) -> String? {
@@ -100,7 +100,8 @@ package struct ClientConfiguration: Sendable {
 
   /// Returns the daemons' addresses of this configuration as TOML, for a new person's cli.toml.
   ///
-  /// - Parameter isOwnSite: whether the person may use this site's owner and user.
+  /// - Parameter isOwnSite: whether the new person may use the daemons of this configuration's
+  ///   site, such as its image owner. If false, the text names only masters.
   package func sharedSettings(isOwnSite: Bool) -> String {
     func line(_ key: String, _ value: (any CustomStringConvertible)?) -> String {
       value.map { "\(key) = \(JSONValue.string($0.description).text)\n" } ?? ""

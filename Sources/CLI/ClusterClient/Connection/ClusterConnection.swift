@@ -99,11 +99,14 @@ package final class ClusterConnection: Sendable {
 
   package var dialer: Dialer { Dialer(tls: tls, group: group, logger: logger) }
 
-  /// The event loop of the connections. Tasks that mostly make calls are fastest there.
+  /// The executor of the event loop that serves this connection's channels. A task that mostly
+  /// makes RPC calls is fastest if it runs on this executor.
   package var executor: any TaskExecutor { group.nextLoop() }
 
-  /// Returns the value through which a command calls the daemon of this role that `cli.toml` names.
-  /// For the role of a master, the calls go to the leader.
+  /// Returns a ``Remote`` for calls to the daemon of this role that the configuration names. For
+  /// the role of a master, the calls go to the leader. Throws if no such daemon is known.
+  ///
+  /// `role` must not be that of a slave, a witness, a coordinator or a person.
   package func remote(_ role: Role) throws -> Remote {
     switch role {
     case .master: Remote(cluster: self, role: role, route: .leader(try master()))
@@ -138,9 +141,10 @@ package final class ClusterConnection: Sendable {
     try channel(configuration.gateway, "gateway", .gateway, node: configuration.gatewayNode)
   }
 
-  /// Returns the connection's client that sends its calls to the leading master.
+  /// Returns the RPC client that sends calls to the leading master. Throws if no master is known.
   ///
-  /// - Parameter limits: apply only at the first call of this function, which creates the client.
+  /// - Parameter limits: the limits of the client's network connections. Only the first use of this
+  ///   function creates the client; later uses return the same client and ignore `limits`.
   package func master(limits: ConnectionLimits = ConnectionLimits()) throws -> ServiceClient {
     guard !configuration.masterList.configured.isEmpty else {
       throw unknown(.master, "[[masters]]")

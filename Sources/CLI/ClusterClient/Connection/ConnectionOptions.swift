@@ -36,7 +36,13 @@ package struct ConnectionOptions: ParsableArguments, Sendable {
 
   package var timeouts: CallTimeouts { CallTimeouts(chosenSeconds: timeout) }
 
-  /// Reads the configuration and connects to the cluster as the person.
+  /// Reads `cli.toml`, and connects to the cluster as the person who is logged in.
+  ///
+  /// - Parameters:
+  ///   - output: prints the connection's warnings.
+  ///   - refreshesDirectory: whether to fetch the KCE's list of daemons even if the stored copy is
+  ///     recent. This applies only if the configuration relies on that list or the KCE has a
+  ///     standby.
   package func connect(_ output: Output, refreshesDirectory: Bool = false) async throws
     -> ClusterConnection
   {

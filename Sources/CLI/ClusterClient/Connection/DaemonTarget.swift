@@ -53,7 +53,8 @@ package struct DaemonOptions: ParsableArguments, Sendable {
 }
 
 extension ClosedRange<Int> {
-  /// Throws a `ValidationError` if the option has a value outside this range.
+  /// Throws a `ValidationError` if `value`, the value of the command-line option named `option`, is
+  /// outside this range. Nil passes. In the message, `unit` follows the range's upper bound.
   package func check(_ value: Int?, of option: String, unit: String = "") throws {
     guard let value, !contains(value) else { return }
     throw ValidationError("\(option) must be \(lowerBound) to \(upperBound)\(unit), not \(value)")
@@ -63,8 +64,8 @@ extension ClosedRange<Int> {
 /// Finds daemons: those in the configuration, and the slaves that the master knows.
 package struct DaemonDirectory: Sendable {
   package let cluster: ClusterConnection
-  /// The timeout of calls that locate a daemon. Limited, so that one silent daemon does not delay
-  /// the result for long.
+  /// The timeout of calls that locate a daemon. It is at most 10 seconds, so that one silent daemon
+  /// does not delay the result for long.
   package let timeout: Duration
 
   package init(_ cluster: ClusterConnection) {

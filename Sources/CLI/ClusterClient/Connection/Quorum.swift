@@ -1,8 +1,11 @@
 import Messages
 import RPC
 
-/// The daemons that must confirm a change at the key control entity before its command succeeds.
-/// Each quorum is so large that the promotion of a standby does not lose the change.
+/// The daemons that must confirm a change at the key control entity (KCE), such as a revocation,
+/// before the command that has made the change succeeds.
+///
+/// In addition, either the KCE's standbys or at least half of the voters must confirm. So the
+/// change is not lost if a standby is promoted.
 package enum Quorum: Sendable {
   /// One running daemon must confirm that it has applied a change of the key control entity. If the
   /// change is a revocation, that daemon sends it back to a key control entity that has lost it.
@@ -14,8 +17,9 @@ package enum Quorum: Sendable {
   /// that has missed the change would still serve files to which the change ends access.
   case allMasters
 
-  /// Returns the names of the daemons whose confirmation is still awaited, or an empty list if the
-  /// quorum is reached.
+  /// Returns the names of the daemons whose confirmation of a change at the key control entity is
+  /// still awaited, or an empty list if enough have confirmed. `nodes` is that entity's report of
+  /// which daemons have applied its last change.
   package func missing(_ nodes: [NodeProgress]) -> [String] {
     func having(_ role: Role) -> [NodeProgress] { nodes.filter { $0.role == role.rawValue } }
     func late(_ group: [NodeProgress], needing count: Int) -> [String] {

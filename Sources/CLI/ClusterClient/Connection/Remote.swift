@@ -3,8 +3,8 @@ import Messages
 import RPC
 import Terminal
 
-/// A daemon, or the leading master, as a command calls it: with the person's timeouts, and with
-/// errors that say what has failed.
+/// A handle with which a command calls one daemon, or the leading master. It applies the
+/// `--timeout` option, and can turn RPC errors into messages that name the failed action.
 package struct Remote: Sendable {
   enum Route {
     case channel(Channel)
@@ -18,11 +18,11 @@ package struct Remote: Sendable {
 
   package var timeouts: CallTimeouts { cluster.timeouts }
 
-  /// Makes a unary call and returns its reply.
+  /// Sends one request to the daemon, and returns its single reply.
   ///
-  /// `action`, such as "listing the keys", turns an `RPCError` into a `CommandFailure` that names
-  /// the action; nil leaves errors unchanged. `seconds` is the timeout unless the person has chosen
-  /// one.
+  /// If `action` is given, such as "listing the keys", an `RPCError` is thrown as a
+  /// `CommandFailure` that names the action. `seconds` is the timeout unless the person has set
+  /// `--timeout`.
   package func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
     seconds: Int = CallTimeouts.smallSeconds
@@ -36,10 +36,14 @@ package struct Remote: Sendable {
     }
   }
 
-  /// Sends one request, and lets `receive` read the replies.
+  /// Sends one request to the daemon, lets `receive` read the replies, and returns its result.
   ///
   /// If the daemon is lost and another daemon of the site takes over, `receive` runs again and gets
-  /// all replies from the start. It must skip those that it has passed on already.
+  /// all replies from the start. It must then skip the replies that it has handled already.
+  ///
+  /// If `action` is given, such as "listing the keys", an `RPCError` is thrown as a
+  /// `CommandFailure` that names the action. A nil `timeout` means `--timeout`, by default 30
+  /// seconds.
   package func stream<Request, Reply, Value>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
     timeout: Duration? = nil,
@@ -62,11 +66,15 @@ package struct Remote: Sendable {
     }
   }
 
-  /// Runs `body`, which makes a call, and repeats it for up to 10 seconds while an owner's or
-  /// user's daemon is unavailable and has not begun the call.
+  /// Runs `body`, which makes an RPC call to this daemon. If an owner's or user's daemon is
+  /// unavailable and has not begun that call, retries for up to 10 seconds.
   ///
-  /// If `isRepeatable`, another daemon may also take over a call that a lost daemon had begun.
-  /// Otherwise no call runs twice. `action` turns an `RPCError` into a `CommandFailure`.
+  /// - Parameters:
+  ///   - action: a phrase such as "listing the keys". If it is given, an `RPCError` is thrown as a
+  ///     `CommandFailure` that names the action.
+  ///   - isRepeatable: whether the call may safely run twice. If so, and the daemon is lost during
+  ///     the call, `body` runs again with another daemon of the same role.
+  ///   - body: makes the call, and returns the result.
   package func run<Value>(
     during action: String?, isRepeatable: Bool, _ body: () async throws -> Value
   ) async throws

@@ -26,7 +26,8 @@ package struct CallTimeouts: Sendable, Equatable {
 }
 
 extension ClientCall {
-  /// Sends exactly `sizeBytes` bytes of a file as raw bytes, and ends the request.
+  /// Sends the file at `path` as raw bytes on this RPC call, and then ends the call's sending side.
+  /// `sizeBytes` is the size that the file must have.
   ///
   /// - Throws: `DiskError`, `RPCError`, or a `CommandFailure` if the size of the file changed.
   package func sendFile(
@@ -60,7 +61,8 @@ extension ClientCall {
     return header
   }
 
-  /// Receives `count` bytes in pieces, so that a file need not fit into memory.
+  /// Receives a file of `count` bytes on this RPC call, and passes each piece to `take`, so that
+  /// the file need not fit into memory. Throws if the pieces do not add up to `count`.
   package func receiveFile(count: UInt64, _ take: ([UInt8]) async throws -> Void) async throws {
     var received: UInt64 = 0
     while received < count {

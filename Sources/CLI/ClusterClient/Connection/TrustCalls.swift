@@ -26,9 +26,12 @@ package struct TrustCalls: Sendable {
 
   package var cluster: ClusterConnection { remote.cluster }
 
-  /// Calls the key control entity and returns its reply. Some calls need the approval of several
-  /// people with the role `officer`. If this person is one, the function adds the person's
-  /// signature and repeats the call. It throws while signatures are missing.
+  /// Calls the key control entity and returns its reply. `action`, such as "listing the keys",
+  /// names the operation in an error.
+  ///
+  /// Some requests need the signatures of several officers. If the person who is logged in is an
+  /// officer, this function signs for that person, and repeats the request if that completes the
+  /// signatures. Otherwise it throws a failure that says how officers can sign.
   package func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> Reply {
@@ -63,9 +66,10 @@ package struct TrustCalls: Sendable {
     return failure
   }
 
-  /// Asks the leading master, with `method`, to take a voter or a slave out of service. If the
-  /// leader needs the approval of officers for that, requests it at the key control entity, and
-  /// throws while their signatures are missing.
+  /// Asks the leading master to take the voter or slave named `node` out of service, by calling
+  /// `method` with `request`. If the leader needs the approval of officers for that, requests it at
+  /// the key control entity, and throws if their signatures are still missing. `action` names the
+  /// operation in an error.
   package func takeOutOfService<Request>(
     _ node: String, by method: Method<Request, Empty>, _ request: Request, during action: String
   ) async throws {
@@ -166,13 +170,16 @@ package struct TrustCalls: Sendable {
     return nodes.count - late.count + (listsPrimary ? 0 : 1)
   }
 
-  /// Waits for a long operation: polls `step` and shows its text as the progress line, until `step`
-  /// returns nil.
+  /// Waits for a long operation, and shows its progress. Throws if the progress text stays the same
+  /// for `--timeout`, by default 10 minutes.
   ///
-  /// Throws a failure with `advice` if the text stays the same for `--timeout`, by default 10
-  /// minutes. If the text says that an alarm holds back a purge, the default is one minute and the
-  /// advice is about the alarm, because only a person can close it. Either advice ends with
-  /// `lastStep`, which says how to wait again.
+  /// If the text says that an open alarm holds back a purge, the default is one minute, and advice
+  /// on closing the alarm replaces `advice`.
+  ///
+  /// - Parameters:
+  ///   - advice: what the failure tells the person to do.
+  ///   - lastStep: a text to append to either advice, such as "repeat this command to wait".
+  ///   - step: is polled, and returns the progress text, or nil when the operation has ended.
   package func wait(
     advice: String, lastStep: String? = nil, _ step: () async throws -> String?
   ) async throws {

@@ -71,9 +71,13 @@ package struct SiteTables {
     for (name, bytes) in texts { try Runtime.disk.write(bytes, to: "\(folder)/\(name)") }
   }
 
-  /// The rows of an export's labels.csv, one for each label. A row refers to a patient, study or
-  /// series by the lowest SHA-256 among its files. A file of ``uncorrectedStudies`` never stands
-  /// for a patient, because an import could then label the wrong person.
+  /// The rows of an export's labels.csv, one for each label: the SHA-256 of a file, the label's
+  /// level (patient, study, series or file), its key, value, frame and box.
+  ///
+  /// The SHA-256 identifies what is labelled: it is the lowest among the files of that patient,
+  /// study or series. For a patient, files whose study was moved there from another patient and
+  /// still names only the former one (``uncorrectedStudies``) are not used, because an import could
+  /// then label the wrong person.
   package var labelRows: [[String]] {
     var written: Set<[UInt8]> = []
     var rows: [[String]] = []
@@ -91,8 +95,8 @@ package struct SiteTables {
   }
 
   /// The rows of an export's objections.csv that mark single files, by SHA-256, as withheld from
-  /// other sites and from training. A withheld file gets a row only if the table does not list its
-  /// Patient ID already.
+  /// other sites and from training. Other rows of that table list objecting patients by Patient ID;
+  /// a withheld file gets its own row only if its Patient ID is not among those.
   package var withheldFileRows: [[String]] {
     let unnamed = files.filter {
       $0.entry.withheld && objections.isDisjoint(with: $0.metadata.patientIDs.prefix(1))

@@ -84,8 +84,9 @@ package enum CaseLine {
     .joined(separator: ", ")
   }
 
-  /// Returns the description of the series or else of the study. Without one, returns the body part
-  /// if the series has several files, and otherwise the file name.
+  /// Returns a short text for a file in a table: the DICOM description of its series, or else of
+  /// its study. If it has neither, returns the body part if `files`, the number of files in the
+  /// series, is above 1, and otherwise the file name.
   package static func description(_ metadata: FileMetadata, files: UInt64 = 1) -> String {
     let texts = [metadata.dicom?.seriesDescription, metadata.dicom?.studyDescription]
     return texts.compactMap { $0 }.first { !$0.isEmpty }
@@ -112,7 +113,10 @@ package enum CaseLine {
   }
 
   /// Returns the text for the label column of a table of series: the passages of the series'
-  /// reports that contain the searched words, in quotes, and then its labels.
+  /// reports that contain the searched words, in quotes, and then the series' labels.
+  ///
+  /// The text begins with "(literal)" if the search could not recognize negations in a report's
+  /// language. It is "(report)" if the series has a report but nothing else to show.
   package static func labels(of series: SeriesEntry) -> String {
     let labels = series.applyingLabels
     let parts = [series.searchedLiterally ? "(literal)" : ""] + series.clauses.map { "\"\($0)\"" }

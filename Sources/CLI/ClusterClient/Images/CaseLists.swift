@@ -3,8 +3,8 @@ import Messages
 import RPC
 import Terminal
 
-/// The caller's lists of cases, or the one list that an id names, as fetched from the user's
-/// daemon.
+/// The result of looking up a saved list of cases (files that a person has collected) by its name
+/// or id at the user's daemon.
 package struct CaseLists {
   package let all: [CaseList]
   private let wanted: String
@@ -26,10 +26,12 @@ package struct CaseLists {
     }
   }
 
-  /// The fetched lists that have the name or id which the person has asked for.
+  /// The saved lists of cases that match the name or id given to ``init(at:for:)``. Several lists
+  /// can have the same name.
   package var named: [CaseList] { all.filter { ListID(hex: wanted) != nil || $0.name == wanted } }
 
-  /// Returns the list with the requested name or id. Throws unless there is exactly one.
+  /// Returns the one saved list of cases that matches the name or id given to ``init(at:for:)``.
+  /// Throws if no list matches, or if several lists have that name.
   package func only() throws -> CaseList {
     guard named.count == 1 else {
       let count = named.isEmpty ? "no list" : "several lists"

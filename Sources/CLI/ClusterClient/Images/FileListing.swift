@@ -4,7 +4,8 @@ import Messages
 import RPC
 
 extension Remote {
-  /// Lists files of the site page by page, through its owner.
+  /// Lists the site's files that `selection` matches, by default all, and passes them to `handle`
+  /// in pages of at most 500. This remote must be an owner's daemon.
   package func listFiles(
     _ selection: ListEntriesRequest = ListEntriesRequest(), _ handle: ([FileEntry]) -> Void
   ) async throws {
@@ -71,8 +72,9 @@ extension Remote {
     }
   }
 
-  /// Returns the sorted ids of the files of a patient, study or series. Includes removed files
-  /// unless they were stored again elsewhere. Throws if there are none.
+  /// Returns the sorted ids of the files of a patient, study or series, from an owner's daemon.
+  /// Includes removed files, except those that were later stored again elsewhere in the archive.
+  /// Throws if there are no files.
   package func fileIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
     var ids: Set<FileID> = []
     for removed in [false, true] {

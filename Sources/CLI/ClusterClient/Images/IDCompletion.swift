@@ -13,7 +13,7 @@ extension IDPrefix: ExpressibleByArgument {
 }
 
 extension [UInt8] {
-  /// The first hexadecimal digits of this id, as tables show it.
+  /// The first 12 hexadecimal digits of this id, as tables show it.
   package var shortID: String { String(hex.prefix(IDPrefix.shownDigits)) }
 }
 
@@ -30,8 +30,8 @@ package struct IDCompletion: Sendable {
   /// ids, including removed ones. A user knows the ids that its site may open. A master knows all
   /// ids.
   ///
-  /// - Parameter maximumAgeMilliseconds: if not 0, the answer may come from a master's state of at
-  ///   most this age.
+  /// - Parameter maximumAgeMilliseconds: how outdated the masters' data behind an answer may be. 0
+  ///   demands current data.
   package init(_ remote: Remote, maximumAgeMilliseconds: UInt64 = 0) {
     let method =
       switch remote.role {
@@ -64,8 +64,9 @@ package struct IDCompletion: Sendable {
     return id
   }
 
-  /// Returns the id that begins with `word`. Returns nil instead of throwing if there is none,
-  /// because an accession number can look like an id.
+  /// Returns the whole id that begins with `word`, or nil if `word` is not the start of a known id.
+  /// The caller can then treat `word` as something else, such as a DICOM accession number. Throws
+  /// if several ids match.
   package func id(beginning word: String) async throws -> [UInt8]? {
     guard let prefix = IDPrefix(word), prefix.first[0] >> 4 >= IdentifierKinds.Object.digit else {
       return nil

@@ -17,8 +17,9 @@ package struct InstanceSender: Sendable {
     gateway = try cluster.gateway()
   }
 
-  /// Sends a stored file to the PACS, and returns once the PACS has sent an identical copy back. If
-  /// the PACS needs uncompressed pixels, sends these instead, and the reply has `sameBytes` false.
+  /// Sends the stored file with this id to the PACS, and returns once the PACS has sent an
+  /// identical copy back as proof. If the PACS accepts only uncompressed pixels, sends an
+  /// uncompressed version of the file instead, and the reply has `sameBytes` false.
   package func send(_ id: [UInt8]) async throws -> SendInstanceReply {
     do { return try await send(GetFileRequest(fileID: id)) } catch let error as RPCError
       where error.reason == .pacsNeedsPlain

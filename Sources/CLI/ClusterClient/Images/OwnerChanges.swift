@@ -4,7 +4,9 @@ import RPC
 import Terminal
 
 extension Array {
-  /// Splits the elements into batches that each fit into one call to the owner's daemon.
+  /// Splits the elements, in order, into batches that each fit into one request to the owner's
+  /// daemon: at most 1,000 elements and 700,000 bytes. `sizeBytes` returns an element's encoded
+  /// size; by default only the number of elements counts.
   package func calls(sizeBytes: (Element) -> Int = { _ in 0 }) -> [[Element]] {
     var parts: [[Element]] = []
     var room = 0

@@ -17,8 +17,9 @@ package enum QuerySource {
   /// pixels.
   private static let headerBytes = 256 << 10
 
-  /// Interprets an argument as a path, an id or a series UID. An existing file or folder has
-  /// priority. The caller must complete an id whose last digits are missing.
+  /// Interprets a command-line argument as a path, an id or a series UID. An existing file or
+  /// folder has priority. An abbreviated id is padded with zeros, so the caller must still look up
+  /// the whole id.
   package init(_ text: String) throws {
     if !Runtime.disk.exists(text), let prefix = IDPrefix(text) {
       self = .stored(.id(prefix.first))
@@ -47,7 +48,8 @@ package enum QuerySource {
     }
   }
 
-  /// The attributes at the start of a file, or nil if it is no DICOM file.
+  /// Reads the main DICOM attributes from the start of the file at `path`. Returns nil if the file
+  /// cannot be read or is not DICOM.
   package static func summary(ofFile path: String) -> DicomSummary? {
     header(ofFile: path)?.summary
   }

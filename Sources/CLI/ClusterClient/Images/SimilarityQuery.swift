@@ -70,10 +70,10 @@ package struct SimilarityQuery {
     return try await PageLink(user.cluster, search: search)
   }
 
-  /// Turns a command-line argument into an example: a further picture that the results of a search
-  /// should, or should not, resemble. The argument is an id, a file or a folder, optionally
-  /// followed by ":FRAME". A local file is sent to the user's daemon, which keeps it for the
-  /// search.
+  /// Turns the command-line argument `text` into an example: a further picture that the results of
+  /// a search should, or should not, resemble. The argument is an id, a file or a folder,
+  /// optionally followed by ":FRAME", a frame number. A local file is sent to the user's daemon,
+  /// which keeps it for the search. `complete` looks up an abbreviated id.
   package static func example(_ text: String, at user: Remote, _ complete: IDCompletion)
     async throws
     -> QueryExample
@@ -162,14 +162,16 @@ package struct QueryAnswer {
   }
 
   package var metadata: FileMetadata { result.metadata ?? FileMetadata() }
-  /// The labels that apply to the result's series if that is known, or else the labels of its file.
+  /// The labels to show for this search result: all that apply to its series, including those of
+  /// the patient and the study. If the result has no data on its series, the labels of its file.
   package var labels: [Label] { result.series?.applyingLabels ?? metadata.labels }
 
   package var description: String {
     CaseLine.description(metadata, files: result.series?.files ?? 1)
   }
 
-  /// The result's slice and the number of slices, such as "12/275", or empty for a single picture.
+  /// The position of the found slice in its series and the series' number of slices, such as
+  /// "12/275". It is empty unless the series is known to have several slices.
   package var slice: String {
     guard let slices = result.series?.slices, slices > 1 else { return "" }
     return "\(result.slice)/\(slices)"

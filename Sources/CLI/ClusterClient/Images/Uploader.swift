@@ -17,8 +17,15 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   private static var batchFiles: Int { 2048 }
   private static var batchBytes: UInt64 { 1 << 30 }
 
-  /// Creates an uploader with at most `concurrency` streams. Failed calls are repeated until no
-  /// file has got an answer for the duration `retryWindow`.
+  /// Creates an uploader that sends files to `target`.
+  ///
+  /// - Parameters:
+  ///   - target: the owner's daemon that stores the files.
+  ///   - concurrency: the most streams that send at the same time; at least 1.
+  ///   - retryWindow: how long a failing call is retried while none of its files gets an answer.
+  ///   - backoff: the delays between retries.
+  ///   - verdict: decides whether to store, unpack, skip or refuse a file.
+  ///   - progress: gets a function, and must apply it to the caller's `ProgressState`.
   package init(
     target: Target, concurrency: Int, retryWindow: Duration = .seconds(10),
     backoff: Backoff = Backoff(first: .milliseconds(250), longest: .seconds(2)),

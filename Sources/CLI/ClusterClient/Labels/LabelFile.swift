@@ -6,7 +6,8 @@ import Terminal
 
 /// The labels to set on one patient, study, series or file, and the line from which they were read.
 package struct LabelAssignment: Equatable, Sendable {
-  /// Where the row was read, such as "labels.csv line 7". Empty for labels from the command line.
+  /// The file and line from which these labels were read, such as "labels.csv line 7". Empty for
+  /// labels from the command line.
   package var origin = ""
   package var target: LabelTarget
   /// Whether the labels are set on a patient, study, series or file. For example, if the row's
@@ -61,9 +62,11 @@ package struct LabelFile {
   package static let maximumBytes = 256 << 20
   private static let maximumCells = 8_000_000
 
-  /// Parses a file of labels, as CSV or HL7. Throws if any row is invalid, and names its line.
+  /// Parses `bytes`, the content of the CSV or HL7 file of labels at `path`. Throws if any row is
+  /// invalid, and names its line.
   ///
-  /// Relative paths in the file refer to the folder of `path`, or else to the current folder.
+  /// A row may name its target by a relative path. That path refers to the folder of `path` if the
+  /// target exists there, and otherwise to the current folder.
   package static func rows(of bytes: [UInt8], path: String) throws -> [LabelAssignment] {
     let file = LabelFile(path: path)
     let content = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)

@@ -12,9 +12,9 @@ package struct LabelSheet {
   }
 
   package private(set) var files = 0
-  /// A number for each patient, by a text that identifies the patient. The CSV file of exported
-  /// labels has this number in its column `group`, for all files of the patient. Numbers count from
-  /// 1.
+  /// The number of each patient in the column `group` of the exported CSV file, counted from 1. All
+  /// files of a patient have the same number. The dictionary's key is a text that identifies the
+  /// patient, or a file's id in hexadecimal if the file's patient is unknown.
   package private(set) var groups: [String: Int] = [:]
   private var rows: [Row] = []
 

@@ -6,18 +6,21 @@ import RPC
 import Terminal
 
 /// The outcome of setting the labels of one ``LabelAssignment``: the ids of the patients, studies,
-/// series or files that the row has matched and changed, or the reason why it has failed.
+/// series or files that it has matched and changed, or the reason why it has failed.
 package struct LabelResult: Sendable {
   /// The ids of the patients, studies, series or files that the ``LabelAssignment`` has matched.
   package var ids: [[UInt8]] = []
-  /// The ids of the subjects that hold the labels. For a PNG file, this is its series.
+  /// The ids of the patients, studies, series or files on which the labels are stored. They can
+  /// differ from ``ids``: for example, the labels for a PNG file are stored on its series. The
+  /// owner's daemon reports at most 16 for each target.
   package var holderIDs: [[UInt8]] = []
-  /// The ids of the subjects whose labels have changed.
+  /// The ids of the patients, studies, series or files whose labels have changed. They are a subset
+  /// of ``holderIDs``.
   package var changedIDs: [[UInt8]] = []
   /// The number of files to which the labels of the ``LabelAssignment`` apply.
   package var files: UInt64 = 0
-  /// A message from the owner's daemon that says which labels have not become as requested, and
-  /// why. It is empty if there is nothing to say.
+  /// A message from the owner's daemon that says which labels now differ from the requested ones,
+  /// and why. It is empty if there is nothing to say.
   package var remark = ""
   package var failure: CommandFailure?
 }
@@ -72,8 +75,8 @@ package struct Labeller: Sendable {
     return results
   }
 
-  /// Sets labels on stored files, or on their series if all its files are among `ids`. Returns
-  /// whether anything has changed.
+  /// Sets labels on the stored files with these ids. If all files of a series are among `ids`, the
+  /// series gets the labels instead of its files. Returns whether any label has changed.
   package func apply(_ labels: [Label], toFiles ids: [[UInt8]]) async throws -> Bool {
     let rows = [LabelAssignment(target: .path(""), labels: labels)]
     let steps = ids.map { Step(row: 0, target: SubjectTarget(name: .id($0)), prefersSeries: true) }

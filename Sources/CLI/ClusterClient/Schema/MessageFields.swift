@@ -74,7 +74,9 @@ struct MessageField {
 }
 
 extension WireMessage {
-  /// The keys of this message type's JSON form, as one text for a command's help.
+  /// The keys of this message type's JSON form, separated by commas, for a command's help. Nested
+  /// keys and allowed values follow their key, as in "state (good, away), shadows [{index,
+  /// slave}]".
   package static var keys: String {
     MessageField.all(of: descriptor).map(\.outline).joined(separator: ", ")
   }

@@ -74,7 +74,8 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
   /// Whether the failure is about a file whose picture cannot be decoded.
   package var isUndecodablePicture: Bool { reason == .undecodablePicture }
 
-  /// Adds this failure's `error`, `advice`, `code` and `reason` to the JSON line of a failed item.
+  /// Adds this failure to `line`, a JSON object that reports a failed item such as a file. The
+  /// members are "error" (the message), "advice", "code" and "reason".
   package func add(to line: inout JSONObject) {
     line["error"] = .string(message)
     line["advice"] = .string(advice)

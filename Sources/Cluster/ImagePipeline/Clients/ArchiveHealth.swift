@@ -119,9 +119,9 @@ package struct ArchiveHealth {
     return max(0, min(margin, Int(state.journal?.completeCopies ?? 0) - 1))
   }
 
-  /// The time since which every slave has read and verified all its shadows. Each slave does so in
-  /// repeated passes; this is the earliest start among their last complete passes. It is nil if a
-  /// slave has completed none.
+  /// The time after which every stored shadow has been read and verified at least once, or nil if a
+  /// slave has never verified all its shadows. Slaves do so in repeated passes; this is the
+  /// earliest start among their last complete passes.
   package var allReadAt: Timestamp? {
     Timestamp(nonzero: slavesInUse.map(\.lastFullScrubMilliseconds).min() ?? 0)
   }
@@ -169,8 +169,9 @@ extension ClusterStatusReply {
       .filter { $1.count > 1 }
   }
 
-  /// The longest delay with which slaves that share a machine copy their data into their buckets.
-  /// The disks of such slaves fail together. The value is `UInt64.max` while a delay is unknown.
+  /// The longest time by which a slave's copy in its bucket (object storage) lags behind its disk.
+  /// Only slaves that share a machine count, because their disks fail together. The value is 0 if
+  /// none of them has a bucket, and `UInt64.max` while a lag is unknown.
   public var bucketLagMilliseconds: UInt64 {
     slavesByMachine.values.flatMap { slaves in
       // After a start the master does not know yet whether a slave has a bucket.

@@ -45,8 +45,8 @@ extension PictureRemark {
 }
 
 extension QueryExample {
-  /// This example picture of a search as people write it: its id in hexadecimal, followed by
-  /// ":FRAME" if it names a frame.
+  /// The stored example of a search as people write it: its id in hexadecimal, followed by ":FRAME"
+  /// if it names a frame, counted from 1.
   public var text: String { frameNumber == 0 ? id.hex : "\(id.hex):\(frameNumber)" }
 
   /// Splits a text of the form "NAME:FRAME" into its parts. A text without a frame number is

@@ -34,8 +34,8 @@ package struct ExportManifest {
   /// two entries of a list of cases may be slices of one series.
   package func contains(_ file: FileEntry) -> Bool { added.contains(file.fileID) }
 
-  /// Returns a relative path for a file that no other file of the export has. The calls for the
-  /// files of a series must follow each other.
+  /// Returns the relative path at which the export saves a file; no other file gets the same path.
+  /// `row` describes the file's series. Ask for all files of one series before those of the next.
   package mutating func path(of file: FileEntry, in row: CaseSummary) -> String {
     if taken.series != row.file.seriesID { taken = (row.file.seriesID, []) }
     let folder = Self.folder(of: row)
@@ -46,7 +46,11 @@ package struct ExportManifest {
 
   /// Adds the line of a file to the manifest.
   ///
-  /// - Parameter problem: why the file is missing, or empty.
+  /// - Parameters:
+  ///   - file: the exported file.
+  ///   - row: the description of the file's series.
+  ///   - path: the file's relative path in the export.
+  ///   - problem: why the file is missing from the export, or empty if it is there.
   package mutating func add(_ file: FileEntry, in row: CaseSummary, path: String, problem: String) {
     added.insert(file.fileID)
     let cells = cells(of: file, in: row, path: problem.isEmpty ? path : "", problem: problem)
@@ -64,8 +68,9 @@ package struct ExportManifest {
     return labels.count == items.count ? labels : nil
   }
 
-  /// Returns a name under which the file can be saved safely. If a double click could run a file of
-  /// that name, the ending of its format is appended.
+  /// Returns a name under which the file can be saved safely: its stored name, made harmless, or
+  /// `fallback` if it has none. If a double click could run a file of that name, the ending of its
+  /// format, such as ".dcm", is appended.
   package static func name(of file: FileMetadata?, or fallback: String) -> String {
     let name = safe(file?.fileName ?? "", or: fallback)
     return hasHarmlessEnding(name) ? name : name + "." + (endings[file?.format ?? ""] ?? "dcm")

@@ -7,7 +7,8 @@ package struct LeftOutFile: Sendable {
   /// into the export.
   package let cause: String
 
-  /// Finds the cause in the description that a reader gets of the file.
+  /// Creates the note about a file that a pseudonymised export lacks. Derives the cause, such as a
+  /// patient's objection or text in the pixels, from the file's entry in a listing.
   package init(_ file: FileEntry) {
     id = file.fileID
     cause = Self.cause(of: file)

@@ -163,9 +163,14 @@ struct LabelColumns {
 }
 
 extension Label {
-  /// Returns the label attached to a frame, counted from 1, and to a rectangle on that frame. Two
-  /// kinds of labels are returned unchanged: one without a value, which removes its key, and one
-  /// whose key can have only one value.
+  /// Returns a copy of the label that marks a place in a file: a frame, or a rectangle on a frame.
+  ///
+  /// Two kinds of labels cannot have a place, and are returned unchanged: a label with an empty
+  /// value, which asks to remove its key, and a label whose key is in `Label.singleValued`.
+  ///
+  /// - Parameters:
+  ///   - frameNumber: the frame, counted from 1, or 0 to name no frame.
+  ///   - box: the rectangle in pixels, or nil to mark no rectangle.
   package func placed(frameNumber: UInt32, box: PictureRegion?) -> Label {
     if value.isEmpty || Self.singleValued.contains(key) { return self }
     return Label(key: key, value: value, frameNumber: frameNumber, box: box)

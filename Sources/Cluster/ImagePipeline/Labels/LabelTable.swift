@@ -3,15 +3,16 @@ import Messages
 
 /// A CSV table of labels, parsed in the same way for all clients (docs/formats/labels.md).
 package struct LabelTable {
-  /// The labels that the lines of a CSV table give one patient, study, series or file. Each further
-  /// diagnosis with its own date or source becomes another `Row`.
+  /// The labels that a CSV table gives one patient, study, series or file, collected from all lines
+  /// that name it. If a later line has a diagnosis with another date or source, that diagnosis gets
+  /// a `Row` of its own.
   package struct Row: Sendable {
     /// The number of the first line of the table that contributes to this row.
     package let line: Int
     package let target: LabelTarget
-    /// The level (patient, study, series or file) that gets this row's labels, if it is wider than
-    /// what the row names. For example, with `study`, a row that names a file labels that file's
-    /// study. Otherwise the labels go to what the row names.
+    /// The level (patient, study, series or file) that gets this row's labels. For example, if
+    /// `target` is a file and the level is `study`, the file's study gets them. If the level is
+    /// unspecified or not wider than `target`, the labels go to `target` itself.
     package let level: SubjectLevel
     /// The labels to set. A label without a value removes its key.
     package var labels: [Label]
@@ -37,7 +38,8 @@ package struct LabelTable {
   /// For each label of each row, the line that has given it.
   private var labelLines: [[Int]] = []
 
-  /// Returns the title of the table's column that has the values of a label key.
+  /// Returns the title of the table's column that has the values of a label key. This is the key
+  /// itself, with the prefix "label:" if the key has another meaning as a title, such as "path".
   package static func column(for key: String) -> String { LabelColumns.title(for: key) }
 
   /// Parses a CSV table of labels. Throws if any row is wrong or contradicts another one.

@@ -23,8 +23,8 @@ extension Label {
   /// The key of the label for the date of the diagnosis.
   public static let date = "diagnosis_date"
   /// The key of the label that says that a diagnosis was taken back by its source, such as a
-  /// pathology report. In a request that changes labels, the label `diagnosis` beside it names the
-  /// withdrawn diagnosis.
+  /// pathology report. To withdraw a diagnosis, set this label together with a label `diagnosis`
+  /// that names the diagnosis to withdraw.
   public static let withdrawn = "diagnosis_withdrawn"
 
   public static let maximumCount = 64
@@ -139,8 +139,11 @@ extension [Label] {
       .joined(separator: " ")
   }
 
-  /// Checks the number, keys, values and sizes of the labels. Throws
-  /// ``PipelineError/unusableLabels(_:)`` if one breaks a rule.
+  /// Checks that the labels can be stored, and throws ``PipelineError/unusableLabels(_:)`` if not.
+  ///
+  /// There may be 64 labels with 52 KiB in total. A key has 1 to 64 bytes, without capitals, spaces
+  /// and "=". A value has at most 1 KiB, or 8 KiB for a medical report. Boxes must not be empty,
+  /// and the source and the date of a diagnosis must be valid.
   public func check() throws(PipelineError) {
     func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(PipelineError) {
       guard holds else { throw .unusableLabels(rule()) }

@@ -6,8 +6,8 @@ public enum FileName {
 
   /// Returns the last component of a path, because the rest would reveal the uploader's folders.
   ///
-  /// The result is empty if the path does not end with a file name. Throws if the name is too long
-  /// or has a control character.
+  /// The result is empty if the path has no component, or ends with "." or "..". Throws if the name
+  /// has more than 255 bytes or a control character.
   public static func last(in path: String) throws(PipelineError) -> String {
     let last = path.pathParts.last ?? ""
     let name = String(last)

@@ -50,8 +50,9 @@ public struct IncomingFile: Sendable {
   /// Returns the job with which a confined reader, the sandboxed process that decodes files,
   /// analyses this upload. ``PreparedFile`` needs the job's result.
   ///
-  /// For a small DICOM file the job omits the hash network, because most slices of a series never
-  /// get a hash code. For other files it includes the network, so that they are decoded only once.
+  /// The job also computes hash codes with `model`, so that the file is decoded only once. The
+  /// exception is a DICOM file of at most 3 MiB that is not deflated: it is probably one slice of a
+  /// series, and most slices never get a hash code.
   public func job(with model: HashModel) -> ReadJob {
     mayBeSlice ? ReadJob(.indexed) : ReadJob(.indexed, model: model)
   }

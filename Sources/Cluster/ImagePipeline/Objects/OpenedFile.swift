@@ -47,7 +47,8 @@ public final class OpenedFile: Sendable {
     salt = file.salt
   }
 
-  /// The original metadata and digests of the file, or nil at other sites.
+  /// The part of the file's description that only its own site can decrypt, with the original
+  /// metadata and digests. It is nil at other sites.
   public var identity: FileIdentity? { description.identity }
 
   private var contentBytes: Int {
@@ -64,16 +65,17 @@ public final class OpenedFile: Sendable {
     (keys.own ?? keys.shared).derived(for: "SFMedIR/cache/1 \(number) \(salt.hex)")
   }
 
-  /// Whether the file's keys depend on its content. This is so if its salt, the 16 bytes from which
-  /// the keys are derived, is itself derived from the file's SHA-256. Only such a file may be
-  /// copied into a new object, because the daemon that copies it cannot exchange its content
-  /// unnoticed.
+  /// Whether the file's encryption keys depend on its content: their salt (16 bytes in the object's
+  /// record) is derived from the file's SHA-256. Only such a file may be copied into a new object,
+  /// because the daemon that copies it then cannot replace its content unnoticed.
   public var isBoundToSalt: Bool { identity?.saltSeed.isEmpty == false && identity?.salt == salt }
 
   /// Whether the shadows hold anything but the file that the metadata describe.
   private var needsWork: Bool { description.needsRemainder || description.shared.attachedBytes > 0 }
 
-  /// Whether a daemon reads this file in parts, given the largest size that it reads as a whole.
+  /// Whether the file must be read in parts, because it has more than `wholeFileBytes` bytes. For a
+  /// file whose original is rebuilt in memory from its pseudonymised form, the limit is 512 MiB
+  /// instead.
   public func isLarge(for wholeFileBytes: Int) -> Bool {
     // An original is rebuilt in memory.
     contentBytes > (needsWork ? 512 << 20 : wholeFileBytes)
@@ -91,7 +93,9 @@ public final class OpenedFile: Sendable {
   /// read yet; the result then reads it from `source` in parts.
   ///
   /// - Parameters:
-  ///   - sealed: the encrypted content, if it has come with the record.
+  ///   - sealed: the encrypted content, or nil to read it from `source`.
+  ///   - source: a function that reads ranges of the encrypted content.
+  ///   - wholeFileBytes: the size up to which a file is read into memory as a whole.
   ///   - trustsOwner: whether it suffices to verify the MAC that the owner's daemon has computed at
   ///     the upload. Verifying the file's SHA-256 takes longer.
   public func content(
@@ -150,8 +154,8 @@ public final class OpenedFile: Sendable {
   }
 
   /// Tests that the file can be decrypted, given the beginning of its encrypted content. Decrypts
-  /// the first stripe, or the whole file if it is complete and small. Do not call it on an event
-  /// loop.
+  /// the whole file if `sealed` is complete and the file has at most 8 MiB, and otherwise the first
+  /// stripe. A file of many gigabytes passes untested. Do not call it on an event loop.
   public func verify(beginning sealed: [UInt8]) throws(PipelineError) {
     if sealed.count == sealedBytes, contentBytes <= 8 << 20 {
       _ = try decrypt(sealed)

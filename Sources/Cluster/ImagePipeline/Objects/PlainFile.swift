@@ -16,8 +16,9 @@ public enum PlainFile: Sendable {
     }
   }
 
-  /// Calls `take` with the file's bytes, piece by piece and in order. The digest of a large file is
-  /// verified only before its last piece.
+  /// Calls `take` with the file's bytes, piece by piece and in order. The SHA-256 of a large file
+  /// can be checked only at its end. If it is wrong, this throws instead of passing on the last
+  /// piece.
   public func forEachPiece(_ take: ([UInt8]) async throws -> Void) async throws {
     switch self {
     case .whole(let bytes): try await take(bytes)

@@ -69,11 +69,15 @@ public struct PreparedFile: Sendable {
   /// The most instances that one rejection note keeps out of the archive; a limit of the masters.
   private static let maximumRejected = 10_000
 
-  /// Prepares an uploaded file for encryption: derives its id and metadata, and pseudonymises it if
-  /// asked to. This is CPU-bound, so do not call it on an event loop.
+  /// Prepares an uploaded file for encryption: derives its id and metadata. This is CPU-bound, so
+  /// do not call it on an event loop.
   ///
-  /// - Parameter reading: what the decoding process has found in the file, for the job of
-  ///   ``IncomingFile/job(with:)``.
+  /// - Parameters:
+  ///   - file: the uploaded file.
+  ///   - reading: the result of decoding the file with the job from ``IncomingFile/job(with:)``.
+  ///   - naming: derives the ids and pseudonyms of the file's site.
+  ///   - pseudonymises: whether to make a pseudonymised form of the file for other sites, if
+  ///     possible.
   public init(_ file: IncomingFile, _ reading: Reading, naming: SiteNaming, pseudonymises: Bool)
     throws(PipelineError)
   {

@@ -46,6 +46,9 @@ extension SingleFrames {
 extension ReaderPool {
   /// Decodes and analyses frames of a DICOM file as `job` asks, and returns the result. The frames
   /// are sent one at a time to a confined reader, a sandboxed process that decodes files.
+  ///
+  /// `caller` is the member against whose share of the readers the work counts, or nil for the
+  /// daemon's own work. With `inBackground`, a reader process of low priority does the work.
   public func read(
     _ source: SingleFrames, _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {

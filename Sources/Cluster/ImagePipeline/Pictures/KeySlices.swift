@@ -78,10 +78,12 @@ public enum KeySlices {
     }
   }
 
-  /// Chooses the slices of a series that get embeddings, and returns them for each of the series'
-  /// objects. These key slices are spread over the series, and include the slices on which a person
-  /// has drawn a box. Slices that already have an embedding of `encoder` stay as far as possible,
-  /// so that a series that grows is not embedded again.
+  /// Chooses the slices of a series that get embeddings. `objects` are the series' objects, and the
+  /// result has one list of slices for each of them, in the same order.
+  ///
+  /// These key slices are spread over the series, and include the slices on which a person has
+  /// drawn a box. Slices that already have an embedding from the encoder with the id `encoder` stay
+  /// as far as possible, so that a series that grows is not embedded again.
   public static func chosen(among objects: [CaseView], encoder: UInt64) -> [[PictureIndex]] {
     var chosen = objects.map { _ in [PictureIndex]() }
     // Other sites need key slices among the objects that they get.

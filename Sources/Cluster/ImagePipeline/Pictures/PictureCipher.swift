@@ -33,8 +33,8 @@ public struct PictureCipher {
     }
   }
 
-  /// Decrypts a picture's embedding. Returns nil unless the picture has a valid embedding of this
-  /// encoder.
+  /// Decrypts a picture's embedding. Returns nil unless the picture has a valid embedding from the
+  /// encoder whose `PictureEncoder.id` is `encoder`.
   public func embedding(of picture: SearchablePicture, encoder: UInt64) -> Embedding? {
     guard picture.encoder == encoder, !picture.sealedEmbedding.isEmpty else { return nil }
     let place = place(.embedding, picture.index, String(encoder, radix: 16))
@@ -109,11 +109,12 @@ public struct PictureCipher {
 }
 
 extension CaseView {
-  /// Returns the examples for learning a head: the object's pictures that have an embedding of
-  /// `encoder`, each with its class. Only pictures that are not removed and have exactly one value
-  /// of the label `key` count.
+  /// Returns the examples for learning a head: the object's pictures that have an embedding from
+  /// the encoder with the id `encoder`, each with its class. Only pictures that are not removed and
+  /// have exactly one value of the label `key` count.
   ///
-  /// - Parameter classify: returns the class of a value, or nil to omit its pictures.
+  /// - Parameter classify: returns the number of the class for a value of that label, or nil to
+  ///   omit the pictures with this value.
   public func labelledPictures(by key: String, encoder: UInt64, classify: (String) -> Int?)
     -> [LabelledPicture]
   {

@@ -95,9 +95,12 @@ public final class PictureEncoder: Sendable {
     if let error { throw error }
   }
 
-  /// Runs the encoder on the picture of a query. Returns nil if the network or its server fails.
+  /// Computes the embedding of a query's picture. Returns nil if the network or its server fails.
   ///
-  /// - Parameter input: the picture's 8-bit samples, in the shape [3][side][side].
+  /// - Parameters:
+  ///   - input: the picture's 8-bit samples, in the shape [3][side][side].
+  ///   - readers: the sandboxed processes that run the network, unless an inference server does.
+  ///   - caller: the member whose share of the queue is used, or nil for the daemon's own work.
   public func encode(query input: [UInt8], by readers: ReaderPool, for caller: Identity?)
     async throws
     -> EncodedPicture?

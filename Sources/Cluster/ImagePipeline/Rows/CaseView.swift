@@ -254,7 +254,7 @@ public final class CaseView: Sendable {
 
 extension FileEntry {
   /// Creates a list entry from only what the masters know about a file, without decrypting its
-  /// record.
+  /// record. `problem` says why the file's metadata could not be decrypted, or is empty.
   public init(of file: ObjectFile, in record: ObjectRecord, problem: String = "") {
     self.init(
       fileID: file.fileID, site: record.site,

@@ -79,7 +79,8 @@ public struct RowCipher: Sendable {
     return commit
   }
 
-  /// Returns an upper bound for the size of a row in a commit.
+  /// Returns an upper bound for the bytes that the row takes, once encrypted, in a request to
+  /// commit it.
   public static func maximumBytes(of row: PlainRow) -> Int {
     let diagnoses = row.content.labels.count { $0.key == Label.diagnosis }
     return paddedBytes(of: row) + row.facts.encodedByteCount + 48 * diagnoses + 372

@@ -52,7 +52,8 @@ public struct SiteNaming: Sendable {
   ///
   /// - Parameters:
   ///   - metadata: the file's metadata, with the labels `patient` and `study` if it has them.
-  ///   - stored: the file's series, if the file is stored already.
+  ///   - stored: the id of the file's series if the file is stored already; the result keeps it. If
+  ///     nil, the series' id is derived too.
   public func lineage(of metadata: FileMetadata, in stored: SeriesID? = nil) -> Lineage {
     let dicom = metadata.dicom ?? DicomAttributes()
     let scope = dicom.studyUid.isEmpty ? ["", dicom.patientID] : [dicom.studyUid]
@@ -70,7 +71,8 @@ public struct SiteNaming: Sendable {
     return Lineage(patient: patientID(patient, in: study), study: study, series: series)
   }
 
-  /// Derives the id of a patient. A study without a Patient ID has a patient of its own.
+  /// Derives the archive's id of a patient from the DICOM Patient ID and the birth date. Without a
+  /// Patient ID, it is derived from `study`, so that such a study has a patient of its own.
   public func patientID(_ patient: Patient, in study: StudyID) -> PatientID {
     id(patient.id.isEmpty ? ["\(study)"] : patient.name)
   }
@@ -133,8 +135,8 @@ public struct SiteNaming: Sendable {
     return key.withBytes { hmacSHA256(key: $0, parts: [message]) }
   }
 
-  /// Whether the file's DICOM attributes name another patient than the one to whom its study
-  /// belongs now.
+  /// Whether the Patient ID and birth date in the file's DICOM attributes name another patient than
+  /// the one to whom the archive now assigns the file's study. False if the file has no Patient ID.
   public func namesFormerPatient(_ file: FileEntry) -> Bool {
     let named = FileMetadata(dicom: file.metadata?.dicom).patient
     guard !named.id.isEmpty, let study = StudyID(file.studyID) else { return false }

@@ -47,8 +47,9 @@ public struct SiteRows: Sendable {
     return (rows, cipher, replies.last?.undoDays ?? 0)
   }
 
-  /// Calls a streaming method of the leader, and returns all its replies. The call is repeated
-  /// after a failure. `reduce` may shrink each reply on arrival.
+  /// Calls a streaming method of the leader, and returns all its replies. Starts again after a
+  /// transient failure. `reduce` may drop unneeded parts of each reply on arrival, to save memory.
+  /// Throws if the remaining replies exceed 512 MiB.
   public func collect<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, _ context: CallContext,
     reducing reduce: @Sendable (inout Reply) async throws -> Void = { _ in }

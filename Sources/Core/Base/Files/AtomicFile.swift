@@ -47,7 +47,7 @@ public final class AtomicFile {
   ///
   /// - Parameters:
   ///   - replacing: whether to replace an existing file. Otherwise, the error is EEXIST.
-  ///   - previous: the path under which the replaced file is kept.
+  ///   - previous: the path under which the replaced file is kept, or nil to discard that file.
   public func commit(
     replacing: Bool = true, keepingPrevious previous: String? = nil
   ) throws(DiskError) {

@@ -32,13 +32,14 @@ public protocol Bucket: Sendable {
   func interrupt()
 }
 
-/// One entry of a bucket's listing: a version of an object, or a delete marker.
+/// One entry of an S3 bucket's listing: a version of an S3 object, or the marker that S3 leaves
+/// when such an object is deleted.
 public struct ObjectVersion: Hashable, Sendable {
   public var key: String
   /// The id of the version, or nil if the object store does not keep versions.
   public var id: String?
   public var sizeBytes: UInt64
-  /// Whether a read of the key returns this version.
+  /// Whether this is the current version of the S3 object, which a read of its ``key`` returns.
   public var isCurrent: Bool
 
   public init(key: String, id: String?, sizeBytes: UInt64, isCurrent: Bool) {
@@ -81,7 +82,8 @@ extension BucketError: ExitStatusConvertible {
 public struct BucketSettings: Sendable {
   /// The URL of the bucket, without a trailing slash.
   public var url: String
-  /// The prefix of all keys in the bucket, without a leading or trailing slash.
+  /// The prefix of the names (S3 keys) of everything that is stored in the bucket, without a
+  /// leading or trailing slash.
   public var prefix: String
   public var region: String
   /// The path of the file with the credentials, or nil to use the role of the EC2 instance.
@@ -100,7 +102,8 @@ extension Bucket {
     try put(key, from: BytesFile(bytes), 0..<UInt64(bytes.count))
   }
 
-  /// Returns all bytes of an object, or nil if the object does not exist.
+  /// Returns all bytes of the S3 object named `key`, or nil if it does not exist. Throws if it has
+  /// more than `maximumBytes`.
   public func contents(of key: String, maximumBytes: Int) throws(BucketError) -> [UInt8]? {
     var bytes: [UInt8] = []
     do {
@@ -113,7 +116,8 @@ extension Bucket {
     } catch  where error.kind == .missing { return nil }
   }
 
-  /// Stores a part of a file, reads it back, and throws unless the bytes are equal.
+  /// Stores a range of a file's bytes as the S3 object named `key`, reads it back, and throws
+  /// unless the bytes are equal.
   public func putVerified(_ key: String, from file: any ReadableFile, _ range: Range<UInt64>)
     throws(BucketError)
   {

@@ -7,7 +7,8 @@ public enum DiskOpenMode: Sendable, Equatable {
   /// Creates an empty file. The file must not exist.
   case create(FilePermissions)
 
-  /// Creates an empty file that only its owner can read.
+  /// The mode that creates an empty file with the permissions 0600, so that only its owner can read
+  /// and write it.
   public static let createNew = create(0o600)
 }
 

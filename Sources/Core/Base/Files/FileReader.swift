@@ -27,7 +27,8 @@ public final class FileReader: Sendable {
     return bytes
   }
 
-  /// Reads the whole file. Call it before ``next(_:)``.
+  /// Returns all bytes of the file. Throws if it has more than `maximumBytes`. Do not call
+  /// ``next(_:)`` first, because the bytes that it has read would be missing.
   public func contents(maximumBytes: Int) throws(DiskError) -> [UInt8] {
     guard sizeBytes <= maximumBytes else { throw .tooLarge(path: path, maximumBytes: maximumBytes) }
     // Reads one byte more than the size, to find the end of the file. Files in /proc report the

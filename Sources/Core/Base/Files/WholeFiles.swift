@@ -16,7 +16,8 @@ extension Disk {
 
   public func isDirectory(_ path: String) -> Bool { target(path)?.kind == .directory }
 
-  /// Whether the file exists and no other user can have written it.
+  /// Whether the file exists, belongs to the user of this process, and gives neither its group nor
+  /// others permission to write.
   public func isOwn(_ path: String) -> Bool {
     target(path).map { $0.isOwn && $0.permissions & 0o022 == 0 } ?? false
   }
@@ -63,7 +64,7 @@ extension Disk {
   ///
   /// - Parameters:
   ///   - replacing: whether to replace an existing file. Otherwise, the error is EEXIST.
-  ///   - keepingPrevious: the path under which the replaced file is kept.
+  ///   - keepingPrevious: the path under which the replaced file is kept, or nil to discard it.
   public func write(
     _ bytes: [UInt8], to path: String, mode: FilePermissions = 0o600, replacing: Bool = true,
     keepingPrevious: String? = nil
@@ -118,7 +119,8 @@ extension Disk {
     try synchronizeDirectory(path)
   }
 
-  /// Creates a private folder in TMPDIR, or in /tmp, and returns its path.
+  /// Creates a folder in TMPDIR, or in /tmp, that only its owner can access, and returns its path.
+  /// Its name is `prefix`, a hyphen and random digits.
   public func makeTemporaryDirectory(prefix: String) throws(DiskError) -> String {
     let base = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
     let path = "\(base)/\(prefix)-\(Runtime.entropy.bytes(6).hex)"

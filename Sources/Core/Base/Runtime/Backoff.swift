@@ -17,7 +17,7 @@ public struct Backoff: Sendable {
   /// Returns the pause to make after this number of failures in a row. It varies by a fifth in both
   /// directions, so that nodes that failed together do not retry together.
   ///
-  /// - Parameter jitter: from 0 for the shortest pause to 1 for the longest.
+  /// - Parameter jitter: a number from 0 to 1 that scales the pause from 80 % to 120 %.
   public func delay(
     afterFailures failures: Int, jitter: Double = .random(in: 0...1, using: &Runtime.random)
   ) -> Duration {

@@ -1,11 +1,12 @@
 import CSystem
 import Glibc
 
-/// Runs work that waits for a disk, a database, a process or a library's network call, or that
-/// computes for seconds. It gets a thread outside Swift's pool and the event loops.
+/// Runs `body` on a thread outside Swift's pool and the event loops, and returns its result. Use it
+/// for work that waits for a disk, a database, a process or a library's network call, or that
+/// computes for seconds.
 ///
 /// Cancellation does not interrupt `body`. At most 128 such calls of a node run at once, so a
-/// caller that waits for another machine must bound its own calls.
+/// caller that waits for another machine must limit the number of its own calls.
 public func blocking<Value: Sendable, Failure: Error>(
   _ body: @escaping @Sendable () throws(Failure) -> Value
 ) async throws(Failure) -> Value {

@@ -1,7 +1,7 @@
 import Glibc
 
-/// Starts a thread that ends with `body`. Only the runtime, event loops and signals need one: other
-/// work takes a ``BlockingQueue``.
+/// Runs `body` on a new thread, which ends when `body` returns. Use it only for the ``Runtime``,
+/// event loops and the handling of signals; other work belongs on a ``BlockingQueue``.
 ///
 /// - Returns: 0, or an `errno` value if the thread could not be started.
 package func startDetachedThread(_ body: @escaping @Sendable () -> Void) -> Int32 {

@@ -9,10 +9,10 @@ public protocol Threads: Sendable {
   func schedule(after delay: Duration, _ action: @escaping @Sendable () -> Void)
 }
 
-/// A pool of the machine's threads. A new thread starts if none is idle, so the widths of the
-/// blocking queues bound their number.
+/// A pool of the machine's threads, on which each ``BlockingQueue`` runs its jobs. A new thread
+/// starts if none is idle, so only the queues' limits on parallel jobs bound the number of threads.
 ///
-/// Idle threads never end, because the kernel kills a confined child process when the thread that
+/// Idle threads never end, because the kernel kills a sandboxed child process when the thread that
 /// has started it ends.
 public final class SystemThreads: Threads {
   private typealias Job = @Sendable () -> Void

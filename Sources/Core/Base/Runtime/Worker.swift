@@ -37,14 +37,15 @@ public struct Worker: Sendable {
   let priority: TaskPriority?
   let severity: Logger.Level
 
-  /// Describes a background job whose step runs once in each `interval`.
+  /// Describes a background job that repeats a function, its step, with pauses of `interval`.
   ///
   /// - Parameters:
   ///   - name: unique in the daemon. Logs, metrics and `sfmedir status` show it.
   ///   - delay: the pause before the first step.
-  ///   - wakeup: ends a pause early.
-  ///   - backoff: the pauses after failures. By default they grow from a second to the interval,
-  ///     but to 5 s at least and to 30 s at most.
+  ///   - wakeup: a signal that ends a pause early, or nil for none.
+  ///   - backoff: the pauses after failures. With nil, they begin at 1 s, or at `interval` if that
+  ///     is shorter. They double up to a maximum, which is `interval` clamped to 5 to 30 s.
+  ///   - priority: the priority of the job's task, or nil to inherit it.
   ///   - severity: the level at which failures are logged.
   public init(
     _ name: String, every interval: Duration, after delay: Duration = .zero,
@@ -91,8 +92,8 @@ public final class Workers: Sendable {
     board.withLock { $0.values }.sorted { $0.name < $1.name }
   }
 
-  /// Starts a worker, which repeats `step` until that returns `.done`, or until ``stop()``. Steps
-  /// never overlap.
+  /// Starts a background job that calls `step` repeatedly, on the schedule of `worker`, until
+  /// `step` returns `.done` or ``stop()`` is called. The calls never overlap.
   public func start(_ worker: Worker, _ step: sending @escaping () async throws -> Worker.Next) {
     board.withLock { $0[worker.name] = Worker.Status(name: worker.name, isBusy: true) }
     let task = Task(priority: worker.priority) {

@@ -22,8 +22,12 @@ public struct SumCost: Sendable {
   public private(set) var participants: [Participant]
 
   /// Combines made-up training results of `count` participants once, in this thread, and measures
-  /// the cost. Uses the median if `isMedian` is set, and otherwise the secure sum, which hides each
-  /// single result. Throws if that fails.
+  /// the cost. Throws if they cannot be combined.
+  ///
+  /// - Parameters:
+  ///   - parameters: the number of the network's parameters, which is the length of each result.
+  ///   - isMedian: true to take the median of the results; false to add them up by the secure sum,
+  ///     which hides each single result from the coordinator.
   public init(participants count: Int, parameters: Int, isMedian: Bool) throws {
     participants = Array(repeating: Participant(), count: count)
     let sites = try SumSites(

@@ -1,8 +1,9 @@
 import Federation
 
 extension SumSimulation {
-  /// A bug that the simulation of federated rounds can inject. There is one for each invariant of
-  /// docs/design/federation.md.
+  /// A bug that the simulation of federated training can inject, to test that its checks find it.
+  /// Each bug breaks one invariant of the protocol that sums the participants' training results
+  /// (docs/design/federation.md, section 3.6).
   public enum Mutant: String, CaseIterable, Sendable {
     case reusesUpdate, signsTwoSets, opensAllSeeds, uploadsBeforeSaving, acceptsSybils
     case savesWithoutSum, addsRepeatedUpload, acceptsLateUpload, closesWithTooFew
@@ -39,8 +40,9 @@ extension SumSimulation {
   /// A check that has failed in a simulation of federated rounds, with the seed that repeats the
   /// failure.
   public struct Violation: Error, Equatable, Sendable, CustomStringConvertible {
-    /// The checks of a simulation of federated rounds. The raw values M1 to M5 and C1 to C4 name
-    /// the invariants of docs/design/federation.md.
+    /// The checks of a simulation of federated training. The raw values M1 to M5 name the rules
+    /// that a participant must keep while training results are summed, and C1 to C4 those of the
+    /// coordinator (docs/design/federation.md, section 3.6).
     public enum Kind: String, Sendable {
       case oneUpload = "M1"
       case oneSet = "M2"

@@ -1,8 +1,9 @@
 import Base
 import Federation
 
-/// A simulation of a federation's rounds with drop-outs, restarts, and a network that loses,
-/// repeats and reorders messages. In a quarter of the seeds the coordinator is hostile.
+/// A simulation of the protocol by which a coordinator combines the participants' results in rounds
+/// of federated training. Participants drop out, daemons restart, and the network loses, repeats
+/// and reorders messages. For a quarter of the random seeds the coordinator is hostile.
 public final class SumSimulation {
   enum Event {
     /// The participant calls the coordinator for its request.

@@ -1,8 +1,8 @@
 import Base
 import Federation
 
-/// The keys and consents of the sites of a made-up campaign, which have all accepted one another.
-/// Simulations, measurements and tests use them.
+/// The made-up sites of a campaign of federated training, for simulations, measurements and tests.
+/// Each site has a private key, and has consented to train with all the others.
 package struct SumSites {
   package static let weightCap = 2000
 
@@ -45,8 +45,10 @@ package struct SumSites {
   }
 
   /// Returns the coordinator's message that starts a round of training with all made-up sites.
-  /// `parameters` is the number of the network's parameters, and `model` selects the digest of a
-  /// made-up model.
+  ///
+  /// - Parameters:
+  ///   - parameters: the number of the network's parameters.
+  ///   - model: any byte that stands for the model to train. The message carries its SHA-256.
   package func order(round: Int = 1, parameters: Int, model: UInt8 = 0) throws -> Order {
     try Order(
       mode: consent.mode, minimumParticipants: 3, invited: contexts.count,
@@ -56,8 +58,13 @@ package struct SumSites {
       termsDigest: consent.termsDigest)
   }
 
-  /// Returns the coordinator's state at the start of a round, which invites the sites with the
-  /// given numbers, or all sites for nil.
+  /// Returns the coordinator's state at the start of a round of training.
+  ///
+  /// - Parameters:
+  ///   - order: the coordinator's message that starts the round.
+  ///   - sites: the numbers of the sites to invite, from 0, or nil for all.
+  ///   - mayRollBack: whether an earlier model exists, to which the campaign can return if
+  ///     participants object to the present one.
   package func round(
     _ order: Order, inviting sites: [Int]? = nil, mayRollBack: Bool = true
   ) throws -> Round {
@@ -71,8 +78,8 @@ package struct SumSites {
 }
 
 extension [SumParticipant.Action] {
-  /// The message that a participant sends to the coordinator if the last action in this list is to
-  /// send or upload one; otherwise nil.
+  /// The bytes of the message for the coordinator, if the last of these actions of a participant is
+  /// `send` or `upload`; otherwise nil.
   package var message: [UInt8]? {
     switch last {
     case .send(let bytes), .upload(let bytes): bytes
@@ -84,7 +91,8 @@ extension [SumParticipant.Action] {
 /// A fast and insecure substitute, for simulations, for the signatures and the encryption with
 /// which participants sum their training results.
 ///
-/// It binds texts to keys as signatures and seals do, at the cost of one hash. It hides nothing.
+/// One hash replaces each operation. A wrong key or an altered text is still detected, but the
+/// "encrypted" text stays readable.
 package struct ImitatedCryptography: SumCryptography {
   package init() {}
 

@@ -1,9 +1,14 @@
-/// Computes the average precision of the first k results of a ranking: the precisions at the ranks
-/// of the relevant results are summed, and then divided. Papers on hashing divide by the number of
-/// relevant results among the first k. Information retrieval divides by the smaller of k and the
-/// number of all relevant items.
+/// Functions that compute the average precision of the first k results of a ranking. This score,
+/// from 0 to 1, is high if the relevant results come first.
+///
+/// It is the sum of the precisions at the ranks of the relevant results, divided by a count. The
+/// caller of ``ranked(_:at:relevant:_:)`` chooses that count with a ``Convention``: `hashing` is
+/// the number of relevant results among the first k, and `retrieval` is the smaller of k and the
+/// number of all relevant items. ``tied(_:at:relevant:)`` always uses the latter.
 public enum AveragePrecision {
-  /// The choice of the number by which average precision divides its sum of precisions.
+  /// The number by which the average precision of the first k results divides its sum of
+  /// precisions: the relevant items among these results (`hashing`), or all relevant items but at
+  /// most k (`retrieval`).
   public enum Convention: String, Sendable, CaseIterable {
     /// Average precision divides its sum of precisions by the number of relevant items among the
     /// first k results, as papers on deep hashing do. It is 0 if there are none.
@@ -16,7 +21,8 @@ public enum AveragePrecision {
   /// Returns the average precision of the first `k` items of a ranking.
   ///
   /// `relevance` says whether each item is relevant, in the order of the ranking. `relevant` is the
-  /// number of relevant items in the database.
+  /// number of relevant items in the database. `convention` chooses the divisor of the sum of
+  /// precisions; the result is 0 if that divisor is 0.
   public static func ranked(
     _ relevance: some Sequence<Bool>, at k: Int, relevant: Int, _ convention: Convention
   ) -> Double {

@@ -27,12 +27,12 @@ public struct RetrievalScores: Sendable {
   public struct Cut: Sendable {
     public let k: Int
     /// The mean average precision of the first k results (mAP@k) as papers on hashing compute it:
-    /// each query's sum of precisions is divided by its number of relevant results. A keyed hash of
-    /// the item's index breaks ties.
+    /// each query's sum of precisions is divided by the number of relevant items among these
+    /// results. Items with equal Hamming distance are ranked in a fixed pseudo-random order.
     public var hashing = 0.0
     /// The mean average precision of the first k results (mAP@k) as information retrieval computes
-    /// it: the divisor is the smaller of k and the number of relevant items. A keyed hash of the
-    /// item's index breaks ties.
+    /// it: each query's sum of precisions is divided by the smaller of k and the number of all
+    /// relevant items. Items with equal Hamming distance are ranked in a fixed pseudo-random order.
     public var retrieval = 0.0
     /// The mean average precision of the first k results (mAP@k), as the expected value over all
     /// orders of items with equal Hamming distance. Its divisor is that of ``retrieval``.

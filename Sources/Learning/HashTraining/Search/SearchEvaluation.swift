@@ -5,9 +5,9 @@ import Similarity
 /// daemon, but without a cluster. The pictures of all data sets in a ``SearchManifest`` form one
 /// database.
 package struct SearchEvaluation: Sendable {
-  /// The names of the measurements of a search's quality. Most are means over the queries. Those
-  /// that are precisions give the share of a query's ten nearest other patients that have the
-  /// query's class.
+  /// The names of the measurements of a search's quality. Most are means over the queries. Many are
+  /// precisions: the search returns the ten patients most similar to a query, without the query's
+  /// own patient, and the precision is the share of them that have the query's class.
   package enum Figure: String, CaseIterable, Sendable {
     case chance, robust, diagnoses, alarms, changed, cropped, mirrored, region
     case byCode = "by_code"

@@ -1,22 +1,29 @@
 import Similarity
 
 /// A measurement of what the search loses by its two stages, of which the first picks a shortlist
-/// by sketches and the second ranks only that list. The recall is the share of a query's ten
-/// nearest other patients, by a scan of all embeddings, that the two stages find too.
+/// by sketches and the second ranks only that list.
+///
+/// For each query, an exact scan of all embeddings finds the ten most similar patients, without the
+/// query's own. The recall is the share of these ten that the two stages find too.
 package struct ShortlistRecall {
   package let pictures: Int
   package let queries: Int
-  /// The share of a query's ten nearest other patients that the two-stage search finds, as a mean
-  /// over the queries. The first stage keeps as many candidates as a daemon would for this number
-  /// of pictures, and the check for adversarial queries is on.
+  /// The mean recall of the two-stage search with its usual settings: the share of the ten most
+  /// similar patients, by an exact scan, that it finds too. The first stage keeps as many
+  /// candidates as a daemon would for this number of pictures, and the check for adversarial
+  /// queries is on.
   package private(set) var usual = 0.0
-  /// The share of a query's ten nearest other patients that the two-stage search finds, if its
-  /// first stage keeps only the fraction of the pictures that it would keep of a hospital's 7.6
-  /// million. The candidates still include the wanted number of patients. They are too few for the
-  /// check for adversarial queries, so that check is off, also in the exact scan.
+  /// An estimate of the two-stage search's mean recall in an archive of 7.6 million pictures.
+  /// Recall is the share of the ten most similar patients, by an exact scan, that the search finds
+  /// too.
+  ///
+  /// The first stage keeps the same small fraction of the measured pictures as it would keep of
+  /// that archive, but at least ten patients. These are too few for the check for adversarial
+  /// queries, so that check is off, also in the exact scan.
   package private(set) var scaled = 0.0
-  /// The mean number of embeddings that the second stage of a search reads, if the first stage
-  /// keeps only the fraction of the pictures that it would keep of a hospital's 7.6 million.
+  /// The mean number of embeddings that the second stage of a search reads for a query, in the
+  /// measurement ``scaled``. There, the first stage keeps the same small fraction of the pictures
+  /// as it would keep of an archive with 7.6 million.
   package private(set) var scaledReads = 0.0
 
   /// The number of pictures in a hospital's archive: 400,000 series of 19 key slices.

@@ -3,8 +3,8 @@ import DeepHash
 import Glibc
 import TrainingSteps
 
-/// What the terms of a campaign mean for training: the network's configuration, and the
-/// hyperparameters of each stage.
+/// The network's configuration and the hyperparameters of each training stage, as derived from the
+/// file that defines a campaign (its terms).
 public struct CampaignPlan: Sendable {
   public let terms: CampaignTerms
   public let configuration: NetworkConfiguration
@@ -14,8 +14,9 @@ public struct CampaignPlan: Sendable {
   public let recipes: [TrainingRecipe]
   public let layerScale: Float
 
-  /// Builds the network's configuration and the recipes from a campaign's terms, and throws if they
-  /// are invalid. `defaults` supplies the settings that a stage lacks.
+  /// Builds the network's configuration and each training stage's hyperparameters from `terms`, the
+  /// definition of a campaign. Throws if they are invalid. `defaults` supplies the settings that a
+  /// stage lacks.
   public init(_ terms: CampaignTerms, defaults: RecipeSettings = RecipeSettings())
     throws(TermsError)
   {
@@ -77,11 +78,13 @@ public struct CampaignPlan: Sendable {
   }
 
   /// Returns how strictly a participant tests the campaign's model for a loss of retrieval quality,
-  /// after `position` rounds of a stage. `pictures` is the number of its training pictures.
+  /// after `position` rounds of the training stage with the index `stage`. `pictures` is the number
+  /// of the participant's training pictures.
   ///
   /// A stage that starts from a trained model raises the learning rate again, so retrieval gets
-  /// worse at first. The test is then lenient, or off in an adversarial stage, for the longest of
-  /// these: a tenth of the stage, twice the warm-up, and two rounds.
+  /// worse at first. In its first rounds, the test is therefore lenient, or off if the stage trains
+  /// with adversarial attacks. This lasts for a tenth of the stage, twice the learning rate's
+  /// warm-up, or two rounds, whichever is longest.
   package func strictness(stage: Int, position: Int, pictures: Int) -> Veto.Strictness {
     let rounds = terms.stages[stage].rounds
     let steps = steps(stage: stage, pictures: pictures)

@@ -192,8 +192,9 @@ struct SiteFolder {
 
 extension TrainerSetup {
   /// Returns the trainer's setup with the symbolic links in its folders' paths resolved. Throws if
-  /// a folder is missing, if the cores or the memory are out of range, if the work folder lies in
-  /// the folder of pictures, or if the table of labels lies outside it.
+  /// a folder is missing, if the work folder lies in the folder of pictures, or if a CSV file of
+  /// labels lies outside the folder of pictures. Also throws unless there are 1 to 64 cores and 64
+  /// to 2^24 MiB of memory.
   public func resolved() throws(SiteError) -> TrainerSetup {
     func real(_ path: String) throws(SiteError) -> String {
       guard let resolved = realpath(path, nil) else {

@@ -17,8 +17,9 @@ public final class SiteTrainer {
   private var planned: CampaignPlan?
   private var lastNetwork: TrainableNetwork?
 
-  /// Creates the trainer that does a participant's jobs. `defaults` supplies the training settings
-  /// that a campaign's terms do not state.
+  /// Creates the trainer that does a participant's jobs. `setup` has its folders and limits, and
+  /// `control` pauses its jobs and reports their progress. `defaults` supplies the training
+  /// settings that a campaign does not state.
   public init(setup: TrainerSetup, control: JobControl, defaults: RecipeSettings = .init()) {
     self.setup = setup
     self.control = control

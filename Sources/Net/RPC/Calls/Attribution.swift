@@ -1,6 +1,7 @@
 import Messages
 
-/// The keys and limits of the call metadata that says for whom and why a call is made.
+/// The keys and size limits of the RPC headers (`MetadataEntry`) that say for which person and for
+/// what purpose a call is made.
 public enum Attribution {
   public static let personKey = "sfmedir-person"
   public static let purposeKey = "sfmedir-purpose"
@@ -11,7 +12,8 @@ public enum Attribution {
 extension CallContext {
   /// The person who makes the call, or for whom the calling daemon acts; nil if there is none.
   ///
-  /// A daemon can act only for a person of its own site.
+  /// An owner's or a user's daemon can name such a person in the call's headers, but only a person
+  /// of its own site.
   public var person: Identity? {
     guard let caller else { return nil }
     if caller.role.isPerson { return caller }
@@ -40,7 +42,8 @@ extension CallContext {
     if let refusal = permissions.refusal(of: method, to: person) { throw refusal.asRefusal }
   }
 
-  /// The purpose that the caller has stated for the call, if any. It may contain any character.
+  /// The free text in which the caller has stated why it makes the call, or nil if there is none.
+  /// It is cut at 200 bytes, and may contain any character.
   public var purpose: String? { text(Attribution.purposeKey, Attribution.maximumPurposeBytes) }
 
   private func text(_ key: String, _ maximumBytes: Int) -> String? {
@@ -51,7 +54,11 @@ extension CallContext {
 }
 
 extension CallOptions {
-  /// Names the person for whom the call is made, and the reason that the person gave.
+  /// Adds headers that tell the server for which person the call is made, and why.
+  ///
+  /// - Parameters:
+  ///   - person: the person for whom this daemon acts.
+  ///   - purpose: the reason that the person gave, as a free text; nil if there is none.
   public mutating func attribute(to person: Identity, purpose: String?) {
     metadata.append(MetadataEntry(key: Attribution.personKey, value: Array(person.uri.utf8)))
     if let purpose {

@@ -1,6 +1,6 @@
 import Messages
 
-/// Records events other than calls, such as an erasure, in the audit journal.
+/// Records events other than RPC calls, such as an erasure, in a daemon's audit journal.
 public protocol AuditTrail: Sendable {
   /// Writes an event to the audit journal, and returns when it is on stable storage.
   func record(_ event: AuditEvent) async throws
@@ -29,8 +29,8 @@ public struct AuditEvent: Sendable, Equatable {
   public var detail: String
   /// Whether the event is an alarm, which stays open until a person acknowledges it.
   public var isAlarm: Bool
-  /// Whether the event is an alarm that says that data may be lost. While such an alarm is not
-  /// acknowledged, nothing expires in the cluster.
+  /// Whether the event is an alarm that says that data may be lost. Until a person acknowledges
+  /// such an alarm, the cluster keeps deleted data beyond its normal expiry.
   public var isLoss: Bool
   public var outcome = StatusCode.ok
 

@@ -19,16 +19,16 @@ extension RPCError {
     case unsent
   }
 
-  /// A copy of this error that is marked as a refusal: the server has begun nothing of the call.
-  /// Then even a call that is not idempotent may be repeated.
+  /// A copy of this error with which a server tells its client that it has begun no work on the
+  /// failed call. The client may then repeat even a call that is not idempotent.
   public var asRefusal: RPCError {
     var error = self
     error.standing = .refusing
     return error
   }
 
-  /// Whether it is certain that no server has begun the call: it was not sent, or the server
-  /// refused it.
+  /// Whether a client that gets this error can be certain that the failed call had no effect: it
+  /// was never sent, or the server answered that it had not begun it (``asRefusal``).
   public var wasNotStarted: Bool { standing == .refused || standing == .unsent }
 
   /// Whether the server of the call has sent this error. It is false if, for instance, the
@@ -67,13 +67,14 @@ extension RPCError {
     return error
   }
 
-  /// Returns the refusal of a node that is not the leader. Callers that follow the leader repeat
-  /// the call at `address`.
+  /// Returns the error with which a node refuses a call because it is not the leader. Callers that
+  /// follow the leader repeat the call at `address`.
   ///
   /// - Parameters:
-  ///   - node: the leader; empty, like `address`, if none is known.
-  ///   - address: host:port, as in the cluster's configuration.
-  ///   - term: the term of the last election that this node has seen. Callers believe the highest.
+  ///   - node: the leader's name; empty, like `address`, if no leader is known.
+  ///   - address: the leader's host:port, as in the cluster's configuration.
+  ///   - term: the Raft term (the number of the election) that the refusing node has last seen. If
+  ///     nodes name different leaders, callers believe the one with the highest term.
   public static func notLeader(
     node: String = "", address: String = "", term: UInt64 = 0
   ) -> RPCError {

@@ -7,10 +7,11 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
   public static let mainSite = "main"
 
   public let cluster: String
-  /// The roles of the holder: one role, or several roles of people. Invariant: they are in the
-  /// order of `Role.allCases`.
+  /// The roles of the node or person. A node has exactly one, and a person has one or more.
+  /// Invariant: they are in the order of `Role.allCases`.
   public let roles: [Role]
-  /// The node's name in the cluster: `NAME` at the site ``mainSite``, `SITE/NAME` at any other.
+  /// The full name of the node or person: `NAME` at the site ``mainSite``, `SITE/NAME` at any
+  /// other.
   public let node: String
 
   /// Creates an identity with one role. Returns nil if `cluster` fails ``isName(_:)``, or if `node`
@@ -19,8 +20,9 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     self.init(cluster: cluster, roles: [role], node: node)
   }
 
-  /// Creates an identity with a set of roles. Returns nil if a name is not valid, if there is no
-  /// role, or if a node's role is combined with another.
+  /// Creates an identity with a set of roles. Returns nil if `cluster` fails ``isName(_:)``, if
+  /// `node` fails ``isNodeName(_:)``, or if `roles` is empty. Only roles of people can be combined,
+  /// so it also returns nil if a daemon's role is one of several.
   public init?(cluster: String, roles: Set<Role>, node: String) {
     guard Self.isName(cluster), Self.isNodeName(node),
       roles.count == 1 || (roles.count > 1 && roles.isSubset(of: Role.people))
@@ -58,12 +60,14 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     node.firstIndex(of: "/").map { String(node[..<$0]) } ?? mainSite
   }
 
-  /// Returns a text that identifies a person even if the user name changes, for comparing or
-  /// grouping the names of identities.
+  /// Returns a key for comparing or grouping people, which stays the same if a person's user name
+  /// changes at the login provider.
   ///
-  /// If a person signs in through a login provider, the name ends with 16 hexadecimal digits that
-  /// are derived from the provider's issuer and subject. The result then has only the site and
-  /// these digits. Any other name is returned unchanged.
+  /// If a person signs in through a login provider, the name ends with a hyphen and 16 hexadecimal
+  /// digits that are derived from the person's account (OpenID Connect's issuer and subject). The
+  /// key is then `SITE/#DIGITS`. Any other name is returned unchanged.
+  ///
+  /// - Parameter node: the person's full name, as in ``node``.
   public static func person(named node: String) -> String {
     guard let digits = node.split(separator: "-").dropFirst().last,
       [UInt8](hex: String(digits))?.count == 8

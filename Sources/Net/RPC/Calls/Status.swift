@@ -8,8 +8,8 @@ public struct RPCError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The machine-readable cause of the error (Protos/reasons.md). It is nil if the status code is
   /// enough, or if this version does not know the reason.
   public var reason: Reason?
-  /// Encoded messages that describe the error to programs, each under the name of its type. At most
-  /// 16 of them and 8 KiB are sent.
+  /// Encoded protobuf messages that describe the error to programs, each under the name of its
+  /// type. A server sends at most 16 of them, with at most 8 KiB in all.
   public var details: [MetadataEntry]
   var standing = Standing.plain
 
@@ -48,7 +48,9 @@ public protocol RPCErrorConvertible: Error {
 extension RPCError {
   /// Converts an error that a handler has thrown to the error that the caller receives.
   ///
-  /// An unknown error is a bug or a failure of the machine: its text stays in the server's log.
+  /// An `RPCError` stays as it is, an ``RPCErrorConvertible`` converts itself, and a cancellation
+  /// becomes CANCELLED. Any other error is a bug or a failure of the machine. It becomes INTERNAL,
+  /// and its text is not sent to the caller.
   public init(answering error: any Error) {
     switch error {
     case let error as RPCError: self = error

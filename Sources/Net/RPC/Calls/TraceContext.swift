@@ -1,8 +1,8 @@
 import Base
 import Messages
 
-/// A position in a trace: W3C Trace Context, level 1, sent as the metadata `traceparent` and
-/// `tracestate`.
+/// The ids that link the RPC calls of one operation across daemons, for distributed tracing. They
+/// are sent in the headers `traceparent` and `tracestate` (W3C Trace Context, level 1).
 public struct TraceContext: Equatable, Sendable {
   public static let parentKey = "traceparent"
   public static let stateKey = "tracestate"
@@ -44,8 +44,8 @@ public struct TraceContext: Equatable, Sendable {
     }
   }
 
-  /// Reads the trace from the metadata of a call. Returns nil if there is no valid trace, or more
-  /// than one. A bad trace is no reason to refuse a call.
+  /// Reads the trace from the headers of an RPC call. Returns nil if they have no valid trace, or
+  /// more than one. A bad trace is no reason to refuse a call.
   public init?(_ metadata: [MetadataEntry]) {
     let parents = metadata.filter { $0.key == Self.parentKey }
     guard parents.count == 1 else { return nil }

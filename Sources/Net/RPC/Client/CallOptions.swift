@@ -1,7 +1,7 @@
 import Base
 import Messages
 
-/// The timeout, the metadata and the other options of one RPC call.
+/// The timeout, the headers (`metadata`) and the other options of one RPC call.
 public struct CallOptions: Sendable {
   public var timeout: Duration
   /// Whether the call waits until its deadline for a connection to the server. If false, the call

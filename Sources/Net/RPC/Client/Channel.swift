@@ -35,8 +35,8 @@ public final class Channel: @unchecked Sendable {
   let loop: EventLoop
   /// The group of the loop. The channel holds it, because its loops stop when it is released.
   private let group: EventLoopGroup?
-  /// The event loop of the channel's connection. A task that runs on it calls without changing
-  /// threads.
+  /// The event loop of the channel's connection. A task that runs on this executor makes its RPC
+  /// calls without a change of threads, which is faster.
   public var executor: any TaskExecutor { loop }
   private let logger: Logger
   /// Whether a server has stopped answering, also between two calls. The code that reads this flag
@@ -93,7 +93,8 @@ public final class Channel: @unchecked Sendable {
     hasStandIns = true
   }
 
-  /// Whether the channel can connect to another server if the present one fails.
+  /// Whether a ``Dialer`` has created the channel with a list of servers, so that it can connect to
+  /// another one if the present one fails.
   public private(set) var hasStandIns = false
 
   /// The name of the server of the latest connection, as its certificate gives it; nil before the

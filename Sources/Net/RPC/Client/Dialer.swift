@@ -28,11 +28,12 @@ public struct Dialer: Sendable {
     make(address, expectation)
   }
 
-  /// Makes a channel that connects to the first of several servers that answers.
+  /// Makes a channel that tries several servers in order, and connects to the first that answers.
   ///
   /// - Parameters:
-  ///   - returnsToFirst: whether to leave any other server every few seconds, to try the first one
-  ///     again.
+  ///   - expectation: the cluster, role and site that each server must have.
+  ///   - returnsToFirst: whether the channel goes back to the first server of the list. If true, it
+  ///     gives up a connection to any other server after 3 seconds, and tries the list again.
   ///   - servers: returns the present servers in order of preference. It must not block.
   public func channel(
     expecting expectation: PeerExpectation, returnsToFirst: Bool = false,

@@ -2,14 +2,17 @@ import Base
 
 /// The limits for how often a client tries another server, or the same one again, within one call.
 public struct FailoverPolicy: Sendable {
-  /// The most attempts of one RPC call. An attempt does not count if its server cannot be reached,
-  /// or answers that it is not the leader.
+  /// The most attempts of one RPC call. An attempt does not count if the call then only looks for
+  /// the leader, waits for a connection (`CallOptions.waitsForReady`), or moves at once to an
+  /// untried server because the last one could not be reached or refused it as unavailable.
   public var maximumAttempts = 4
   public var backoff = Backoff.ofCalls
   /// How many times in a row one RPC call may follow an answer that names another server as the
-  /// leader. The call then waits as for an election, and the count starts again.
+  /// leader. The call then pauses, which counts against ``maximumLeaderWaits``, and may follow as
+  /// many answers again.
   public var maximumRedirects = 3
-  /// How often one call waits for the election of a leader.
+  /// How many times one RPC call may pause and try again because it finds no leader, as during an
+  /// election. After that, the call fails.
   public var maximumLeaderWaits = 8
   /// Whether an RPC call that can reach none of the servers pauses and tries again, as it does
   /// while they elect a leader. The setting applies only to a client that sends its calls to the

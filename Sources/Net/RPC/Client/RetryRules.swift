@@ -20,8 +20,10 @@ public enum RetryRules {
     }
   }
 
-  /// Whether the command line should repeat a call after this error. A daemon repeats its own calls
-  /// until the deadline, so its answer is final unless it was too busy to begin the call.
+  /// Whether the command line should repeat an RPC call that has failed with this error. That holds
+  /// if the error is temporary (``isTransient(_:)``), and the daemon has either not answered or not
+  /// begun the call. Any other answer is final, because the daemon has already made its own
+  /// retries.
   public static func isWorthRepeatingForPeople(_ error: RPCError) -> Bool {
     isTransient(error) && (!error.isAnswer || error.wasNotStarted)
   }
@@ -48,15 +50,18 @@ extension Backoff {
 }
 
 extension CallContext {
-  /// Runs `body`, and runs it again after a pause each time it throws a transient ``RPCError``
-  /// (``RetryRules``). `body` must be safe to repeat.
+  /// Runs `body`, and runs it again after a pause each time it throws a temporary ``RPCError``
+  /// (``RetryRules/isTransient(_:)``). Handlers use it for their own calls to other daemons.
   ///
-  /// The last error is thrown if this call's deadline leaves no time for another attempt, because
-  /// it tells more than DEADLINE_EXCEEDED would. It is also thrown once its reason has lasted for
-  /// the time that `Reason.retryWindow` allows.
+  /// It gives up, and throws the last error of `body`, if the deadline of the served call leaves no
+  /// time for another attempt. It also gives up if the errors have had the same `reason` for the
+  /// time that `Reason.retryWindow` allows.
   ///
-  /// - Parameter attempts: the most attempts, which keeps short the work that a person waits for.
-  ///   The limit does not apply to the error that a server is not the leader.
+  /// - Parameters:
+  ///   - attempts: the most runs of `body`. After the error that a server is not the leader, `body`
+  ///     runs again even beyond this limit.
+  ///   - backoff: the pauses between the runs.
+  ///   - body: the work, which must be safe to repeat.
   public func retrying<Value: Sendable>(
     attempts: Int = .max, backoff: Backoff = .ofCalls, _ body: @Sendable () async throws -> Value
   ) async throws -> Value {

@@ -8,7 +8,8 @@ import Messages
 /// A call ends once, with one status, before its deadline. Each attempt gets the time that is left.
 /// Cancelling the caller's task cancels the attempt.
 public final class ServiceClient: Sendable {
-  /// A server's address, and the name of its node if only that node is accepted.
+  /// One server that a client may call: its address, and optionally the node name that its
+  /// certificate must have.
   public struct Endpoint: Sendable, Hashable {
     public var address: Address
     public var node: String?
@@ -25,12 +26,12 @@ public final class ServiceClient: Sendable {
     public var retries = FailoverPolicy()
     public var health = HealthPolicy()
     public var limits = ConnectionLimits()
-    /// Whether calls go to the leader that a `NotLeader` answer names, and later calls go there
-    /// first.
+    /// Whether the client sends its calls to the leader among its servers. If a server answers that
+    /// another one leads (`NotLeader`), the call is repeated there, and later calls go there first.
     public var followsLeader = false
-    /// Returns the address of a leader that is not among the configured addresses, or nil to refuse
-    /// that leader. Without this function, a server can redirect a client to the configured
-    /// addresses only.
+    /// A function that the client calls if a server names a leader that is not among the client's
+    /// configured addresses. It returns that leader's endpoint, or nil to refuse that leader.
+    /// Without this function, a server can redirect a client to the configured addresses only.
     public var findLeader: (@Sendable (NotLeader) -> Endpoint?)?
 
     public init() {}
@@ -51,12 +52,20 @@ public final class ServiceClient: Sendable {
   /// The most addresses that ``add(_:)`` and `findLeader` may add in all.
   private static let maximumAddedEndpoints = 16
 
-  /// Creates a client with one TLS channel for each endpoint.
+  /// Creates a client with one TLS channel for each server of the service.
   ///
   /// - Parameters:
-  ///   - endpoints: at least one.
-  ///   - expectation: cluster and role of all servers, and the node of endpoints that name none.
-  ///   - entropy: seeds the choice of addresses and delays.
+  ///   - endpoints: the servers; at least one.
+  ///   - tls: the client's certificate, and the certificate authority that it trusts.
+  ///   - expectation: the cluster and the role that each server's certificate must name. If an
+  ///     endpoint has no `node`, the server must have the expectation's `node`, unless that is nil
+  ///     too. The expectation's `site` is not checked.
+  ///   - group: the event loops that run the connections.
+  ///   - logger: the log of the channels.
+  ///   - configuration: the rules for retries, for failing servers and for following the leader.
+  ///   - entropy: the source of randomness for choosing a server and for the pauses between
+  ///     retries.
+  ///   - interceptors: the observers of the calls on each channel.
   public convenience init(
     _ endpoints: [Endpoint], tls: TLSContext, expecting expectation: PeerExpectation,
     group: EventLoopGroup, logger: Logger, configuration: Configuration = Configuration(),
@@ -116,8 +125,8 @@ public final class ServiceClient: Sendable {
   /// Calls a method with one request, and returns its one reply.
   ///
   /// If the schema marks the method as idempotent or without side effects, the call is repeated
-  /// after UNAVAILABLE, ABORTED and overload, within the policy and its budget. Any other call is
-  /// repeated only if no server has begun it.
+  /// after UNAVAILABLE, ABORTED and overload, within the limits of the client's ``FailoverPolicy``.
+  /// Any other call is repeated only if no server has begun it.
   public func unary<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, _ options: CallOptions
   ) async throws(RPCError) -> Reply {

@@ -1,10 +1,11 @@
-/// The limits and timeouts of one RPC connection. Both sides announce the sizes of their frames and
-/// windows in the first frame.
+/// The limits and timeouts of one RPC connection. A frame is here a packet of the RPC protocol.
+/// Each side tells the other its largest frame and its flow-control windows when they connect.
 public struct ConnectionLimits: Sendable {
-  /// The largest payload of a frame that this side accepts, and so the largest message, in bytes.
+  /// The largest payload of an RPC frame that this side accepts, in bytes. A protobuf message must
+  /// fit into one frame, so this also limits messages.
   public var maximumFrameBytes = 1 << 20
-  /// The flow-control window of one call: the most unread data, in bytes (payload and a fixed
-  /// charge for each frame).
+  /// The flow-control window of one call: the most bytes that the peer may send before this side
+  /// reads them. Each RPC frame counts with its payload plus 64 bytes.
   public var streamWindowBytes = 2 << 20
   /// The flow-control window of the connection: the most unread data of all its calls together, in
   /// bytes.
@@ -21,24 +22,26 @@ public struct ConnectionLimits: Sendable {
   /// ``handshakeMilliseconds`` limits that wait. Even a busy machine accepts at once, so a short
   /// limit affects only a machine that is switched off or cannot be reached.
   public var connectMilliseconds: UInt64?
-  /// The time limit from the start of a connection to the peer's first frame.
+  /// The time limit for setting up a connection: from its start until the peer's first RPC frame
+  /// arrives.
   public var handshakeMilliseconds: UInt64 = 10_000
-  /// How long a peer may be silent before it is pinged. `keepaliveTimeoutMilliseconds` is the
-  /// silence after a ping that ends the connection.
+  /// How long a peer may be silent before it is pinged. If it then stays silent for
+  /// ``keepaliveTimeoutMilliseconds``, the connection is closed.
   public var keepaliveMilliseconds: UInt64 = 10_000
   public var keepaliveTimeoutMilliseconds: UInt64 = 10_000
   /// How long a server waits for a client to read one piece of an answer before it ends the call.
   public var slowReaderMilliseconds: UInt64 = 30_000
-  /// The grace period for a client that has announced bulk data, such as a file's content. After
-  /// it, the server ends the call unless the data arrive at ``minimumBodyBytesPerSecond``.
+  /// How far a client that sends bulk data, such as a file's content, may fall behind the rate
+  /// ``minimumBodyBytesPerSecond`` before the server ends the call. It is also how long the server
+  /// waits for the answer to the ping of `CallContext.confirmCallerWaits()`.
   public var slowSenderMilliseconds: UInt64 = 30_000
   /// The lowest rate at which a client must send the bulk data whose size it has announced in a
   /// request. The server ends a slower call, which would keep memory and capacity from other calls.
   public var minimumBodyBytesPerSecond: UInt64 = 64 << 10
   /// A client's longest pause between two attempts to connect.
   public var maximumReconnectMilliseconds: UInt64 = 5000
-  /// The age at which a server stops taking new calls on a connection, with a jitter of one tenth;
-  /// 0 means no limit.
+  /// The age of a connection at which the server stops taking new calls on it, so that the client
+  /// reconnects; 0 means no limit. Each connection varies it at random by up to 10 %.
   public var maximumAgeMilliseconds: UInt64 = 6 * 3_600_000
   /// How long running calls may continue on a connection that has reached its maximum age.
   public var ageGraceMilliseconds: UInt64 = 3_600_000
@@ -46,7 +49,8 @@ public struct ConnectionLimits: Sendable {
   /// certificate. Running calls may then continue for at most the same time again. The limit is
   /// short, because such a peer only asks the KCE for a certificate.
   public var anonymousAgeMilliseconds: UInt64 = 60_000
-  /// The longest timeout of a call that a server accepts.
+  /// The longest timeout that a client may set for a call. The server refuses a call with a longer
+  /// one as INVALID_ARGUMENT.
   public var maximumTimeoutMilliseconds: UInt64 = 3_600_000
 
   public init(connectMilliseconds: UInt64? = nil) {

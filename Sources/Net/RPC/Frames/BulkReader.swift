@@ -7,11 +7,13 @@ public final class BulkReader: @unchecked Sendable {
   private let end: @Sendable () async throws -> Void
   private var rest: ArraySlice<UInt8> = []
 
-  /// Creates a reader for exactly `count` bytes.
+  /// Creates a reader for a stream of a known length.
   ///
   /// - Parameters:
-  ///   - piece: returns the next bytes, or nil if there are none.
-  ///   - end: runs before the last bytes are returned, so that a final check can still throw.
+  ///   - count: the announced length of the stream, in bytes.
+  ///   - piece: returns the next bytes of the stream, or nil at its end.
+  ///   - end: a final check that may throw. It runs once, before ``next(_:)`` returns the last
+  ///     bytes.
   public init(
     count: Int, piece: @escaping @Sendable () async throws -> [UInt8]?,
     end: @escaping @Sendable () async throws -> Void = {}
@@ -21,8 +23,8 @@ public final class BulkReader: @unchecked Sendable {
     self.end = end
   }
 
-  /// Returns `count` bytes, or all that remain if they are fewer. Throws INVALID_ARGUMENT if more
-  /// or fewer arrive than were announced.
+  /// Returns the next `count` bytes, or all that remain if they are fewer. Throws INVALID_ARGUMENT
+  /// if the stream turns out to be longer or shorter than its announced length.
   public func next(_ count: Int) async throws -> [UInt8] {
     let count = min(count, remaining)
     var bytes: [UInt8] = []

@@ -1,9 +1,10 @@
 import Base
 import Messages
 
-/// gRPC's health service (grpc.health.v1): whether this server and its services take calls.
+/// gRPC's health service (grpc.health.v1): tells clients whether this server takes calls.
 ///
-/// The empty name stands for the whole server. The first status is NOT_SERVING.
+/// A client asks for one of the server's services by name, or for the whole server with an empty
+/// name. The status is NOT_SERVING until ``setAll(_:)`` changes it.
 public final class HealthService: Sendable {
   private struct State {
     /// The status of the server and all its services.

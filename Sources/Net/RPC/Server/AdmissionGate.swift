@@ -29,11 +29,12 @@ public final class AdmissionPass: Sendable {
 /// of places, and reserves bytes of memory. Further jobs wait in a queue and are refused if the
 /// queue is full.
 ///
-/// The queue is first-in, first-out, with one exception: while a large job waits for memory,
-/// smaller ones behind it may use a quarter of the places and bytes, because the jobs that hold the
-/// memory may take an hour. They cannot starve the large job, which needs at most three quarters.
-/// One caller can use at most three quarters of the places and bytes, and its waiting jobs do not
-/// delay those of other callers.
+/// The queue is first-in, first-out, with one exception. A large job may wait an hour for memory,
+/// so smaller jobs may overtake it, and together use up to a quarter of the places and bytes. They
+/// cannot starve it, because no job is counted with more than three quarters of the bytes.
+///
+/// The jobs of one caller (an ``Identity``) can use at most three quarters of the places and bytes,
+/// and its waiting jobs do not delay those of other callers.
 public final class AdmissionGate: Sendable {
   /// What one job needs.
   fileprivate struct Claim {
@@ -152,7 +153,8 @@ public final class AdmissionGate: Sendable {
     RPCError(.queueFull, "\(queueLimit) calls wait already for a place among the \(name)").asRefusal
   }
 
-  /// Waits until the gate admits a job that reserves no memory, and runs `body` as that job.
+  /// Waits until the gate admits a job that reserves no memory, and runs `body` as that job. The
+  /// job counts against the share of `caller`, which is nil for the daemon's own jobs.
   public func run<Value>(
     for caller: Identity?, _ body: () async throws -> Value
   ) async throws -> Value {

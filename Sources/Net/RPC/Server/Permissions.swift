@@ -38,7 +38,11 @@ public struct PermissionTable: Sendable, Equatable {
       && !roles(of: method).isDisjoint(with: Role.people)
   }
 
-  /// Returns the error that refuses a method to this caller, or nil if the caller may call it.
+  /// Returns the error that refuses a method to a caller, or nil if the caller may call it.
+  ///
+  /// - Parameters:
+  ///   - method: the full name of the RPC method.
+  ///   - caller: nil for a caller without a certificate.
   public func refusal(of method: String, to caller: Identity?) -> RPCError? {
     if open.contains(method) { return nil }
     guard let caller else {

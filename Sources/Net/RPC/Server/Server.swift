@@ -27,8 +27,8 @@ public struct ServerConfiguration: Sendable {
   /// that no handler has read, plus bytes of answers that wait for their clients to read. At the
   /// limit, the server refuses new calls.
   public var maximumUnreadBytes = 512 << 20
-  /// The most running handlers for the calls of one identity. `maximumUnreadBytesOfCaller` limits
-  /// its waiting bytes in the same way.
+  /// The most handlers that may run at once for the calls of one identity. At the limit, the server
+  /// refuses new calls of that identity.
   public var maximumRunningCallsOfCaller = 1024
   public var maximumUnreadBytesOfCaller = 128 << 20
   /// The name of the server's cluster. Certificates of other clusters are refused.
@@ -190,8 +190,8 @@ public final class Server: @unchecked Sendable {
   public var unreadBytes: Int { load.unreadBytes }
   /// The number of bytes of answers that wait until their clients read.
   public var waitingBytes: Int { load.waitingBytes }
-  /// How often each event of connections, such as "Accepted", has occurred since the server
-  /// started.
+  /// The number of connection events since the server started, by the name of the event, such as
+  /// "Accepted" or "TooManyHandshakes".
   public var connectionCounters: [String: UInt64] { counters.snapshot() }
 
   private func onLoop(_ loop: EventLoop, _ body: @escaping @Sendable () -> Void) async {
@@ -243,7 +243,7 @@ public final class Server: @unchecked Sendable {
     .unreachable, "cannot connect: no server is listening")
 
   /// Returns the event loop for a new connection that does not use a socket. Throws if the server
-  /// is shut down, or has too many connections.
+  /// is shut down, or has reached `maximumConnections` or `maximumHandshakes` of its configuration.
   package func loopForConnection() throws(TransportError) -> EventLoop {
     guard !isShutDown else { throw Self.notListening }
     if let limit = exceededLimit {

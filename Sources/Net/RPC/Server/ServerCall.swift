@@ -1,14 +1,15 @@
 import Base
 import Messages
 
-/// What a handler knows about its call: the method, the caller, the deadline and the metadata.
+/// What a handler knows about the RPC call that it serves: the method, the caller, the deadline and
+/// the headers (`metadata`).
 public struct CallContext: Sendable {
   public let method: String
   /// The identity of the caller, or nil for a caller without a certificate, which can call only the
   /// methods that need none.
   public internal(set) var caller: Identity?
-  /// The daemon that has made the call in the name of ``caller``, or nil if the caller has called
-  /// directly.
+  /// The web server's identity if it has made the call for a person, who is then the ``caller``. It
+  /// is nil if the caller has called directly.
   public internal(set) var standIn: Identity?
   /// The IPv4 address or /64 network of IPv6 of a caller without a certificate. It is empty for
   /// other callers, and for a caller in this process.
@@ -62,8 +63,8 @@ public struct CallContext: Sendable {
   ///
   /// Use it after reading a value and before writing a change of it. Otherwise a delayed handler
   /// could overwrite what the caller has changed through another server after it gave up. If the
-  /// ping gets no answer, the call ends like one whose data arrive too slowly
-  /// (docs/formats/wire.md).
+  /// ping gets no answer within ``ConnectionLimits/slowSenderMilliseconds``, the server ends the
+  /// call, and this method throws.
   public func confirmCallerWaits() async throws(RPCError) {
     guard let (connection, id) = origin else { return }
     let waits = await withUnsafeContinuation { (done: UnsafeContinuation<Bool, Never>) in
@@ -129,8 +130,9 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
     return message
   }
 
-  /// Returns the next piece of the raw bytes that the caller has announced, or nil at the end of
-  /// the request. The call ends with ABORTED if they arrive at less than 64 KiB a second.
+  /// Returns the next piece of the request's raw bytes, such as a file's content, or nil at the end
+  /// of the request. Throws INVALID_ARGUMENT if a message comes instead. The call ends with ABORTED
+  /// if the bytes arrive more slowly than ``ConnectionLimits/minimumBodyBytesPerSecond``.
   public func receivePiece() async throws(RPCError) -> [UInt8]? {
     guard let inbound = try await stream.receive(isAnnounced: true) else { return nil }
     guard case .bulk(let bytes) = inbound else {
@@ -224,9 +226,8 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   /// Sends raw bytes as a part of the answer. Returns when they have been written, which takes
   /// longer if the client reads slowly.
   ///
-  /// A large array is queued in pieces of 1 MiB, one after the other. The server refuses new calls
-  /// while too many bytes are queued, for one caller or in all. So a few files that were queued
-  /// whole would block all callers.
+  /// It queues at most 1 MiB of `bytes` at a time, so that a large file does not fill the server's
+  /// buffers (``ServerConfiguration/maximumUnreadBytes``) and make it refuse other calls.
   public func send(bulk bytes: [UInt8]) async throws(RPCError) {
     if bytes.isEmpty { return }
     if let audit = context.callAudit { try await audit.commit(context) }

@@ -1,7 +1,7 @@
 import Logging
 
-/// Logs a debug line for each call whose caller records its trace. The trace id is the same at
-/// every role that the call passes.
+/// Logs a debug line at the end of each RPC call whose trace is sampled (`TraceContext.isSampled`).
+/// The line has the trace id, which links it to the lines of other daemons for the same operation.
 public final class TracingInterceptor: ServerInterceptor {
   private let logger: Logger
 

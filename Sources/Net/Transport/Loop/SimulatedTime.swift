@@ -87,11 +87,11 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
     }
   }
 
-  /// Runs the simulation until `isDone` is true, which is checked when all work of a moment is
-  /// done.
+  /// Runs the simulation until `isDone` returns true. It checks `isDone` each time no more work is
+  /// ready at the present simulated time, before it advances the clock.
   ///
-  /// - Returns: true if `isDone` became true, and false if no work is left up to the simulated time
-  ///   `limitNanoseconds`.
+  /// - Returns: true if `isDone` became true, and false if no work is left up to
+  ///   `limitNanoseconds`, which is a value of ``nowNanoseconds`` and not a duration.
   @discardableResult
   public func run(
     until isDone: () -> Bool = { false }, limitNanoseconds: UInt64 = .max

@@ -1,8 +1,8 @@
 extension HashNetwork {
-  /// Loads a checkpoint: a safetensors file that contains exactly the tensors of the network.
+  /// Loads a network from a safetensors file that contains exactly the tensors of the network.
   ///
-  /// The shapes of the tensors determine the sizes. If the metadata have a field `config`, it must
-  /// agree.
+  /// The shapes of the tensors determine the sizes of the network. If the file's header also states
+  /// the sizes (``ModelField/configuration``), it throws unless both agree.
   public init(safetensors bytes: [UInt8]) throws(NetworkError) {
     var tensors: [String: Tensor] = [:]
     let metadata: [String: String]
@@ -27,7 +27,8 @@ extension HashNetwork {
   /// Creates a hash network from its parameter tensors, which must be named as in timm, the PyTorch
   /// library of image models. The shapes of the tensors determine the sizes of the network.
   ///
-  /// Pointwise layers may be linear, [out][in], or 1 x 1 convolutions, [out][in][1][1].
+  /// The weights of a linear layer may have the shape [outputs][inputs], or that of the equivalent
+  /// 1 x 1 convolution, [outputs][inputs][1][1].
   public init(
     kind: NetworkKind = .convNeXt, tensors: [String: Tensor]
   ) throws(NetworkError) {
@@ -64,8 +65,8 @@ extension HashNetwork {
       })
   }
 
-  /// Encodes the network as a safetensors file, which ``init(safetensors:)`` reads. Its metadata
-  /// include the sizes of the network.
+  /// Encodes the network as a safetensors file, which ``init(safetensors:)`` reads. The file's
+  /// header gets the texts of `metadata` (see ``ModelField``), and the sizes of the network.
   public func safetensors(
     precision: SafetensorsWriter.Precision = .single, metadata: [String: String] = [:]
   ) throws(SafetensorsError) -> [UInt8] {

@@ -14,8 +14,9 @@ public enum ModelField {
   public static let codeSpace = "code_space"
   /// The metadata key for the names of the classes in the training set, as JSON.
   public static let classes = "classes"
-  /// The key in a model file's metadata for the numbers that select the target hash code of each
-  /// class (``ClassCodes/codeword(_:bits:)``), separated by commas.
+  /// The key in a model file's metadata for the hash codes that were the targets of training. Its
+  /// value has one number for each class, separated by commas; ``ClassCodes/codeword(_:bits:)``
+  /// turns such a number into the code.
   public static let codewords = "codewords"
   public static let dataset = "dataset"
   public static let split = "protocol"
@@ -28,6 +29,8 @@ public enum ModelField {
   public static let stage = "stage"
   public static let training = "training"
   public static let preprocessing = "preprocessing"
-  /// The metadata key for the networks from which training started, the oldest first, as JSON.
+  /// The key in a model file's metadata for the network's ancestry, as JSON: the earlier model
+  /// whose weights were the start of its training, that model's own start, and so on, the oldest
+  /// first.
   public static let ancestors = "ancestors"
 }

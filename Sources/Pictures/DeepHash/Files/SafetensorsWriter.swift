@@ -2,8 +2,9 @@ internal import Base
 
 /// Creates a safetensors file from named tensors.
 ///
-/// The same tensors and metadata always give the same bytes, in whatever order they were added.
-/// Wider elements come first, then names in order, as in the format's reference library.
+/// The same tensors and metadata always give the same bytes, in whatever order they were added. The
+/// file has the tensors of the highest precision first, and those of equal precision sorted by
+/// name, as in the format's reference library.
 public struct SafetensorsWriter: Sendable {
   /// Precision in which a tensor is stored.
   public enum Precision: Sendable {
@@ -36,8 +37,8 @@ public struct SafetensorsWriter: Sendable {
     tensors[name] = (tensor, precision.dataType)
   }
 
-  /// Returns the complete safetensors file. Throws only if it would be too large for
-  /// ``Safetensors``.
+  /// Returns the complete safetensors file. Throws only if it would exceed
+  /// ``Safetensors/maximumTensorCount`` or ``Safetensors/maximumHeaderSizeBytes``.
   public func encoded() throws(SafetensorsError) -> [UInt8] {
     if tensors.count > Safetensors.maximumTensorCount {
       throw .tooManyTensors(count: tensors.count)

@@ -1,9 +1,9 @@
-/// A neural network that maps an image to l outputs, whose signs are its hash code of l bits.
+/// A neural network that computes the hash code of a picture. It has one output for each bit of the
+/// code, and the sign of the output gives the bit.
 ///
-/// The parameters never change, so any number of threads can share one value. On one machine the
-/// same image always gives the same outputs, up to a relative difference of 1e-6 between batches of
-/// different size, because matrix products of different sizes add in a different order. Different
-/// processors differ by as much.
+/// The parameters never change, so any number of threads can share one value. The outputs for a
+/// picture are reproducible, but may differ by a relative 1e-6 between batches of different size
+/// and between processors, because the numbers are then added in a different order.
 public struct HashNetwork: Sendable {
   /// The smallest height and width of an input image, in pixels. The network scales its input down
   /// by this factor, so one pixel is left at its end.
@@ -51,9 +51,10 @@ public struct HashNetwork: Sendable {
   /// weights are read once for each tile anyway.
   private static let passImages = 32
 
-  /// Runs the network on a batch of images. Returns the l outputs of each image before sign or
-  /// tanh, in the shape [count][l], where l is the length of the code.
-  /// - Parameter batch: [count][channels][height][width], values from 0 to 1.
+  /// Runs the network on a batch of `count` images. Returns the raw outputs, image after image,
+  /// with one number for each bit of the hash code. ``HashCode/init(outputs:)`` makes a code of
+  /// them.
+  /// - Parameter batch: the pixels in the order [count][channels][height][width], from 0 to 1.
   public func forward(
     batch: [Float], count: Int, height: Int, width: Int
   ) throws(NetworkError) -> [Float] {
@@ -70,8 +71,8 @@ public struct HashNetwork: Sendable {
     }
   }
 
-  /// A function that receives the activations between layers: the name of the layer, its values
-  /// with interleaved channels, and their extent.
+  /// A function that receives the outputs (activations) of a layer during a pass: the name of the
+  /// layer, the values in the order [image][row][column][channel], and these four sizes.
   package typealias Observer = (
     _ name: String, _ values: UnsafeBufferPointer<Float>, _ extent: ImageExtent
   ) -> Void

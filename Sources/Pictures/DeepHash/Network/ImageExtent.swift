@@ -1,4 +1,5 @@
-/// Size of a batch of interleaved images, [count][height][width][channels].
+/// The four sizes of a batch of images, or of a layer's outputs for them, whose values are stored
+/// in the order [count][height][width][channels].
 package struct ImageExtent: Equatable, Sendable {
   package let count: Int
   package let height: Int
@@ -13,7 +14,8 @@ package struct ImageExtent: Equatable, Sendable {
   }
 
   package var pixels: Int { height * width }
-  /// The number of pixels in the whole batch. Pointwise layers multiply matrices with as many rows.
+  /// The number of pixels in the whole batch. It is the number of rows if the batch is read as a
+  /// matrix with one column for each channel.
   package var rows: Int { count * pixels }
   package var elements: Int { rows * channels }
 

@@ -1,8 +1,11 @@
 /// The speed of the machine's matrix products, as a reference for benchmarks.
 public enum MatrixPeak {
-  /// Measures the floating-point operations per second while all threads multiply square matrices.
-  /// - Parameter products: the number of products on each thread.
-  /// - Parameter seconds: a function that runs its argument and returns the elapsed seconds.
+  /// Measures the floating-point operations per second while threads multiply square matrices.
+  /// - Parameters:
+  ///   - threads: the number of threads that multiply at once.
+  ///   - side: the number of rows and of columns of each matrix.
+  ///   - products: the number of products on each thread.
+  ///   - seconds: a function that runs its argument and returns the elapsed seconds.
   public static func operations(
     threads: Int, side: Int = 1024, products: Int, seconds: (() -> Void) -> Double
   ) -> Double {

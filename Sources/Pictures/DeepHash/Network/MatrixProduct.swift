@@ -5,8 +5,9 @@ internal import COpenBLAS
 /// network's fixed weights are instead rearranged once for the faster routines of `CKernels`. All
 /// matrices are row-major and must not overlap.
 package enum MatrixProduct {
-  /// Applies a linear layer: out[r][o] = sum over i of in[r][i] * weight[o][i]. If `adds` is true,
-  /// the result is added to `output`.
+  /// Applies a linear layer to each row of `input`: output[r][o] = sum over i of input[r][i] *
+  /// weight[o][i], for r below `rows`, i below `inputs` and o below `outputs`. If `adds` is true,
+  /// the result is added to `output` and does not replace it.
   package static func apply(
     _ weight: UnsafePointer<Float>, to input: UnsafePointer<Float>,
     output: UnsafeMutablePointer<Float>, rows: Int, inputs: Int, outputs: Int, adds: Bool = false

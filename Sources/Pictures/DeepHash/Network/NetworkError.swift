@@ -1,4 +1,5 @@
-/// An error that says why a checkpoint cannot be loaded as a network, or an image cannot be hashed.
+/// An error that says why a model file cannot be loaded as a hash network, or why the network
+/// cannot take a picture.
 public enum NetworkError: Error, Sendable, Equatable, CustomStringConvertible {
   case unreadable(SafetensorsError)
   case missingTensor(String)

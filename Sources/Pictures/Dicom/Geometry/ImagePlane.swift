@@ -21,9 +21,9 @@ public enum ImagePlane: String, Sendable, CaseIterable {
   }
 }
 
-/// How a slice lies in the patient (PS3.3 C.7.6.2.1.1).
+/// The orientation and position of a slice in the patient's body (PS3.3 C.7.6.2.1.1).
 ///
-/// Each vector has three values: towards the patient's left, back and head.
+/// Each direction is a vector of three components: towards the patient's left, back and head.
 package struct SliceAxes {
   /// The direction in the patient along which a row of pixels runs, from left to right in the
   /// picture. Its three values point to the patient's left, back and head.
@@ -39,7 +39,8 @@ package struct SliceAxes {
   /// The modalities whose orientation describes a detector or a probe, not a section.
   private static let projections: Set = ["CR", "DX", "MG", "RF", "XA", "US"]
 
-  /// Reads the orientation and position of a frame. Returns nil if it has no valid orientation.
+  /// Reads the orientation and position of the frame with this index, from 0. Returns nil if the
+  /// frame has no valid orientation, or if its modality makes no sections, such as radiography.
   package init?(of set: DataSet, frame: Int) {
     let groups =
       set.items(.frameGroups).dropFirst(frame).prefix(1) + set.items(.sharedGroups).prefix(1)

@@ -28,8 +28,8 @@ public struct SeriesGeometry: Sendable {
   /// Groups the slices of a series into volumes (sets of parallel slices at different positions),
   /// and orders them.
   ///
-  /// - Parameter places: the position and numbers of each slice, in any order. Their order decides
-  ///   only between slices that are equal in both.
+  /// - Parameter places: the position, the instance number and the echo or time of each slice, in
+  ///   any order. The order of the array decides only between slices that are equal in all these.
   public init(_ places: [SlicePlace]) {
     self.places = places
     var groups: [[Int]] = []
@@ -53,7 +53,8 @@ public struct SeriesGeometry: Sendable {
     order = isInOrder ? numbered : Array(stacks.joined().joined())
   }
 
-  /// Creates the geometry of the frames of one file. The frames' numbers serve as instance numbers.
+  /// Creates the geometry of the frames of one file, from their places in the file's order. Each
+  /// frame's index in `frames` serves as its instance number.
   public init(frames: [SlicePlace]) {
     self.init(zip(0..., frames).map { SlicePlace(position: $1.position, instanceNumber: $0) })
   }

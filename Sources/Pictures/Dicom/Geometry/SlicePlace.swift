@@ -4,10 +4,11 @@
 /// All values come from attributes that pseudonymisation keeps, so all sites find the same order.
 public struct SlicePlace: Sendable, Equatable {
   public struct Position: Sendable, Equatable {
-    /// The unit vector that is perpendicular to the slice, packed into the three low bytes with the
-    /// first component highest. A component c is stored as 128 + 100 * c, rounded.
+    /// The unit vector that is perpendicular to the slice, packed into the three low bytes. From
+    /// the highest of these, they hold its components towards the patient's left, back and head. A
+    /// component c is stored as 128 + 100 * c, rounded.
     public let normal: UInt32
-    /// The slice's distance from the patient's origin along its normal.
+    /// The slice's signed distance along ``normal`` from the origin of DICOM's patient coordinates.
     public let micrometres: Int32
 
     public init(normal: UInt32, micrometres: Int32) {
@@ -50,7 +51,8 @@ public struct SlicePlace: Sendable, Equatable {
     self.instanceNumber = instanceNumber
   }
 
-  /// Reads the position of a file among the others of its series, which is that of its first frame.
+  /// Reads from a DICOM file's attributes the values that order it among the other files of its
+  /// series. The position is that of the file's first frame.
   public init(ofFile set: DataSet) {
     func number(_ tag: DicomTag, bits: UInt32) -> UInt32? {
       set.integer(tag).map { min(UInt32(clamping: $0), 1 << bits - 1) }

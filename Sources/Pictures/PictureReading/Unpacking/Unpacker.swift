@@ -41,16 +41,19 @@ public struct Unpacker: Sendable {
 
   /// Creates an unpacker that keeps large contents encrypted in `spoolFolder`.
   ///
-  /// - Parameter wholeFileBytes: the most bytes of a file that may be in memory.
+  /// - Parameter wholeFileBytes: the size above which an archive or its unpacked content goes to
+  ///   that folder instead of staying in memory. A value above 4 MiB counts as 4 MiB.
   public init(spoolFolder: String, wholeFileBytes: Int) {
     self.spoolFolder = spoolFolder
     memoryBytes = min(wholeFileBytes, 4 << 20)
   }
 
-  /// Unpacks a whole archive, and then calls `each` for one file after the other. So an archive
-  /// that is cut off (`UnreadableArchive`) or expands too much (`ArchiveTooLarge`) yields no entry.
+  /// Unpacks a whole archive, and only then calls `each` for one file after the other. So an
+  /// archive that is cut off (`UnreadableArchive`) or expands too much (`ArchiveTooLarge`) yields
+  /// no entry. An archive may expand to 256 MiB plus 100 times its size, and at most to 64 GiB.
   ///
   /// - Parameters:
+  ///   - name: the archive's file name. The entry of a single compressed file is named after it.
   ///   - start: the first bytes of the archive, which were read already.
   ///   - rest: the other bytes of the archive. Some may be left unread after an error.
   ///   - each: a function that gets each file. It may leave the content unread.

@@ -48,10 +48,13 @@ public struct Differential<Case> {
     self.facts = facts
   }
 
-  /// Returns the search results in the order to show. Copies of the query picture come first. Then
-  /// comes one group for each label value; the groups take turns to fill the list to `count`
-  /// places. Then come some near results that the head cannot judge, such as unlabelled ones, for
-  /// which places are reserved. The rest of the ranking follows, also beyond `count`.
+  /// Returns the search results in the order to show:
+  /// 1. Copies of the query picture.
+  /// 2. One group for each label value. The groups get results in turn, until parts 1 to 3 have
+  ///    `count` results together.
+  /// 3. Results among the nearest `count` that have no value that the head knows, or that are much
+  ///    nearer than the others and fit no group. They take at most about a third of the places.
+  /// 4. The rest of the ranking, also beyond `count`.
   ///
   /// - Parameter plausible: the label values that a head finds plausible for the query, each with
   ///   the nearest results that have it. If it is empty, the first `count` results of the ranking

@@ -85,11 +85,14 @@ extension Head {
   }
 
   /// Returns the head to use for a query: the one whose labelled pictures are nearest to the query,
-  /// among those that have passed their validation. Returns nil if no such head has pictures near
-  /// the query. A head whose validation recommends ranking by descriptors counts only if it has the
-  /// preferred key, or if no other head has pictures near the query.
-  /// - Parameter preferred: a label key whose head wins even if another is nearer, provided that
-  ///   the query is clearly near its pictures.
+  /// among those that have passed their validation (``isUsable``). Returns nil if no such head has
+  /// pictures near the query.
+  ///
+  /// A head whose validation recommends ranking by descriptors counts only if its label key is
+  /// `preferred`, or if no other head has pictures near the query.
+  ///
+  /// - Parameter preferred: a label key, such as `diagnosis`. Its head wins even if another is
+  ///   nearer, provided that the query is within 70 % of the distance up to which the head applies.
   public static func choose(among heads: [Head], for query: Embedding, preferring preferred: String)
     -> Head?
   {

@@ -1,6 +1,7 @@
 import COpenBLAS
 
-/// A stored picture with the value of one label key.
+/// A stored picture as an example from which a head is learned: its embedding, descriptor and
+/// patient, and its class, which stands for its value of one label key.
 public struct LabelledPicture: Sendable {
   public let embedding: Embedding
   public let descriptor: Descriptor
@@ -177,8 +178,9 @@ public struct HeadWeights: Sendable, Equatable {
     return scores.map { best - $0 }
   }
 
-  /// Returns the head's outputs without the intercepts, in the shape [picture][class].
-  /// - Parameter rows: embeddings of length 1, in the shape [picture][768].
+  /// Multiplies embeddings by the head's weights, and returns one output for each class, in the
+  /// shape [picture][class]. The constant offset of each class (its intercept) is not added.
+  /// - Parameter rows: embeddings of the Euclidean length 1, in the shape [picture][768].
   package func outputs(_ rows: [Float]) -> [Float] {
     Matrix.products(rows, values, inner: Embedding.count)
   }

@@ -1,6 +1,7 @@
-/// The result of a head's cross-validation by patient: how often a head that has not seen the
-/// query's patient prefers the right class, and the share of that class among the nearest other
-/// patients.
+/// The result of a head's cross-validation, which tests whether the head improves searches.
+/// Labelled pictures serve as queries to a head that was fitted without their patient. How often it
+/// prefers the true class is compared with the share of that class among the results of a search
+/// without the head.
 public struct HeadValidation: Sendable, Equatable {
   /// The ranking that a head's cross-validation recommends for queries that resemble the head's
   /// labelled pictures: grouped by the head, by descriptors, or unchanged.
@@ -39,6 +40,12 @@ public struct HeadValidation: Sendable, Equatable {
   /// Creates the validation of a head from figures that several sites have measured in a campaign
   /// of training. Their statistical errors are not known, so the ``verdict`` is `head` if
   /// `precision` exceeds `precisionWithout` by at least 0.02, and otherwise `nothing`.
+  ///
+  /// - Parameters:
+  ///   - queries: the number of pictures that have served as test queries.
+  ///   - precision: the share of these queries for which the head prefers the true class.
+  ///   - precisionWithout: the mean share of the true class among their results without the head.
+  ///   - margin: how far a label value's score may lie below the best one, and still be plausible.
   public init(queries: Int, precision: Double, precisionWithout: Double, margin: Double) {
     self.margin = margin
     self.queries = queries

@@ -8,7 +8,8 @@ public struct PooledHead: Sendable {
   }
 
   public let head: Head
-  /// The first digits of the version of the encoder whose embeddings the head takes.
+  /// A prefix of the version (a SHA-256 in hexadecimal) of the encoder whose embeddings the head
+  /// takes.
   public let encoder: String
   /// The pooled head's version: the SHA-256 of its file in hexadecimal.
   public let version: String
@@ -21,7 +22,16 @@ public struct PooledHead: Sendable {
     (try? Safetensors(bytes: file))?.metadata[field] != nil
   }
 
-  /// Fits a head from the sums of all sites in a campaign, and returns it as a safetensors file.
+  /// Fits a head from the labelled pictures of all sites in a campaign, and returns it as a
+  /// safetensors file. Throws if `sums` are so inconsistent that no head can be fitted.
+  ///
+  /// - Parameters:
+  ///   - sums: the sums over the embeddings of all these pictures.
+  ///   - key: the label key that the head predicts, such as `diagnosis`.
+  ///   - values: the label value of each class in `sums`.
+  ///   - campaign: the campaign's name.
+  ///   - encoder: the version of the encoder that has computed the embeddings, or a prefix of it.
+  ///   - validation: the head's precision, as the sites have measured it.
   public static func file(
     _ sums: HeadSums, key: String, values: [String], campaign: String, encoder: String,
     _ validation: HeadValidation

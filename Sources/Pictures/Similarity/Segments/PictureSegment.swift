@@ -1,8 +1,9 @@
 import Base
 import CKernels
 
-/// A part of the search index: up to 4,096 pictures of whole objects, with sketches in place of
-/// their embeddings (docs/design/catalogue.md). A segment changes only by removals.
+/// A part of the search index that is saved as one file: the descriptors and sketches of up to
+/// 4,096 pictures (docs/design/catalogue.md). All pictures of an object are in the same segment.
+/// Once it is built, pictures can only be marked as removed.
 public struct PictureSegment: Sendable {
   /// The consecutive pictures of one object in a segment of the search index.
   public struct Run: Sendable {
@@ -73,10 +74,14 @@ public struct PictureSegment: Sendable {
 
   func run(of slot: Int) -> Run { runs[Int(slots[slot].run)] }
 
-  /// Returns the picture at a position of the segment, with its descriptor and its embedding.
+  /// Returns one picture of this part of the search index, with its descriptor and its embedding.
+  /// The segment has only sketches, so the caller must supply the embedding.
   ///
-  /// - Parameter embedding: a function that returns one of the segment's embeddings by its number,
-  ///   from 0.
+  /// - Parameters:
+  ///   - slot: the position of the picture in the segment, from 0 to ``count`` - 1.
+  ///   - embedding: loads the picture's embedding, or returns nil to leave it out. Its argument is
+  ///     the number of earlier pictures in the segment that have an embedding. It is not called for
+  ///     a picture without one.
   public func picture(at slot: Int, embedding: (Int) throws -> Embedding?) rethrows
     -> DescriptorSet.Entry
   {

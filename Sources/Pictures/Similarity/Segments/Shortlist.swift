@@ -8,10 +8,10 @@ public struct Shortlist {
   /// closely, and how many pictures it passes on as candidates for each ranking (by descriptors
   /// alone, or with embeddings).
   public struct Size: Sendable {
-    /// The number of blocks of 16 stored pictures that the first stage of a search keeps after a
-    /// rough estimate, for each ranking (by descriptors alone, or with embeddings). Only their
-    /// descriptors are compared exactly with the query. The search raises the number if the blocks
-    /// have too few different results.
+    /// The number of blocks, of 16 stored pictures each, whose descriptors the first stage of a
+    /// search compares exactly with the query. It takes the blocks with the least estimated
+    /// distances, this many for each ranking (by descriptors alone, or with embeddings). It takes
+    /// more if they cover fewer patients, series or pictures than the search wants.
     public var blocks: Int
     public var pictures = Search.shortlist
 
@@ -37,6 +37,9 @@ public struct Shortlist {
   /// Selects the stored pictures that may be nearest to a query, and returns their positions in
   /// each segment of the search index, ascending. Scans all pictures, so do not call it on an event
   /// loop.
+  ///
+  /// - Parameter given: how many pictures to examine and to select, or nil for a default that suits
+  ///   the number of segments.
   public static func slots(
     in segments: [PictureSegment], for query: CandidateQuery, size given: Size? = nil
   ) -> [[Int]] {

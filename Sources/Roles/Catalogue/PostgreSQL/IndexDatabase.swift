@@ -20,7 +20,8 @@ public struct IndexDatabase: Sendable {
   ///
   /// - Parameters:
   ///   - url: the PostgreSQL connection URL.
-  ///   - site: the names of the cluster and the site. Sites do not share an index.
+  ///   - site: the names of the cluster and the site, as `cluster/site`. The names of the index's
+  ///     schemas are derived from it, so sites do not share an index.
   package init(url: String, site: String) {
     self.url = url
     prefix = "sfmedir_" + sha256(Array(site.utf8)).hex.prefix(12) + "_"

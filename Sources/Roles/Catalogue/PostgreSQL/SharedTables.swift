@@ -6,9 +6,9 @@ import Similarity
 import Words
 
 /// The PostgreSQL schema in which the user daemons of a site keep their index of series and
-/// descriptors. Other models or other lists of words for the text search get another schema.
-/// Searches and maintenance have connections of their own, so that lists of series never wait for
-/// them.
+/// descriptors. Daemons share a schema only if they use the same models, and the same lists of
+/// words for the text search. Searches and maintenance have connections of their own, so that lists
+/// of series never wait for them.
 package final class SharedTables: Sendable {
   private let database: IndexDatabase
   private let schema: String
@@ -172,10 +172,11 @@ package final class SharedTables: Sendable {
     }
   }
 
-  /// Checks that the PostgreSQL index still has its tables of pictures on all its servers (shards),
-  /// and rebuilds the vector indexes of each table whose rows have doubled. pgvector's IVFFlat
-  /// index clusters the rows when it is built, so an old one becomes slow. If a table is missing,
-  /// the schema is dropped and later filled again.
+  /// Checks that the PostgreSQL index still has its tables of pictures on all its servers (shards).
+  /// If a table is missing, the schema is dropped and later filled again.
+  ///
+  /// Also rebuilds the vector indexes of each table whose pictures have doubled since the last
+  /// build. pgvector's IVFFlat index clusters the rows when it is built, so an old one is slow.
   ///
   /// - Parameter buildsIndexes: false to check only, as while the index is first filled.
   package func maintain(buildsIndexes: Bool = true) async throws {

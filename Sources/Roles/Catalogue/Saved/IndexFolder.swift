@@ -54,8 +54,8 @@ package final class IndexFolder: Sendable {
   ///
   /// - Parameters:
   ///   - path: the folder, which need not exist yet.
-  ///   - site: the site whose image key seals the manifest, the file with the keys of the saved
-  ///     index.
+  ///   - site: the daemon's site. The key of its default collection seals the file that has the
+  ///     encryption keys of the saved index.
   package init(path: String, site: String) {
     self.path = path
     keyName = .image(CollectionName(site: site))

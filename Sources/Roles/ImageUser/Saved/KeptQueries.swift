@@ -5,7 +5,7 @@ import Messages
 import RPC
 
 /// A sealed store on disk for the query files of searches, so that links to a search outlast a
-/// restart. A file is kept for 28 days, or until the quota needs its space.
+/// restart. A file is kept for 28 days, or until newer files need its space in the quota of 2 GiB.
 ///
 /// The actor has a thread of its own, because it blocks on the disk.
 public actor KeptQueries {

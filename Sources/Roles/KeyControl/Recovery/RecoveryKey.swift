@@ -38,7 +38,8 @@ package struct RecoveryKey: Sendable {
   init() { secret = SecretBytes(randomCount: Self.byteCount, entropy: Runtime.entropy) }
 
   /// Reads the recovery key from the text of its sheet, or of enough sheets if the key is split.
-  /// Only the numbered lines count. The names of the sheets appear in errors.
+  /// Only the numbered lines, in which a sheet prints its key, are read. A sheet's `name` serves
+  /// only for error messages.
   package init(sheets: [(name: String, text: [UInt8])]) throws(Failure) {
     var values: [[UInt8]] = []
     var headers: [[UInt8]] = []

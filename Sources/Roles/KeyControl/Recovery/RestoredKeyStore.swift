@@ -29,8 +29,8 @@ package struct RestoredKeyStore: Sendable {
 
   package var cluster: String { contents.state.cluster }
 
-  /// The version of the archive's storage format, as the root on the slaves states it. For version
-  /// 1 the value is 0.
+  /// The version of the archive's storage format, as the root on the slaves states it. The value 0
+  /// stands for version 1.
   package var format: UInt32 { contents.state.format }
 
   /// The keys of the restored key store, except the keys of the certificate authorities and the key

@@ -13,7 +13,7 @@ import Shadows
 /// So a mistake in this policy cannot make repair or balancing break that rule.
 public struct PlacementPolicy: Sendable {
   /// The smallest s - r of a new object: how many lost slaves it must survive. If it is nil, the
-  /// tolerance is two where the cluster has slaves for six shadows, and otherwise one.
+  /// minimum is 2 if at least six slaves besides the ``spareSlaves`` accept shadows, and else 1.
   public var minimumTolerance: Int?
   /// The largest size of an object's shadows together, in percent of the object's size (s / r). It
   /// is exceeded if no (r, s) within it is usable. See ``ThresholdPolicy/maximumExpansionPercent``.
@@ -23,9 +23,8 @@ public struct PlacementPolicy: Sendable {
   /// The number of live slaves that get no shadow of a new object, so that repair finds a free
   /// slave.
   public var spareSlaves = 1
-  /// The number of active slaves from which on ``spareSlaves`` is binding. A smaller cluster also
-  /// places shadows on the slaves that it would keep free for repair, instead of refusing an
-  /// object.
+  /// The least number of active slaves at which a cluster always keeps ``spareSlaves`` free for
+  /// repair. A smaller cluster places shadows on these slaves too, instead of refusing an object.
   public var fewestSlavesForSpares = 0
   /// The kind of failure domain (host, rack or zone) of which any one may be lost without losing a
   /// new object.

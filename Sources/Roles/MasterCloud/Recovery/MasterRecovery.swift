@@ -17,6 +17,9 @@ package final class MasterRecovery: Sendable {
 
   /// Locks a stopped master's state directory for a restore, and creates the directory if it is
   /// missing. Throws UNAVAILABLE if the daemon uses it. Blocks on the disk.
+  ///
+  /// - Parameter voters: All voters of the restored cluster. If it is empty, the master named
+  ///   `node` is the only one.
   package init(directory: String, cluster: String, node: String, voters: [Voter]) throws {
     try Runtime.disk.createDirectories(directory)
     guard let lock = try Runtime.disk.lock(directory + "/master.lock") else {

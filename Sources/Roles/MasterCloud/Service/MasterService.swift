@@ -69,7 +69,8 @@ public final class MasterService: Sendable {
   ///   - keyControl: The channel to the KCE, from which the master fetches the root for the slaves.
   ///     If it is nil, the slaves get no root.
   ///   - audit: Records erasures and alarms.
-  ///   - onHalt: Called when this master leaves the consensus for good and must be restarted.
+  ///   - onHalt: Called with the reason when this master leaves the consensus for good and must be
+  ///     restarted.
   public init(
     node: String, cluster: String, directory: String, configuration: MasterConfiguration,
     keys: KeySource, dialer: Dialer, peers: Dialer? = nil, keyControl: Channel? = nil,

@@ -9,9 +9,11 @@ extension MasterService {
   /// Removes the bytes of everything that was deleted or overwritten up to a committed log index
   /// from this master's files.
   ///
-  /// Throws if a voter lacks these entries, or during the transfer of a snapshot.
+  /// Throws if a voter still lacks log entries up to that index, or while a snapshot of the state
+  /// is being transferred.
   ///
-  /// - Parameter logIndex: 0 for all entries that this master has now.
+  /// - Parameter logIndex: The index of the last log entry to cover, or 0 for all entries that this
+  ///   master has now.
   /// - Returns: One sentence for each folder that may still contain such bytes.
   public func purge(through logIndex: UInt64) async throws -> [String] {
     let retired = keys.ring.retiredHistory

@@ -40,9 +40,9 @@ package struct BlockTable: StateTable {
     package let generation: UInt32
     package let last: UInt64
     package let sentThrough: UInt64
-    /// The sequence number of a block up to which checkpoints have cleaned the journal. No block in
-    /// use still has an item, such as a record or a row, that was replaced or deleted up to that
-    /// block.
+    /// The sequence number of the journal's last block when the latest completed checkpoint began.
+    /// Records, rows and other items that were replaced or deleted up to that block are no longer
+    /// in any block that is in use.
     package let forgottenThrough: UInt64
     /// The highest sequence number of a block that the last restore has seen on the slaves.
     package let seenByRestore: UInt64
@@ -129,9 +129,9 @@ package struct BlockTable: StateTable {
     } ?? JournalStatus()
   }
 
-  /// Returns `usage`, the number of records that need a version of a key, plus the number of
-  /// journal blocks that are sealed under that version, because a restore must open them. Only the
-  /// masters' threshold key (K_rEK) seals blocks, so the usage of other keys stays unchanged.
+  /// Returns `usage`, the number of records that need one version of a key, increased by the number
+  /// of journal blocks that are sealed under that version. Only the masters' own key (the threshold
+  /// key, K_rEK) seals blocks, so the usage of any other key is returned unchanged.
   package func adding(to usage: KeyUsage) throws -> KeyUsage {
     guard let key = usage.key, key.kind == .threshold else { return usage }
     return KeyUsage(
@@ -146,9 +146,12 @@ package struct BlockTable: StateTable {
     } ?? 0
   }
 
-  /// Appends blocks to the journal with the new value of each item of the state (each "fact", such
-  /// as a record or a row) that an applied log entry has changed. Appends nothing if no item has
-  /// changed.
+  /// Appends blocks to the journal with the new value of each item of the state, such as a record
+  /// or a row, that has changed since the last call. Appends nothing if no item has changed.
+  ///
+  /// - Parameters:
+  ///   - command: The command of the replicated log that has made the changes.
+  ///   - kind: The kind of the new blocks; by default that for the changes of one log entry.
   package func recordChanges(
     of command: LogCommand, as kind: BlockKind = .change
   ) throws(DatabaseError) {

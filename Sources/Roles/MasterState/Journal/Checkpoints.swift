@@ -5,11 +5,11 @@ import SQLite
 
 /// Writes the checkpoints that bound the size of the journal. Blocks consist of facts: values of
 /// single items of the masters' state, such as a record or a row. A checkpoint copies the facts
-/// that still hold from outdated ("loose") blocks into new blocks ("parts"), and then drops the
-/// outdated blocks (docs/formats/journal.md#checkpoints).
+/// that still hold from outdated blocks into new blocks, and then drops the outdated blocks
+/// (docs/formats/journal.md#checkpoints).
 ///
-/// Every block with a replaced fact is loose. So a fact that states a deletion is dropped together
-/// with all facts that it has deleted.
+/// Every block with a replaced fact counts as outdated ("loose"). So a fact that states a deletion
+/// is dropped together with all facts that it has deleted.
 package struct Checkpoints: StateTable {
   package let database: Database
 

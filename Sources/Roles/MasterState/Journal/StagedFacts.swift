@@ -33,7 +33,7 @@ package struct StagedFacts {
 
   /// Adds the facts of a decrypted journal block: its values of records, rows and other items of
   /// the masters' state. For each item, the value from the block with the highest sequence number
-  /// stays.
+  /// stays. `sealed` is the same block as it was read from a slave.
   package func add(_ block: JournalBlock, from sealed: SealedBlock) throws {
     try database.begin()
     let starts = block.featureStarts

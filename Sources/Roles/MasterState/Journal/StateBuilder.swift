@@ -94,12 +94,16 @@ package struct StateBuilder: StateTable {
     ) { ([$0.integer(0), $0.integer(1), $0.integer(2)], $0.integer(3), $0.blob(4)) }
   }
 
-  /// Completes the masters' state after a restore has inserted all facts of the journal. Begins the
-  /// journal's next generation (each restore starts one) with a manifest, the list of all blocks in
-  /// use. Does nothing if the state is complete already.
+  /// Completes the masters' state after a restore has inserted all facts of the journal: its
+  /// records, rows and other items. Then appends a manifest to the journal, a block that lists all
+  /// blocks in use. Does nothing if the state is complete already.
   ///
-  /// - Parameter later: Rows from after the restored time that the state must keep: those in which
-  ///   patients withhold their consent.
+  /// - Parameters:
+  ///   - staged: The facts and blocks that the restore has read.
+  ///   - origin: Says where the restored journal ends, and so where the masters continue it.
+  ///   - later: Rows from after the restored time that the state must keep: those in which patients
+  ///     withhold their consent.
+  ///   - keys: The cluster's keys. They give the version of the key that seals new blocks.
   package func finish(
     _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], keys: KeyRing
   ) throws {

@@ -42,8 +42,11 @@ package struct RowHistory: StateTable {
     return (dates.min() ?? now)...(dates.max() ?? now)
   }
 
-  /// Returns up to 1,000 writes of the site's rows between two dates, oldest first, continuing
-  /// after `last`. If `command` is not nil, only its writes count.
+  /// Returns up to 1,000 writes of the site's rows between two dates, oldest first.
+  ///
+  /// - Parameters:
+  ///   - command: The id of the command whose writes are wanted, or nil for all writes.
+  ///   - last: The last write of the previous page, or nil for the first page.
   package func writes(
     by command: [UInt8]?, at site: String, since: Timestamp, until: Timestamp, after last: Write?
   )

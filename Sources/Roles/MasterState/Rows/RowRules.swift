@@ -13,7 +13,8 @@ package enum RowRules {
   /// Checks the form and the limits of a `RowCommit`, a set of new versions of rows that are
   /// written together. Throws INVALID_ARGUMENT if the commit or one of its rows breaks a rule.
   ///
-  /// - Parameter record: The object that is stored together with the commit.
+  /// - Parameter record: The record of the new object that is stored together with these rows, or
+  ///   nil if only rows are written.
   package static func check(_ commit: RowCommit, with record: ObjectRecord? = nil) throws(RPCError)
   {
     func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(RPCError) {

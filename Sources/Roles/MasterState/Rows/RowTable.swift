@@ -55,10 +55,11 @@ package struct RowTable: StateTable {
         + " ORDER BY kind, id LIMIT ?", key(name) + [.number(limit)], RowName.init)
   }
 
-  /// Returns the names of the rows that describe the matched object or file: the rows of the
-  /// object, its series, its study and the study's consents, and the rows with the labels of its
-  /// patient, study and series. If files of the series have labels, the rows with the labels of the
-  /// matched files follow. Rows of consents and labels need not exist.
+  /// Returns the names of the rows that describe an object or file that a lookup has found.
+  ///
+  /// These are the rows of the object, its series, its study and the study's consents, and those
+  /// with the labels of its patient, study and series. If any file of the series has labels, the
+  /// rows with the labels of the found files follow. Rows of consents and labels need not exist.
   package func names(applyingTo match: NameTable.Match) throws -> [RowName] {
     guard let entry = try objectTable.entry(match.objectID) else { return [] }
     guard try hasChild(.labels, of: entry.series) else { return entry.rowNames }

@@ -120,9 +120,9 @@ package struct ErasureTable: StateTable {
       """, [Self.value(order)])
   }
 
-  /// Returns the result of an erasure order: the number of erased files, the ids in the order that
-  /// matched nothing, and up to 100 studies that were not erased because a correction has moved
-  /// them from a named patient to another one.
+  /// Returns the result of an officers' order to erase files: the number of erased files, and the
+  /// ids in the order that matched nothing. It also lists up to 100 studies that were not erased,
+  /// because they once belonged to a patient in the order but now belong to another patient.
   package func outcome(of order: ErasureOrder) throws -> ErasureOutcome {
     var outcome = ErasureOutcome(number: order.number)
     for id in order.subjectIDs {

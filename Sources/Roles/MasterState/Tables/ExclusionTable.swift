@@ -15,8 +15,9 @@ package struct ExclusionTable: StateTable {
     }
   }
 
-  /// Returns whether a DICOM rejection note in the study names the instance with this token, the
-  /// keyed hash of its SOP Instance UID. Removed notes do not count.
+  /// Returns whether the study with the id `study` has a rejection note, a DICOM file that
+  /// withdraws instances, for the instance with this token (the keyed hash of its SOP Instance
+  /// UID). Removed notes do not count.
   package func isRejected(_ token: [UInt8], in study: [UInt8], at site: String) throws -> Bool {
     try database.hasRow(
       """

@@ -5,9 +5,9 @@ import SQLite
 /// SOP Instance UID. It returns the groups that may contain a match; a group is one row of the SQL
 /// table `files`, with up to eight consecutive files of an object.
 ///
-/// A key has 32 bits of the id or token and the lower 32 bits of the group's primary key. An SQL
-/// index would double that size, so each SQL row of this index has a run of keys: those from its
-/// column `least` up to the next row.
+/// Each entry is one number: 32 bits of the id or token, and the lower 32 bits of the group's
+/// primary key. To need half the space of an SQL index, each SQL row packs many sorted entries:
+/// those from the value in its column `least` up to that of the next row.
 package struct FileIndex: StateTable {
   package let database: Database
 

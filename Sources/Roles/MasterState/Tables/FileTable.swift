@@ -143,7 +143,7 @@ package struct FileTable: StateTable {
   }
 
   /// Returns the ids of up to `limit` files that were removed before `time` and can still be
-  /// restored.
+  /// restored. `time` is no date, but the total time for which the cluster has had a leader.
   package func removedFiles(until time: RunningTime, limit: Int) throws -> [[UInt8]] {
     try database.all(
       "SELECT object, number FROM removals WHERE NOT gone AND removed_after < ? LIMIT ?",

@@ -23,8 +23,8 @@ package struct NameTable: StateTable {
   /// study, series, file or object, or a token: the keyed hash of a Patient ID, an accession
   /// number, or the UID of a series or an instance.
   ///
-  /// - Parameter samples: If true, returns only one copy of a file, or one object of each study, as
-  ///   in `LookupRequest`.
+  /// - Parameter samples: If true, returns only one copy of a file, or one object of each study. A
+  ///   copy that is not removed, or an object with such a file, is preferred.
   package func matches(of name: [UInt8], samples: Bool = false) throws -> [Match] {
     let copies = try fileTable.copies(named: name, at: site)
     if let best = copies.first(where: \.file.isVisible) ?? copies.last {

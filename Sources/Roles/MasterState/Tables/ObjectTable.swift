@@ -144,8 +144,12 @@ package struct ObjectTable: StateTable {
   /// Adds an object with its files and pictures to the masters' state. Its files are counted only
   /// after its rows are written and ``refresh(_:)`` is called.
   ///
-  /// - Parameter number: The lowest primary key that the object may get in the SQL table. A restore
-  ///   passes it to keep the order of the objects.
+  /// - Parameters:
+  ///   - series: The id of the object's series.
+  ///   - epoch: The number of the upload attempt that has stored the object's shadows.
+  ///   - threshold: The object's threshold r, encrypted.
+  ///   - number: The lowest primary key that the object may get in the SQL table. A restore passes
+  ///     it to keep the order of the objects.
   package func insert(
     _ record: ObjectRecord, in series: [UInt8], epoch: UInt32, threshold: [UInt8], number: Int64 = 0
   )

@@ -4,8 +4,8 @@ import Messages
 import RPC
 import SQLite
 
-/// The table of the pictures by which objects are found. They can be computed again, so the table
-/// keeps no history.
+/// The table of each object's pictures, with the masked hash codes and sealed descriptors by which
+/// searches find them. These can be computed again, so the table keeps no history.
 package struct PictureTable: StateTable {
   package let database: Database
 
@@ -123,7 +123,8 @@ package struct PictureTable: StateTable {
 }
 
 extension [SearchablePicture] {
-  /// The versions of the index key with which the hash codes of these pictures are masked.
+  /// The versions of the index key with which the hash codes of these pictures are masked. The
+  /// index key is the secret from which the masks are derived.
   package var indexKeys: Set<KeyID> {
     Set(compactMap(\.code).map { KeyID(.index, $0.indexKeyVersion) })
   }

@@ -15,9 +15,19 @@ package struct RewriteCandidates: StateTable {
     now - maximumMergeAge
   }
 
-  /// Returns the site's objects that still contain files that are erased or whose removal can no
-  /// longer be undone, and its series whose small objects can be merged. The returned series have
-  /// at most `limit` small objects in all; the scan passes over the others.
+  /// Returns the objects that a site should rewrite, and the series whose objects it should merge.
+  ///
+  /// An object is listed if it still contains files that are erased, or whose removal can no longer
+  /// be undone. A series is listed if it has several small objects (fewer than 256 files each), and
+  /// got its last object within the past 3 days.
+  ///
+  /// - Parameters:
+  ///   - request: where the previous listing ended, and how long a series must have got no new
+  ///     object before it is merged.
+  ///   - site: the site whose objects are examined.
+  ///   - now: the present date.
+  ///   - limit: the most small objects that the listed series may have in all. Series that do not
+  ///     fit are skipped.
   package func list(
     _ request: ListRewritesRequest, of site: String, at now: Timestamp, mergingAtMost limit: UInt64
   ) throws -> ListRewritesReply {

@@ -2,10 +2,11 @@ import Base
 import Messages
 import SQLite
 
-/// The total time for which the cluster has had a leader. Removed files and former versions of rows
-/// expire by this time, so neither a wrong date nor a downtime shortens `undo_days`. It is 0 in a
-/// restored state.
+/// The total time for which the cluster has had a leader. It restarts at 0 when the masters' state
+/// is restored.
 ///
+/// Removed files and former versions of rows expire by this clock. So neither a wrong date nor a
+/// downtime shortens the period in which a change can be undone (the setting `undo_days`).
 /// Arithmetic stops at 0 and at the largest number, because a log entry may supply any number.
 package struct RunningTime: Sendable, Comparable {
   /// The step by which the leader advances the cluster's running time (the total time with a
@@ -18,8 +19,9 @@ package struct RunningTime: Sendable, Comparable {
 
   package init(milliseconds: UInt64) { self.milliseconds = milliseconds }
 
-  /// Returns the cluster's running time (its total time with a leader) up to which changes are
-  /// final. A change that was made before that time can no longer be undone.
+  /// Returns the running time that lies `undoDays` days before this one. If this one is the
+  /// present, changes made before the result can no longer be undone. With 0 days the result is 1
+  /// ms later than this time, so that all changes are final.
   package func expiry(undoDays: Int) -> RunningTime {
     undoDays == 0 ? self + Duration.milliseconds(1) : self - Duration.days(undoDays)
   }
@@ -38,7 +40,8 @@ package struct RunningTime: Sendable, Comparable {
   }
 }
 
-/// The running time and the date that a master's state has reached with its last log entry.
+/// The clocks of a master's state as of its last applied log entry: the total time for which the
+/// cluster has had a leader (``RunningTime``), and the date.
 package struct AppliedTime: Sendable {
   package let running: RunningTime
   /// The date of the last applied log command; the start of 1970 before the first one.

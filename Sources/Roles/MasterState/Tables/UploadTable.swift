@@ -21,9 +21,11 @@ package struct UploadTable: StateTable {
     }
   }
 
-  /// Checks the log command that completes an upload against the masters' state, without changing
-  /// anything. Returns the original reply if the same request has stored the object already, and
-  /// nil if the upload would be accepted now. Otherwise throws the reason for the refusal.
+  /// Checks whether the log command `upload`, which completes the upload of an object, would be
+  /// accepted at `time`. Changes nothing, and throws the reason if it would be refused.
+  ///
+  /// - Returns: nil if it would be accepted, or the earlier reply if `upload` repeats a command
+  ///   that has already stored the object.
   package func check(_ upload: CommitUpload, at time: Timestamp) throws -> CommitReply? {
     if let reply = try firstReply(to: upload) { return reply }
     _ = try checked(upload, at: time)

@@ -4,8 +4,8 @@ import Base
 /// (docs/formats/segment.md, "Buckets").
 public struct BucketOptions: Sendable {
   public let bucket: any Bucket
-  /// The name of the cluster and the slave that own the bucket's objects. A store does not touch
-  /// the objects of another owner.
+  /// The name of the slave that owns the data in the bucket, as `cluster/slave`. A store does not
+  /// touch a bucket that names another owner.
   public let owner: String
   /// The age of the oldest write in a segment file at which the store closes (rolls) that file and
   /// uploads it.
@@ -24,7 +24,9 @@ public struct BucketOptions: Sendable {
     self.owner = owner
   }
 
-  /// Throws unless a store in this folder can use the bucket. Changes nothing. Blocks.
+  /// Throws unless the segment store in `directory` can use the bucket: the bucket must be
+  /// reachable, must allow reads of byte ranges, and must not belong to another slave or disk.
+  /// Changes nothing. Blocks.
   public func check(directory: String, disk: any Disk = Runtime.disk) throws(SegmentStoreError) {
     let files = SegmentFiles(disk: disk, directory: directory, bucket: nil)
     let claim = BucketClaim(self, files)
@@ -38,8 +40,7 @@ public struct BucketOptions: Sendable {
 public struct BucketStatus: Sendable, Equatable {
   public var name = ""
   public var uploadedBytes: UInt64 = 0
-  /// The size of the segments that only the local disk has. `backlogSeconds` says how long a full
-  /// segment has waited for its upload.
+  /// The total size of the segment files that are on the local disk and not yet in the bucket.
   public var backlogBytes: UInt64 = 0
   public var backlogSeconds: UInt64 = 0
   /// The time by which the bucket lags behind the local disk: every write that is at least this old

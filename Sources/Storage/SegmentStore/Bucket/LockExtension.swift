@@ -28,8 +28,9 @@ struct LockExtension {
 }
 
 extension SegmentStore {
-  /// Extends the Object Lock retention of all bucket objects that the store uses to `days` from
-  /// now. Call it once a day. Does nothing without a bucket, or if the bucket locks nothing.
+  /// Extends S3's protection against deletion (Object Lock) to `days` from now, for all uploaded
+  /// files that the store still uses. Call it once a day. Does nothing without a bucket, or if the
+  /// bucket locks nothing.
   public func extendLocks(days: Int) async throws {
     guard let options = files.bucket?.options, days > 0 else { return }
     let job = LockExtension(options: options, files: files, shared: shared)
