@@ -1,7 +1,8 @@
 import Base
 import Glibc
 
-/// Checks the files and folders that a command will write.
+/// Makes sure that the command line can write its output files and folders, and that no output
+/// overwrites an input or another output.
 package enum OutputPaths {
   /// Throws if one of the paths in `outputs` cannot be written, occurs twice, or is the same file
   /// as one of the command's `inputs`. Nil entries are ignored.

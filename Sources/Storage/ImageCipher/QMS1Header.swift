@@ -1,12 +1,11 @@
 import Base
 
 extension QMS1 {
-  /// The unencrypted start of a container, the encrypted form of a text in the cipher ``QMS1``
-  /// (docs/formats/qms1.md).
+  /// The unencrypted start of a container, which holds bytes that the cipher ``QMS1`` has encrypted
+  /// (docs/formats/qms1.md). It has their length, and their dimensions if they are a picture.
   ///
   /// The values are not verified before ``QMS1/decrypt(_:key:cores:)`` has checked the MAC, which
-  /// covers the header too. The dimensions only describe the picture; nothing is computed from
-  /// them.
+  /// covers the header too. Nothing is computed from the dimensions.
   public struct Header: Equatable, Sendable {
     public static let byteCount = 48
     public static let version: UInt8 = 1

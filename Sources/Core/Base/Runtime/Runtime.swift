@@ -29,7 +29,8 @@ public final class Runtime: Sendable {
     sharedQueue = BlockingQueue(width: 128, threads: threads)
   }
 
-  /// The runtime of the calling task or thread.
+  /// The clock, disk, random bytes and threads that the calling code must use. They are the
+  /// machine's own, unless a test or a simulation has replaced them with ``run(_:)``.
   public static var current: Runtime { passed ?? system }
 
   public static var clock: any Clock { current.clock }

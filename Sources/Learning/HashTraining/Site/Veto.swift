@@ -1,5 +1,6 @@
 /// A participant's test of the model after each round of a campaign. The participant objects if
-/// retrieval on its own pictures is clearly worse than with the earlier models of the stage.
+/// retrieval on its own pictures is clearly worse than after earlier rounds of the same stage. A
+/// stage is a run of rounds with the same settings, such as training with attacks.
 ///
 /// A loss of mean average precision counts if it exceeds the campaign's `veto_loss` by three
 /// standard errors. The error has two parts: the sampling of patients, and the fluctuation of
