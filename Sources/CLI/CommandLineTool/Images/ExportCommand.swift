@@ -174,8 +174,9 @@ struct ExportCommand: ClusterCommand {
     }
     guard !plan.files.isEmpty else {
       throw CommandFailure(
-        .notFound, "there is no such case, or its patient is withheld",
-        advice: "'sfmedir ls' marks withheld series", code: "NOT_FOUND")
+        .notFound, "there is no such case that you may export",
+        advice: "withheld patients are left out, and researchers see only what can be "
+          + "pseudonymised; a reader's 'sfmedir ls' shows all series", code: "NOT_FOUND")
     }
     return plan
   }

@@ -18,9 +18,10 @@ struct StudyWithholdCommand: ClusterCommand {
     abstract: "End sharing and training for a patient.",
     discussion: """
       Moves the patient's series to the collection 'default' and keeps them there, later uploads \
-      too. Your own site still finds them. The id of a study, series or file stands for its \
-      patient. An objection with --patient is recorded even if no file is stored yet; the exit \
-      code is then 66, because the id may be mistyped.
+      too. Researchers and the page no longer get them; readers of your site still find them on \
+      the command line. The id of a study, series or file stands for its patient. An objection \
+      with --patient is recorded even if no file is stored yet; the exit code is then 66, because \
+      the id may be mistyped.
 
       EXAMPLE
         sfmedir admin study withhold --patient 4711
