@@ -39,6 +39,8 @@ theme:
 extra_css: [site.css]
 extra:
   generator: false
+  # The logo would link to a folder, which opens no page without a server.
+  homepage: index.html
   # Without a script of this name, the plugin 'offline' loads one from another host.
   polyfills: [iframe-worker.js]
 
