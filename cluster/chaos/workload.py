@@ -12,6 +12,7 @@ from cluster.lab.harness import Failure, join
 # Percentages of the operations. Removals are rare, so that most files exist most of the time.
 MIX = {"upload": 36, "remove": 18, "get": 22, "list": 8, "query": 8, "series": 8}
 CALL_SECONDS = 4
+NOT_AVAILABLE = 69
 # One call stores all files before the first fault.
 FIRST_UPLOAD_SECONDS = 60
 # An upload retries after temporary errors. A call hangs if it exceeds its timeout by this time.
@@ -150,6 +151,10 @@ class Caller:
                 pass
         text = done.stderr.decode(errors="replace").strip()
         text = text or next((line["error"] for line in lines if "error" in line), "")
+        # During an outage the user's daemon answers from its earlier state, and says so
+        # (docs/design/cache.md). Such an answer proves nothing about the present state.
+        if done.returncode == 0 and any("as_of_milliseconds" in line for line in lines):
+            return NOT_AVAILABLE, [], "the answer states an earlier time", invoked, completed
         return done.returncode, lines, text, invoked, completed
 
     def _record(self, kind, call, effects):
