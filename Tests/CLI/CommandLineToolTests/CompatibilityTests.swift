@@ -68,6 +68,23 @@ import Testing
     }
   }
 
+  /// A renamed key passes the test above if another command or a message still has its old name.
+  /// But its new name is in no list.
+  @Test func theCodeWritesOnlyListedKeys() throws {
+    let code = try ["CommandLineTool", "ClusterClient", "ArchiveReader", "Terminal"].flatMap {
+      try texts(below: "Sources/CLI/\($0)", ending: ".swift")
+    }
+    let written = Set(code.flatMap(\.writtenKeys))
+    try #require(written.count > 200, "the test does not understand the code any more")
+    let promised = try sections(of: "json-keys.txt").values.joined().flatMap(\.words)
+    let outsideOfHelp = [
+      "type", "exit_status", "distance", "campaign", "classes", "pictures", "precision",
+      "precision_without", "code_space", "indexed_files", "index_complete_milliseconds",
+    ]
+    let unlisted = written.subtracting(promised + outsideOfHelp)
+    #expect(unlisted.isEmpty, "add new keys to json-keys.txt, and rename none: \(unlisted)")
+  }
+
   /// An image is no unit of the archive (docs/architecture.md#terms).
   @Test(arguments: ["json-keys.txt", "http-api.txt"])
   func noFrozenNameCallsAFileAnImage(list: String) throws {
@@ -176,6 +193,18 @@ private struct APIDocument {
 extension String {
   fileprivate var lines: [String] { utf8.split(separator: 10).map { String(Substring($0)) } }
   fileprivate var words: [String] { split { !$0.isInName }.map(String.init) }
+
+  /// The literals in Swift code that get a JSON value, as in `line["key"] = .string(text)` and
+  /// `["key": JSONValue(count)]`.
+  fileprivate var writtenKeys: [String] {
+    let pieces = utf8.split(separator: UInt8(ascii: "\"")).map { String(Substring($0)) }
+    let values = ["JSONValue", ".string(", ".bool(", ".array(", ".object("]
+    return zip(pieces, pieces.dropFirst()).compactMap { key, rest in
+      guard let sign = ["] =", ":"].first(where: rest.hasPrefix) else { return nil }
+      let value = rest.dropFirst(sign.count).drop(while: \.isWhitespace)
+      return key.allSatisfy(\.isInName) && values.contains(where: value.hasPrefix) ? key : nil
+    }
+  }
 }
 
 extension Character {
