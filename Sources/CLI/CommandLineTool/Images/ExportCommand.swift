@@ -176,7 +176,7 @@ struct ExportCommand: ClusterCommand {
       throw CommandFailure(
         .notFound, "there is no such case that you may export",
         advice: "withheld patients are left out, and researchers see only what can be "
-          + "pseudonymised; a reader's 'sfmedir ls' shows all series", code: "NOT_FOUND")
+          + "pseudonymised; a reader's 'sfmedir ls --all' shows all series", code: "NOT_FOUND")
     }
     return plan
   }

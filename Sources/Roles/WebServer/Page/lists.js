@@ -134,8 +134,9 @@ export function askToExport(what, parameters, resolve) {
     choice(
       nameless,
       "Without names",
-      "Pseudonyms, shifted dates, and diagnoses of one word. Other labels, reports, a list's " +
-        "titles and notes, and pictures that may show text or a face are left out.",
+      "Pseudonyms, shifted dates, and diagnoses of one ASCII word. Other labels, reports, " +
+        (session.has("reader") ? "a list's titles and notes, " : "") +
+        "and pictures that may show text or a face are left out.",
     ),
     session.has("reader") &&
       choice(option(false), "With names", "The original files, with all labels and reports."),
