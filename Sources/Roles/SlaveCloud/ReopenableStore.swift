@@ -10,7 +10,7 @@ import SegmentStore
 /// Reopening recovers the segments from their bytes, as after a crash, and trusts nothing that was
 /// not synchronized.
 final class ReopenableStore: Sendable {
-  private let directory: String
+  let directory: String
   private let disk: any Disk
   private let configuration: SegmentStoreConfiguration
   private let logger: Logger
@@ -18,6 +18,8 @@ final class ReopenableStore: Sendable {
     var store: SegmentStore
     var trash: Trash
     var report: RecoveryReport
+    /// The folder as it was when the store was opened, or nil if it could not be examined.
+    var folder: FileStatus?
     var isReopening = false
     var isStopped = false
     /// A new random number each time the store is opened.
@@ -36,7 +38,8 @@ final class ReopenableStore: Sendable {
     self.logger = logger
     let (store, report) = try SegmentStore.open(
       directory: directory, disk: disk, configuration: configuration)
-    state = Locked(State(store: store, trash: Trash(in: store), report: report))
+    let folder = try? disk.status(of: directory, followingLinks: true)
+    state = Locked(State(store: store, trash: Trash(in: store), report: report, folder: folder))
     log(report)
   }
 
@@ -45,6 +48,15 @@ final class ReopenableStore: Sendable {
   var parts: ShadowParts { trash.parts }
   var report: RecoveryReport { state.withLock { $0.report } }
   var instance: UInt64 { state.withLock { $0.instance } }
+
+  /// Whether the folder was deleted, moved, unmounted or replaced since the store was opened. Its
+  /// open files may still work then, but a restart would not find them. This blocks on the disk.
+  func hasLostFolder() -> Bool {
+    guard let opened = state.withLock({ $0.folder }),
+      let present = try? disk.status(of: directory, followingLinks: true)
+    else { return true }
+    return present.identity != opened.identity
+  }
 
   /// Makes the leader compare the shadows with its placements, as after a restart.
   func requestReconciliation() {
@@ -129,11 +141,13 @@ final class ReopenableStore: Sendable {
       let (store, report) = try await blocking {
         try SegmentStore.open(directory: directory, disk: disk, configuration: configuration)
       }
+      let folder = await blocking { try? disk.status(of: directory, followingLinks: true) }
       let trash = Trash(in: store)
       let isStopped = state.withLock { state in
         state.store = store
         state.trash = trash
         state.report = report
+        state.folder = folder
         state.instance = Runtime.entropy.uniform(below: .max)
         state.isReopening = false
         return state.isStopped

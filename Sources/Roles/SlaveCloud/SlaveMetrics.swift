@@ -4,7 +4,7 @@ import Monitoring
 extension SlaveService {
   /// Adds the metrics of the slave's disk, shadows and bucket to the page.
   public func collect(into page: inout MetricsPage) async {
-    let status = await status()
+    let status = status(freeBytes: try? await folder.freeSpaceBytes())
     page.gauge("sfmedir_store_shadows", "Stored shadows.", status.shadows)
     page.gauge(
       "sfmedir_store_deleted_shadows", "Deleted shadows that are still kept.", status.deletedShadows

@@ -13,7 +13,7 @@ import SegmentStore
 public final class SlaveService: Sendable {
   let node: String
   public let directory: String
-  private let disk: any Disk
+  let folder: DataFolder
   private let segments: ReopenableStore
   let maintenance: SegmentMaintenance
   let blocks: BlockStore
@@ -28,7 +28,6 @@ public final class SlaveService: Sendable {
   let deletions = Locked(RecentDeletions())
   private let clock: any Clock
   private let shadowsInMemory: AdmissionGate
-  private let reserveBytes: UInt64
   private let logger: Logger
 
   /// The length of a shadow's name in bytes.
@@ -50,7 +49,6 @@ public final class SlaveService: Sendable {
     let logger = workers.logger
     self.node = node
     self.directory = directory
-    self.disk = disk
     self.logger = logger
     shadowsInMemory = AdmissionGate(
       name: "shadows being stored", places: Self.maximumShadowsInMemory,
@@ -60,13 +58,15 @@ public final class SlaveService: Sendable {
     marks = MasterMarks(in: segments.store)
     massDeletion = LossAlarm("mass deletion", undoDays: settings.undoDays, audit: audit)
     clock = workers.clock
-    reserveBytes = settings.reserveBytes
     var ofJournal = configuration
     ofJournal.bucket = journalBucket
     ofJournal.maximumSegmentSizeBytes = min(configuration.maximumSegmentSizeBytes, 64 << 20)
+    let journalPath = "\(directory)/\(StoreCopy.journalFolder)"
     let journal = try ReopenableStore(
-      directory: "\(directory)/\(StoreCopy.journalFolder)", disk: disk, configuration: ofJournal,
-      logger: logger)
+      directory: journalPath, disk: disk, configuration: ofJournal, logger: logger)
+    folder = DataFolder(
+      node: node, path: directory, disk: disk, stores: [segments, journal],
+      reserveBytes: settings.reserveBytes)
     blocks = BlockStore(journal, clock: clock)
     let lastDeletion = [segments, journal].compactMap { $0.trash.period?.upperBound }.max()
     let running = RunningClock(in: journal.store, lastDeletion: lastDeletion, clock: clock)
@@ -144,7 +144,9 @@ public final class SlaveService: Sendable {
     }
     router.unary(SlaveCloudMethods.slaveStatus) { _, context in
       if context.identity.role == .master { self.readyAt.withLock { $0 = min($0, .now) } }
-      return await self.status()
+      // Ask the disk first, because that may take time. If the folder is gone, the call fails, so
+      // that masters count the slave's shadows as unavailable.
+      return self.status(freeBytes: try await self.folder.freeSpaceBytes())
     }
     router.unary(SlaveCloudMethods.keepMark) { mark, context in
       guard self.marks.see(mark, from: context.identity.node) else { throw self.noVoter(context) }
@@ -164,7 +166,7 @@ public final class SlaveService: Sendable {
     let header = try await call.receiveMessage()
     try check(header.name)
     if let mark = header.mark { marks.see(mark, from: call.context.identity.node) }
-    try await checkFreeSpace(for: header.bodyBytes)
+    try await folder.checkRoom(for: header.bodyBytes)
     guard header.bodyBytes <= Self.maximumShadowBytes else {
       throw RPCError(.invalidShadow, "no shadow has \(header.bodyBytes) bytes")
     }
@@ -202,7 +204,7 @@ public final class SlaveService: Sendable {
     for part in 0...count / ShadowParts.partBytes {
       let bytes = try await reader.next(ShadowParts.partBytes)
       // Other shadows may have filled the disk meanwhile.
-      if part > 0 { try await checkFreeSpace(for: UInt64(bytes.count)) }
+      if part > 0 { try await folder.checkRoom(for: UInt64(bytes.count)) }
       if try await write(bytes, as: part) { isNew = true }
     }
     return isNew
@@ -275,7 +277,7 @@ public final class SlaveService: Sendable {
     else {
       throw RPCError(.invalidArgument, "the blocks have invalid names, or exceed one call")
     }
-    try await checkFreeSpace(for: count, isJournal: true)
+    try await folder.checkRoom(for: count, isJournal: true)
     let (bytes, memory) = try await call.receiveBulk(
       count: count, maximum: BlockName.maximumBytes, entering: shadowsInMemory,
       workBytes: 3 * Int(count))
@@ -414,9 +416,7 @@ public final class SlaveService: Sendable {
     return ListShadowsReply(names: Array(names.prefix(limit)), more: names.count > limit)
   }
 
-  func status() async -> SlaveStatusReply {
-    // Ask the disk first, because that may take time. The other values are then from one moment.
-    let free = await freeSpaceBytes()
+  func status(freeBytes free: UInt64?) -> SlaveStatusReply {
     let statistics = store.statistics()
     let trash = segments.trash.totals
     let (mark, isVoid) = marks.status
@@ -424,7 +424,7 @@ public final class SlaveService: Sendable {
       node: node,
       shadows: UInt64(max(0, statistics.keys - segments.parts.furtherCount - 2 * trash.count)),
       storedBytes: statistics.liveSizeBytes - min(statistics.liveSizeBytes, trash.sizeBytes),
-      diskBytes: statistics.totalSizeBytes, freeBytes: free ?? 0, reserveBytes: reserveBytes,
+      diskBytes: statistics.totalSizeBytes, freeBytes: free ?? 0, reserveBytes: folder.reserveBytes,
       instance: segments.instance, mark: mark, version: Build.version,
       deletedShadows: UInt64(trash.count), markIsVoid: isVoid)
     reply.runningSeconds = maintenance.running.seconds
@@ -445,24 +445,6 @@ public final class SlaveService: Sendable {
       reply.lastFullScrubMilliseconds, ofJournal.progress.lastFullAt?.milliseconds ?? 0)
     reply.scrubFindings += UInt64(max(ofJournal.findings, ofJournal.lastFindings))
     return reply
-  }
-
-  /// Refuses a shadow before its bytes arrive if the disk is nearly full. A write that runs out of
-  /// space would make the whole store read-only.
-  private func checkFreeSpace(for bytes: UInt64, isJournal: Bool = false) async throws(RPCError) {
-    // Removals and objections must still work on a slave that takes no more shadows.
-    let reserve = reserveBytes / (isJournal ? 8 : 2)
-    let (needed, overflow) = bytes.addingReportingOverflow(reserve)
-    guard let free = await freeSpaceBytes(), overflow || free < needed else { return }
-    throw RPCError(
-      .diskNearlyFull,
-      "\(node): disk is nearly full (\(free) bytes free, \(reserve) reserved)")
-  }
-
-  /// Returns the free space of the disk, or nil if it is unknown. The system call may block, so it
-  /// must not run on the event loop.
-  private func freeSpaceBytes() async -> UInt64? {
-    try? await blocking { [disk, directory] in try disk.freeSpaceBytes(directory) }
   }
 
   private func checkCount(_ list: [[UInt8]]) throws(RPCError) {

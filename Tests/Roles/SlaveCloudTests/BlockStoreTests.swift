@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import SegmentStore
 import TestScheduling
 import TestSupport
 import Testing
@@ -57,6 +58,39 @@ import Testing
     #expect(try await list().keys.map { BlockName($0)?.sequence } == [3, 5, 6])
   }
 
+  @Test(arguments: ["segments", "segments/\(StoreCopy.journalFolder)"], [false, true])
+  func aSlaveWithoutItsFolderFailsUntilItReturns(name: String, isReplaced: Bool) async throws {
+    let path = slave.directory.path(name)
+    try disk.rename(path, to: slave.directory.path("away"))
+    if isReplaced { try disk.createDirectories(path) }
+    let calls: [() async throws -> Void] = [
+      { _ = try await slave.status() },
+      { try await put(block(1)) },
+      { try await slave.put([1], named: Array(0..<16)) },
+    ]
+    for call in calls {
+      let error = await #expect(throws: RPCError.self) { try await call() }
+      #expect(error?.reason == .storageFailed && error?.message.contains(path) == true)
+    }
+    try disk.removeTree(path)
+    try disk.rename(slave.directory.path("away"), to: path)
+    for call in calls { try await call() }
+  }
+
+  @Test func aStoreThatIsReopenedAfterAFailureMayHaveAnotherFolder() async throws {
+    disk.isFull = true
+    await #expect(throws: (any Error).self) {
+      try await slave.service.blocks.put([block(1)], for: nil)
+    }
+    disk.isFull = false
+    let path = slave.service.blocks.segments.directory
+    try disk.rename(path, to: slave.directory.path("failed"))
+    await #expect(throws: RPCError.self) { try await slave.status() }
+    await slave.service.reopen()
+    try await put(block(1))
+    #expect(try await !slave.status().readOnly)
+  }
+
   @Test func noWriteChangesTheBytesOrTheArrivalOfABlock() async throws {
     let genuine = block(1)
     let forged = block(1)
@@ -69,7 +103,7 @@ import Testing
     let store = again.service.journalMaintenance.segments.store
     #expect(try await store.read(key: genuine.key) == arrival + genuine.bytes)
     #expect(try await store.read(key: forged.key) == clock.storedDate + forged.bytes)
-    #expect(await again.service.status().shadows == 0)
+    #expect(try await again.status().shadows == 0)
   }
 
   @Test func theRevisionStaysOnlyWhileKeysAreAddedAtTheEnd() async throws {
@@ -110,9 +144,9 @@ import Testing
     let before = try await list().revision
     try damageSegments(in: slave.directory.path("segments/journal"), from: 500, every: 10_000)
     await slave.service.maintenance.scrub(steps: 10)
-    #expect(await slave.service.status().lastFullScrubMilliseconds == 0)
+    #expect(try await slave.status().lastFullScrubMilliseconds == 0)
     await slave.service.journalMaintenance.scrub(steps: 10)
-    let status = await slave.service.status()
+    let status = try await slave.status()
     #expect(status.lastFullScrubMilliseconds > 0 && status.scrubFindings == 1)
     let after = try await list()
     #expect(after.keys == [] && after.revision != before)

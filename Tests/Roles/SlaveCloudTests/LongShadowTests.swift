@@ -32,7 +32,7 @@ import Testing
     await first.stop()
     let slave = try ServedSlave(in: first.directory)
     #expect(try await listed(slave) == [name])
-    #expect(await slave.service.status().shadows == 1)
+    #expect(try await slave.status().shadows == 1)
     #expect(try await sha256(get(slave)) == sha256(body))
     let range = Self.part - 9..<min(count, Self.part + 9)
     #expect(try await get(slave, range)[...] == body[range])
@@ -71,12 +71,12 @@ import Testing
     #expect(((try? await call.receiveOnly()) != nil) == isComplete)
     #expect(try await listed(slave).count == (isComplete ? 1 : 0))
     try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]))
-    let status = await slave.service.status()
+    let status = try await slave.status()
     #expect((status.shadows, status.deletedShadows, status.storedBytes) == (0, 1, 0))
     let sample = Array(body[Self.part...].prefix(32))
     #expect(try await slave.keeps(sample))
     clock.advance(seconds: 15 * 86_400)
     #expect(try await !slave.keeps(sample))
-    #expect(await slave.service.status().shadows == 0)
+    #expect(try await slave.status().shadows == 0)
   }
 }

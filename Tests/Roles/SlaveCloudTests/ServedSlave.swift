@@ -61,6 +61,10 @@ struct ServedSlave {
     try await (caller ?? channel).unary(method, request, CallOptions(timeout: .seconds(120)))
   }
 
+  func status() async throws -> SlaveStatusReply {
+    try await call(SlaveCloudMethods.slaveStatus, Empty())
+  }
+
   func put(_ body: [UInt8], named name: [UInt8]) async throws {
     let call = try await channel.open(
       SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(120)))
