@@ -56,6 +56,16 @@ import Testing
     #expect(throws: DiskError.self) { try share.createSecretDirectory(folder.path("identity")) }
   }
 
+  @Test func theWayToAFolderForSecretsSurvivesAPowerFailure() throws {
+    let folder = try TemporaryDirectory()
+    let disk = FillableDisk()
+    try disk.createDirectories(folder.path("state"))
+    try disk.createSecretDirectory(folder.path("state/mo-1/identity"))
+    let needed =
+      [folder.path] + ["state", "state/mo-1", "state/mo-1/identity"].map { folder.path($0) }
+    #expect(disk.synchronizedFolders.withLock { $0 }.isSuperset(of: needed))
+  }
+
   @Test func aFileThatCannotBeExaminedIsNotMissing() throws {
     let folder = try TemporaryDirectory()
     let file = try folder.write("file", [1])

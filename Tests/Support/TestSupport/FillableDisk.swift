@@ -7,6 +7,8 @@ public final class FillableDisk: Disk, @unchecked Sendable {
   private let full = Locked(false)
   private let free = Locked<UInt64>(1 << 40)
   private let synchronizesFolders: Bool
+  /// The paths of the folders whose entries were flushed.
+  public let synchronizedFolders = Locked<Set<String>>([])
   private let whenAsked: @Sendable () -> Void
 
   /// - Parameter whenAsked: called by each ``freeSpaceBytes(_:)`` on the caller's thread.
@@ -64,6 +66,7 @@ public final class FillableDisk: Disk, @unchecked Sendable {
   public func synchronizeDirectory(_ path: String) throws(DiskError) {
     if !synchronizesFolders { throw DiskError(.synchronizeDirectory, path, code: EINVAL) }
     try real.synchronizeDirectory(path)
+    synchronizedFolders.withLock { _ = $0.insert(path) }
   }
   public func createDirectory(_ path: String, mode: FilePermissions) throws(DiskError) -> Bool {
     try real.createDirectory(path, mode: mode)

@@ -111,12 +111,23 @@ extension Disk {
   /// Creates a folder for secrets if it does not exist. Throws if other users may access the
   /// folder, or if the file system cannot flush the folder's entries to disk. Each daemon has such
   /// a folder in its state directory.
+  ///
+  /// The folder and all folders above it survive a power failure afterwards.
   public func createSecretDirectory(_ path: String) throws(DiskError) {
     try createDirectories(path)
     guard try status(of: path, followingLinks: true)?.isExposed == false else {
       throw .exposed(path: path)
     }
     try synchronizeDirectory(path)
+    // Any of the folders above may be new, also from an earlier attempt. One that cannot be read or
+    // flushed was not created by a daemon.
+    var folder = path
+    while folder != folder.parentFolder {
+      folder = folder.parentFolder
+      do { try synchronizeDirectory(folder) } catch {
+        guard [EACCES, EINVAL, EROFS, EPERM].contains(error.code) else { throw error }
+      }
+    }
   }
 
   /// Creates a folder in TMPDIR, or in /tmp, that only its owner can access, and returns its path.
