@@ -244,4 +244,15 @@ import Testing
       group: cluster.harnesses[0].group, logger: cluster.harnesses[0].logger)
     for _ in 0..<20 { #expect(try await client.ask(nonIdempotentMethod) == 1) }
   }
+
+  @Test func aServerOfAnotherSiteIsNotUsed() async throws {
+    let cluster = try Cluster(1) { index, _ in reply(index) }
+    let client = ServiceClient(
+      [ServiceClient.Endpoint(cluster.address(0))],
+      tls: try .client(cluster.authority.credentials(.master, "node-1")),
+      expecting: PeerExpectation(cluster: "test", role: .slave, site: "elsewhere"),
+      group: cluster.harnesses[0].group, logger: cluster.harnesses[0].logger)
+    let error = await failure { try await client.ask() }
+    #expect(error?.message.contains("elsewhere") == true, "\(String(describing: error))")
+  }
 }

@@ -57,9 +57,9 @@ public final class ServiceClient: Sendable {
   /// - Parameters:
   ///   - endpoints: the servers; at least one.
   ///   - tls: the client's certificate, and the certificate authority that it trusts.
-  ///   - expectation: the cluster and the role that each server's certificate must name. If an
+  ///   - expectation: the cluster, role and site that each server's certificate must name. If an
   ///     endpoint has no `node`, the server must have the expectation's `node`, unless that is nil
-  ///     too. The expectation's `site` is not checked.
+  ///     too.
   ///   - group: the event loops that run the connections.
   ///   - logger: the log of the channels.
   ///   - configuration: the rules for retries, for failing servers and for following the leader.
@@ -76,7 +76,7 @@ public final class ServiceClient: Sendable {
         address: endpoint.address, tls: tls,
         expecting: PeerExpectation(
           cluster: expectation.cluster, role: expectation.role,
-          node: endpoint.node ?? expectation.node),
+          node: endpoint.node ?? expectation.node, site: expectation.site),
         group: group, logger: logger, limits: configuration.limits, interceptors: interceptors)
     }
     self.init(
