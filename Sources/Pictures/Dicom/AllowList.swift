@@ -78,7 +78,7 @@ struct AllowList {
       if treatment == .keep || tag == .codeValue, let bytes = result.bytes(tag),
         values.occur(in: bytes, as: vr)
       {
-        throw .namesPatient
+        throw .namesPatient(attribute: tag)
       }
     }
     return result

@@ -36,9 +36,11 @@ public struct Pseudonymiser: Sendable {
     var syntax = isDeflated ? TransferSyntax.explicitLittleEndian : object.transferSyntax
     if clean.isBigEndian { syntax = TransferSyntax.explicitBigEndian }
     let output = clean.file(transferSyntax: syntax)
-    guard !pixels.contain(values), !values.occur(in: ArraySlice(syntax.utf8), as: .ui),
-      !values.occur(in: ArraySlice(original.classUID.utf8), as: .ui)
-    else { throw .namesPatient }
+    if pixels.contain(values) { throw .namesPatient(attribute: .pixelData) }
+    for (tag, uid) in [(DicomTag.transferSyntaxUID, syntax), (.classUID, original.classUID)]
+    where values.occur(in: ArraySlice(uid.utf8), as: .ui) {
+      throw .namesPatient(attribute: tag)
+    }
     let shared = pixels.unchanged.map { ($0, $0.lowerBound + output.count - pixels.end) }
     guard let remainder = Remainder.make(of: file, shared: isDeflated ? [] : shared) else {
       throw .unparsable(.tooLarge)

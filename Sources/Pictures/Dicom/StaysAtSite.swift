@@ -6,7 +6,9 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
   case document
   case derived
   case unknownEncoding
-  case namesPatient
+  /// A shared part has the patient's name or id, or a true date. `attribute` is nil for a picture
+  /// that is not DICOM.
+  case namesPatient(attribute: DicomTag?)
   case cannotBeRebuilt
   case burnedIn(BurnedInRisk)
 
@@ -19,8 +21,9 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
     case .derived:
       "a segmentation, parametric map or radiotherapy object is useless without its own attributes"
     case .unknownEncoding: "the compressed pixels cannot be checked for comments"
-    case .namesPatient:
-      "the patient's name or id, or a true date, is in a part that would be shared"
+    case .namesPatient(let attribute):
+      "the patient's name or id, or a true date, is in "
+        + (attribute.map { "the attribute \($0), which" } ?? "a part that") + " would be shared"
     case .cannotBeRebuilt: "the original cannot be rebuilt from the pseudonymised file"
     case .burnedIn(let risk): "the pixels may show text (\(risk.rawValue))"
     }

@@ -45,7 +45,9 @@ import Testing
       $0.set(.studyDate, "20220222")
       $0.set(tag, text)
     }
-    #expect(throws: StaysAtSite.namesPatient) { try pseudonymiser.pseudonymise(file) }
+    let refusal = #expect(throws: StaysAtSite.self) { try pseudonymiser.pseudonymise(file) }
+    #expect(refusal == .namesPatient(attribute: tag))
+    #expect(refusal?.description.contains("the attribute \(tag)") == true)
   }
 
   @Test(arguments: [

@@ -229,7 +229,7 @@ public struct PreparedFile: Sendable {
       let remainder = isSame ? [] : clean.remainder(of: bytes)
     else { throw .unknownEncoding }
     guard !PatientValues(id: labels[Label.patient] ?? "").occur(in: clean.file[...]) else {
-      throw .namesPatient
+      throw .namesPatient(attribute: nil)
     }
     // Arrays with the same storage need no second comparison.
     return (isSame ? bytes : clean.file, remainder, nil)
