@@ -114,6 +114,13 @@ import Testing
     #expect(table.rows.first?.last == "grade=4 finding=nodule (frame 2, box 1,2,3,4)")
   }
 
+  @Test func theNameOfAPseudonymisedFileDescribesNoSeries() {
+    var metadata = FileMetadata(fileName: "f1.dcm", dicom: DicomAttributes(bodyPart: "KNEE"))
+    #expect(CaseLine.description(metadata) == "f1.dcm")
+    metadata.pseudonymised = true
+    #expect(CaseLine.description(metadata) == "KNEE")
+  }
+
   @Test func aSeriesShowsNoLabelThatItOverrides() {
     let labels = [
       Label(key: "k", value: "own", level: .series), Label(key: "k", value: "slice", level: .file),

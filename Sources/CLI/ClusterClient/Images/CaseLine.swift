@@ -86,11 +86,11 @@ package enum CaseLine {
 
   /// Returns a short text for a file in a table: the DICOM description of its series, or else of
   /// its study. If it has neither, returns the body part if `files`, the number of files in the
-  /// series, is above 1, and otherwise the file name.
+  /// series, is above 1 or the file is pseudonymised. Otherwise returns the file name.
   package static func description(_ metadata: FileMetadata, files: UInt64 = 1) -> String {
     let texts = [metadata.dicom?.seriesDescription, metadata.dicom?.studyDescription]
     return texts.compactMap { $0 }.first { !$0.isEmpty }
-      ?? (files > 1 ? metadata.dicom?.bodyPart ?? "" : metadata.fileName)
+      ?? (files > 1 || metadata.pseudonymised ? metadata.dicom?.bodyPart ?? "" : metadata.fileName)
   }
 
   /// Returns the study date as YYYY-MM-DD, or an empty string if the file has none.
