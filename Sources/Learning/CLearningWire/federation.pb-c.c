@@ -256,7 +256,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__held_out_precision__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__held_out_precision__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__round_record__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__round_record__field_descriptors[18] =
 {
   {
     "round",
@@ -462,6 +462,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__round_record__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "invited",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RoundRecord, invited),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__round_record__field_indices_by_name[] = {
   16,   /* field[16] = attacked */
@@ -469,6 +481,7 @@ static const unsigned sfmedir__v1__round_record__field_indices_by_name[] = {
   12,   /* field[12] = clipped */
   5,   /* field[5] = counted */
   7,   /* field[7] = ended_at_milliseconds */
+  17,   /* field[17] = invited */
   14,   /* field[14] = loss */
   6,   /* field[6] = model_digest */
   13,   /* field[13] = norm */
@@ -485,7 +498,7 @@ static const unsigned sfmedir__v1__round_record__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__round_record__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__round_record__descriptor =
 {
@@ -495,7 +508,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__round_record__descriptor =
   "Sfmedir__V1__RoundRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RoundRecord),
-  17,
+  18,
   sfmedir__v1__round_record__field_descriptors,
   sfmedir__v1__round_record__field_indices_by_name,
   1,  sfmedir__v1__round_record__number_ranges,

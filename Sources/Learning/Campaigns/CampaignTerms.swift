@@ -237,9 +237,12 @@ extension CampaignTerms {
   /// are added (docs/design/federation.md, section 3.2). In the sum, each result is weighted by its
   /// site's number of pictures, up to ``weightCap``.
   ///
-  /// - Parameter counted: the number of participants whose results are in the sum.
-  public func roundingError(ofParticipants counted: Int) -> Double {
-    let invited = Double(max(counted, participants.count))
+  /// - Parameters:
+  ///   - counted: the number of participants whose results are in the sum.
+  ///   - invited: the number of participants that were invited to the round, which has set the
+  ///     precision of the numbers.
+  public func roundingError(counted: Int, invited: Int) -> Double {
+    let invited = Double(max(counted, min(invited, Self.maximumParticipants)))
     let step = Double(weightCap) * 2 * invited * Double(normBound) / 0x1p30
     return step * (Double(counted) / 12).squareRoot()
   }

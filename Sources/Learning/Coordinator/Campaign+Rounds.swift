@@ -193,12 +193,13 @@ extension Campaign {
       history[place].objectors = Set(history[place].objectors + objectors).sorted()
     }
     let began = attendance.trainedAtMilliseconds
+    let invited = UInt32(round?.invited.count ?? 0)
     round = nil
     attendance = StoredOrder()
     return RoundRecord(
       round: summary.round, stage: summary.stage, position: model.facts.position, result: result,
       reason: reason, endedAtMilliseconds: now,
-      sessionMilliseconds: began == 0 ? 0 : now - min(now, began))
+      sessionMilliseconds: began == 0 ? 0 : now - min(now, began), invited: invited)
   }
 
   private mutating func record(_ entry: RoundRecord) -> Action {

@@ -1,3 +1,4 @@
+import Base
 import Campaigns
 import Federation
 import LearningMessages
@@ -74,7 +75,7 @@ struct Campaign: Sendable {
 
 extension Campaign {
   init(
-    _ terms: CampaignTerms, id: [UInt8], parameters: [Float], startedBy officer: String,
+    _ terms: CampaignTerms, id: CampaignID, parameters: [Float], startedBy officer: String,
     at now: UInt64
   ) throws(RPCError) {
     let most =
@@ -90,7 +91,8 @@ extension Campaign {
     self.init(
       terms: terms,
       summary: CampaignSummary(
-        id: id, name: terms.name, state: .registered, parameterCount: UInt32(parameters.count),
+        id: id.bytes, name: terms.name, state: .registered,
+        parameterCount: UInt32(parameters.count),
         startedBy: officer),
       model: Checkpoint(
         facts: StoredModel(normBound: terms.normBound.bitPattern),

@@ -114,7 +114,8 @@ actor Coordinator {
         "at most \(Self.maximumOpenCampaigns) open campaigns, \(Self.maximumCampaigns) in all")
     }
     let campaign = try Campaign(
-      terms, id: Runtime.entropy.bytes(16), parameters: ParameterBytes.decode(parameters) ?? [],
+      terms, id: CampaignID(prefixOf: Runtime.entropy.bytes(16)),
+      parameters: ParameterBytes.decode(parameters) ?? [],
       startedBy: officer, at: clock.wallMilliseconds())
     let entry = Entry(campaign, CampaignFolder("\(path)/\(terms.name)", disk: disk))
     try save(campaign, after: [], entry)
@@ -125,14 +126,14 @@ actor Coordinator {
   }
 
   @discardableResult
-  func step(_ event: Campaign.Event, in id: [UInt8]) throws -> CampaignSummary {
+  func step(_ event: Campaign.Event, in id: CampaignID?) throws -> CampaignSummary {
     let entry = try entry(id)
     try step(event, entry)
     return entry.campaign.summary
   }
 
   func step(_ event: Campaign.Event, named name: String) throws -> CampaignSummary {
-    try step(event, in: entry(named: name).campaign.summary.id)
+    try step(event, in: CampaignID(entry(named: name).campaign.summary.id))
   }
 
   func list() throws -> [CampaignSummary] {
@@ -151,7 +152,7 @@ actor Coordinator {
   func follow(
     _ request: FollowRequest, as name: String, atMost maximumWait: Duration
   ) async throws -> CampaignView {
-    let entry = try entry(request.campaign)
+    let entry = try entry(CampaignID(request.campaign))
     entry.followers.removeValue(forKey: name)?.wait.finish()
     let present = view(entry, for: name)
     guard present.sequence == request.sequence else { return present }
@@ -170,7 +171,7 @@ actor Coordinator {
   }
 
   func commonModel(_ request: CommonModelRequest, for name: String) throws -> Download {
-    let entry = try entry(request.campaign)
+    let entry = try entry(CampaignID(request.campaign))
     try entry.campaign.round(request.round, of: name)
     if let download = entry.download { return download }
     let bytes = ParameterBytes.encode(entry.campaign.orderedParameters)
@@ -181,7 +182,7 @@ actor Coordinator {
 
   /// Checks an upload before its bytes take memory, and returns their number.
   func admit(_ header: UpdateHeader, from name: String) throws -> Int {
-    let round = try entry(header.campaign).campaign.round(header.round, of: name)
+    let round = try entry(CampaignID(header.campaign)).campaign.round(header.round, of: name)
     let count = round.order.uploadBytes
     guard header.sizeBytes == count else {
       throw FederationError(.badLength, "an upload has \(count) bytes, not \(header.sizeBytes)")
@@ -286,9 +287,12 @@ actor Coordinator {
     return enrolled
   }
 
-  private func entry(_ id: [UInt8]) throws -> Entry {
+  /// Returns the campaign with this id. Nil stands for a malformed id, which no campaign has.
+  private func entry(_ id: CampaignID?) throws -> Entry {
     try checkIsReady()
-    if let entry = entries.values.first(where: { $0.campaign.summary.id == id }) { return entry }
+    if let entry = entries.values.first(where: { $0.campaign.summary.id == id?.bytes }) {
+      return entry
+    }
     // Participants give up a campaign that does not exist. This one may still be repaired.
     guard unreadable.isEmpty else { throw Self.cannotRead("a campaign") }
     throw RPCError(.noSuchCampaign, "the coordinator does not have this campaign")

@@ -44,10 +44,11 @@ final class FederationService: Sendable {
   private func registerParticipantMethods(on router: inout Router) {
     unary(&router, FederationMethods.consent) { [self] request, context in
       try await changeConsent(
-        .consent(from: context.identity.node, request), in: request.campaign, context)
+        .consent(from: context.identity.node, request), in: CampaignID(request.campaign), context)
     }
     unary(&router, FederationMethods.leave) { [self] request, context in
-      try await changeConsent(.leave(context.identity.node), in: request.campaign, context)
+      try await changeConsent(
+        .leave(context.identity.node), in: CampaignID(request.campaign), context)
     }
     unary(&router, FederationMethods.follow) { [self] request, context in
       let maximumWait = max(.zero, min(Self.longestFollow, context.remaining - .seconds(1)))
@@ -63,20 +64,20 @@ final class FederationService: Sendable {
     unary(&router, FederationMethods.judge) { [self] request, context in
       let summary = try await coordinator.step(
         .judge(from: context.identity.node, round: request.round, objects: request.objects),
-        in: request.campaign)
+        in: CampaignID(request.campaign))
       if request.objects { context.audit(detail: "\(summary.name), order \(request.round)") }
       return Empty()
     }
     unary(&router, FederationMethods.decline) { [self] request, context in
       try await coordinator.step(
         .decline(from: context.identity.node, round: request.round, reason: request.reason),
-        in: request.campaign)
+        in: CampaignID(request.campaign))
       return Empty()
     }
     unary(&router, FederationMethods.answer) { [self] request, context in
       try await coordinator.step(
         .message(from: context.identity.node, round: request.round, request.answer),
-        in: request.campaign)
+        in: CampaignID(request.campaign))
       return Empty()
     }
     transfer(&router, FederationMethods.upload) { [self] call in
@@ -90,7 +91,7 @@ final class FederationService: Sendable {
         upload.pass.leave()
       }
       try await coordinator.step(
-        .message(from: name, round: header.round, upload.bytes), in: header.campaign)
+        .message(from: name, round: header.round, upload.bytes), in: CampaignID(header.campaign))
       try await call.send(Empty())
     }
   }
@@ -131,7 +132,7 @@ final class FederationService: Sendable {
   /// Applies a consent or a withdrawal, with a rate limit. Other calls of a participant need none,
   /// because a round bounds the writes that they cause.
   private func changeConsent(
-    _ event: Campaign.Event, in id: [UInt8], _ context: CallContext
+    _ event: Campaign.Event, in id: CampaignID?, _ context: CallContext
   ) async throws -> Empty {
     let name = context.identity.node
     let now = clock.now

@@ -28,7 +28,7 @@ struct HeadCampaign {
       let sums = HeadSums(
         moments: moments, pictures: Int(UInt32(clamping: applied.weight)),
         classes: terms.classes.count,
-        error: terms.roundingError(ofParticipants: applied.counted.count))
+        error: terms.roundingError(counted: applied.counted.count, invited: Int(applied.invited)))
     else { throw CommandFailure(.badInput, "\(terms.name) has no validated sums") }
     let validation = HeadValidation(
       queries: Int(UInt32(clamping: closing.clean?.queries ?? 0)),

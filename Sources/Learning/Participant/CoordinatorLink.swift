@@ -36,8 +36,9 @@ final class CoordinatorLink: Sendable {
     return bytes
   }
 
-  func upload(_ bytes: [UInt8], campaign: [UInt8], round: UInt32) async throws {
-    let header = UpdateHeader(campaign: campaign, round: round, sizeBytes: UInt64(bytes.count))
+  func upload(_ bytes: [UInt8], campaign: CampaignID, round: UInt32) async throws {
+    let header = UpdateHeader(
+      campaign: campaign.bytes, round: round, sizeBytes: UInt64(bytes.count))
     let call = try await channel.open(FederationMethods.upload, Self.options(bytes.count))
     try await call.send(header)
     try await call.send(bulk: bytes)

@@ -216,7 +216,9 @@ extension Participant {
       let applied = view.rounds.last { $0.result == .applied } ?? RoundRecord()
       question.pooled = PooledSums(
         pictures: UInt32(clamping: applied.weight),
-        roundingError: terms.roundingError(ofParticipants: applied.counted.count).bitPattern,
+        roundingError: terms.roundingError(
+          counted: applied.counted.count, invited: Int(applied.invited)
+        ).bitPattern,
         containsThisSite: applied.round == record.spentRound && applied.counted.contains(site.name))
     }
     let (answer, moments) = try await site.owner.head(question, pooled: pooled)
@@ -315,7 +317,7 @@ extension Participant {
           FederationMethods.answer,
           AnswerRequest(campaign: consent.campaign, round: work.round, answer: message))
       case .upload(let bytes):
-        try await link.upload(bytes, campaign: consent.campaign, round: work.round)
+        try await link.upload(bytes, campaign: context.consent.campaign, round: work.round)
         site.counters.withLock { $0.uploads += 1 }
         log(.info, "upload accepted")
       }

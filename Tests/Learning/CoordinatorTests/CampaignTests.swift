@@ -82,6 +82,10 @@ import Testing
     for _ in 1...2 { try sites.play() }
     #expect(sites.outcomes == [.applied, .applied, .checked, .applied, .checked])
     #expect(sites.campaign.history.last?.clean?.mean == 0.75.bitPattern)
+    let applied = try #require(sites.campaign.history.first)
+    #expect(applied.invited == applied.counted.count)
+    let errors = [3, 12].map { sites.campaign.terms.roundingError(counted: 3, invited: $0) }
+    #expect(errors[1] == 4 * errors[0])
     #expect(sites.state == .finished)
   }
 

@@ -32,7 +32,8 @@ final class Consortium {
       secrets[name] = key.secret
     }
     campaign = try Campaign(
-      CampaignTerms(parsing: Self.terms(named: named, aggregation: aggregation)), id: Self.id,
+      CampaignTerms(parsing: Self.terms(named: named, aggregation: aggregation)),
+      id: CampaignID(prefixOf: Self.id),
       parameters: Self.first, startedBy: "alice", at: now)
   }
 

@@ -28,7 +28,7 @@ import Testing
   private func begin(_ coordinator: Coordinator, _ sites: Consortium) async throws -> [UInt8] {
     let id = try await coordinator.start(terms: Consortium.terms(), parameters: first, by: "x").id
     for name in Consortium.names("abc") {
-      try await coordinator.step(.consent(from: name, sites.consent(of: name)), in: id)
+      try await coordinator.step(.consent(from: name, sites.consent(of: name)), in: CampaignID(id))
     }
     return id
   }
@@ -46,10 +46,10 @@ import Testing
     let id = try await begin(present, sites)
     func answer(_ letters: String) async throws {
       for name in Consortium.names(letters) {
-        try await present.step(.judge(from: name, round: 1, objects: false), in: id)
+        try await present.step(.judge(from: name, round: 1, objects: false), in: CampaignID(id))
         let view = try await present.follow(FollowRequest(campaign: id), as: name, atMost: .zero)
         let bytes = try #require(try sites.message(of: name, for: view.order))
-        try await present.step(.message(from: name, round: 1, bytes), in: id)
+        try await present.step(.message(from: name, round: 1, bytes), in: CampaignID(id))
       }
     }
     try await answer("abcab")
@@ -76,7 +76,8 @@ import Testing
       path: folder.path, disk: SystemDisk(), clock: clock, logger: CapturedLog().logger
     ) { nil }
     await blind.tick()
-    #expect(await rpcError { try await blind.step(.pause, in: id) }?.code == .unavailable)
+    #expect(
+      await rpcError { try await blind.step(.pause, in: CampaignID(id)) }?.code == .unavailable)
     #expect(try await blind.list().first?.state == .running)
   }
 
@@ -87,12 +88,14 @@ import Testing
     let id = try await begin(present, sites)
     disk.limitCapacity(0)
     clock.advance(seconds: 3599)
-    #expect(await rpcError { try await present.step(.pause, in: id) }?.code == .unavailable)
+    #expect(
+      await rpcError { try await present.step(.pause, in: CampaignID(id)) }?.code == .unavailable)
     #expect(isHalted(present))
     disk.limitCapacity(.max)
     clock.advance(seconds: 3599)
     await present.tick()
-    let summary = try await present.step(.judge(from: "a", round: 1, objects: false), in: id)
+    let summary = try await present.step(
+      .judge(from: "a", round: 1, objects: false), in: CampaignID(id))
     #expect(summary.state == .running)
     #expect(!isHalted(present))
   }

@@ -202,10 +202,14 @@ struct  Sfmedir__V1__RoundRecord
    * head.
    */
   Sfmedir__V1__HeldOutPrecision *attacked;
+  /*
+   * The number of participants that were invited to the round.
+   */
+  uint32_t invited;
 };
 #define SFMEDIR__V1__ROUND_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__round_record__descriptor) \
-    , 0, 0, 0, SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_UNSPECIFIED, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, 0, 0,NULL, 0, 0, 0, 0, 0, NULL, NULL }
+    , 0, 0, 0, SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_UNSPECIFIED, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, 0, 0,NULL, 0, 0, 0, 0, 0, NULL, NULL, 0 }
 
 
 /*

@@ -52,6 +52,7 @@ public struct RoundRecord: WireMessage, Equatable {
   public var loss: UInt64 = 0
   public var clean: HeldOutPrecision?
   public var attacked: HeldOutPrecision?
+  public var invited: UInt32 = 0
 
   public init() {}
   public init(
@@ -60,7 +61,7 @@ public struct RoundRecord: WireMessage, Equatable {
     modelDigest: [UInt8] = [], endedAtMilliseconds: UInt64 = 0, sessionMilliseconds: UInt64 = 0,
     objectors: [String] = [], weight: UInt64 = 0, steps: UInt64 = 0, clipped: UInt32 = 0,
     norm: UInt64 = 0, loss: UInt64 = 0, clean: HeldOutPrecision? = nil,
-    attacked: HeldOutPrecision? = nil
+    attacked: HeldOutPrecision? = nil, invited: UInt32 = 0
   ) {
     self.round = round
     self.stage = stage
@@ -79,6 +80,7 @@ public struct RoundRecord: WireMessage, Equatable {
     self.loss = loss
     self.clean = clean
     self.attacked = attacked
+    self.invited = invited
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RoundRecord>) { sfmedir__v1__round_record__init(c) }
@@ -100,6 +102,7 @@ public struct RoundRecord: WireMessage, Equatable {
     try a.copy(&loss, &c.loss)
     try a.copy(&clean, &c.clean)
     try a.copy(&attacked, &c.attacked)
+    try a.copy(&invited, &c.invited)
   }
 }
 
