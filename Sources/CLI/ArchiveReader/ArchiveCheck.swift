@@ -80,9 +80,8 @@ package struct ArchiveCheck {
         try walk.forEachRow(kind, at: site) { _ in }
       }
       try await walk.forEachPatient(of: site) { patient in
-        guard covers(UInt64(bigEndian: patient, at: 8) ?? 0) else { return }
-        let objects = try walk.state.nameTable(of: site).matches(of: patient)
-          .flatMap(\.objectID.bytes)
+        guard covers(UInt64(bigEndian: patient?.bytes ?? [], at: 8) ?? 0) else { return }
+        let objects = try walk.state.nameTable(of: site).objects(of: patient).flatMap(\.bytes)
         try await once(sha256(objects).hex) {
           try await walk.forEachFile(of: patient, at: site) { try await $0.read { _ in } }
         }

@@ -16,7 +16,7 @@ package final class ArchiveExport {
   private var tables: [String: AtomicFile] = [:]
   private var objections: [String] = []
   private var lists: [CaseList] = []
-  private var listedIDs: Set<[UInt8]> = []
+  private var listedIDs: Set<FileID> = []
   private var listedFiles: [FileEntry] = []
 
   /// Exports each site of the archive to its own subfolder of `folder`.
@@ -51,7 +51,7 @@ package final class ArchiveExport {
         lists.append(list)
       }
     }
-    listedIDs = Set(lists.flatMap(\.entries).map(\.fileID))
+    listedIDs = Set(lists.flatMap(\.entries).compactMap { FileID($0.fileID) })
     try append(ExportManifest().bytes, to: ExportManifest.fileName)
     for (name, bytes) in SiteTables([], objections: objections, lists: []).texts {
       try append(bytes, to: name)
@@ -72,7 +72,7 @@ package final class ArchiveExport {
     try table.write(bytes)
   }
 
-  private func writePatient(_ patient: [UInt8]) async throws {
+  private func writePatient(_ patient: PatientID?) async throws {
     var manifest = ExportManifest()
     let headingBytes = manifest.bytes.count
     var written: [FileEntry] = []
@@ -102,7 +102,7 @@ package final class ArchiveExport {
       manifest.add(
         file, in: CaseSummary(SeriesEntry(central: file)), path: "", problem: file.problem)
     }
-    listedFiles += written.filter { listedIDs.contains($0.fileID) }
+    listedFiles += written.filter { FileID($0.fileID).map(listedIDs.contains) == true }
     let own = SiteTables(
       written, objections: written.contains(where: \.withheld) ? objections : [], lists: [])
     try append(Array(manifest.bytes[headingBytes...]), to: ExportManifest.fileName)

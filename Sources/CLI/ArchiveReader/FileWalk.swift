@@ -52,9 +52,13 @@ struct FileWalk {
     }
   }
 
-  func forEachPatient(of site: String, _ body: ([UInt8]) async throws -> Void) async throws {
-    var last: [UInt8]?
-    while let patient = try state.nameTable(of: site).patient(after: last) {
+  /// Calls `body` for each patient of the site. If the patient of some objects is unknown, the
+  /// first call gets nil.
+  func forEachPatient(of site: String, _ body: (PatientID?) async throws -> Void) async throws {
+    let names = state.nameTable(of: site)
+    if try !names.objects(of: nil).isEmpty { try await body(nil) }
+    var last: PatientID?
+    while let patient = try names.patient(after: last) {
       try Task.checkCancellation()
       try await body(patient)
       last = patient
@@ -66,12 +70,12 @@ struct FileWalk {
   ///
   /// - Returns: the lost files.
   @discardableResult
-  func forEachFile(of patient: [UInt8], at site: String, _ body: (File) async throws -> Void)
+  func forEachFile(of patient: PatientID?, at site: String, _ body: (File) async throws -> Void)
     async throws -> [FileEntry]
   {
     var lost: [FileEntry] = []
-    for match in try state.nameTable(of: site).matches(of: patient) {
-      guard let entry = try state.objectTable.entry(match.objectID) else { continue }
+    for id in try state.nameTable(of: site).objects(of: patient) {
+      guard let entry = try state.objectTable.entry(id) else { continue }
       let files = try state.reader(for: .owner(site: site)).requestedFiles(of: entry.id) {
         isCheck || $0.isVisible
       }
@@ -87,7 +91,7 @@ struct FileWalk {
       report(outcome, lost: failed.count, of: entry, patient: patient)
       lost += failed.map {
         var file = FileEntry(of: $0.file, in: object.record, problem: outcome.failure)
-        file.seriesID = entry.series
+        file.seriesID = entry.series?.bytes ?? []
         return file
       }
     }
@@ -158,7 +162,7 @@ struct FileWalk {
     (error as? RPCError)?.message ?? "\(error)"
   }
 
-  private func report(_ outcome: Outcome, lost: Int, of entry: ObjectEntry, patient: [UInt8]) {
+  private func report(_ outcome: Outcome, lost: Int, of entry: ObjectEntry, patient: PatientID?) {
     var faults = lost > 0 ? ["\(Units.count(lost, "file")) lost: \(outcome.failure)"] : []
     if let flaw = outcome.flaw { faults.append("its labels are lost: \(flaw)") }
     if let damaged = outcome.shadows?.damaged.withLock({ $0.sorted() }), !damaged.isEmpty {
@@ -171,14 +175,14 @@ struct FileWalk {
     }
     if faults.isEmpty { return }
     findings.lostFiles += lost
-    let name = [outcome.patient, String(patient.hex.prefix(12))].first { !$0.isEmpty } ?? "unknown"
+    let name = outcome.patient.isEmpty ? patient?.shortID ?? "unknown" : outcome.patient
     findings.report(
-      "site \(entry.site), patient \(name), series \(entry.series.hex.prefix(12)): "
+      "site \(entry.site), patient \(name), series \(entry.series?.shortID ?? "unknown"): "
         + (faults + (lost == 0 ? ["all its files open"] : [])).joined(separator: "; "),
       [
         "site": .string(entry.site), "patient": .string(outcome.patient),
-        "patient_id": .string(patient.hex),
-        "series_id": .string(entry.series.hex), "lost_files": JSONValue(lost),
+        "patient_id": .string(patient?.description ?? ""),
+        "series_id": .string(entry.series?.description ?? ""), "lost_files": JSONValue(lost),
       ])
   }
 

@@ -56,7 +56,7 @@ final class ObjectShadows: Sendable {
       if copies.isEmpty { missing.append(placement) }
     }
     for slave in slaves where !missing.isEmpty {
-      let prefix = ShadowName(id: record.objectID, site: record.site, slave: slave).prefix
+      let prefix = ShadowName(id: object.id, site: record.site, slave: slave).prefix
       for copy in try archive.index.shadows(startingWith: prefix).prefix(ShadowName.maximumFound)
       where !object.placements.contains(where: { $0.name == copy.name }) {
         found.append(Candidate(copy: copy, indices: object.placements.map { Int($0.index) }))

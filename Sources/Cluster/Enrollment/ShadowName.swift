@@ -13,8 +13,8 @@ public struct ShadowName: Sendable {
 
   public let prefix: [UInt8]
 
-  public init(id: [UInt8], site: String, slave: String) {
-    let digest = sha256(Array("sfmedir-shadow-name-1\n\(site)\n\(slave)\n".utf8) + id)
+  public init(id: ObjectID, site: String, slave: String) {
+    let digest = sha256(Array("sfmedir-shadow-name-1\n\(site)\n\(slave)\n".utf8) + id.bytes)
     prefix = Array(digest.prefix(Self.prefixBytes))
   }
 

@@ -7,7 +7,7 @@ import RPC
 /// a time.
 package final class FileStream: @unchecked Sendable {
   /// A file to fetch: its id, and whether it should be converted to Explicit VR Little Endian.
-  package typealias File = (id: [UInt8], converts: Bool)
+  package typealias File = (id: FileID, converts: Bool)
 
   private let site: SiteClient
   private var rest: ArraySlice<File>
@@ -38,9 +38,10 @@ package final class FileStream: @unchecked Sendable {
     var header = leftBytes == 0 ? try? await call?.receiveMessage() : nil
     if header == nil {
       call.take()?.cancel()
-      let ids = wanted.prefix(Self.filesPerCall).prefix { $0.converts == file.converts }.map(\.id)
+      let ids = wanted.prefix(Self.filesPerCall).prefix { $0.converts == file.converts }.map(
+        \.id.bytes)
       let request = GetFileRequest(
-        fileID: file.id, furtherIDs: Array(ids.dropFirst()), uncompressed: file.converts,
+        fileID: file.id.bytes, furtherIDs: Array(ids.dropFirst()), uncompressed: file.converts,
         recent: true)
       (call, header) = try await site.stream(ImageUserMethods.getFile, request, seconds: 3600) {
         ($0, try await $0.header())

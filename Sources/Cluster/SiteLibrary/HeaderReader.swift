@@ -1,3 +1,4 @@
+import Base
 import Dicom
 import ImagePipeline
 import Messages
@@ -8,7 +9,7 @@ import RPC
 package struct HeaderReader: Sendable {
   private let library: Library
   private let wholeSeries: Bool
-  private var ids: ArraySlice<[UInt8]>
+  private var ids: ArraySlice<FileID>
   private var call: ClientCall<GetHeadersRequest, GetFileHeader>?
   private var next: GetFileHeader?
 
@@ -22,7 +23,7 @@ package struct HeaderReader: Sendable {
   /// Requests the attributes of the files with these ids, and waits for the first file.
   ///
   /// - Parameter wholeSeries: whether each id stands for all files of its series.
-  package init(of ids: [[UInt8]], wholeSeries: Bool = false, _ library: Library) async throws {
+  package init(of ids: [FileID], wholeSeries: Bool = false, _ library: Library) async throws {
     self.library = library
     self.wholeSeries = wholeSeries
     self.ids = ids[...]
@@ -30,7 +31,7 @@ package struct HeaderReader: Sendable {
   }
 
   /// Calls `take` with the id and the parsed attributes of each file.
-  package func read(_ take: (_ id: [UInt8], DicomObject) async throws -> Void) async throws {
+  package func read(_ take: (_ id: FileID, DicomObject) async throws -> Void) async throws {
     var rest = self
     defer { rest.call?.cancel() }
     while let header = rest.next, let call = rest.call {
@@ -40,14 +41,16 @@ package struct HeaderReader: Sendable {
       defer { memory.leave() }
       let bytes = try await call.receiveBulk(
         count: header.fileBytes, maximum: OpenedFile.maximumHeaderBytes)
-      if let object = try? DicomObject(prefix: bytes) { try await take(header.fileID, object) }
+      if let object = try? DicomObject(prefix: bytes) {
+        try await take(FileID(received: header.fileID), object)
+      }
       try await rest.advance()
     }
   }
 
   /// Reads all files that can be read, and returns the number of the others.
   static func readIntact(
-    of ids: [[UInt8]], _ library: Library, _ take: (_ id: [UInt8], DicomObject) -> Void
+    of ids: [FileID], _ library: Library, _ take: (_ id: FileID, DicomObject) -> Void
   ) async throws -> Int {
     var rest = ids[...]
     var unreadable = 0
@@ -75,7 +78,7 @@ package struct HeaderReader: Sendable {
     next = try await call?.receiveMessage()
     while next == nil, !ids.isEmpty {
       let request = GetHeadersRequest(
-        fileIDs: Array(ids.prefix(Self.idsPerCall)), wholeSeries: wholeSeries)
+        fileIDs: ids.prefix(Self.idsPerCall).map(\.bytes), wholeSeries: wholeSeries)
       ids = ids.dropFirst(Self.idsPerCall)
       (call, next) = try await library.site.stream(
         ImageUserMethods.getHeaders, request, seconds: 600

@@ -6,14 +6,15 @@ import RPC
 
 /// A stored DICOM object that has the UIDs of a study and a series. Its own UID may be empty.
 package struct Instance: Sendable {
-  package let id: [UInt8]
+  package let id: FileID
   package let metadata: FileMetadata
 
   package init?(_ file: FileEntry?) {
-    guard let file, let metadata = file.metadata, let dicom = metadata.dicom,
+    guard let file, let id = FileID(file.fileID), let metadata = file.metadata,
+      let dicom = metadata.dicom,
       ![dicom.studyUid, dicom.seriesUid].contains("")
     else { return nil }
-    id = file.fileID
+    self.id = id
     self.metadata = metadata
   }
 

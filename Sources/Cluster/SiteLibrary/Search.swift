@@ -29,7 +29,7 @@ package struct Search {
   private var answered: Set<[UInt8]> = []
   /// The matches so far, with those before the page.
   private var matches = 0
-  private var lastPatient: (id: [UInt8], counts: [Int])?
+  private var lastPatient: (id: PatientID, counts: [Int])?
   private var opened = 0
   /// The number of DICOM objects whose attributes could not be read.
   package private(set) var unreadable = 0
@@ -86,7 +86,9 @@ package struct Search {
         guard let central = Instance(series.central) else { continue }
         var set = totals.adding(series: series, central)
         guard query.keys.filter({ set[$0.path[0]] != nil }).match(set) else { continue }
-        try await addCounts(ofPatient: series.central?.patientID ?? [], to: &set)
+        if let patient = PatientID(series.central?.patientID ?? []) {
+          try await addCounts(ofPatient: patient, to: &set)
+        }
         let row = Match(attributes: set, series: series, instance: central)
         if query.level == .instance { try await add(instancesOf: row) } else { rows.append(row) }
       }
@@ -109,11 +111,11 @@ package struct Search {
     }
   }
 
-  private mutating func addCounts(ofPatient id: [UInt8], to set: inout DataSet) async throws {
+  private mutating func addCounts(ofPatient id: PatientID, to set: inout DataSet) async throws {
     guard DicomTag.countsOfPatient.contains(where: wanted.contains) else { return }
     if lastPatient?.id != id {
       try count(opened: 1)
-      let all = try await library.site.series(of: [id]).filter { Instance($0.central) != nil }
+      let all = try await library.site.series(of: [id.bytes]).filter { Instance($0.central) != nil }
       let studies = Set(all.map(\.central?.studyID))
       lastPatient = (id, [studies.count, all.count, Int(clamping: all.fileCount)])
     }
@@ -153,7 +155,7 @@ package struct Search {
     async throws -> [Match]
   {
     try count(opened: rows.count)
-    var found: [[UInt8]: DataSet] = [:]
+    var found: [FileID: DataSet] = [:]
     let takesAll = query.includesAll && query.level == .instance
     unreadable += try await HeaderReader.readIntact(of: rows.map(\.instance.id), library) {
       id, object in

@@ -41,6 +41,9 @@ public struct Identifier<Kind: IdentifierKind>: Hashable, Sendable, Comparable,
 
   public var description: String { bytes.hex }
 
+  /// The first 12 hexadecimal digits of this id, as tables and messages show it.
+  public var shortID: String { String(description.prefix(IDPrefix.shownDigits)) }
+
   public static func < (left: Self, right: Self) -> Bool {
     (left.high, left.low) < (right.high, right.low)
   }

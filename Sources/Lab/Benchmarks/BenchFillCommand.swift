@@ -38,7 +38,7 @@ struct BenchFillCommand: ToolCommand {
     let state = try StateMachine(path: cluster.folder.state("mcs-1") + "/state.sqlite")
     let keys = try await ownersKeys(in: cluster)
     try cluster.stop(cluster.plan.nodes)
-    let entries = try state.objectTable.entries(after: [], limit: 2)
+    let entries = try state.objectTable.entries(after: nil, limit: 2)
     guard cluster.plan.nodes(.master).count == 1, entries.count == 1,
       let model = try state.objectTable.object(entries[0].id)
     else { throw ValidationError("The cluster must have one master and one object.") }
@@ -108,7 +108,7 @@ private struct SyntheticState: StateTable {
   private func insert(_ object: ObjectRecord) throws {
     var record = object
     let rows = exchange(&record.rows, with: [])
-    let series = rows.first { $0.kind == .series }?.id ?? []
+    let series = rows.first { $0.kind == .series }.flatMap { SeriesID($0.id) }
     try objectTable.insert(
       record, in: series, epoch: model.epoch, threshold: model.encryptedThreshold)
     let table = rowTable(of: record.site)

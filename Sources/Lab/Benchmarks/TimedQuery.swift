@@ -1,5 +1,6 @@
 import Base
 import ClusterClient
+import ImagePipeline
 import Messages
 import Terminal
 
@@ -22,7 +23,8 @@ struct TimedQuery {
         throw CommandFailure(.unavailable, "an original is missing: \(result.problem)")
       }
       let sink = try OriginalSink(
-        .nowhere, metadata: result.metadata ?? FileMetadata(), fileID: result.fileID)
+        .nowhere, metadata: result.metadata ?? FileMetadata(),
+        fileID: FileID(received: result.fileID))
       try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
       try sink.finish()
       if results == 0 { firstNanoseconds = clock.monotonicNanoseconds() - start }

@@ -1305,7 +1305,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__item_failure__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__item_failure__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_reply__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_reply__field_descriptors[17] =
 {
   {
     "index",
@@ -1499,6 +1499,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_reply__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "withheld",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, withheld),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__store_reply__field_indices_by_name[] = {
   3,   /* field[3] = dropped */
@@ -1517,11 +1529,12 @@ static const unsigned sfmedir__v1__store_reply__field_indices_by_name[] = {
   14,   /* field[14] = stays_at_site */
   7,   /* field[7] = study_id */
   4,   /* field[4] = unpacked */
+  16,   /* field[16] = withheld */
 };
 static const ProtobufCIntRange sfmedir__v1__store_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 16 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor =
 {
@@ -1531,7 +1544,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor =
   "Sfmedir__V1__StoreReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoreReply),
-  16,
+  17,
   sfmedir__v1__store_reply__field_descriptors,
   sfmedir__v1__store_reply__field_indices_by_name,
   1,  sfmedir__v1__store_reply__number_ranges,

@@ -49,7 +49,7 @@ public final class ImageOwner: Sendable {
   /// The number of times that this process has sent new codes or embeddings for each object.
   let recodings = Locked<[ObjectID?: UInt8]>([:])
   /// The ids of objects that cannot be decoded. Re-coding does not try them again.
-  let unreadable = Locked<Set<[UInt8]>>([])
+  let unreadable = Locked<Set<ObjectID>>([])
   private let knownNaming = Locked<SiteNaming?>(nil)
   private let status: NodeStatus
   private let listing: FileListing

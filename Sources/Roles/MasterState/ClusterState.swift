@@ -81,12 +81,13 @@ package actor ClusterState: ReplicatedStateMachine {
 
   /// Reads the next objects into the index. Returns false if nothing is left to do for this state.
   func fillMore(_ generation: Int? = nil) throws -> Bool {
-    guard generation ?? indexGeneration == indexGeneration, let after = index.filledThrough else {
+    guard generation ?? indexGeneration == indexGeneration, case .running(let after) = index.fill
+    else {
       return false
     }
     let entries = try machine.objectTable.entries(after: after, limit: indexedAtOnce)
     try machine.database.reading { for entry in entries { try addToIndex(entry) } }
-    index.fill(through: entries.last?.id.bytes)
+    index.fill = entries.last.map { .running(after: $0.id) } ?? .complete
     indexFailure = nil
     if index.isWhole { resumeSearches() }
     return !index.isWhole
@@ -187,7 +188,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   /// Returns the number of the object's last upload attempt (its epoch), or 0 if there was none.
   package func lastEpoch(of id: ObjectID) throws -> UInt32 {
-    try machine.uploadTable.lastEpoch(of: id.bytes)
+    try machine.uploadTable.lastEpoch(of: id)
   }
   package func object(_ id: ObjectID) throws -> StoredObject? { try machine.objectTable.object(id) }
 
@@ -306,7 +307,7 @@ package actor ClusterState: ReplicatedStateMachine {
     try ids.compactMap { try machine.placementTable.sharing(of: $0) }
   }
 
-  package func objectIDs(after id: [UInt8], limit: Int) throws -> [ObjectID] {
+  package func objectIDs(after id: ObjectID?, limit: Int) throws -> [ObjectID] {
     try machine.objectTable.ids(after: id, limit: limit)
   }
 

@@ -95,7 +95,7 @@ package struct RecordReader: StateTable {
   ) throws -> ObjectRecord {
     let pictures = try pictureTable.pictures(of: entry)
     let pictured = Set(pictures.map(\.file))
-    let hasLabels = try rowTable(of: entry.site).hasChild(.labels, of: entry.series)
+    let hasLabels = try rowTable(of: entry.site).hasFileLabels(in: entry.series)
     var record = try bareRecord(of: entry)
     if !hasLabels, case let count = record.fileCount, entry.visibleFiles == count {
       // Decoding all files would take most of the time of a listing.
@@ -261,7 +261,7 @@ package struct RecordReader: StateTable {
     guard isNamed(file), let row = try row(RowName(.labels, file.fileID), at: entry.site) else {
       return nil
     }
-    return row.stated.parent == entry.series ? row : nil
+    return row.stated.parent == entry.series?.bytes ? row : nil
   }
 
   /// Whether the caller gets the file's id.

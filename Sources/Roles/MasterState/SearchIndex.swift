@@ -30,15 +30,16 @@ struct SearchIndex {
   /// The n-th code is in the n-th index, so that no index has an object twice. An object that is
   /// missing in one index is missing in all later ones.
   private var indices: [Space: [HammingIndex<ObjectID>]] = [:]
-  /// The id of the last object that the initial fill has read, or nil if the fill is complete.
-  private(set) var filledThrough: [UInt8]? = []
+  var fill = Fill.running(after: nil)
 
-  var isWhole: Bool { filledThrough == nil }
+  /// The progress of the initial fill.
+  enum Fill: Equatable {
+    /// The fill has read the objects up to this id. The id is nil before the first page.
+    case running(after: ObjectID?)
+    case complete
+  }
 
-  /// Records the progress of the initial fill.
-  ///
-  /// - Parameter id: the last object that the fill has inserted; nil at the end of the state.
-  mutating func fill(through id: [UInt8]?) { filledThrough = id }
+  var isWhole: Bool { fill == .complete }
 
   mutating func remove(_ id: ObjectID) {
     // Iterate over a copy of the keys: a second reference to the dictionary would copy every index.

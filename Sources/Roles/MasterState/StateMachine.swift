@@ -186,7 +186,7 @@ package struct StateMachine: StateTable {
     switch command.command {
     case .beginUpload(let begin): outcome = try uploadTable.apply(begin, at: time)
     case .commitUpload(let commit): return try uploadTable.apply(commit, at: time)
-    case .abortUpload(let abort): try uploadTable.discard(abort.objectID, epoch: abort.epoch)
+    case .abortUpload(let abort): try uploadTable.apply(abort)
     case .commitRows(let rows):
       return try CheckedCommit(rows.commit ?? RowCommit(), of: rows.site, at: time, in: database)
         .apply()

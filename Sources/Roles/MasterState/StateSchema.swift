@@ -203,7 +203,8 @@ struct StateSchema {
 
 extension DatabaseValue {
   static func number(_ value: some BinaryInteger) -> Self { .integer(Int64(clamping: value)) }
-  static func id(_ id: ObjectID) -> Self { .blob(id.bytes) }
+  /// Returns the value of an id. A missing id is an empty blob, which sorts before all ids.
+  static func id<Kind>(_ id: Identifier<Kind>?) -> Self { .blob(id?.bytes ?? []) }
   static func time(_ time: Timestamp) -> Self { .number(time.milliseconds) }
 }
 

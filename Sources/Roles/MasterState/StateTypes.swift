@@ -32,13 +32,10 @@ package struct StoredObject: Sendable, Equatable {
 /// An upload that has begun, and is neither committed nor aborted. The epoch numbers the attempts
 /// to upload one object.
 package struct PendingUpload: Hashable, Sendable {
-  /// The id of the object that is being uploaded, as unchecked bytes from the masters' log. The id
-  /// is checked only when the upload commits, and the sweep must also abort an upload with a
-  /// malformed id.
-  package var objectID: [UInt8]
+  package var objectID: ObjectID
   package var epoch: UInt32
 
-  package init(objectID: [UInt8], epoch: UInt32) {
+  package init(objectID: ObjectID, epoch: UInt32) {
     self.objectID = objectID
     self.epoch = epoch
   }

@@ -37,9 +37,10 @@ import Testing
 
   @Test func onlyAllFilesOfASeriesStandForIt() async throws {
     let labels = [Label(key: "finding", value: "bleed")]
-    _ = try await labeller.apply(labels, toFiles: [[1]])
-    _ = try await labeller.apply(labels, toFiles: [[1], [2]])
-    #expect(labelled == [.id([1]), .id(series)])
+    let files = [1, 2].map { FileID(marking: sha256([$0])) }
+    _ = try await labeller.apply(labels, toFiles: [files[0]])
+    _ = try await labeller.apply(labels, toFiles: files)
+    #expect(labelled == [.id(files[0].bytes), .id(series)])
   }
 
   @Test(arguments: ["uid,level,k\n1.1,series,a\n1.2,series,b", "uid,accession,k\n1.1,,a\n,A,b"])

@@ -15,7 +15,8 @@ import Testing
     let out = "\(folder.path)/similar/case"
     try OutputPaths.makeImageFolder(out)
     let sink = try OriginalSink(
-      .file("\(out)/a.dcm", replacing: false), metadata: FileMetadata(), fileID: [])
+      .file("\(out)/a.dcm", replacing: false), metadata: FileMetadata(),
+      fileID: FileID(marking: sha256([])))
     try sink.append([1, 2])
     try sink.finish()
     try Runtime.disk.write([3], to: "\(out)/montage.png")
@@ -30,7 +31,8 @@ import Testing
       var ends: [Int32] = [-1, -1]
       guard pipe(&ends) == 0, dup2(ends[1], STDOUT_FILENO) == STDOUT_FILENO else { return }
       for end in ends { close(end) }
-      let sink = try OriginalSink(.standardOutput, metadata: FileMetadata(), fileID: [])
+      let sink = try OriginalSink(
+        .standardOutput, metadata: FileMetadata(), fileID: FileID(marking: sha256([])))
       try sink.append([1, 2, 3])
     }
   }

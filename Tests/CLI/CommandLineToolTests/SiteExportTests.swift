@@ -71,9 +71,11 @@ import Testing
 
   @Test func aFileOfAFormerPatientCarriesNoLabelOfThePresentOne() throws {
     let metadata = FileMetadata(labels: [Label(key: "smoker", value: "yes", level: .patient)])
-    let file = FileEntry(metadata: metadata, studyID: [1], patientID: [2], namesFormerPatient: true)
+    let study = StudyID(marking: sha256([]))
+    let file = FileEntry(
+      metadata: metadata, studyID: study.bytes, patientID: [2], namesFormerPatient: true)
     let tables = SiteTables([file], objections: [], lists: [])
-    #expect(tables.uncorrectedStudies == [[1]])
+    #expect(tables.uncorrectedStudies == [study])
     try scratch.write("out/f", [7])
     try tables.write(to: scratch.path("out"))
     #expect(try !scratch.text("out/labels.csv").contains("smoker"))

@@ -14,6 +14,17 @@ import Testing
 
   init() throws { fixture = try OwnerFixture() }
 
+  @Test func theAnswersSayWhetherThePatientIsWithheld() async throws {
+    #expect(try await !fixture.store(slice(1)).withheld)
+    try await fixture.withhold("P-4711")
+    let request = CheckFilesRequest(fileDigests: [sha256(slice(1).file())])
+    var replies = try await fixture.ask(ImageOwnerMethods.checkFiles, request).files
+    for set in [slice(1), slice(2), slice(3, [.studyUID: "1.3.1", .seriesUID: "1.3.2"])] {
+      replies.append(try await fixture.store(set))
+    }
+    #expect(replies.map(\.withheld) == [true, true, true, true])
+  }
+
   @Test func anotherPictureNeverTakesThePlaceOfAnInstance() async throws {
     try await fixture.store(slice())
     let lossy = DicomTag(0x0028, 0x2110, .cs)

@@ -37,6 +37,13 @@ import Testing
     #expect(try await fixture.labels() == ["a=1 c=3 d=5 e=6", "b=2 c=3 d=5 e=6", "d=5 e=6"])
   }
 
+  @Test func aReplyNamesAllStudiesThatHaveGotALabel() async throws {
+    try await fixture.store(
+      all: (1...20).map { slice($0, [.studyUID: "1.2.6.\($0)", .seriesUID: "1.2.7.\($0)"]).file() })
+    let reply = try await fixture.label(.accession("A-0815"), ["a": "1"])
+    #expect(Set(reply.outcomes[0].holderIDs).count == 20)
+  }
+
   @Test func labelsOfAStudyReachLaterFilesAndCorrectionsKeepTheirOwn() async throws {
     let first = try await fixture.store(slice()).fileID
     let document = try await fixture.store(report("Mr Miller is ill")).fileID

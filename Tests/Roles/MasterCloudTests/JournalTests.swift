@@ -237,12 +237,25 @@ import Testing
     #expect(try await blocking { try found(in: rebuild(from: blocks)) } == expected)
   }
 
+  @Test(arguments: [true, false]) func anObjectWithoutItsRowsHasNoPatient(hasSeries: Bool) throws {
+    let state = try StateMachine(path: ":memory:")
+    let object = SampleObject(1)
+    try state.objectTable.insert(
+      object.record, in: hasSeries ? SeriesID(object.series) : nil, epoch: 1,
+      threshold: [0, 0, 0, 1])
+    try state.objectTable.refresh([object.objectID])
+    let names = state.nameTable(of: object.record.site)
+    #expect(try names.patient(after: nil) == nil)
+    #expect(try names.objects(of: nil) == [object.objectID])
+  }
+
   @Test func groupsWhosePlacesEndAlikeShareTheirKeys() throws {
     let state = try StateMachine(path: ":memory:")
     let first = SampleObject(1)
     for (object, number) in [(first, 1), (first.copy(2), 1 + 3 << 26)] as [(SampleObject, Int64)] {
       try state.objectTable.insert(
-        object.record, in: first.series, epoch: 1, threshold: [0, 0, 0, 1], number: number)
+        object.record, in: SeriesID(first.series), epoch: 1, threshold: [0, 0, 0, 1], number: number
+      )
     }
     let file = try #require(FileID(first.fileID))
     #expect(try state.fileTable.copies(of: file).count == 2)

@@ -105,7 +105,7 @@ private let moves = [
       Issue.record("the shadow cannot be read")
       return
     }
-    let name = ShadowName(id: stored.record.objectID, site: "main", slave: free).make()
+    let name = ShadowName(id: stored.id, site: "main", slave: free).make()
     let options = CallOptions(timeout: .seconds(60))
     try await ShadowWriter(slaves: harness.master.slaves).write(
       ShadowBody(shadow.body), named: name, to: free, options)

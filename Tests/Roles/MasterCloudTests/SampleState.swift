@@ -81,7 +81,7 @@ struct SampleState {
   /// The records of the site "main", with all files.
   func records() async throws -> [ObjectRecord] {
     try await state.read { machine in
-      try machine.objectTable.entries(after: [], limit: .max).compactMap {
+      try machine.objectTable.entries(after: nil, limit: .max).compactMap {
         try machine.reader(for: .owner(site: "main")).record($0.id) { _ in true }
       }
     }

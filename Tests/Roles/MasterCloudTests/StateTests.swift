@@ -62,7 +62,7 @@ import Testing
 
   private static func contents(_ state: ClusterState) async throws -> [String] {
     var lines: [String] = []
-    for id in try await state.objectIDs(after: [], limit: 100) {
+    for id in try await state.objectIDs(after: nil, limit: 100) {
       let object = try #require(try await state.object(id))
       lines.append("\(object.record.objectID.hex) \(object.epoch) \(object.placements.count)")
       #expect(!object.placements.isEmpty)
@@ -72,7 +72,7 @@ import Testing
         lines.append("garbage \(slave) \(name.hex)")
       }
     }
-    lines.append("\(try await state.pendingUploads().map(\.objectID.hex).sorted())")
+    lines.append("\(try await state.pendingUploads().map(\.objectID).sorted())")
     lines.append("\(try await state.pendingMoves().map { "\($0)" }.sorted())")
     lines.append("\(try await state.decisions().sorted { $0.key < $1.key })")
     lines.append("\(try await state.sites())")
@@ -148,14 +148,14 @@ import Testing
       for slave in (0..<3).map({ "scs-\($0)" }) {
         garbage[slave] = Set(try await state.garbage(on: slave, limit: 1000))
       }
-      for id in try await state.objectIDs(after: [], limit: 100) {
+      for id in try await state.objectIDs(after: nil, limit: 100) {
         let object = try #require(try await state.object(id))
         for placement in object.placements {
           #expect(garbage[placement.slave]?.contains(placement.name) == false)
         }
       }
       // The totals must match a count.
-      let records = try await state.sharings(of: state.objectIDs(after: [], limit: 100))
+      let records = try await state.sharings(of: state.objectIDs(after: nil, limit: 100))
       for usage in try await state.sites() {
         let own = records.filter { $0.site == usage.site }
         #expect(usage.files == UInt64(own.count))
@@ -212,6 +212,10 @@ import Testing
     let committed = try await sample.apply(.commitMove(CommitMove(objectID: id, epoch: 1)))
     #expect(committed.reason == .moveSwept)
     try await sample.apply(.abortMove(AbortMove(objectID: id, epoch: 1))).check()
+    let upload = try await sample.apply(.beginUpload(BeginUpload(objectID: id, epoch: 1)))
+    #expect(upload.status == StatusCode.invalidArgument.rawValue)
+    #expect(try await sample.state.pendingUploads() == [])
+    try await sample.apply(.abortUpload(AbortUpload(objectID: id, epoch: 1))).check()
     try await sample.apply(.resealThreshold(ResealThreshold(objectID: id, epoch: 1))).check()
     try await sample.apply(.eraseFiles(EraseFiles(fileIDs: [object.fileID + [0]]))).check()
     #expect(try await sample.state.counts().files == 1)

@@ -96,7 +96,7 @@ actor CrashingLog: ReplicatedLog {
     let begin = BeginUpload(objectID: [UInt8](repeating: 3, count: 16), epoch: 1)
     _ = try await log.propose(LogCommand(command: .beginUpload(begin)))
     let active = ActiveSet<PendingUpload>()
-    let upload = PendingUpload(objectID: begin.objectID, epoch: 1)
+    let upload = PendingUpload(objectID: ObjectID(begin.objectID)!, epoch: 1)
     active.insert(upload)
     let sweeper = Sweeper(
       state: state, log: log,

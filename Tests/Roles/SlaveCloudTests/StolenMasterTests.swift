@@ -15,7 +15,7 @@ import Testing
   private let id = [UInt8](repeating: 1, count: 16)
 
   private func name(of id: [UInt8], site: String = "main") -> [UInt8] {
-    ShadowName(id: id, site: site, slave: "scs-1").make()
+    ShadowName(id: ObjectID(id)!, site: site, slave: "scs-1").make()
   }
 
   @Test func aDeletedShadowIsKeptForFourteenDaysDespiteRestartsAndPurges() async throws {
@@ -91,11 +91,11 @@ import Testing
     let slave = try ServedSlave(in: first.directory, clock: clock)
     clock.advance(seconds: 14 * 86_400 - 1)
     #expect(try await slave.keeps(body))
-    let status = await slave.service.status()
+    let status = try await slave.status()
     #expect(status.runningSeconds - status.oldestDeletionSeconds == 14 * 86_400 - 1)
     clock.advance(seconds: 1)
     #expect(try await !slave.keeps(body))
-    #expect(await slave.service.status().oldestDeletionSeconds == 0)
+    #expect(try await slave.status().oldestDeletionSeconds == 0)
   }
 
   @Test func neitherAFullDiskNorTheTimeOverridesAnAlarmAboutLoss() async throws {
@@ -125,19 +125,19 @@ import Testing
     let slave = try ServedSlave()
     try await slave.put(body, named: id)
     try await slave.call(SlaveCloudMethods.keepMark, MasterMark(appliedIndex: 7), on: slave.other)
-    let before = await slave.service.status().instance
+    let before = try await slave.status().instance
     try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [id]))
     let request = ListShadowsRequest(limit: 1, deleted: true)
     #expect(try await slave.call(SlaveCloudMethods.listShadows, request).names == [id])
-    #expect(await slave.service.status().instance == before)
+    #expect(try await slave.status().instance == before)
 
     let flood = repeatElement(name(of: id), count: 200_000)
     slave.service.deletions.withLock { $0.add(flood) }
     #expect(try await slave.call(SlaveCloudMethods.listShadows, request).hasGap)
-    let after = await slave.service.status().instance
+    let after = try await slave.status().instance
     #expect(after != before)
     #expect(try await slave.call(SlaveCloudMethods.listShadows, request).hasGap)
-    #expect(await slave.service.status().instance == after, "one audit covers the gap")
+    #expect(try await slave.status().instance == after, "one audit covers the gap")
   }
 
   @Test func theMarkAndThePowerOfAThiefEndWithItsRevocation() async throws {

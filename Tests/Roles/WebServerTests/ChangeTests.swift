@@ -67,13 +67,26 @@ import Testing
     await site.stop()
   }
 
+  @Test func theFileOfAWithheldPatientIsNoCase() throws {
+    var answer = UploadAnswer()
+    try answer.add(StoreReply(withheld: true), for: UploadAnswer.File(index: 0, name: "a.dcm"))
+    let response = try answer.response(command: CommandID(marking: sha256([])))
+    guard case .bytes(let bytes) = response.body else { throw Problem(500, "no body") }
+    let text = String(decoding: bytes, as: UTF8.self)
+    #expect(text.contains(#""no_case":"the patient is withheld""#))
+  }
+
   @Test func thePreviewOfAnUndoCountsTheWholeCommandAndChangesNothing() async throws {
     let site = try WebFixture()
     let session = try await site.logIn(by: site.link("uploader"))
+    func series(_ number: UInt8) -> [UInt8] { SeriesID(marking: sha256([number])).bytes }
     let changes = [
-      HistoryEntry(addedFiles: 1, series: [1]), HistoryEntry(addedFiles: 40, series: [2]),
-      HistoryEntry(addedFiles: 2, series: [2]), HistoryEntry(removedFiles: 3, series: [2]),
-      HistoryEntry(change: "a label"), HistoryEntry(obstacle: "why", addedFiles: 9, series: [3]),
+      HistoryEntry(addedFiles: 1, series: series(1)),
+      HistoryEntry(addedFiles: 40, series: series(2)),
+      HistoryEntry(addedFiles: 2, series: series(2)),
+      HistoryEntry(removedFiles: 3, series: series(2)),
+      HistoryEntry(change: "a label"),
+      HistoryEntry(obstacle: "why", addedFiles: 9, series: series(3)),
     ]
     site.daemons.state.withLock { $0.changes = changes }
     let shown = await site.ask(

@@ -80,14 +80,14 @@ extension ClientCall {
 
 /// Checks that the received bytes are those that the owner stored.
 func checkDigest(
-  _ digest: [UInt8], of metadata: FileMetadata, fileID: [UInt8]
+  _ digest: [UInt8], of metadata: FileMetadata, fileID: FileID
 ) throws(CommandFailure) {
   // Metadata that could not be decrypted have no digest. The file's own MAC was checked.
   guard !metadata.fileDigest.isEmpty else { return }
   guard digest == metadata.fileDigest else {
     throw CommandFailure(
       .inputOutput,
-      "file \(fileID.hex): the SHA-256 is \(digest.hex), but the owner stored "
+      "file \(fileID): the SHA-256 is \(digest.hex), but the owner stored "
         + "\(metadata.fileDigest.hex)",
       advice: "the file was changed in transit; check the daemons' logs", code: "DIGEST_MISMATCH"
     )

@@ -44,13 +44,13 @@ package struct SiteTables {
 
   /// The ids of the studies that were assigned to another patient after their upload, and in which
   /// no file's attributes name that patient. An import cannot learn the patient of such a study.
-  package var uncorrectedStudies: Set<[UInt8]> {
+  package var uncorrectedStudies: Set<StudyID> {
     let placing = files.filter { entry, metadata in
       !entry.namesFormerPatient && metadata.dicom?.modality != "KO"
         && !Patient.id(from: metadata.dicom?.patientID ?? "").isEmpty
     }
-    return Set(files.filter(\.entry.namesFormerPatient).map(\.entry.studyID))
-      .subtracting(placing.map(\.entry.studyID))
+    return Set(files.filter(\.entry.namesFormerPatient).compactMap { StudyID($0.entry.studyID) })
+      .subtracting(placing.compactMap { StudyID($0.entry.studyID) })
   }
 
   /// The contents of the CSV tables of a site's export, by file name.
@@ -84,7 +84,9 @@ package struct SiteTables {
     let uncorrected = uncorrectedStudies
     for (entry, metadata) in files where entry.problem.isEmpty {
       for (level, id) in zip(SubjectLevel.all, entry.subjectIDs) {
-        if level == .patient && uncorrected.contains(entry.studyID) { continue }
+        if level == .patient, let study = StudyID(entry.studyID), uncorrected.contains(study) {
+          continue
+        }
         guard written.insert(id).inserted else { continue }
         rows += metadata.labels.filter { $0.level == level }.sorted { $0.key < $1.key }.map {
           [metadata.fileDigest.hex, level.name, $0.key, $0.value] + $0.placeCells

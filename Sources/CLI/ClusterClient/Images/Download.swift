@@ -1,3 +1,5 @@
+import Base
+import ImagePipeline
 import Messages
 import RPC
 import Terminal
@@ -14,6 +16,7 @@ extension Remote {
     _ request: GetFileRequest, to destination: OriginalSink.Destination,
     relay: (GetFileHeader, [UInt8]) async throws -> Void = { _, _ in }
   ) async throws -> GetFileHeader {
+    let id = try FileID(received: request.fileID)
     // A retry with another daemon reuses the sink, because standard output cannot be rewound.
     var openSink: OriginalSink?
     var writtenBytes = 0
@@ -24,7 +27,7 @@ extension Remote {
       let sink =
         try openSink
         ?? OriginalSink(
-          destination, metadata: header.metadata ?? FileMetadata(), fileID: request.fileID)
+          destination, metadata: header.metadata ?? FileMetadata(), fileID: id)
       openSink = sink
       var receivedBytes = 0
       try await call.receiveFile(count: header.fileBytes) { piece in
@@ -35,7 +38,7 @@ extension Remote {
         try sink.append(new)
         // A refusal by the next receiver must not make this call start again.
         do { try await relay(header, new) } catch {
-          throw CommandFailure(error, during: "sending \(request.fileID.hex)")
+          throw CommandFailure(error, during: "sending \(id)")
         }
       }
       // Wait for the end of the call: only then all shadows were valid.
@@ -51,7 +54,7 @@ extension Remote {
 /// Downloads many files with few calls.
 package struct Downloads {
   private let user: Remote
-  private var waiting: ArraySlice<(id: [UInt8], path: String)>
+  private var waiting: ArraySlice<(id: FileID?, path: String)>
   private var done: Set<String> = []
   private let replacing: Bool
   /// Whether to fetch the pseudonymised form of the files, which researchers get.
@@ -60,8 +63,9 @@ package struct Downloads {
 
   private static let filesAtOnce = 200
 
+  /// Plans the downloads. A file without an id, which a damaged listing can have, fails alone.
   package init(
-    _ files: [(id: [UInt8], path: String)], from user: Remote, replacing: Bool = false,
+    _ files: [(id: FileID?, path: String)], from user: Remote, replacing: Bool = false,
     maximumAgeMilliseconds: UInt64 = 0
   ) {
     waiting = files[...]
@@ -83,10 +87,11 @@ package struct Downloads {
       try Task.checkCancellation()
       if index > 0, done.isEmpty { progress.show("\(index) of \(files.count) files") }
       do {
-        try await fetch(file.id, to: file.path)
+        guard let id = file.id else { throw RPCError(.notStored, "the file has no valid id") }
+        try await fetch(id, to: file.path)
         report(index, nil)
       } catch {
-        let failure = CommandFailure(error, during: "downloading \(file.id.shortID)")
+        let failure = CommandFailure(error, during: "downloading \(file.id?.shortID ?? "a file")")
         if failure.status == .interrupted
           || failure.isUnanswered && failure.reason != .notEnoughShadows
         {
@@ -98,21 +103,23 @@ package struct Downloads {
   }
 
   /// Downloads one file, unless that is done already. Also fetches the next files in the same call.
-  private mutating func fetch(_ id: [UInt8], to path: String) async throws {
+  private mutating func fetch(_ id: FileID, to path: String) async throws {
     waiting = waiting.drop { $0.path != path }
     if !done.contains(path), waiting.count > 1 { await fetchAhead() }
     if done.remove(path) != nil { return }
     _ = try await user.download(
       GetFileRequest(
-        fileID: id, maximumAgeMilliseconds: maximumAgeMilliseconds, pseudonymised: isPseudonymised),
+        fileID: id.bytes, maximumAgeMilliseconds: maximumAgeMilliseconds,
+        pseudonymised: isPseudonymised),
       to: .file(path, replacing: replacing))
   }
 
   /// Downloads the next waiting files in one call, and stops silently at the first failure. The
   /// caller then requests the failed file alone, which gives its error.
   private mutating func fetchAhead() async {
-    let files = waiting.prefix(Self.filesAtOnce)
-    let ids = files.map(\.id)
+    let files = waiting.prefix(Self.filesAtOnce).compactMap { id, path in id.map { (id: $0, path) }
+    }
+    let ids = files.map(\.id.bytes)
     guard
       let call = try? await user.open(
         ImageUserMethods.getFile, timeout: user.timeouts.transfer(sizeBytes: 256 << 20))
@@ -124,7 +131,9 @@ package struct Downloads {
           fileID: ids[0], maximumAgeMilliseconds: maximumAgeMilliseconds,
           furtherIDs: Array(ids.dropFirst()), pseudonymised: isPseudonymised))
       for (id, path) in files {
-        guard let header = try await call.receiveMessage(), header.fileID == id else { return }
+        guard let header = try await call.receiveMessage(), header.fileID == id.bytes else {
+          return
+        }
         let sink = try OriginalSink(
           .file(path, replacing: replacing), metadata: header.metadata ?? FileMetadata(), fileID: id
         )

@@ -75,7 +75,7 @@ extension Remote {
   /// Returns the sorted ids of the files of a patient, study or series, from an owner's daemon.
   /// Includes removed files, except those that were later stored again elsewhere in the archive.
   /// Throws if there are no files.
-  package func fileIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
+  package func fileIDs(of target: SubjectTarget) async throws -> [FileID] {
     var ids: Set<FileID> = []
     for removed in [false, true] {
       try await listFiles(ListEntriesRequest(removed: removed, target: target)) {
@@ -83,7 +83,7 @@ extension Remote {
       }
     }
     guard !ids.isEmpty else { throw RPCError(.notStored, "this site has no such files") }
-    return ids.sorted().map(\.bytes)
+    return ids.sorted()
   }
 }
 
@@ -104,7 +104,8 @@ extension ClusterConnection {
     if let whole = prefix.whole, Subject(whole)?.level ?? .file == .file { return [whole] }
     try require(.uploader)
     let owner = try remote(.imageOwner)
-    return try await owner.fileIDs(of: SubjectTarget(name: .id(IDCompletion(owner)(prefix))))
+    return try await owner.fileIDs(of: SubjectTarget(name: .id(IDCompletion(owner)(prefix)))).map(
+      \.bytes)
   }
 }
 

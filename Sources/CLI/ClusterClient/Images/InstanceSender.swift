@@ -20,11 +20,11 @@ package struct InstanceSender: Sendable {
   /// Sends the stored file with this id to the PACS, and returns once the PACS has sent an
   /// identical copy back as proof. If the PACS accepts only uncompressed pixels, sends an
   /// uncompressed version of the file instead, and the reply has `sameBytes` false.
-  package func send(_ id: [UInt8]) async throws -> SendInstanceReply {
-    do { return try await send(GetFileRequest(fileID: id)) } catch let error as RPCError
+  package func send(_ id: FileID) async throws -> SendInstanceReply {
+    do { return try await send(GetFileRequest(fileID: id.bytes)) } catch let error as RPCError
       where error.reason == .pacsNeedsPlain
     {
-      _ = try await send(GetFileRequest(fileID: id, uncompressed: true))
+      _ = try await send(GetFileRequest(fileID: id.bytes, uncompressed: true))
       return SendInstanceReply(sameBytes: false)
     }
   }
@@ -70,7 +70,7 @@ package struct InstanceSender: Sendable {
 ///
 /// The file needs no flush: if a crash loses an id, that file is sent again.
 package struct SendProgress {
-  package private(set) var proven: Set<[UInt8]> = []
+  package private(set) var proven: Set<FileID> = []
   private let path: String
   private let file: any DiskFile
   private var sizeBytes: UInt64 = 0
@@ -79,17 +79,15 @@ package struct SendProgress {
     self.path = path
     file = try Runtime.disk.open(path, mode: Runtime.disk.exists(path) ? .readWrite : .createNew)
     if restart { try file.truncate(toSizeBytes: 0) }
-    while case let id = try file.read(at: sizeBytes, count: FileID.byteCount),
-      id.count == FileID.byteCount
-    {
+    while let id = FileID(try file.read(at: sizeBytes, count: FileID.byteCount)) {
       proven.insert(id)
-      sizeBytes += UInt64(id.count)
+      sizeBytes += UInt64(FileID.byteCount)
     }
   }
 
-  package mutating func add(_ id: [UInt8]) throws {
-    try file.write(id, at: sizeBytes)
-    sizeBytes += UInt64(id.count)
+  package mutating func add(_ id: FileID) throws {
+    try file.write(id.bytes, at: sizeBytes)
+    sizeBytes += UInt64(FileID.byteCount)
   }
 
   package func remove() throws { try Runtime.disk.remove(path) }

@@ -16,12 +16,12 @@ package final class OriginalSink {
 
   private let destination: Destination
   private let metadata: FileMetadata
-  private let fileID: [UInt8]
+  private let fileID: FileID
   private let file: AtomicFile?
   private let running = RunningDigest()
 
   package init(
-    _ destination: Destination, metadata: FileMetadata, fileID: [UInt8]
+    _ destination: Destination, metadata: FileMetadata, fileID: FileID
   ) throws(DiskError) {
     self.destination = destination
     self.metadata = metadata

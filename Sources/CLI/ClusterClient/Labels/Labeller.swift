@@ -9,14 +9,13 @@ import Terminal
 /// series or files that it has matched and changed, or the reason why it has failed.
 package struct LabelResult: Sendable {
   /// The ids of the patients, studies, series or files that the ``LabelAssignment`` has matched.
-  package var ids: [[UInt8]] = []
+  package var ids: [Subject] = []
   /// The ids of the patients, studies, series or files on which the labels are stored. They can
-  /// differ from ``ids``: for example, the labels for a PNG file are stored on its series. The
-  /// owner's daemon reports at most 16 for each target.
-  package var holderIDs: [[UInt8]] = []
+  /// differ from ``ids``: for example, the labels for a PNG file are stored on its series.
+  package var holderIDs: [Subject] = []
   /// The ids of the patients, studies, series or files whose labels have changed. They are a subset
   /// of ``holderIDs``.
-  package var changedIDs: [[UInt8]] = []
+  package var changedIDs: [Subject] = []
   /// The number of files to which the labels of the ``LabelAssignment`` apply.
   package var files: UInt64 = 0
   /// A message from the owner's daemon that says which labels now differ from the requested ones,
@@ -77,9 +76,11 @@ package struct Labeller: Sendable {
 
   /// Sets labels on the stored files with these ids. If all files of a series are among `ids`, the
   /// series gets the labels instead of its files. Returns whether any label has changed.
-  package func apply(_ labels: [Label], toFiles ids: [[UInt8]]) async throws -> Bool {
+  package func apply(_ labels: [Label], toFiles ids: [FileID]) async throws -> Bool {
     let rows = [LabelAssignment(target: .path(""), labels: labels)]
-    let steps = ids.map { Step(row: 0, target: SubjectTarget(name: .id($0)), prefersSeries: true) }
+    let steps = ids.map {
+      Step(row: 0, target: SubjectTarget(name: .id($0.bytes)), prefersSeries: true)
+    }
     let outcomes = try await send(resolved(steps, of: rows), of: rows)
     if let failure = outcomes.compactMap(\.failure).first { throw failure.error }
     return outcomes.contains(where: \.changed)
@@ -224,9 +225,10 @@ extension LabelResult {
       failure = failure ?? CommandFailure(error, during: row.place)
       return
     }
-    ids += outcome.ids
-    holderIDs += outcome.holderIDs
-    if outcome.changed { changedIDs += outcome.holderIDs }
+    let holders = outcome.holderIDs.compactMap { Subject($0) }
+    ids += outcome.ids.compactMap { Subject($0) }
+    holderIDs += holders
+    if outcome.changed { changedIDs += holders }
     files = files.addingClamped(outcome.counts?.files ?? 0)
     if remark.isEmpty { remark = outcome.remark }
   }

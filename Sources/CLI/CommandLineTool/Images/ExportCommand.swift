@@ -76,8 +76,8 @@ struct ExportCommand: ClusterCommand {
     for parent in Set(names.map { "\(folder)/\($0)".parentFolder }) {
       try Runtime.disk.createDirectories(parent, mode: 0o700)
     }
-    var downloads = Downloads(
-      zip(plan.files, names).map { ($0.file.fileID, "\(folder)/\($1)") }, from: user)
+    let ids = plan.files.map { FileID($0.file.fileID) }
+    var downloads = Downloads(zip(ids, names).map { ($0, "\(folder)/\($1)") }, from: user)
     downloads.isPseudonymised = pseudonymised
     var failures: [CommandFailure] = []
     var written: [FileEntry] = []
@@ -96,7 +96,7 @@ struct ExportCommand: ClusterCommand {
     try plan.tables?.write(to: folder)
     try Runtime.disk.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
     let uncorrected = (plan.tables?.uncorrectedStudies ?? []).map { study in
-      output.emit(["type": "uncorrected", "study_id": .string(study.hex)])
+      output.emit(["type": "uncorrected", "study_id": .string(study.description)])
       return CommandFailure(
         .someFailed, "no file of the study \(study.shortID) has its corrected patient",
         advice: "upload or restore a corrected file of it, then export again")

@@ -67,10 +67,10 @@ struct GetCommand: ClusterCommand {
       by: IDCompletion(user, maximumAgeMilliseconds: age.milliseconds))
     var only: Subject?
     if !isFolder, named.count == 1, case .id(let id) = named[0].target.name { only = Subject(id) }
-    if case .file(let id) = only { return try await write(id.bytes, from: user, output) }
+    if case .file(let id) = only { return try await write(id, from: user, output) }
     let files = try await files(of: named, at: user, output)
     if files.count == 1, only?.level == .series || path == "-" {
-      return try await write(files[0].fileID, from: user, output)
+      return try await write(FileID(received: files[0].fileID), from: user, output)
     }
     guard path != "-" else {
       throw CommandFailure(
@@ -113,17 +113,17 @@ struct GetCommand: ClusterCommand {
     return files.filter { seen.insert($0.fileID).inserted }
   }
 
-  private func write(_ id: [UInt8], from user: Remote, _ output: Output) async throws -> ExitStatus
-  {
+  private func write(_ id: FileID, from user: Remote, _ output: Output) async throws -> ExitStatus {
     do {
-      let request = GetFileRequest(fileID: id, maximumAgeMilliseconds: age.milliseconds)
+      let request = GetFileRequest(fileID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
       let header = try await user.download(
         request, to: path == "-" ? .standardOutput : .file(path, replacing: force))
       if let time = Timestamp(nonzero: header.asOfMilliseconds) {
         Self.warn(asOf: time, output)
       }
       output.emit(
-        Self.line(of: FileEntry(fileID: id, site: header.site, metadata: header.metadata), at: path)
+        Self.line(
+          of: FileEntry(fileID: id.bytes, site: header.site, metadata: header.metadata), at: path)
       )
       if path != "-" {
         output.print("\(printable(path)): \(Units.bytes(header.fileBytes)), SHA-256 verified")
@@ -139,7 +139,7 @@ struct GetCommand: ClusterCommand {
   {
     try OutputPaths.makeImageFolder(path)
     let folder = path.hasSuffix("/") ? path : path + "/"
-    let planned = files.map { (id: $0.fileID, path: folder + Self.name(of: $0)) }
+    let planned = files.map { (id: FileID($0.fileID), path: folder + Self.name(of: $0)) }
     var downloads = Downloads(
       planned, from: user, replacing: force, maximumAgeMilliseconds: age.milliseconds)
     var failures: [CommandFailure] = []

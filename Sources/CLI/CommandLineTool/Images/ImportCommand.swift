@@ -115,19 +115,19 @@ struct ImportCommand: ClusterCommand {
   private func add(_ lists: [CaseList], of outcomes: [UploadOutcome], to cluster: ClusterConnection)
     async throws -> [CommandFailure]
   {
-    var ids: [[UInt8]: [UInt8]] = [:]
+    var idsByDigest: [[UInt8]: FileID] = [:]
     for outcome in outcomes {
       if let digest = outcome.item.expectedDigest, let reply = outcome.stored {
-        ids[digest] = reply.fileID
+        idsByDigest[digest] = FileID(reply.fileID)
       }
     }
     var failures: [CommandFailure] = []
     for list in lists {
       let name = printable("the list '\(list.name)' of \(list.author)")
       let entries = list.entries.compactMap { entry in
-        ids[entry.fileID].map {
+        idsByDigest[entry.fileID].map {
           CaseListEntry(
-            fileID: $0, frameNumber: entry.frameNumber, label: entry.label, note: entry.note)
+            fileID: $0.bytes, frameNumber: entry.frameNumber, label: entry.label, note: entry.note)
         }
       }
       if entries.count < list.entries.count {

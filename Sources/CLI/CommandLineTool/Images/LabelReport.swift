@@ -22,7 +22,7 @@ struct LabelReport {
       var line: JSONObject = [
         "type": "label", "origin": .string(row.origin), "target": .string(row.target.text),
         "status": .string(status.rawValue), "files": JSONValue(result.files),
-        "ids": JSONValue(result.ids.map(\.hex)),
+        "ids": JSONValue(result.ids.map(\.bytes.hex)),
       ]
       if status == .skipped { line["error"] = .string(row.skipped) }
       if !result.remark.isEmpty {
@@ -59,8 +59,8 @@ struct LabelReport {
   }
 
   /// Returns the number of ids at each level, such as "1 study, 2 series".
-  private static func text(_ ids: Set<[UInt8]>) -> String {
-    let byLevel = Dictionary(grouping: ids.compactMap { Subject($0) }, by: \.level)
+  private static func text(_ ids: Set<Subject>) -> String {
+    let byLevel = Dictionary(grouping: ids, by: \.level)
     return SubjectLevel.all.compactMap { level in byLevel[level].map { level.text(count: $0.count) }
     }
     .joined(separator: ", ")

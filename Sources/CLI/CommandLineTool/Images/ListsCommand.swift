@@ -71,16 +71,18 @@ struct ListsCommand: ClusterCommand {
   /// Returns the metadata of the list's files by their ids. A failure is only reported, because the
   /// command may have changed the list already.
   private func describeFiles(of list: CaseList, at user: Remote, _ output: Output) async
-    -> [[UInt8]: FileMetadata]
+    -> [FileID: FileMetadata]
   {
     // A request without ids would list the whole archive.
     guard !list.entries.isEmpty else { return [:] }
     let request = ListSeriesRequest(ids: list.entries.map(\.fileID))
-    var files: [[UInt8]: FileMetadata] = [:]
+    var files: [FileID: FileMetadata] = [:]
     do {
       try await user.listSeries(request) { item in
-        guard case .series(let series) = item, let file = series.central else { return }
-        files[file.fileID] = file.metadata
+        guard case .series(let series) = item, let file = series.central,
+          let id = FileID(file.fileID)
+        else { return }
+        files[id] = file.metadata
       }
     } catch {
       output.remark(printable("the patients cannot be shown: \(error)"))
@@ -94,7 +96,7 @@ struct ListsCommand: ClusterCommand {
       .init("file id"), .init("patient"), .init("title"), .init("note", isCut: true),
     ])
     for entry in list.entries {
-      let metadata = files[entry.fileID] ?? FileMetadata()
+      let metadata = FileID(entry.fileID).flatMap { files[$0] } ?? FileMetadata()
       var line = JSONObject("entry", of: entry)
       line["patient"] = .string(metadata.shownPatient)
       output.emit(line)

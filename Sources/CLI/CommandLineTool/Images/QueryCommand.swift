@@ -197,7 +197,7 @@ struct QueryCommand: ClusterCommand {
     }
     let name = source.name.lastPathPart
     if let montage {
-      let title = FileID(hex: name).map { $0.bytes.shortID } ?? name
+      let title = FileID(hex: name).map { $0.shortID } ?? name
       try Runtime.disk.write(try CaseSheet(title, header, summary, results).pngFile, to: montage)
     }
     return report(results, summary, of: name, seconds: start.secondsAgo, to: output)
@@ -212,7 +212,7 @@ struct QueryCommand: ClusterCommand {
     let sink = try OriginalSink(
       path.map { .file($0, replacing: false) } ?? .nowhere,
       metadata: result.metadata ?? FileMetadata(),
-      fileID: result.fileID)
+      fileID: FileID(received: result.fileID))
     try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
     do {
       try sink.finish()

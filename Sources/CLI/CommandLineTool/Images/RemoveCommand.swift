@@ -76,7 +76,9 @@ struct RemoveCommand: ClusterCommand {
         ErasureOrder(
           site: wholeSite ?? "", wholeSite: wholeSite != nil, unknownShadows: unknownShadows)
       ]
-      : try await subjectIDs(in: calls.cluster).calls().map { ErasureOrder(subjectIDs: $0) }
+      : try await subjectIDs(in: calls.cluster).map(\.bytes).calls().map {
+        ErasureOrder(subjectIDs: $0)
+      }
     if requests.count > 1 {
       output.remark(
         "these ids take \(requests.count) erasures; officers sign one after the other")
@@ -99,13 +101,13 @@ struct RemoveCommand: ClusterCommand {
 
   /// Resolves the targets to ids. Their order is always the same, so that a repeated command finds
   /// the decision that was signed.
-  private func subjectIDs(in cluster: ClusterConnection) async throws -> [[UInt8]] {
-    var ids: [[UInt8]] = []
+  private func subjectIDs(in cluster: ClusterConnection) async throws -> [Subject] {
+    var ids: [Subject] = []
     var others = targets
     others.words = []
     for word in targets.words {
-      if let id = IDPrefix(word)?.whole, Subject(id) != nil {
-        ids.append(id)
+      if let id = IDPrefix(word)?.whole, let subject = Subject(id) {
+        ids.append(subject)
       } else {
         others.words.append(word)
       }
@@ -116,11 +118,12 @@ struct RemoveCommand: ClusterCommand {
       for named in try await others.resolved(by: IDCompletion(owner)) {
         let request = ListEntriesRequest(target: named.target, onlySubjects: true)
         let found = try await owner.call(ImageOwnerMethods.listEntries, request).subjectIDs
+          .compactMap { Subject($0) }
         if found.isEmpty { throw CommandFailure.unknown(named.text) }
         ids += found
       }
     }
-    var seen: Set<[UInt8]> = []
+    var seen: Set<Subject> = []
     return ids.filter { seen.insert($0).inserted }
   }
 }

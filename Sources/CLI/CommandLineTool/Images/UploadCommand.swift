@@ -104,11 +104,11 @@ struct UploadCommand: ClusterCommand {
   }
 
   /// The stored files of each series that has a file which was not sent, and so has no labels yet.
-  private static func filesToLabel(_ outcomes: [UploadOutcome]) -> [[UInt8]] {
+  private static func filesToLabel(_ outcomes: [UploadOutcome]) -> [FileID] {
     var series: Set<[UInt8]> = []
     for case .alreadyStored(let reply) in outcomes.map(\.result) { series.insert(reply.seriesID) }
-    var seen: Set<[UInt8]> = []
-    return outcomes.compactMap(\.stored).filter { series.contains($0.seriesID) }.map(\.fileID)
-      .filter { seen.insert($0).inserted }
+    var seen: Set<FileID> = []
+    return outcomes.compactMap(\.stored).filter { series.contains($0.seriesID) }
+      .compactMap { FileID($0.fileID) }.filter { seen.insert($0).inserted }
   }
 }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Base
 import ClusterClient
+import ImagePipeline
 import Messages
 import RPC
 import Terminal
@@ -40,10 +41,10 @@ struct StudySendCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     try cluster.require(.reader)
     let sender = try InstanceSender(cluster, to: to)
-    let sizes = try await sizes(at: cluster.remote(.imageOwner))
+    let (sizes, malformed) = try await sizes(at: cluster.remote(.imageOwner))
     var progress = try sender.progress(of: targets.texts.joined(separator: " "), restart: restart)
     var waiting = sizes.keys.filter { !progress.proven.contains($0) }[...]
-    var tally = Tally(earlier: sizes.count - waiting.count)
+    var tally = Tally(earlier: sizes.count - waiting.count, failures: malformed)
     if tally.earlier > 0 {
       output.remark(
         "continuing after \(Units.count(tally.earlier, "instance")); if the PACS has lost them "
@@ -55,7 +56,7 @@ struct StudySendCommand: ClusterCommand {
       $0.bytesTotal = waiting.reduce(0) { $0 + sizes[$1, default: 0] }
     }
     display.start()
-    try await withThrowingTaskGroup(of: ([UInt8], Result<SendInstanceReply, any Error>).self) {
+    try await withThrowingTaskGroup(of: (FileID, Result<SendInstanceReply, any Error>).self) {
       group in
       var running = 0
       while true {
@@ -86,9 +87,11 @@ struct StudySendCommand: ClusterCommand {
     return tally.report(notTried: waiting.count, output)
   }
 
-  /// The sizes of the selected DICOM files, by their ids.
-  private func sizes(at owner: Remote) async throws -> [[UInt8]: UInt64] {
-    var sizes: [[UInt8]: UInt64] = [:]
+  /// The sizes of the selected DICOM files, by their ids, and a failure for each file whose id is
+  /// malformed.
+  private func sizes(at owner: Remote) async throws -> ([FileID: UInt64], [CommandFailure]) {
+    var malformed: [CommandFailure] = []
+    var sizes: [FileID: UInt64] = [:]
     let selected: [Targets.Named?] =
       all ? [nil] : try await targets.resolved(by: IDCompletion(owner))
     for named in selected {
@@ -96,7 +99,9 @@ struct StudySendCommand: ClusterCommand {
       try await owner.listFiles(ListEntriesRequest(target: named?.target)) { page in
         // A file with unreadable metadata may be an instance, so it must count as a failure.
         for file in page where file.metadata?.dicom != nil || !file.problem.isEmpty {
-          sizes[file.fileID] = min(file.metadata?.fileBytes ?? 0, 1 << 32)
+          do {
+            sizes[try FileID(received: file.fileID)] = min(file.metadata?.fileBytes ?? 0, 1 << 32)
+          } catch { malformed.append(CommandFailure(error, during: "listing the files")) }
           isFound = true
         }
       }
@@ -106,7 +111,7 @@ struct StudySendCommand: ClusterCommand {
           advice: "'sfmedir ls --uids' shows the studies")
       }
     }
-    return sizes
+    return (sizes, malformed)
   }
 
   private struct Tally {
@@ -120,15 +125,15 @@ struct StudySendCommand: ClusterCommand {
     /// PACS may abort on a single object.
     var givesUp: Bool { outagesInARow >= 8 }
 
-    mutating func add(_ id: [UInt8], _ result: Result<SendInstanceReply, any Error>) -> JSONObject {
-      var line: JSONObject = ["type": "file", "file_id": .string(id.hex)]
+    mutating func add(_ id: FileID, _ result: Result<SendInstanceReply, any Error>) -> JSONObject {
+      var line: JSONObject = ["type": "file", "file_id": .string(id.description)]
       switch result {
       case .success(let reply):
         if reply.sameBytes { sameBytes += 1 } else { sameValues += 1 }
         line["status"] = reply.sameBytes ? "same_bytes" : "same_values"
         outagesInARow = 0
       case .failure(let error):
-        let failure = CommandFailure(error, during: "sending \(id.hex)")
+        let failure = CommandFailure(error, during: "sending \(id)")
         failures.append(failure)
         if failure.isUnanswered, failure.reason != .notEnoughShadows { outagesInARow += 1 }
         line["status"] = "failed"

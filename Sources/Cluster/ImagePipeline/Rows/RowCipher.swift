@@ -8,7 +8,8 @@ public struct PlainRow: Sendable {
   public let name: RowName
   /// The row's version, from 1, or 0 for a row that does not exist.
   public var version: UInt32 = 0
-  public var command: [UInt8] = []
+  /// The command that has written this version, or nil for a row that does not exist.
+  public var command: CommandID?
   public var facts = RowFacts()
   public var content = RowContent()
   /// The key from which all other keys of an object are derived, and which only the object's site
@@ -22,7 +23,7 @@ public struct PlainRow: Sendable {
   public func next(by command: Command) -> PlainRow {
     var row = self
     row.version &+= 1
-    row.command = command.id.bytes
+    row.command = command.id
     row.content.person = command.person
     row.content.action = command.action
     row.content.writtenAtMilliseconds = Runtime.clock.wallMilliseconds()
@@ -91,7 +92,7 @@ public struct RowCipher: Sendable {
     let text = try openOwn(row)
     var plain = PlainRow(row.name)
     plain.version = row.version
-    plain.command = row.command
+    plain.command = CommandID(row.command)
     plain.facts = row.facts ?? RowFacts()
     plain.content = text.message
     plain.objectKey = text.keys.first
@@ -131,7 +132,8 @@ public struct RowCipher: Sendable {
 
   private func seal(_ plain: PlainRow, _ naming: SiteNaming?) throws(PipelineError) -> SealedRow {
     var row = SealedRow(
-      kind: plain.name.kind, id: plain.name.id, version: plain.version, command: plain.command,
+      kind: plain.name.kind, id: plain.name.id, version: plain.version,
+      command: plain.command?.bytes ?? [],
       facts: plain.facts)
     let additional = additional(of: row)
     let own = try current(CollectionName(site: site))

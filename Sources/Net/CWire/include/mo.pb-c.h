@@ -406,10 +406,14 @@ struct  Sfmedir__V1__StoreReply
    */
   size_t n_removed_ids;
   ProtobufCBinaryData *removed_ids;
+  /*
+   * Whether the file's patient is withheld.
+   */
+  protobuf_c_boolean withheld;
 };
 #define SFMEDIR__V1__STORE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_reply__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
+    , 0, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL, 0 }
 
 
 /*
@@ -621,8 +625,9 @@ struct  Sfmedir__V1__TargetOutcome
    */
   char *remark;
   /*
-   * For a change of labels: the subjects that hold them, such as the series of a PNG file; at most
-   * 16. If the labels of a file or of its series have changed, the unchanged one is omitted.
+   * For a change of labels: the subjects that hold them, such as the series of a PNG file. If the
+   * labels of a file or of its series have changed, the unchanged one is omitted. After 16,000 ids
+   * in one reply, each further outcome has only its first.
    */
   size_t n_holder_ids;
   ProtobufCBinaryData *holder_ids;

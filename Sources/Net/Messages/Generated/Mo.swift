@@ -345,6 +345,7 @@ public struct StoreReply: WireMessage, Equatable {
   public var remarks: [PictureRemark] = []
   public var staysAtSite: String = ""
   public var removedIDs: [[UInt8]] = []
+  public var withheld: Bool = false
 
   public init() {}
   public init(
@@ -352,7 +353,7 @@ public struct StoreReply: WireMessage, Equatable {
     unpacked: Bool = false, fileID: [UInt8] = [], seriesID: [UInt8] = [], studyID: [UInt8] = [],
     patientID: [UInt8] = [], existed: Bool = false, sealedBytes: UInt64 = 0,
     shadowBytes: UInt64 = 0, metadata: FileMetadata? = nil, remarks: [PictureRemark] = [],
-    staysAtSite: String = "", removedIDs: [[UInt8]] = []
+    staysAtSite: String = "", removedIDs: [[UInt8]] = [], withheld: Bool = false
   ) {
     self.index = index
     self.innerPath = innerPath
@@ -370,6 +371,7 @@ public struct StoreReply: WireMessage, Equatable {
     self.remarks = remarks
     self.staysAtSite = staysAtSite
     self.removedIDs = removedIDs
+    self.withheld = withheld
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreReply>) { sfmedir__v1__store_reply__init(c) }
@@ -390,6 +392,7 @@ public struct StoreReply: WireMessage, Equatable {
     try a.copy(&remarks, &c.remarks, &c.n_remarks)
     try a.copy(&staysAtSite, &c.stays_at_site)
     try a.copy(&removedIDs, &c.removed_ids, &c.n_removed_ids)
+    try a.copy(&withheld, &c.withheld)
   }
 }
 

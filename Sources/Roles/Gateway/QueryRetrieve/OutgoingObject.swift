@@ -6,7 +6,7 @@ import SiteLibrary
 
 /// A stored object that a peer has asked for.
 struct OutgoingObject: Sendable {
-  let id: [UInt8]
+  let id: FileID
   let uid: String
   let stored: Syntax
   let isDamaged: Bool

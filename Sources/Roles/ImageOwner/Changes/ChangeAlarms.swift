@@ -73,16 +73,18 @@ extension ChangeEffects {
     // A rejection note also keeps out instances that have not arrived yet.
     self.init(files: UInt64(record?.rejected.count ?? 0))
     let newFiles = record?.fileCount ?? 0
-    var touchedSeries: Set<[UInt8]> = []
+    var touchedSeries: Set<SeriesID?> = []
     for row in rows {
       let before = draft.before(row.name)
       if row.name.kind == .object {
-        if add(object: row, before, newFiles, draft) { touchedSeries.insert(row.facts.parent) }
+        if add(object: row, before, newFiles, draft) {
+          touchedSeries.insert(SeriesID(row.facts.parent))
+        }
       } else if !Self.losesSomething(row, before, draft) {
         // The rows of a new series change nothing that was stored.
         if newFiles == 0 { files += 1 }
       } else if row.name.kind == .labels, !row.facts.parent.isEmpty {
-        touchedSeries.insert(row.facts.parent)
+        touchedSeries.insert(SeriesID(row.facts.parent))
         files += 1
       } else {
         let counts = draft.found.counts(row.name.id)

@@ -130,11 +130,16 @@ final class Draft {
     return Lineage(patient: patient, study: study, series: series)
   }
 
+  /// Returns the consents on which a study will depend after the commit.
+  func consents(of study: StudyID) -> [ConsentToken] {
+    self[.study(study)].facts.consents.compactMap { ConsentToken($0) }
+  }
+
   /// Makes a study depend on the consent of further patients, and keeps its present ones. Throws
   /// `SeveralPatients` if the study would have too many.
-  func add(consents: [[UInt8]], to study: StudyID) throws(RPCError) {
+  func add(consents: [ConsentToken], to study: StudyID) throws(RPCError) {
     var all = self[.study(study)].facts.consents
-    for token in consents where !all.contains(token) { all.append(token) }
+    for token in consents.map(\.bytes) where !all.contains(token) { all.append(token) }
     guard all.count <= RowLimits.consents else {
       throw RPCError(.severalPatients, "a study may have had \(RowLimits.consents) Patient IDs")
     }

@@ -13,6 +13,9 @@ struct Labelling {
 
   /// The label keys that assign a file to a patient or a study if the file itself names none.
   static let placingKeys = [Label.patient, Label.study]
+  /// The most holders of labels that a reply names, so that it fits one message. Beyond that, it
+  /// names one for each target.
+  private static let maximumHolders = 16_000
 
   static func answer(_ request: LabelRequest, at owner: ImageOwner, _ context: CallContext)
     async throws -> ChangeReply
@@ -31,8 +34,8 @@ struct Labelling {
   private func plan(_ changes: [LabelChange]) async throws -> [TargetOutcome] {
     let targets = changes.map { $0.target ?? SubjectTarget() }
     let resolutions = try await TargetResolver(draft).resolve(targets, .objects)
-    try await draft.load(zip(changes, resolutions).flatMap(studiesNamed), .samples)
-    return zip(changes, resolutions).map { change, resolution in
+    try await draft.load(zip(changes, resolutions).flatMap(studiesNamed).map(\.bytes), .samples)
+    var outcomes = zip(changes, resolutions).map { change, resolution in
       TargetOutcome(resolution) { subjects, outcome in
         let visible = subjects.filter { draft.found.counts($0.bytes).files > 0 }
         guard !visible.isEmpty else { throw TargetResolver.notStored }
@@ -43,6 +46,12 @@ struct Labelling {
         }
       }
     }
+    var room = Self.maximumHolders
+    for index in outcomes.indices {
+      outcomes[index].holderIDs = Array(outcomes[index].holderIDs.prefix(max(1, room)))
+      room -= outcomes[index].holderIDs.count
+    }
+    return outcomes
   }
 
   private func counts(of subjects: [Subject]) -> SubjectCounts {
@@ -58,12 +67,12 @@ struct Labelling {
 
   /// Returns the ids of the other studies that series may join because of their new labels.
   private func studiesNamed(by change: LabelChange, _ resolution: TargetResolver.Resolution)
-    -> [[UInt8]]
+    -> [StudyID]
   {
     guard change.labels.contains(where: { Self.placingKeys.contains($0.key) }) else { return [] }
     return ((try? resolution.get()) ?? []).flatMap(draft.found.objects(of:)).compactMap { object in
       let study = place(of: object, after: change.labels).lineage.study
-      return study == object.lineage.study ? nil : study.bytes
+      return study == object.lineage.study ? nil : study
     }
   }
 
@@ -108,7 +117,7 @@ struct Labelling {
     } else if subject.level == .file, object.common.isSeriesOfItsOwn, !isVerbatim {
       if !changes.contains(where: \.hasPlace) { holders = [.series(series)] }
     }
-    outcome.holderIDs = Array((outcome.holderIDs + holders.map(\.bytes)).prefix(16))
+    outcome.holderIDs += holders.map(\.bytes)
     for object in objects where object.view?.visibleFiles != 0 && outcome.remark.isEmpty {
       outcome.remark = remark(on: changes, of: subject, in: object) ?? ""
     }
@@ -193,8 +202,8 @@ struct Labelling {
     let (new, metadata) = place(of: object, after: changes)
     let study = [.series, .file].contains(subject.level) ? new.study : old.study
     let former = draft[.study(old.study)]
-    let tokens: [[UInt8]] = metadata.patientIDs.map { draft.naming.consentToken($0).bytes }
-    try draft.add(consents: former.facts.consents + tokens, to: study)
+    let tokens = metadata.patientIDs.map { draft.naming.consentToken($0) }
+    try draft.add(consents: draft.consents(of: old.study) + tokens, to: study)
     if study != old.study {
       draft[.series(old.series)].facts.parent = study.bytes
       if draft[.study(study)].facts.parent.isEmpty {

@@ -57,7 +57,7 @@ struct Removal {
   }
 
   private func isDone(_ subject: Subject) -> Bool {
-    draft.found.objects(of: subject).contains { draft.before($0.row).command == command.bytes }
+    draft.found.objects(of: subject).contains { draft.before($0.row).command == command }
   }
 
   private func remove(_ subjects: [Subject]) -> [FileCopy] {

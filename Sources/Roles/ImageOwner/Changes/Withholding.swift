@@ -109,7 +109,7 @@ struct Withholding {
     for consent in consents {
       let name = RowName.consent(consent.token)
       if request.withheld, let study = consent.study {
-        try draft.add(consents: [consent.token.bytes], to: study)
+        try draft.add(consents: [consent.token], to: study)
       }
       if draft[name].facts.withheld != request.withheld || draft.damaged.contains(name) {
         draft[name].facts.withheld = request.withheld

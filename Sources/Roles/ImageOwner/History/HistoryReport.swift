@@ -19,14 +19,14 @@ struct HistoryReport {
   }
 
   private struct Group: Hashable {
-    let command: [UInt8]
-    let series: [UInt8]
+    let command: CommandID?
+    let series: SeriesID?
     let change: FileChange
     let obstacle: Obstacle
   }
 
   private var single: [HistoryEntry] = []
-  private var groups: [Group: (entry: HistoryEntry, files: Int, first: [UInt8]?)] = [:]
+  private var groups: [Group: (entry: HistoryEntry, files: Int, first: FileID?)] = [:]
 
   /// Answers `History`.
   static func answer(_ call: ServerCall<ChangeSelection, HistoryReply>, at owner: ImageOwner)
@@ -92,11 +92,12 @@ struct HistoryReport {
   ) {
     guard files > 0 else { return }
     let group = Group(
-      command: step.after.command, series: step.after.facts.parent, change: change,
+      command: step.after.command, series: SeriesID(step.after.facts.parent), change: change,
       obstacle: obstacle)
     let entry = entry("", step, obstacle)
     let isNamed = change != .stored && first?.object.common.dicom != nil
-    groups[group, default: (entry, 0, isNamed ? first?.file.fileID : nil)].files += files
+    let named = isNamed ? first.flatMap { FileID($0.file.fileID) } : nil
+    groups[group, default: (entry, 0, named)].files += files
   }
 
   private func entry(_ change: String, _ step: RowHistory.Step, _ obstacle: Obstacle)
@@ -110,23 +111,23 @@ struct HistoryReport {
       default: row.name.id
       }
     return HistoryEntry(
-      command: row.command, person: row.content.person,
+      command: row.command?.bytes ?? [], person: row.content.person,
       timeMilliseconds: row.content.writtenAtMilliseconds, action: row.content.action,
       subject: subject, change: change, obstacle: obstacle.text, isKept: obstacle.isKept)
   }
 
   /// The subjects of all entries, and the series of named instances.
   var subjects: Set<[UInt8]> {
-    Set(entries.map(\.subject) + groups.keys.map(\.series)).subtracting([[]])
+    Set(entries.map(\.subject) + groups.keys.compactMap(\.series?.bytes)).subtracting([[]])
   }
 
   /// All entries, the oldest first.
   var entries: [HistoryEntry] {
     let counted = groups.map { group, sum -> HistoryEntry in
       var entry = sum.entry
-      if sum.files == 1, let file = sum.first { entry.subject = file }
+      if sum.files == 1, let file = sum.first { entry.subject = file.bytes }
       entry.change = "\(group.change.rawValue) \(SubjectLevel.file.text(count: sum.files))"
-      entry.series = group.series
+      entry.series = group.series?.bytes ?? []
       if group.change == .removed {
         entry.removedFiles = UInt32(clamping: sum.files)
       } else {

@@ -36,7 +36,7 @@ struct RowHistory: Sendable {
       }
       if last?.version == 0 { last = nil }
       var row = last ?? PlainRow(sealed.name)
-      row.command = sealed.command
+      row.command = CommandID(sealed.command)
       row.content.person = "unknown"
       row.content.action = .unspecified
       steps.append(Step(before: last, after: row, isDamaged: true))
@@ -85,7 +85,7 @@ extension ChangeSelection {
   /// selection by time includes it.
   func includes(_ step: RowHistory.Step) -> Bool {
     let row = step.after
-    return row.command.hex.hasPrefix(commandDigits.lowercased())
+    return (row.command?.description ?? "").hasPrefix(commandDigits.lowercased())
       && (person.isEmpty
         || Identity.person(named: row.content.person) == Identity.person(named: person))
       && (step.isDamaged || row.content.writtenAtMilliseconds >= sinceMilliseconds)

@@ -18,7 +18,7 @@ struct UndoPlan {
   private var confirmed: [RowName: UInt32]?
   private var report = HistoryReport()
   /// The series that selected uploads have created. They have changed no stored data, so they stay.
-  private var newSeries: Set<[UInt8]> = []
+  private var newSeries: Set<SeriesID> = []
   /// The selected uploads, by the rows of their objects.
   private var uploads: [RowName: Step] = [:]
   /// The removed files to restore, unless another copy has taken their place.
@@ -79,7 +79,9 @@ struct UndoPlan {
       let name = step.after.name
       guard step.after.version == 1 else { continue }
       if name.kind == .object { uploads[name] = step }
-      if name.kind == .series, selection.commandDigits.isEmpty { newSeries.insert(name.id) }
+      if name.kind == .series, selection.commandDigits.isEmpty, let series = SeriesID(name.id) {
+        newSeries.insert(series)
+      }
     }
     let others = histories.map(\.present).filter { ![.object, .list].contains($0.kind) }
     try await draft.load(others.map(\.id), .samples)
@@ -137,16 +139,16 @@ struct UndoPlan {
 
   private mutating func revert(_ field: RowField, of step: Step, to before: PlainRow) async throws {
     var row = draft[before.name]
-    let series = row.facts.parent.isEmpty ? row.name.id : row.facts.parent
+    let series = SeriesID(row.facts.parent.isEmpty ? row.name.id : row.facts.parent)
     if row.name.kind == .labels, step.after.content.action == .store, before.version == 0,
-      newSeries.contains(series)
+      let series, newSeries.contains(series)
     {
       return
     }
     guard field.isEqual(row, step.after) else {
       return report.add(field, of: step, Obstacle(text: "it was changed again"))
     }
-    let formerParent = row.facts.parent
+    let formerStudy = StudyID(row.facts.parent)
     field.copy(from: before, to: &row)
     if let rule = rule(against: field, in: row, step) {
       return report.add(field, of: step, Obstacle(text: rule, isKept: true))
@@ -155,10 +157,10 @@ struct UndoPlan {
       try row.content.labels.check()
       if field == .parent, row.name.kind == .series, let study = StudyID(row.facts.parent) {
         try await draft.load(row: .study(study))
-        try draft.add(consents: draft[RowName(.study, formerParent)].facts.consents, to: study)
+        try draft.add(consents: formerStudy.map(draft.consents(of:)) ?? [], to: study)
       }
       if field == .parent, !row.content.patient.isEmpty, let study = StudyID(row.name.id) {
-        try draft.add(consents: [draft.naming.consentToken(row.content.patient).bytes], to: study)
+        try draft.add(consents: [draft.naming.consentToken(row.content.patient)], to: study)
         row.facts.consents = draft[row.name].facts.consents
       }
     } catch  where RPCError(answering: error).code == .invalidArgument {
@@ -183,7 +185,9 @@ struct UndoPlan {
       return "an undo never ends an objection; release the patient instead"
     }
     guard field == .collection, !row.facts.collection.isEmpty else { return nil }
-    if newSeries.contains(row.name.id) { return "a new series stays, but is not shared again" }
+    if let series = SeriesID(row.name.id), newSeries.contains(series) {
+      return "a new series stays, but is not shared again"
+    }
     let wasWithheld = [.withhold, .release].contains(step.after.content.action)
     guard wasWithheld || StudyID(row.facts.parent).map(draft.isWithheld) != false else {
       return nil
@@ -228,7 +232,7 @@ struct UndoPlan {
   /// Returns whether the undo keeps the object because it belongs to a new series. A rejection note
   /// is a new series too, but does not stay, because it would keep its instances out.
   private func stays(_ object: FoundObject) -> Bool {
-    newSeries.contains(object.lineage.series.bytes) && !object.common.isRejectionNote
+    newSeries.contains(object.lineage.series) && !object.common.isRejectionNote
   }
 
   /// Restores the files in `returning`. If an instance was replaced several times, the copy from

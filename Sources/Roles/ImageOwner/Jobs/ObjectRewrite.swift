@@ -70,7 +70,7 @@ struct ObjectRewrite {
     return kept.map { old in
       var row = PlainRow(RowName(.object, object.record.objectID))
       row.version = old.version
-      row.command = isOneCommand ? old.command : merge.id.bytes
+      row.command = isOneCommand ? old.command : merge.id
       row.content = old.content
       row.facts = source.present.facts
       row.facts.removed = old.facts.removed.compactMap { ids[$0].flatMap { numbers[$0] } }.sorted()

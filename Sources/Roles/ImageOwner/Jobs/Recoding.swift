@@ -132,14 +132,16 @@ extension ImageOwner {
   private func recode(_ records: [ObjectRecord]) async throws -> Int {
     var objects: [RecodedObject] = []
     var failure: Logger.Metadata?
-    for record in records where !unreadable.withLock({ $0.contains(record.objectID) }) {
+    for record in records {
+      let id = ObjectID(record.objectID)
+      if let id, unreadable.withLock({ $0.contains(id) }) { continue }
       try await yieldToUploads()
       do {
         objects.append(try await recoded(record))
       } catch {
         if RPCError(answering: error).reason == .notStored { continue }
         damage.note(error, of: "object \(record.objectID.hex.prefix(32))")
-        if error is Unreadable { unreadable.withLock { _ = $0.insert(record.objectID) } }
+        if error is Unreadable, let id { unreadable.withLock { _ = $0.insert(id) } }
         failure = ["object": "\(record.objectID.hex.prefix(32))", "reason": "\(error)"]
       }
     }

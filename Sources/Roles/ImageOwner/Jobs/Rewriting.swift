@@ -15,10 +15,27 @@ struct Rewriting: Sendable {
     var due = Instant.now
   }
 
+  /// One piece of work.
+  private enum Job: Hashable, CustomStringConvertible {
+    /// Writes an object anew without its erased and expired files.
+    case compact(ObjectID)
+    /// Merges the small objects of a series.
+    case merge(SeriesID)
+
+    var series: SeriesID? { if case .merge(let id) = self { id } else { nil } }
+
+    var description: String {
+      switch self {
+      case .compact(let id): id.description
+      case .merge(let id): id.description
+      }
+    }
+  }
+
   private let owner: ImageOwner
   private let scannedUntil = Locked<UInt64>(0)
-  /// The next attempt for each object or series that has failed, by its id.
-  private let retries = Locked<[[UInt8]: Retry]>([:])
+  /// The next attempt for each job that has failed.
+  private let retries = Locked<[Job: Retry]>([:])
 
   private static let backoff = Backoff(first: .seconds(5), longest: .seconds(3600))
   private static let maximumRetries = 10_000
@@ -46,11 +63,12 @@ struct Rewriting: Sendable {
   @discardableResult
   func pass() async throws -> Bool {
     let listed = try await compactObjects()
-    let failed = retries.withLock { $0.keys.filter { Subject($0) != nil } }
+    let failed = retries.withLock { $0.keys.compactMap(\.series) }
+    let series = Set(listed.seriesIDs.compactMap { SeriesID($0) } + failed)
     let oldest = Timestamp(milliseconds: listed.oldestMilliseconds)
     // In a random order, two owners rarely choose the same series at the same time.
-    for id in Array(Set(listed.seriesIDs + failed)).shuffled(using: &Runtime.random) {
-      guard try await attempt(id, { try await merge(id, storedSince: oldest) })
+    for id in Array(series).shuffled(using: &Runtime.random) {
+      guard try await attempt(.merge(id), { try await merge(id, storedSince: oldest) })
       else { continue }
       // An erasure must not wait for all merges.
       _ = try await compactObjects()
@@ -72,16 +90,16 @@ struct Rewriting: Sendable {
       request.after = last
       let ids = reply.objectIDs.compactMap { ObjectID($0) }
       for id in ids.shuffled(using: &Runtime.random) {
-        _ = try await attempt(id.bytes) { try await compact(id) }
+        _ = try await attempt(.compact(id)) { try await compact(id) }
       }
     }
   }
 
   /// Runs the work unless it has failed a moment ago. Returns whether it has succeeded.
-  private func attempt(_ id: [UInt8], _ work: () async throws -> Void) async throws -> Bool {
-    var retry = retries.withLock { $0[id] } ?? Retry()
+  private func attempt(_ job: Job, _ work: () async throws -> Void) async throws -> Bool {
+    var retry = retries.withLock { $0[job] } ?? Retry()
     guard retry.due <= .now else { return false }
-    retries.withLock { $0[id] = nil }
+    retries.withLock { $0[job] = nil }
     do {
       try await work()
       return true
@@ -91,21 +109,21 @@ struct Rewriting: Sendable {
       // A person or another owner may have been faster.
       let isConflict = [.rowChanged, .notStored].contains(failure.reason)
       if !isConflict {
-        owner.damage.note(error, of: "the rewrite of \(id.hex.prefix(32))")
+        owner.damage.note(error, of: "the rewrite of \(job)")
         owner.logger.warning(
           "objects cannot be written anew",
-          metadata: ["id": "\(id.hex.prefix(32))", "reason": "\(failure.message)"])
+          metadata: ["id": "\(job)", "reason": "\(failure.message)"])
       }
       retry.failures += 1
       if !isConflict || retry.failures > 3 {
         retry.due = .now + Self.backoff.delay(afterFailures: retry.failures)
       }
       let isGivenUp =
-        Subject(id) != nil
+        job.series != nil
         && (failure.code == .invalidArgument || retry.failures >= Self.mergeAttempts)
       retries.withLock {
         if $0.count >= Self.maximumRetries { $0 = [:] }
-        if !isGivenUp { $0[id] = retry }
+        if !isGivenUp { $0[job] = retry }
       }
       return false
     }
@@ -120,9 +138,9 @@ struct Rewriting: Sendable {
     try await ObjectRewrite(owner: owner, sources: [source]).run()
   }
 
-  private func merge(_ series: [UInt8], storedSince oldest: Timestamp) async throws {
+  private func merge(_ series: SeriesID, storedSince oldest: Timestamp) async throws {
     let draft = try Draft(at: owner, .background())
-    var sources = try await RewriteSource.all(named: series, in: draft).filter {
+    var sources = try await RewriteSource.all(named: series.bytes, in: draft).filter {
       $0.isMergeable && $0.storedAt >= oldest
     }
     // The undo of a correction needs the command that has stored the new copy.

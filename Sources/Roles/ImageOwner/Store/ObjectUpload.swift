@@ -37,7 +37,7 @@ struct ObjectUpload {
   ///
   /// - Parameter refusal: the answer for files that would replace others.
   private func store(distinct files: [Arrival], refusal: RPCError? = nil) async -> [StoreReply] {
-    var rejected: [[UInt8]] = []
+    var rejected: [FileID] = []
     do {
       // An uploader does not send a stored rejection note again. So its instances must be removed
       // before the note is committed.
@@ -48,7 +48,7 @@ struct ObjectUpload {
       }
       // Other uploads may have committed meanwhile.
       rejected += try await removeInstances(rejectedBy: files[0])
-      replies[0].removedIDs += rejected
+      replies[0].removedIDs += rejected.map(\.bytes)
       return replies
     } catch is TooManyRows {
       let half = files.count / 2
@@ -57,7 +57,7 @@ struct ObjectUpload {
       return await store(distinct: files, refusal: spent)
     } catch {
       var replies = files.map { $0.slot.reply(error) }
-      replies[0].removedIDs = rejected
+      replies[0].removedIDs = rejected.map(\.bytes)
       return replies
     }
   }
@@ -88,13 +88,14 @@ struct ObjectUpload {
     if !new.isEmpty { try await placement.placeSeries() }
     try await placement.label(new.map(\.file), present.map(\.copy))
     for (arrival, copy) in present {
+      let id = try FileID(received: copy.file.fileID)
       replies.append(
         arrival.slot.reply {
           let lineage = copy.object.lineage
-          $0.identify(copy.file.fileID, in: draft.lineage(of: lineage.series) ?? lineage)
+          $0.identify(id, in: draft.lineage(of: lineage.series) ?? lineage, draft)
           $0.existed = true
           // A sender who repeats a damaged file must learn of it too.
-          if copy.file.fileID == arrival.file.id.bytes {
+          if id == arrival.file.id {
             $0.metadata = arrival.file.labelledMetadata
           }
         })
@@ -142,7 +143,7 @@ struct ObjectUpload {
     let lineage = placement.lineage
     return files.map { arrival in
       arrival.slot.reply { reply in
-        reply.identify(arrival.file.id.bytes, in: lineage)
+        reply.identify(arrival.file.id, in: lineage, placement.draft)
         reply.sealedBytes = sizes[reply.fileID] ?? 0
         reply.shadowBytes = UInt64((Double(reply.sealedBytes) * expansion).rounded())
         reply.metadata = arrival.file.labelledMetadata
@@ -155,7 +156,7 @@ struct ObjectUpload {
 
   /// Removes the instances that a rejection note names, if they are of the note's own study.
   /// Returns their file ids.
-  private func removeInstances(rejectedBy arrival: Arrival) async throws -> [[UInt8]] {
+  private func removeInstances(rejectedBy arrival: Arrival) async throws -> [FileID] {
     let note = arrival.file
     guard !note.rejectedInstances.isEmpty else { return [] }
     // A note that will be refused must have no effect.
@@ -172,7 +173,7 @@ struct ObjectUpload {
         .filter { $0.object.view?.lineage.study == study && draft.isVisible($0) }
       draft.set(files, removed: true)
       try await committer.commit(draft)
-      return files.map(\.file.fileID)
+      return files.compactMap { FileID($0.file.fileID) }
     }
   }
 }

@@ -10,7 +10,7 @@ struct SeriesPlacement {
   /// The stored copy that each new file replaces.
   var replaced: [FileID: FileCopy] = [:]
 
-  private let draft: Draft
+  let draft: Draft
   /// The metadata of any one of the files, with the labels of the upload.
   private let metadata: FileMetadata
   private let labels: [Label]
@@ -62,6 +62,12 @@ struct SeriesPlacement {
       })
     if !mayBeShared, !draft[.series(named.series)].facts.collection.isEmpty {
       try await draft.load(consents.map(\.bytes), .samples)
+    } else if !mayBeShared {
+      // The answer says whether the patient is withheld. A stored study has brought its consents.
+      let known = draft.consents(of: named.study)
+      for token in consents where !known.contains(token) {
+        try await draft.load(row: .consent(token))
+      }
     }
   }
 
@@ -91,9 +97,8 @@ struct SeriesPlacement {
     var row = draft[.study(study)]
     let patient = metadata.patient
     let isCorrected = replaced.values.contains { $0.object.view?.common.patient != patient }
-    let tokens: [[UInt8]] = consents.map(\.bytes)
     let isKnown =
-      tokens.contains(where: draft.before(row.name).facts.consents.contains)
+      consents.contains { draft.before(row.name).facts.consents.contains($0.bytes) }
       || row.content.patient == patient.id || namesFormerPatient
     if row.facts.parent.isEmpty
       || !patient.id.isEmpty && (row.content.patient.isEmpty || isCorrected || isEmptied(study))
@@ -108,8 +113,7 @@ struct SeriesPlacement {
     draft[row.name] = row
     // A correction must not end an objection.
     let former = Set(replaced.values.map(\.object.lineage.study)).sorted()
-    try draft.add(
-      consents: tokens + former.flatMap { draft[.study($0)].facts.consents }, to: study)
+    try draft.add(consents: consents + former.flatMap(draft.consents(of:)), to: study)
   }
 
   /// Returns whether the study has no files, or only a rejection note. A PACS corrects a patient by

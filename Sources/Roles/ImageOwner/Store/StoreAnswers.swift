@@ -77,8 +77,10 @@ struct FileSlot: Sendable {
 }
 
 extension StoreReply {
-  mutating func identify(_ file: [UInt8], in lineage: Lineage) {
-    fileID = file
+  /// Sets the ids of the file and its place, and whether the draft withholds its patient.
+  mutating func identify(_ file: FileID, in lineage: Lineage, _ draft: Draft) {
+    withheld = draft.isWithheld(lineage.study)
+    fileID = file.bytes
     seriesID = lineage.series.bytes
     studyID = lineage.study.bytes
     patientID = lineage.patient.bytes

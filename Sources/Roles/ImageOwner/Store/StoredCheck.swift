@@ -26,7 +26,7 @@ struct StoredCheck {
     let replies = zip(UInt32(0)..., ids).map { index, id in
       var reply = StoreReply(index: index, fileID: id.bytes)
       if let copy = draft.found.copies(id.bytes).first(where: draft.isVisible) {
-        reply.identify(id.bytes, in: copy.object.lineage)
+        reply.identify(id, in: copy.object.lineage, draft)
         reply.existed = copy.object.common.damage.isEmpty && !draft.lost.contains(id)
       }
       return reply

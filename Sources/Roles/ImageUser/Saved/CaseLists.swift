@@ -75,15 +75,16 @@ struct CaseLists: Sendable {
     let context = view.access.context
 
     for list in try await all(context) {
-      let saved = list.entries.map(\.fileID)
-      let known = try await view.entries(saved.compactMap { FileID($0) })
-      let hidden = Set(saved).subtracting(known.stored.map(\.fileID) + known.unreadable)
+      let saved = list.entries.compactMap { FileID($0.fileID) }
+      let known = try await view.entries(saved)
+      let shown = (known.stored.map(\.fileID) + known.unreadable).compactMap { FileID($0) }
+      let hidden = Set(saved).subtracting(shown)
       let gone = try await Self.gone(among: Array(hidden), at: view.access.user.master, context)
       if gone.isEmpty { continue }
       try await rows.retryingConflicts {
         let row = try await rows.row(list.listID, context)
         guard var present = Self.list(in: row) else { return }
-        present.entries.removeAll { gone.contains($0.fileID) }
+        present.entries.removeAll { FileID($0.fileID).map(gone.contains) == true }
         try await rows.write(
           [(row, present.encoded())], by: view.access.user.identity.node, context
         )
@@ -92,14 +93,15 @@ struct CaseLists: Sendable {
   }
 
   /// Returns the files that are gone for good, without those whose removal can still be undone.
-  private static func gone(among ids: [[UInt8]], at master: ServiceClient, _ context: CallContext)
-    async throws -> Set<[UInt8]>
+  private static func gone(among ids: [FileID], at master: ServiceClient, _ context: CallContext)
+    async throws -> Set<FileID>
   {
     var gone = Set(ids)
     for start in stride(from: 0, to: ids.count, by: 1000) {
       let names = Array(ids[start...].prefix(1000))
       let reply = try await master.unary(
-        MasterCloudMethods.hasFiles, HasFilesRequest(names: names), CallOptions(within: context))
+        MasterCloudMethods.hasFiles, HasFilesRequest(names: names.map(\.bytes)),
+        CallOptions(within: context))
       for (id, isKept) in zip(names, reply.stored) where isKept { gone.remove(id) }
     }
     return gone

@@ -36,12 +36,12 @@ struct CodeCalls: Sendable {
     try await log.readBarrier()
     var records: [ObjectRecord] = []
     var room = CallLimits.replyBytes
-    var scanned: [UInt8]? = request.after
-    while let after = scanned {
-      let step = try await queries.read(context) {
-        try next(request, after: after, at: context.identity.site, $0)
+    var scanned = ObjectID(request.after)
+    repeat {
+      let step = try await queries.read(context) { [scanned] in
+        try next(request, after: scanned, at: context.identity.site, $0)
       }
-      scanned = step.last?.bytes
+      scanned = step.last
       var rest = step.selected[...]
       while !rest.isEmpty {
         let parts = try await queries.records(
@@ -55,14 +55,14 @@ struct CodeCalls: Sendable {
           records.append(record)
         }
       }
-    }
+    } while scanned != nil
     return ListFilesReply(records: records)
   }
 
   /// Examines the next objects after `id`, and returns those that the request selects. `last` is
   /// the last examined id, or nil if no object is left.
   private func next(
-    _ request: ListRecordsRequest, after id: [UInt8], at site: String, _ reader: RecordReader
+    _ request: ListRecordsRequest, after id: ObjectID?, at site: String, _ reader: RecordReader
   ) throws -> (selected: [ObjectID], last: ObjectID?) {
     let limit = StateQueries.itemsAtOnce
     switch request.selection {

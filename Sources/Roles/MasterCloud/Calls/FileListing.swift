@@ -21,15 +21,21 @@ struct FileListing: Sendable {
     try CallLimits.check(request.names, atMost: RowLimits.targets)
     let selection = try await selection()
     // Begin with the object in which the previous page has ended.
-    let start = Array(request.after.prefix(ObjectID.byteCount))
-    let named: [ObjectID] = selection?.keys.sorted() ?? [start].compactMap { ObjectID($0) }
-    var ids = named.drop { $0.bytes.lexicographicallyPrecedes(start) }
-    var scanned: [UInt8]? = selection == nil ? start : nil
+    let start = ObjectID(Array(request.after.prefix(ObjectID.byteCount)))
+    let named: [ObjectID] = selection?.keys.sorted() ?? start.map { [$0] } ?? []
+    var ids = named.drop { id in start.map { id < $0 } ?? false }
+    var scanned = start
+    var isScanning = selection == nil
     var reply = ListFilesReply()
     var left = CallLimits.pageLimit(request.limit)
     var room = CallLimits.replyBytes
     while !reply.more {
-      while ids.isEmpty, scanned != nil { ids = try await nextObjects(after: &scanned)[...] }
+      while ids.isEmpty, isScanning {
+        let next = try await nextObjects(after: scanned)
+        ids = next.listed[...]
+        scanned = next.last
+        isScanning = next.last != nil
+      }
       guard let id = ids.popFirst() else { break }
       guard let (bare, all) = try await files(of: id, among: selection?[id] ?? [nil]) else {
         continue
@@ -57,16 +63,17 @@ struct FileListing: Sendable {
     return matches.reduce(into: Selection()) { $0[$1.objectID, default: []].insert($1.file) }
   }
 
-  /// Returns the ids of the next objects that belong in the list, and advances `id`.
-  ///
-  /// - Parameter id: becomes nil at the end of all objects.
-  private func nextObjects(after id: inout [UInt8]?) async throws -> [ObjectID] {
-    let entries = try await queries.read(context) { [id] in
-      try $0.objectTable.entries(after: id ?? [], limit: CallLimits.maximumListed)
+  /// Examines the next objects after `id`, and returns those that belong in the list. `last` is the
+  /// last examined id, or nil if no object is left.
+  private func nextObjects(after id: ObjectID?) async throws -> (
+    listed: [ObjectID], last: ObjectID?
+  ) {
+    let entries = try await queries.read(context) {
+      try $0.objectTable.entries(after: id, limit: CallLimits.maximumListed)
     }
-    id = entries.last?.id.bytes
-    return entries.filter(queries.audience(of: context).sees)
-      .filter { listsRemoved ? $0.keptFiles > $0.visibleFiles : $0.visibleFiles > 0 }.map(\.id)
+    let listed = entries.filter(queries.audience(of: context).sees)
+      .filter { listsRemoved ? $0.keptFiles > $0.visibleFiles : $0.visibleFiles > 0 }
+    return (listed.map(\.id), entries.last?.id)
   }
 
   /// Returns the record of an object and its files for this list, or nil if it has no such file.

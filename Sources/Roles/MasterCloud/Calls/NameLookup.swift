@@ -64,10 +64,14 @@ struct NameLookup: Sendable {
     let name = request.names[place]
     let table = reader.nameTable(of: site)
     let objects = try table.matches(of: name, samples: request.samples)
-    let match = NameMatch(
-      index: UInt32(place), counts: objects.isEmpty ? nil : try table.counts(of: name),
-      rejected: try reader.exclusionTable.isRejected(name, in: request.studyID, at: site),
-      erased: try reader.exclusionTable.isErased(name, at: site))
+    var match = NameMatch(
+      index: UInt32(place), counts: objects.isEmpty ? nil : try table.counts(of: name))
+    if let token = InstanceToken(name) {
+      match.erased = try reader.exclusionTable.isErased(token, at: site)
+      if let study = StudyID(request.studyID) {
+        match.rejected = try reader.exclusionTable.isRejected(token, in: study, at: site)
+      }
+    }
     var findings = [Finding.name(match)] + objects.map { .object($0, index: match.index) }
     if let row = try reader.row(RowName(.consent, name), at: site) {
       findings.append(.consent(row.name))

@@ -102,7 +102,7 @@ struct OperatorCalls: Sendable {
     var checked = 0
     while checked < Self.checkedForReply {
       let ids = try await state.objectIDs(
-        after: reply.scannedThrough, limit: Self.checkedAtOnce)
+        after: ObjectID(reply.scannedThrough), limit: Self.checkedAtOnce)
       if ids.isEmpty {
         reply.more = false
         break
@@ -113,7 +113,7 @@ struct OperatorCalls: Sendable {
         guard var object = await endangered(sharing, lostOnly: request.lostOnly) else { continue }
         object.files = UInt32(sharing.keptFiles)
         object.seriesID =
-          try await state.read { try $0.objectTable.entry(sharing.objectID)?.series } ?? []
+          try await state.read { try $0.objectTable.entry(sharing.objectID)?.series }?.bytes ?? []
         reply.objects.append(object)
         if reply.objects.count == limit { return reply }
       }

@@ -154,7 +154,7 @@ struct RowCalls: Sendable {
   ///
   /// - Parameter commands: nil stands for all commands.
   private func written(
-    by commands: [[UInt8]?], since time: Timestamp, in dates: ClosedRange<Timestamp>,
+    by commands: [CommandID?], since time: Timestamp, in dates: ClosedRange<Timestamp>,
     _ context: CallContext
   )
     async throws -> [RowName]

@@ -50,7 +50,8 @@ struct Expiry: Sendable {
         try $0.fileTable.removedFiles(until: until, limit: ObjectLimits.files)
       }
       if ids.isEmpty { return }
-      let erase = EraseFiles(fileIDs: ids, removedUntilMilliseconds: until.milliseconds)
+      let erase = EraseFiles(
+        fileIDs: ids.map(\.bytes), removedUntilMilliseconds: until.milliseconds)
       try await log.propose(.eraseFiles(erase)).check()
     }
   }

@@ -48,12 +48,12 @@ struct RecordUpkeep: Sendable {
     guard !outdated.isEmpty, let (version, key) = keys.ring.current(.threshold),
       !outdated.contains(version)
     else { return }
-    var after: [UInt8] = []
+    var after: ObjectID?
     var failure: RPCError?
     while case let ids = try await state.objectIDs(after: after, limit: CallLimits.maximumListed),
       let last = ids.last
     {
-      after = last.bytes
+      after = last
       var commands: [LogCommand.Command] = []
       for sharing in try await state.sharings(of: ids)
       where outdated.contains(UInt32(bigEndian: sharing.encryptedThreshold, at: 0) ?? 0) {

@@ -48,7 +48,7 @@ struct ShadowAdoption: Sendable {
   private func adopt(for objects: [ObjectSharing], on slave: String, _ timeBudget: inout Duration)
     async throws -> Bool
   {
-    let names = objects.map { ShadowName(id: $0.objectID.bytes, site: $0.site, slave: slave) }
+    let names = objects.map { ShadowName(id: $0.objectID, site: $0.site, slave: slave) }
     let ids = Dictionary(zip(names.map(\.prefix), objects.map(\.objectID))) { first, _ in first }
     var hasAdopted = false
     for name in try await state.unknown(slaves.find(names, on: slave), on: slave)

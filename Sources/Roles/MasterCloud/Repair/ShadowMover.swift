@@ -117,10 +117,7 @@ struct ShadowMover: Sendable {
           pending: PendingMove(
             objectID: object.id, epoch: object.epoch, index: placement.index,
             slave: slave,
-            name: ShadowName(
-              id: object.record.objectID, site: object.record.site, slave: slave
-            )
-            .make()),
+            name: ShadowName(id: object.id, site: object.record.site, slave: slave).make()),
           mustRebuild: rebuilding(placement.index))
       }
     }

@@ -23,7 +23,7 @@ struct Sweeper: Sendable {
   /// Aborts abandoned uploads and moves and deletes garbage. The next sweep retries what fails.
   func sweep() async throws {
     for upload in try await state.pendingUploads() where !active.contains(upload) {
-      let abort = AbortUpload(objectID: upload.objectID, epoch: upload.epoch)
+      let abort = AbortUpload(objectID: upload.objectID.bytes, epoch: upload.epoch)
       _ = try await log.propose(.abortUpload(abort))
       logger.info("abandoned upload aborted", metadata: ["epoch": "\(upload.epoch)"])
     }

@@ -46,12 +46,12 @@ struct ToleranceSurvey: Sendable {
 
   private func leastTolerance() async throws -> Int {
     var least = configured
-    var after: [UInt8] = []
+    var after: ObjectID?
     while least > Self.lowest {
       try Task.checkCancellation()
       let ids = try await state.objectIDs(after: after, limit: CallLimits.maximumListed)
       guard let last = ids.last else { return least }
-      after = last.bytes
+      after = last
       for sharing in try await state.sharings(of: ids) {
         let opened = try? await OpenedSharing.open(
           sharing.encryptedThreshold, of: sharing.objectID, epoch: sharing.epoch, keys: keys)

@@ -72,11 +72,11 @@ struct UploadPipeline: Sendable {
       on: slaves.snapshots().filter { !failed.contains($0.node) }, entropy: entropy)
     let epoch = try await state.lastEpoch(of: id) + 1
     let placements = zip(nodes, UInt32(1)...).map { node, index in
-      let name = ShadowName(id: id.bytes, site: record.site, slave: node)
+      let name = ShadowName(id: id, site: record.site, slave: node)
       return ShadowPlacement(
         index: index, slave: node, name: name.make())
     }
-    let upload = PendingUpload(objectID: id.bytes, epoch: epoch)
+    let upload = PendingUpload(objectID: id, epoch: epoch)
     active.insert(upload)
     defer { active.remove(upload) }
     // Commit the shadows' names before the first shadow is sent: after a crash, the sweep finds
@@ -269,13 +269,12 @@ struct UploadPipeline: Sendable {
     _ placements: [ShadowPlacement],
     _ sharing: Sharing, _ macKey: SecretBytes, bytes: Int
   ) async throws -> PutObjectReply? {
-    guard let (version, key) = keys.ring.current(.threshold), let id = ObjectID(upload.objectID)
-    else {
+    guard let (version, key) = keys.ring.current(.threshold) else {
       throw RPCError(.noKey, "this master has no threshold key")
     }
     let encrypted = EncryptedThreshold(
-      threshold: sharing.threshold, macKey: macKey, key: key, keyVersion: version, objectID: id,
-      epoch: upload.epoch, entropy: entropy)
+      threshold: sharing.threshold, macKey: macKey, key: key, keyVersion: version,
+      objectID: upload.objectID, epoch: upload.epoch, entropy: entropy)
     var commit = draft
     commit.epoch = upload.epoch
     commit.placements = placements
@@ -290,7 +289,7 @@ struct UploadPipeline: Sendable {
 
   /// Tries to abort an upload; the sweep aborts those for which this fails.
   private func abort(_ upload: PendingUpload) async {
-    let abort = AbortUpload(objectID: upload.objectID, epoch: upload.epoch)
+    let abort = AbortUpload(objectID: upload.objectID.bytes, epoch: upload.epoch)
     do {
       _ = try await log.propose(.abortUpload(abort))
     } catch {

@@ -93,7 +93,8 @@ struct FactSource: StateTable {
       guard let entry = try objectTable.entry(named: key.id) else { break }
       fact.position = UInt64(entry.number)
       fact.value = .object(
-        ObjectFact(record: try objectTable.wholeRecord(of: entry), seriesID: entry.series))
+        ObjectFact(
+          record: try objectTable.wholeRecord(of: entry), seriesID: entry.series?.bytes ?? []))
     case .sharing:
       guard let id = ObjectID(key.id), let sharing = try placementTable.sharing(of: id) else {
         break

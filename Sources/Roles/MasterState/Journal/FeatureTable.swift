@@ -79,7 +79,7 @@ package struct FeatureTable: StateTable {
       try database.query(
         "UPDATE features SET start = ?"
           + " WHERE object = (SELECT number FROM objects WHERE object_id = ?)",
-        [.number(start), .blob(id)])
+        [.number(start), .id(id)])
     }
   }
 

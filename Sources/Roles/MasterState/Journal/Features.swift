@@ -117,13 +117,13 @@ extension [SearchablePicture] {
 extension JournalBlock {
   /// The offset in the encoded block at which each object's features begin, by the id of the
   /// object.
-  var featureStarts: [[UInt8]: Int] {
-    var starts: [[UInt8]: Int] = [:]
+  var featureStarts: [ObjectID: Int] {
+    var starts: [ObjectID: Int] = [:]
     guard facts.contains(where: { $0.key?.kind == .features }) else { return starts }
     // Facts are the last field of such a block, and the content is the last one of its fact.
     var end = encodedByteCount
     for fact in facts.reversed() {
-      if case .features(let features) = fact.value, let id = fact.key?.id {
+      if case .features(let features) = fact.value, let id = ObjectID(fact.key?.id ?? []) {
         starts[id] = end - features.content.count
       }
       end -= JournalBlock(facts: [fact]).encodedByteCount

@@ -39,7 +39,9 @@ package struct StagedFacts {
     let starts = block.featureStarts
     for var fact in block.facts {
       // The position of staged features is their offset in the block.
-      if let key = fact.key, key.kind == .features { fact.position = UInt64(starts[key.id] ?? 0) }
+      if let key = fact.key, key.kind == .features {
+        fact.position = UInt64(ObjectID(key.id).flatMap { starts[$0] } ?? 0)
+      }
       try add(fact, sequence: sealed.name.sequence)
     }
     var outline = block

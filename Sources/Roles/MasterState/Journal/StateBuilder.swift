@@ -261,10 +261,11 @@ package struct StateBuilder: StateTable {
       case .sharing(let sharing) = other?.value
     else { return false }
     try objectTable.insert(
-      record, in: fact.seriesID, epoch: sharing.epoch, threshold: sharing.encryptedThreshold,
+      record, in: SeriesID(fact.seriesID), epoch: sharing.epoch,
+      threshold: sharing.encryptedThreshold,
       number: position)
     for placement in sharing.placements {
-      try placementTable.insert(placement, of: key.id, epoch: sharing.epoch)
+      try placementTable.insert(placement, of: id, epoch: sharing.epoch)
     }
     try database.query(
       "INSERT INTO epochs VALUES (?, ?, 0, x'', x'')", [.id(id), .number(sharing.epoch)])

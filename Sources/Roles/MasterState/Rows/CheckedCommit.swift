@@ -23,8 +23,11 @@ struct CheckedCommit: StateTable, CheckedUpload {
   private var budgets: BudgetTable { BudgetTable(database: database, site: site) }
   private var writtenInOrder: [SealedRow] { commit.rows.filter { written[$0.name] != nil } }
 
-  /// The series of the new object.
-  var series: [UInt8] { written[RowName(.object, record?.objectID ?? [])]?.stated.parent ?? [] }
+  /// The series of the new object, or nil if the commit stores no object.
+  var series: SeriesID? {
+    guard let record, let row = written[RowName(.object, record.objectID)] else { return nil }
+    return SeriesID(row.stated.parent)
+  }
 
   /// Checks a commit against the state, and throws the refusal if it does not apply.
   ///
@@ -120,7 +123,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     case .study: return try future(.study, id) != nil
     case .series: return try future(.series, id) != nil
     case .file, nil:
-      let parent = labels.stated.parent
+      guard let parent = SeriesID(labels.stated.parent) else { return false }
       if parent == series, record?.files.contains(where: { $0.fileID == id }) == true {
         return true
       }
@@ -153,8 +156,10 @@ struct CheckedCommit: StateTable, CheckedUpload {
   // MARK: Files
 
   private func checkInstances(overridesErasure: Bool) throws {
-    guard let record, let study = try future(.series, series)?.stated.parent else { return }
-    for token in record.files.map(\.instanceToken) where !token.isEmpty {
+    guard let record, let series, let row = try future(.series, series.bytes),
+      let study = StudyID(row.stated.parent)
+    else { return }
+    for token in record.files.compactMap({ InstanceToken($0.instanceToken) }) {
       if try exclusionTable.isRejected(token, in: study, at: site) {
         throw RPCError(.instanceRejected, "a rejection note names this instance")
       }
@@ -201,7 +206,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
         .unusableLabels, "the files of a series have too many labels; label the series")
     }
     let labelled = written.keys.filter { $0.kind == .labels && FileID.isMarked($0.id) }
-    if let record, try !labelled.isEmpty || rows.hasChild(.labels, of: series) {
+    if let record, try !labelled.isEmpty || rows.hasFileLabels(in: series) {
       try check(record.files)
     }
     let copies = try labelled.flatMap { try fileTable.copies(named: $0.id, at: site) }

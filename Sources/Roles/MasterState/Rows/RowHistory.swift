@@ -20,11 +20,11 @@ package struct RowHistory: StateTable {
 
   /// Returns up to 100 ids of the site's commands that begin with the prefix. Honest daemons choose
   /// random ids, so they stay below that limit.
-  package func commands(startingWith prefix: IDPrefix, at site: String) throws -> [[UInt8]] {
+  package func commands(startingWith prefix: IDPrefix, at site: String) throws -> [CommandID] {
     try database.all(
       "SELECT DISTINCT command FROM rows WHERE site = ? AND command BETWEEN ? AND ? LIMIT 100",
       [.text(site), .blob(prefix.first), .blob(prefix.last)]
-    ) { $0.blob(0) }
+    ) { $0.blob(0) }.compactMap { CommandID($0) }
   }
 
   /// Returns the range of dates in which changes of rows can be undone. The range covers the last
@@ -48,7 +48,7 @@ package struct RowHistory: StateTable {
   ///   - command: The id of the command whose writes are wanted, or nil for all writes.
   ///   - last: The last write of the previous page, or nil for the first page.
   package func writes(
-    by command: [UInt8]?, at site: String, since: Timestamp, until: Timestamp, after last: Write?
+    by command: CommandID?, at site: String, since: Timestamp, until: Timestamp, after last: Write?
   )
     throws -> [Write]
   {
@@ -60,7 +60,7 @@ package struct RowHistory: StateTable {
       ORDER BY written_at, number LIMIT \(Self.versionsAtOnce)
       """,
       [.text(site), .time(last?.time ?? since), .integer(last?.number ?? 0), .time(until)]
-        + (command.map { [.blob($0)] } ?? [])
+        + (command.map { [.id($0)] } ?? [])
     ) { Write(name: RowName($0), time: $0.time(2), number: $0.integer(3)) }
   }
 

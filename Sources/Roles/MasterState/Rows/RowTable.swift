@@ -62,9 +62,15 @@ package struct RowTable: StateTable {
   /// rows with the labels of the found files follow. Rows of consents and labels need not exist.
   package func names(applyingTo match: NameTable.Match) throws -> [RowName] {
     guard let entry = try objectTable.entry(match.objectID) else { return [] }
-    guard try hasChild(.labels, of: entry.series) else { return entry.rowNames }
+    guard try hasFileLabels(in: entry.series) else { return entry.rowNames }
     let files = try fileTable.files(of: entry).filter { $0.number == match.file ?? $0.number }
     return entry.rowNames + files.map { RowName(.labels, $0.fileID) }
+  }
+
+  /// Whether a single file of the series has labels, or had some that an undo can restore.
+  func hasFileLabels(in series: SeriesID?) throws -> Bool {
+    guard let series else { return false }
+    return try hasChild(.labels, of: series.bytes)
   }
 
   /// Whether a kept version of a row of this kind names the parent.

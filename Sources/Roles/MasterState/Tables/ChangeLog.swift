@@ -143,7 +143,7 @@ package struct ChangeLog: StateTable {
   private func listingPage(
     after id: ObjectID?, since mark: ChangeMark
   ) throws(DatabaseError) -> ChangePage {
-    let ids = try objectTable.ids(after: id?.bytes ?? [], limit: Self.pageRows)
+    let ids = try objectTable.ids(after: id, limit: Self.pageRows)
     if ids.count == Self.pageRows, let last = ids.last {
       return ChangePage(objectIDs: ids, next: .objects(after: last, since: mark))
     }

@@ -18,12 +18,13 @@ package struct ExclusionTable: StateTable {
   /// Returns whether the study with the id `study` has a rejection note, a DICOM file that
   /// withdraws instances, for the instance with this token (the keyed hash of its SOP Instance
   /// UID). Removed notes do not count.
-  package func isRejected(_ token: [UInt8], in study: [UInt8], at site: String) throws -> Bool {
+  package func isRejected(_ token: InstanceToken, in study: StudyID, at site: String) throws -> Bool
+  {
     try database.hasRow(
       """
       rejections r CROSS JOIN objects o ON o.number = object
       WHERE r.site = ? AND instance = ? AND study = ? AND visible > 0
-      """, [.text(site), .blob(token), .blob(study)])
+      """, [.text(site), .blob(token.bytes), .id(study)])
   }
 
   func keepTombstones(of file: ObjectFile, at site: String) throws {
@@ -37,10 +38,10 @@ package struct ExclusionTable: StateTable {
 
   /// Returns whether officers have erased the DICOM instance with this token (the keyed hash of its
   /// SOP Instance UID), and no person has stored it again.
-  package func isErased(_ token: [UInt8], at site: String) throws -> Bool {
+  package func isErased(_ token: InstanceToken, at site: String) throws -> Bool {
     try database.hasRow(
-      "tombstones WHERE site = ? AND name = ? AND is_instance", [.text(site), .blob(token)])
-      && !fileTable.has(token, at: site)
+      "tombstones WHERE site = ? AND name = ? AND is_instance", [.text(site), .blob(token.bytes)])
+      && !fileTable.has(token.bytes, at: site)
   }
 
   /// Returns whether a file or a patient's data must not be used for training, because officers

@@ -144,12 +144,12 @@ package struct FileTable: StateTable {
 
   /// Returns the ids of up to `limit` files that were removed before `time` and can still be
   /// restored. `time` is no date, but the total time for which the cluster has had a leader.
-  package func removedFiles(until time: RunningTime, limit: Int) throws -> [[UInt8]] {
+  package func removedFiles(until time: RunningTime, limit: Int) throws -> [FileID] {
     try database.all(
       "SELECT object, number FROM removals WHERE NOT gone AND removed_after < ? LIMIT ?",
       [.number(time.milliseconds), .number(limit)]
     ) { (object: $0.integer(0), number: UInt32($0.integer(1))) }
-    .flatMap { try names(of: [$0.number], in: $0.object).map(\.fileID) }
+    .flatMap { try names(of: [$0.number], in: $0.object).compactMap { FileID($0.fileID) } }
   }
 
   /// Returns the files that a new version of an object's row would remove or restore, in their

@@ -137,8 +137,8 @@ struct MoveTable: StateTable {
     try database.query("DELETE FROM moves \(condition)", values)
   }
 
-  func discardMoves(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
-    let key: [DatabaseValue] = [.blob(id), .integer(Int64(epoch))]
+  func discardMoves(of id: ObjectID, epoch: UInt32) throws(DatabaseError) {
+    let key: [DatabaseValue] = [.id(id), .integer(Int64(epoch))]
     try database.query(
       """
       INSERT OR IGNORE INTO garbage SELECT slave, name, object_id, epoch, shadow FROM moves

@@ -81,13 +81,21 @@ package struct NameTable: StateTable {
   }
 
   /// Returns the id of the site's next patient in the order of ids, or nil after the last one. Pass
-  /// nil to get the first. Objects that lack the row of their study count as a patient with the
-  /// empty id.
-  package func patient(after id: [UInt8]?) throws -> [UInt8]? {
+  /// nil to get the first.
+  package func patient(after id: PatientID?) throws -> PatientID? {
     try database.first(
-      "SELECT name FROM names WHERE site = ? AND name >= ? AND name = patient ORDER BY 1 LIMIT 1",
-      [.text(site), .blob(id.map { $0 + [0] } ?? [])]
-    ) { $0.blob(0) }
+      "SELECT name FROM names WHERE site = ? AND name > ? AND name = patient ORDER BY 1 LIMIT 1",
+      [.text(site), .id(id)]
+    ) { $0.blob(0) }.flatMap { PatientID($0) }
+  }
+
+  /// Returns the objects of a patient, series by series. For nil, returns the objects whose patient
+  /// is unknown, because a damaged journal has lacked the row of their series or study.
+  package func objects(of patient: PatientID?) throws -> [ObjectID] {
+    if let patient { return try objects(below: patient.bytes).map(\.objectID) }
+    return try database.objectIDs(
+      "SELECT object_id FROM objects WHERE site = ? AND patient = x'' ORDER BY series, number",
+      [.text(site)])
   }
 
   /// Returns up to 100 ids of patients, studies and series with this prefix. Ids are keyed hashes,
@@ -103,9 +111,10 @@ package struct NameTable: StateTable {
 
   /// Adds or subtracts an object, also in the cluster's numbers of patients, studies and series.
   func count(_ entry: ObjectEntry, by step: Int64) throws {
-    let lineage = [entry.series, entry.study, entry.patient]
+    let ids: [[UInt8]?] = [entry.series?.bytes, entry.study?.bytes, entry.patient?.bytes]
+    let lineage = ids.map { $0 ?? [] }
     if step > 0 { try countSubjectsWithoutFiles(of: entry, by: step) }
-    for name in Set(lineage + entry.consents + entry.tokens) {
+    for name in Set(lineage + entry.consents.map(\.bytes) + entry.tokens) {
       let key = [.text(site), .blob(name)] + lineage.map(DatabaseValue.blob)
       try database.query(
         """
@@ -124,9 +133,10 @@ package struct NameTable: StateTable {
 
   private func countSubjectsWithoutFiles(of entry: ObjectEntry, by step: Int64) throws {
     if entry.visibleFiles == 0 { return }
-    for (level, id) in zip(SubjectLevel.all, [entry.patient, entry.study, entry.series]) {
+    let ids: [DatabaseValue] = [.id(entry.patient), .id(entry.study), .id(entry.series)]
+    for (level, id) in zip(SubjectLevel.all, ids) {
       let rows = "names WHERE site = ? AND name = ? AND \(level.name) = name AND files > 0"
-      if try database.hasRow(rows, [.text(site), .blob(id)]) { continue }
+      if try database.hasRow(rows, [.text(site), id]) { continue }
       try database.addToMeta(level.name, step)
     }
   }

@@ -14,15 +14,14 @@ package struct ObjectEntry: Sendable, Equatable {
   package let id: ObjectID
   package let site: String
   let storedAt: Timestamp
-  /// The id of the object's series, as bytes that need not be a valid id. A restore copies the ids
-  /// of series, studies and patients from the journal without checking them. An id is empty if the
-  /// row that states it is missing.
-  package let series: [UInt8]
+  /// The object's series. Like the study and the patient, it is nil only after a restore from a
+  /// damaged journal, which has lacked a row or a valid id.
+  package let series: SeriesID?
   /// The tokens in the object's record, by which an owner can look it up.
   let tokens: [[UInt8]]
-  var study: [UInt8]
-  var patient: [UInt8]
-  var consents: [[UInt8]]
+  var study: StudyID?
+  var patient: PatientID?
+  var consents: [ConsentToken]
   var isWithheld: Bool
   /// The collection through which other sites may open the object now, or empty if there is none.
   var share: String
@@ -43,11 +42,11 @@ package struct ObjectEntry: Sendable, Equatable {
     id = try row.objectID(1)
     site = row.text(2)
     storedAt = row.time(3)
-    series = row.blob(4)
+    series = SeriesID(row.blob(4))
     tokens = Self.tokens(in: row.blob(5))
-    study = row.blob(6)
-    patient = row.blob(7)
-    consents = Self.tokens(in: row.blob(8))
+    study = StudyID(row.blob(6))
+    patient = PatientID(row.blob(7))
+    consents = Self.tokens(in: row.blob(8)).compactMap { ConsentToken($0) }
     isWithheld = row.integer(9) != 0
     share = row.text(10)
     keptFiles = Int(row.integer(11))
@@ -60,9 +59,12 @@ package struct ObjectEntry: Sendable, Equatable {
   /// The names of the rows that apply to all files of the object. The rows of consents and labels
   /// need not exist.
   var rowNames: [RowName] {
-    [RowName(.object, id.bytes), RowName(.series, series), RowName(.study, study)]
-      + consents.map { RowName(.consent, $0) }
-      + [patient, study, series].map { RowName(.labels, $0) }
+    var names = [RowName(.object, id.bytes)]
+    if let series { names.append(RowName(.series, series.bytes)) }
+    if let study { names.append(RowName(.study, study.bytes)) }
+    names += consents.map { RowName(.consent, $0.bytes) }
+    let subjects: [[UInt8]?] = [patient?.bytes, study?.bytes, series?.bytes]
+    return names + subjects.compactMap { $0.map { RowName(.labels, $0) } }
   }
 
   private static func tokens(in bytes: [UInt8]) -> [[UInt8]] {

@@ -32,9 +32,10 @@ package struct ObjectTable: StateTable {
     return try entry(id)
   }
 
-  package func entries(after id: [UInt8], limit: Int) throws -> [ObjectEntry] {
+  /// Returns up to `limit` objects in the order of their ids, after `id` or from the first one.
+  package func entries(after id: ObjectID?, limit: Int) throws -> [ObjectEntry] {
     try entries(
-      from: "objects o WHERE object_id > ? ORDER BY object_id LIMIT ?", [.blob(id), .number(limit)])
+      from: "objects o WHERE object_id > ? ORDER BY object_id LIMIT ?", [.id(id), .number(limit)])
   }
 
   /// Returns the id of the site's next object after `id` that has a file which is not removed. The
@@ -52,22 +53,22 @@ package struct ObjectTable: StateTable {
   }
 
   /// Returns up to `limit` object ids after `id`, in order. It reads only the SQL index.
-  func ids(after id: [UInt8], limit: Int) throws(DatabaseError) -> [ObjectID] {
+  func ids(after id: ObjectID?, limit: Int) throws(DatabaseError) -> [ObjectID] {
     try database.objectIDs(
       "SELECT object_id FROM objects WHERE object_id > ? ORDER BY object_id LIMIT ?",
-      [.blob(id), .number(limit)])
+      [.id(id), .number(limit)])
   }
 
   /// Returns up to `limit` of the site's objects after `id` whose hash codes were computed with
   /// this coding (code space, model and encoder). Objects whose files are all removed are left out.
-  package func entries(with coding: Coding, at site: String, after id: [UInt8], limit: Int) throws
+  package func entries(with coding: Coding, at site: String, after id: ObjectID?, limit: Int) throws
     -> [ObjectEntry]
   {
     try entries(
       from: """
         objects o WHERE site = ? AND coding = ? AND visible > 0 AND coding != x'' AND object_id > ?
         ORDER BY object_id LIMIT ?
-        """, [.text(site), .blob(coding.encoded()), .blob(id), .number(limit)])
+        """, [.text(site), .blob(coding.encoded()), .id(id), .number(limit)])
   }
 
   func epoch(of id: ObjectID) throws(DatabaseError) -> UInt32? {
@@ -145,16 +146,15 @@ package struct ObjectTable: StateTable {
   /// after its rows are written and ``refresh(_:)`` is called.
   ///
   /// - Parameters:
-  ///   - series: The id of the object's series.
+  ///   - series: The object's series, or nil if a damaged journal names none.
   ///   - epoch: The number of the upload attempt that has stored the object's shadows.
   ///   - threshold: The object's threshold r, encrypted.
   ///   - number: The lowest primary key that the object may get in the SQL table. A restore passes
   ///     it to keep the order of the objects.
   package func insert(
-    _ record: ObjectRecord, in series: [UInt8], epoch: UInt32, threshold: [UInt8], number: Int64 = 0
-  )
-    throws
-  {
+    _ record: ObjectRecord, in series: SeriesID?, epoch: UInt32, threshold: [UInt8],
+    number: Int64 = 0
+  ) throws {
     try database.query(
       """
       INSERT INTO objects VALUES (max(?, (SELECT coalesce(max(number), 0) + 1 FROM objects)),
@@ -163,7 +163,7 @@ package struct ObjectTable: StateTable {
       [
         .integer(number),
         .blob(record.objectID), .text(record.site), .number(epoch), .blob(threshold),
-        .number(record.sealedBytes), .number(record.storedAtMilliseconds), .blob(series),
+        .number(record.sealedBytes), .number(record.storedAtMilliseconds), .id(series),
         .blob(record.tokens.flatMap { $0 }),
       ])
     guard let entry = try entry(named: record.objectID) else {
@@ -211,12 +211,12 @@ package struct ObjectTable: StateTable {
   private func derived(from old: ObjectEntry) throws -> ObjectEntry {
     let rows = rowTable(of: old.site)
     let object = try rows.facts(.object, old.id.bytes)
-    let series = try rows.facts(.series, old.series)
+    let series = try rows.facts(.series, old.series?.bytes ?? [])
     let study = try rows.facts(.study, series.parent)
     var new = old
-    new.study = series.parent
-    new.patient = study.parent
-    new.consents = study.consents
+    new.study = StudyID(series.parent)
+    new.patient = PatientID(study.parent)
+    new.consents = study.consents.compactMap { ConsentToken($0) }
     new.isWithheld = try study.consents.contains { try rows.facts(.consent, $0).withheld }
     new.share = !new.isWithheld && object.collection == series.collection ? object.collection : ""
     new.coding = try pictureTable.coding(of: old)
@@ -233,7 +233,7 @@ package struct ObjectTable: StateTable {
         visible = ?, coding = ? WHERE number = ?
       """,
       [
-        .blob(entry.study), .blob(entry.patient), .blob(entry.consents.flatMap { $0 }),
+        .id(entry.study), .id(entry.patient), .blob(entry.consents.flatMap(\.bytes)),
         .integer(entry.isWithheld ? 1 : 0), .text(entry.share), .number(entry.keptFiles),
         .number(entry.visibleFiles), .blob(entry.coding), .integer(entry.number),
       ])
@@ -243,7 +243,7 @@ package struct ObjectTable: StateTable {
   /// files.
   private func delete(_ entry: ObjectEntry) throws {
     guard let sharing = try placementTable.sharing(of: entry.id) else { return }
-    try placementTable.discardPlacements(of: entry.id.bytes, epoch: sharing.epoch)
+    try placementTable.discardPlacements(of: entry.id, epoch: sharing.epoch)
     try keyTable.count([KeyID(sealing: sharing.encryptedThreshold)], of: entry.site, by: -1)
     try siteTable.count(files: 0, bytes: -Int64(sharing.sealedBytes), of: entry.site)
     try fileTable.deleteFiles(of: entry)

@@ -145,29 +145,27 @@ struct PlacementTable: StateTable {
     }
   }
 
-  // The following functions also serve pending uploads, whose ids are not checked yet.
-
   func insert(
-    _ placement: ShadowPlacement, of id: [UInt8], epoch: UInt32
+    _ placement: ShadowPlacement, of id: ObjectID, epoch: UInt32
   ) throws(DatabaseError) {
     try database.query(
       "INSERT OR IGNORE INTO placements VALUES (?, ?, ?, ?, ?)",
       [
-        .blob(id), .integer(Int64(epoch)), .integer(Int64(placement.index)),
+        .id(id), .integer(Int64(epoch)), .integer(Int64(placement.index)),
         .text(placement.slave), .blob(placement.name),
       ])
     try database.addToMeta("shadows", Int64(database.changes))
   }
 
-  func removePlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
+  func removePlacements(of id: ObjectID, epoch: UInt32) throws(DatabaseError) {
     try database.query(
       "DELETE FROM placements WHERE object_id = ? AND epoch = ?",
-      [.blob(id), .integer(Int64(epoch))])
+      [.id(id), .integer(Int64(epoch))])
     try database.addToMeta("shadows", -Int64(database.changes))
   }
 
-  func discardPlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
-    let key: [DatabaseValue] = [.blob(id), .integer(Int64(epoch))]
+  func discardPlacements(of id: ObjectID, epoch: UInt32) throws(DatabaseError) {
+    let key: [DatabaseValue] = [.id(id), .integer(Int64(epoch))]
     try database.query(
       """
       INSERT OR IGNORE INTO garbage SELECT slave, name, object_id, epoch, shadow FROM placements

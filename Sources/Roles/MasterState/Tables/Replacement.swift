@@ -27,7 +27,7 @@ struct Replacement: StateTable, CheckedUpload {
 
   private static let changed = RPCError(.rowChanged, "the replaced objects have changed")
 
-  var series: [UInt8] { old[0].series }
+  var series: SeriesID? { old[0].series }
   private var rows: RowTable { rowTable(of: record.site) }
   private var present: SealedRow { versions[versions.count - 1] }
   private var storedAt: Timestamp { origins.map(\.storedAt).min() ?? .earliest }
@@ -46,7 +46,7 @@ struct Replacement: StateTable, CheckedUpload {
         let row = try rows.present(RowName(.object, replaced.id)), row.version == replaced.version
       else { throw Self.changed }
       try require(
-        versions.allSatisfy { $0.stated.parent == entry.series }
+        versions.allSatisfy { SeriesID($0.stated.parent) == entry.series }
           && row.stated.collection == present.stated.collection && entry.tokens == record.tokens,
         "keep series, collection and tokens")
       try require(

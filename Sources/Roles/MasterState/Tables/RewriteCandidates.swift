@@ -57,28 +57,30 @@ package struct RewriteCandidates: StateTable {
         .number(quiet.milliseconds),
         .number(ObjectLimits.files / 2),
       ]
-    ) { (id: $0.blob(0), objects: UInt64($0.integer(1))) }
-    var series: [[UInt8]] = []
+    ) { (id: SeriesID($0.blob(0)), objects: UInt64($0.integer(1))) }
+    var series: [SeriesID] = []
     var remaining = limit
     for candidate in candidates where candidate.objects <= remaining {
-      series.append(candidate.id)
+      guard let id = candidate.id else { continue }
+      series.append(id)
       remaining -= candidate.objects
     }
     return ListRewritesReply(
-      objectIDs: try withGoneFiles(at: site, after: request.after).map(\.bytes), seriesIDs: series,
+      objectIDs: try withGoneFiles(at: site, after: ObjectID(request.after)).map(\.bytes),
+      seriesIDs: series.map(\.bytes),
       scannedUntilMilliseconds: until.milliseconds, oldestMilliseconds: oldest.milliseconds,
       more: end != nil)
   }
 
   /// Returns the objects to rewrite because files in them are gone. An expired file waits for the
   /// other removed files of its object, which saves rewrites.
-  private func withGoneFiles(at site: String, after id: [UInt8]) throws -> [ObjectID] {
+  private func withGoneFiles(at site: String, after id: ObjectID?) throws -> [ObjectID] {
     try database.objectIDs(
       """
       SELECT DISTINCT object_id FROM removals INDEXED BY gone_files
       CROSS JOIN objects o ON o.number = object
       WHERE gone AND site = ? AND object_id > ? AND (erased OR kept = visible)
       ORDER BY object_id LIMIT 1000
-      """, [.text(site), .blob(id)])
+      """, [.text(site), .id(id)])
   }
 }

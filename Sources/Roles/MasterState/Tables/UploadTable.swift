@@ -9,16 +9,18 @@ import SQLite
 package struct UploadTable: StateTable {
   package let database: Database
 
-  func lastEpoch(of id: [UInt8]) throws(DatabaseError) -> UInt32 {
-    try database.first("SELECT epoch FROM epochs WHERE object_id = ?", [.blob(id)]) {
+  func lastEpoch(of id: ObjectID) throws(DatabaseError) -> UInt32 {
+    try database.first("SELECT epoch FROM epochs WHERE object_id = ?", [.id(id)]) {
       UInt32($0.integer(0))
     } ?? 0
   }
 
   func pendingUploads() throws(DatabaseError) -> [PendingUpload] {
-    try database.all("SELECT object_id, epoch FROM uploads", []) {
-      PendingUpload(objectID: $0.blob(0), epoch: UInt32($0.integer(1)))
+    var uploads: [PendingUpload] = []
+    try database.query("SELECT object_id, epoch FROM uploads") { (row) throws(DatabaseError) in
+      uploads.append(PendingUpload(objectID: try row.objectID(0), epoch: UInt32(row.integer(1))))
     }
+    return uploads
   }
 
   /// Checks whether the log command `upload`, which completes the upload of an object, would be
@@ -51,10 +53,9 @@ package struct UploadTable: StateTable {
   }
 
   func apply(_ begin: BeginUpload, at time: Timestamp) throws -> LogOutcome {
-    if let id = ObjectID(begin.objectID), try objectTable.epoch(of: id) != nil {
-      return LogOutcome(existed: true)
-    }
-    let last = try lastEpoch(of: begin.objectID)
+    let id = try RecordRules.objectID(begin.objectID)
+    if try objectTable.epoch(of: id) != nil { return LogOutcome(existed: true) }
+    let last = try lastEpoch(of: id)
     guard begin.epoch > last else {
       var outcome = LogOutcome(.staleEpoch, "epoch \(begin.epoch) was used already")
       outcome.epoch = last
@@ -66,29 +67,29 @@ package struct UploadTable: StateTable {
       INSERT INTO epochs VALUES (?, ?, 0, x'', x'')
       ON CONFLICT (object_id) DO UPDATE SET epoch = excluded.epoch
       """,
-      [.blob(begin.objectID), .integer(Int64(begin.epoch))])
+      [.id(id), .integer(Int64(begin.epoch))])
     try database.query(
       "INSERT INTO uploads VALUES (?, ?, ?, ?, ?, ?)",
       [
-        .blob(begin.objectID), .integer(Int64(begin.epoch)), .integer(Int64(time.milliseconds)),
+        .id(id), .integer(Int64(begin.epoch)), .integer(Int64(time.milliseconds)),
         .text(begin.site), .integer(Int64(clamping: begin.sealedBytes)),
         .integer(Int64(max(1, begin.fileCount))),
       ])
     for placement in begin.placements {
-      try placementTable.insert(placement, of: begin.objectID, epoch: begin.epoch)
+      try placementTable.insert(placement, of: id, epoch: begin.epoch)
     }
     return LogOutcome()
   }
 
   func apply(_ upload: CommitUpload, at time: Timestamp) throws -> Applied {
     var record = upload.record ?? ObjectRecord()
-    let id = record.objectID
+    let id = try RecordRules.objectID(record.objectID)
     if let reply = try firstReply(to: upload) {
       try discard(id, epoch: upload.epoch)
       return Applied(outcome: LogOutcome(existed: true, commit: reply))
     }
     try database.query(
-      "DELETE FROM uploads WHERE object_id = ? AND epoch = ?", [.blob(id), .number(upload.epoch)])
+      "DELETE FROM uploads WHERE object_id = ? AND epoch = ?", [.id(id), .number(upload.epoch)])
     guard database.changes == 1 else { throw RPCError(.uploadSwept, "the upload was aborted") }
     let commit: any CheckedUpload
     do {
@@ -112,15 +113,20 @@ package struct UploadTable: StateTable {
       "UPDATE epochs SET request = ?, reply = ? WHERE object_id = ?",
       [
         .blob(upload.commit?.requestID(at: record.site) ?? []),
-        .blob(applied.outcome?.commit?.encoded() ?? []), .blob(id),
+        .blob(applied.outcome?.commit?.encoded() ?? []), .id(id),
       ])
     return applied
   }
 
+  func apply(_ abort: AbortUpload) throws(DatabaseError) {
+    guard let id = ObjectID(abort.objectID) else { return }
+    try discard(id, epoch: abort.epoch)
+  }
+
   /// Discards an upload that will not be finished.
-  func discard(_ id: [UInt8], epoch: UInt32) throws(DatabaseError) {
+  private func discard(_ id: ObjectID, epoch: UInt32) throws(DatabaseError) {
     try database.query(
-      "DELETE FROM uploads WHERE object_id = ? AND epoch = ?", [.blob(id), .integer(Int64(epoch))])
+      "DELETE FROM uploads WHERE object_id = ? AND epoch = ?", [.id(id), .integer(Int64(epoch))])
     // If the upload committed or was aborted before, its placements must stay.
     if database.changes == 1 { try placementTable.discardPlacements(of: id, epoch: epoch) }
   }
@@ -128,7 +134,7 @@ package struct UploadTable: StateTable {
 
 /// The checked changes that take effect together with a new object.
 protocol CheckedUpload {
-  var series: [UInt8] { get }
+  var series: SeriesID? { get }
   /// Sets the times at which the record's files count as stored.
   func date(_ record: inout ObjectRecord)
   /// Applies the changes. Call it after the object is inserted.

@@ -69,12 +69,12 @@ struct ChangeRoutes {
   /// A number of files, and the series that they belong to.
   private struct Files {
     var count = 0
-    var series: Set<[UInt8]> = []
+    var series: Set<SeriesID> = []
 
-    mutating func add(_ files: UInt32, of id: [UInt8]) {
+    mutating func add(_ files: UInt32, of id: SeriesID?) {
       guard files > 0 else { return }
       count += Int(files)
-      series.insert(id)
+      if let id { series.insert(id) }
     }
 
     var json: JSONObject { ["files": JSONValue(count), "series": JSONValue(series.count)] }
@@ -118,8 +118,8 @@ struct ChangeRoutes {
       all.staying += obstacles.count
       if all.obstacles.count < 10 { all.obstacles.formUnion(obstacles) }
       for entry in next.entries where entry.obstacle.isEmpty {
-        all.leaving.add(entry.addedFiles, of: entry.series)
-        all.returning.add(entry.removedFiles, of: entry.series)
+        all.leaving.add(entry.addedFiles, of: SeriesID(entry.series))
+        all.returning.add(entry.removedFiles, of: SeriesID(entry.series))
         if entry.addedFiles == 0, entry.removedFiles == 0 { all.others += 1 }
       }
       next.entries = Array((all.reply.entries + next.entries).suffix(maximumEntries))

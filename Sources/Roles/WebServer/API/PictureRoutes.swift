@@ -44,14 +44,14 @@ struct PictureRoutes {
 
   func original() async throws -> HTTPResponse {
     let uncompressed = try context.parameters(["uncompressed"]).flag("uncompressed")
-    let id = try await context.site.mainSeries(of: context.id()).file.fileID
+    let id = try await FileID(received: context.site.mainSeries(of: context.id()).file.fileID)
     let (call, header) = try await context.site.original(id, uncompressed: uncompressed)
     var response = HTTPResponse(
       type: "application/octet-stream",
       .stream(sizeBytes: header.fileBytes) { try await call.relay(count: header.fileBytes, to: $0) }
     )
     response.fields["Content-Disposition"] =
-      "attachment; filename=\"\(ExportManifest.name(of: header.metadata, or: id.hex))\""
+      "attachment; filename=\"\(ExportManifest.name(of: header.metadata, or: id.description))\""
     return response
   }
 
@@ -84,7 +84,7 @@ struct PictureRoutes {
 extension SiteClient {
   /// Starts to fetch a file, and returns the call and the header. The file's bytes follow on the
   /// call.
-  func original(_ id: [UInt8], uncompressed: Bool = false, pseudonymised: Bool = false) async throws
+  func original(_ id: FileID, uncompressed: Bool = false, pseudonymised: Bool = false) async throws
     -> (
       ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader
     )
@@ -92,7 +92,7 @@ extension SiteClient {
     try await stream(
       ImageUserMethods.getFile,
       GetFileRequest(
-        fileID: id, uncompressed: uncompressed, recent: true, pseudonymised: pseudonymised),
+        fileID: id.bytes, uncompressed: uncompressed, recent: true, pseudonymised: pseudonymised),
       seconds: 3600
     ) {
       ($0, try await $0.header())

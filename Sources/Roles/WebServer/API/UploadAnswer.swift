@@ -49,7 +49,7 @@ struct UploadAnswer {
     json["name"] = .string(file.name)
     json["inner_path"] = .string(reply.innerPath)
     json["outcome"] = .string(outcome.rawValue)
-    json["no_case"] = .string(reply.metadata?.noCase ?? "")
+    json["no_case"] = .string(reply.noCase)
     json["remarks"] = JSONValue(Self.remarks(on: reply))
     if let failure = reply.failure {
       let problem = Problem(failure.error)
@@ -97,7 +97,7 @@ struct UploadAnswer {
   }
 
   private static func remarks(on reply: StoreReply) -> [String] {
-    let noCase = reply.metadata?.noCase ?? ""
+    let noCase = reply.noCase
     return [
       reply.dropped, reply.damageNote ?? "", reply.staysAtSite,
       reply.removedIDs.isEmpty
@@ -106,4 +106,9 @@ struct UploadAnswer {
         ? "" : "\(noCase), so library and searches leave it out",
     ].filter { !$0.isEmpty }
   }
+}
+
+extension StoreReply {
+  /// Why the page's library and searches leave the file out, or an empty text if they do not.
+  fileprivate var noCase: String { withheld ? "the patient is withheld" : metadata?.noCase ?? "" }
 }

@@ -62,7 +62,7 @@ struct PixelRetrieval {
   {
     let (type, uncompressed) = try choice(for: file.transferSyntax)
     let request = GetPixelsRequest(
-      fileID: file.id, frameNumbers: numbers, uncompressed: uncompressed, uids: uids)
+      fileID: file.id.bytes, frameNumbers: numbers, uncompressed: uncompressed, uids: uids)
     let (call, first) = try await open(request, from: 0)
     let body = MultipartWriter()
     let url = context.url(of: uids)
@@ -133,7 +133,8 @@ struct PixelRetrieval {
       return try await frames(numbers, of: instance)
     }
     try bulk.require(Self.octets)
-    let request = GetPixelsRequest(fileID: instance.id, frameNumbers: numbers, uncompressed: true)
+    let request = GetPixelsRequest(
+      fileID: instance.id.bytes, frameNumbers: numbers, uncompressed: true)
     let first = try await open(request, from: 0)
     return bulk.response(Self.octets, sizeBytes: first.header.sizeBytes * UInt64(numbers.count)) {
       write in

@@ -26,7 +26,7 @@ struct Rendering {
     }
     let instance = try await instance()
     var request = GetFrameRequest(
-      picture: .id(instance.id), side: try self.side(parameters, instance.metadata) ?? side,
+      picture: .id(instance.id.bytes), side: try self.side(parameters, instance.metadata) ?? side,
       asPng: type == "image/png",
       quality: UInt32(try parameters.number("quality", in: 1...100) ?? 0))
     if context.names.count > 3 {

@@ -53,7 +53,7 @@ struct Resource: Sendable {
     let uids = Array(context.names.prefix(3))
     if let id = context.web.instances.withLock({ $0.hint(for: uids)?.id }),
       let known = Instance(
-        try await context.site.list(ListSeriesRequest(ids: [id], recent: true)).series.first?
+        try await context.site.list(ListSeriesRequest(ids: [id.bytes], recent: true)).series.first?
           .central),
       known.uids == uids
     {
@@ -71,7 +71,7 @@ struct Resource: Sendable {
 /// The ids of instances that were listed a moment ago, because a viewer asks for one after the
 /// other. An id is only a hint: the daemons check each use.
 struct RecentInstances {
-  typealias Hint = (id: [UInt8], transferSyntax: String)
+  typealias Hint = (id: FileID, transferSyntax: String)
 
   private var newer: [[String]: Hint] = [:]
   private var older: [[String]: Hint] = [:]

@@ -91,7 +91,7 @@ struct Retrieval {
     let isWhole = context.names.count < 3
     let ids =
       isWhole
-      ? try await resource.series().compactMap(\.central?.fileID)
+      ? try await resource.series().compactMap { Instance($0.central)?.id }
       : [try await resource.instance().id]
     // Open the first file before the answer begins, so that its error can still set the status.
     let headers = try await HeaderReader(of: ids, wholeSeries: isWhole, context.library)

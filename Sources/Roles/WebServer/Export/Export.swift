@@ -69,7 +69,7 @@ struct Export: Sendable {
     let (call, header): (ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader)
     do {
       (call, header) = try await context.site.original(
-        file.fileID, pseudonymised: plan.isPseudonymised)
+        FileID(received: file.fileID), pseudonymised: plan.isPseudonymised)
     } catch {
       let problem = Problem(error)
       if problem.endsRequest { throw problem }
