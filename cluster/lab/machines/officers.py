@@ -67,6 +67,9 @@ class Officers:
         self._key_control.retry("a sealed KCE", is_sealed)
         self._key_control.run(script(RUNBOOK, "## Unseal"))
         self._key_control.run("systemctl start sfmedir-kce", seconds=120)
+        # The leader raises this alarm at its next comparison, so `status` may be healthy before.
+        has_alarm = "[[ $(sfmedir status 2>&1) = *'root replaced'* ]]"
+        self._admin.retry("the alarm for the new sheets", has_alarm)
         self._wait_until_healthy()
 
     def _wait_until_healthy(self):
