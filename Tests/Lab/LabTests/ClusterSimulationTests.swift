@@ -20,7 +20,7 @@ import Testing
     "unconfirmed-change", "missed-key", "repeated-retirement", "stalled-drain", "false-root",
     "withdrawn-thumbnail", "grant-in-minority", "missed-retirement", "status-after-promotion",
     "isolated-primary", "abandoned-call", "held-retirement", "replaced-primary", "revived-key",
-    "key-of-former-primary", "key-after-promotion", "promotion-without-voters",
+    "key-of-former-primary", "key-after-promotion", "promotion-without-voters", "silent-leader",
   ])
   func aStoryEndsAsExpected(story: String) async throws {
     try await simulate(story)

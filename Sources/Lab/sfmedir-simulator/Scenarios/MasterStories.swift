@@ -18,6 +18,28 @@ enum MasterStories {
     await cluster.sfmedir.expect("admin node transfer")
   }
 
+  /// Switches off the leader's machine just before a query. Its connections stay open, so the
+  /// user's daemon notices the loss only by their silence.
+  static func aQueryFindsTheSuccessorOfALeaderWithoutPower() async {
+    let archive = await Archive(.replicated)
+    let cluster = archive.cluster
+    await archive.store(slices: 1)
+    // The time until a silence is noticed depends on the phase of the keepalive.
+    for phase in 0..<4 {
+      let leader = await masters(of: cluster).leader
+      await scheduler.sleep(for: .seconds(3) + .milliseconds(250) * phase)
+      cluster.alarms.expect(after: .powerFailure)
+      leader.host.powerOff()
+      let start = scheduler.runningTime
+      let summary = await cluster.sfmedir.expect("query /scans/P0-0/0").summary
+      let time = scheduler.runningTime - start
+      let problem = summary.string("index_problem") ?? ""
+      trace.expect(problem.isEmpty && time < .seconds(4), .story, "after \(time): \(problem)")
+      leader.host.powerOn()
+      await cluster.sfmedir.insist("status")
+    }
+  }
+
   /// Cuts off the first owner while it has a command, lets the person work on through the second
   /// owner, and checks that the old command overwrites no later change.
   static func anOwnerThatReturnsOverwritesNoLaterChange() async {

@@ -37,6 +37,7 @@ struct Scenario: ExpressibleByArgument {
     "revoked-owner": KeyStories.aSecondOwnerServesAfterTheFirstIsRevoked,
     "false-root": TheftStories.aFalseRootHidesNoDeletion,
     "slow-successor": MasterStories.theLeadershipMovesToAMasterThatIsSlowAtFirst,
+    "silent-leader": MasterStories.aQueryFindsTheSuccessorOfALeaderWithoutPower,
     "abandoned-call": MasterStories.anOwnerThatReturnsOverwritesNoLaterChange,
     "transfer": MasterStories.theLeadershipGoesToTheNamedMaster,
     "no-leader": MasterStories.withoutALeaderOnlyOldAnswersAreGiven,

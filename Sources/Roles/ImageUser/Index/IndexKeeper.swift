@@ -259,6 +259,9 @@ actor IndexKeeper {
   private static let roundTimeout = Duration.seconds(60)
   /// The time limit for a leader that was unreachable. The other masters were asked first.
   private static let probeTimeout = Duration.seconds(2)
+  /// The time limit for the successor of a silent leader. If there is none, a query that waits
+  /// still needs time for the other masters.
+  private static let successorTimeout = Duration.seconds(1)
 
   private func follow(_ source: Source, within timeout: Duration, isLeader: Bool = true)
     async throws
@@ -339,14 +342,7 @@ actor IndexKeeper {
     if wasAway { await followOthers() }
     let before = position
     do {
-      // The leader may have changed since the last update.
-      let context = CallContext(
-        method: MasterCloudMethods.streamChanges.name, caller: nil,
-        deadlineNanoseconds: Runtime.clock.monotonicNanoseconds()
-          + Self.probeTimeout.wholeNanoseconds)
-      try await context.retrying(attempts: 2) {
-        try await self.follow(leader, within: wasAway ? Self.probeTimeout : Self.roundTimeout)
-      }
+      try await followLeader(leader, within: wasAway ? Self.probeTimeout : Self.roundTimeout)
       // Uploads during the update can cause a difference, so check twice.
       if isIncomplete { try await follow(leader, within: Self.roundTimeout) }
       noteComplete()
@@ -374,6 +370,21 @@ actor IndexKeeper {
   }
 
   private static let catchingUp = "the index is catching up with the masters"
+
+  /// Reads the leader's changes, and asks its successor if the leader has changed since the last
+  /// update.
+  private func followLeader(_ leader: @escaping Source, within timeout: Duration) async throws {
+    let context = CallContext(
+      method: MasterCloudMethods.streamChanges.name, caller: nil,
+      deadlineNanoseconds: Runtime.clock.monotonicNanoseconds()
+        + Self.probeTimeout.wholeNanoseconds)
+    do {
+      try await context.retrying(attempts: 2) { try await self.follow(leader, within: timeout) }
+    } catch let error as RPCError where error.reason == .silent {
+      // Noticing a silent machine uses up the time for retries, but it also outlasts an election.
+      try await follow(leader, within: Self.successorTimeout)
+    }
+  }
 
   private func followOthers() async {
     for source in sources.dropFirst() {
