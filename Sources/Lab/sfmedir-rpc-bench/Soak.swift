@@ -110,8 +110,8 @@ struct Soak: AsyncParsableCommand {
   ) throws {
     // Ignore the first third, in which caches and the allocator still grow.
     let steady = Array(samples.dropFirst(samples.count / 3))
-    let slope = SoakSample.slopeKiBPerMinute(steady, \.heapKiB)
-    let residentSlope = SoakSample.slopeKiBPerMinute(steady, \.residentKiB)
+    let slope = SoakSample.heapSlopeKiBPerMinute(steady)
+    let residentSlope = SoakSample.residentGrowthKiBPerMinute(steady)
     var faults: [String] = []
     if counts.ended != counts.began {
       faults.append("\(counts.began - counts.ended) calls never ended")
