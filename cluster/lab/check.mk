@@ -150,7 +150,7 @@ safety: ## attack real daemons, and print the figures
 	$(SAFETY_TEST) 'ClusterTests.(StolenKey|SpoiledField|SiteIsolation|DamagedArchive)'
 	$(SAFETY_TEST) 'anErasedPatientAnd|aStolenNodeKey'
 
-soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'
+soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 600 --seed 7'
 	@cluster/install-dependencies.sh
 	swift build -c release --product sfmedir-rpc-bench
 	@cluster/lab/bench/rpc/soak.sh $(ARGUMENTS)

@@ -22,6 +22,8 @@ uint64_t sfm_heap_in_use(void) {
   return info.uordblks + info.hblkhd;
 }
 
+void sfm_release_free_pages(void) { malloc_trim(0); }
+
 static inline void note(void) {
   if (counting) count++;
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import CAllocationCount
 import Foundation
 import Messages
 import RPC
@@ -10,7 +11,7 @@ struct Soak: AsyncParsableCommand {
     discussion: """
       Server and clients run in this process and use mutual TLS. Every call must end with exactly \
       one status, and at the end no call, file descriptor or growing memory may be left. \
-      Otherwise, the exit status is 1.
+      Otherwise, the exit status is 1. Memory is judged only in runs of at least five minutes.
       """)
 
   @OptionGroup var certificates: CertificateFolder
@@ -40,6 +41,11 @@ struct Soak: AsyncParsableCommand {
     // Create the first connection, threads and caches now, so that they do not count as a leak.
     try await Load.echo([1], EchoService.channel(tls, port: server.port, group: calling))
     let descriptors = SoakSample(elapsedSeconds: 0).descriptors
+    var addedDescriptors: Int { SoakSample(elapsedSeconds: 0).descriptors - descriptors }
+    func isIdle() -> Bool {
+      server.runningCalls == 0 && server.unreadBytes == 0 && server.connectionCount == 0
+        && addedDescriptors <= Self.lateDescriptors
+    }
     var samples: [SoakSample] = []
     await withTaskGroup(of: Void.self) { tasks in
       for number in 0..<concurrency {
@@ -51,58 +57,58 @@ struct Soak: AsyncParsableCommand {
           }
         }
       }
-      samples = await sample(until, server, tally)
+      samples = await sample(until, tally, when: isIdle)
       await tasks.waitForAll()
     }
-    let left = await waitUntilIdle(server, descriptors: descriptors)
+    await wait(until: isIdle)
+    let left = SoakLeft(
+      handlers: server.runningCalls, unreadBytes: server.unreadBytes,
+      descriptors: addedDescriptors, resumed: server.connectionCounters["Resumed"] ?? 0,
+      accepted: server.connectionCounters["Accepted"] ?? 0)
     await server.shutdown(graceMilliseconds: 1000)
     try report(seed, tally.counts, samples, left)
   }
 
-  /// The pause before a sample, in which connections that were busy release their buffers.
-  private static let coolingMilliseconds = 600
+  /// The pause before a sample. Closed connections release their memory within about 2 s.
+  private static let settlingMilliseconds = 2500
+  /// The longest wait for calls and connections to end. It exceeds the longest time-out of a call.
+  private static let idleWaitNanoseconds: UInt64 = 35_000_000_000
 
-  private func sample(_ until: UInt64, _ server: Server, _ tally: SoakTally) async -> [SoakSample] {
+  /// Waits until `isIdle` holds, or ``idleWaitNanoseconds`` have passed.
+  private func wait(until isIdle: () -> Bool) async {
+    let deadline = SystemClock().monotonicNanoseconds() + Self.idleWaitNanoseconds
+    while !isIdle(), SystemClock().monotonicNanoseconds() < deadline {
+      try? await Task.sleep(for: .milliseconds(10))
+    }
+  }
+
+  private func sample(
+    _ until: UInt64, _ tally: SoakTally, when isIdle: () -> Bool
+  ) async -> [SoakSample] {
     var samples: [SoakSample] = []
     let clock = SystemClock()
-    let every = max(1, seconds / 60)
+    let every = max(1, seconds / 20)
     let began = clock.monotonicNanoseconds()
     while clock.monotonicNanoseconds() < until {
       try? await Task.sleep(for: .seconds(every))
-      // Measure while no calls are running, so that payloads in transit do not count as a leak.
+      // Measure when all connections have expired, because their buffers vary by several MiB.
+      // The channels stay open, so what they accumulate is counted.
       tally.pause(true)
-      while tally.openCalls > 0 || server.runningCalls > 0 {
-        try? await Task.sleep(for: .milliseconds(5))
-      }
-      try? await Task.sleep(for: .milliseconds(Self.coolingMilliseconds))
+      await wait { tally.openCalls == 0 && isIdle() }
+      try? await Task.sleep(for: .milliseconds(Self.settlingMilliseconds))
+      // The allocator keeps hundreds of MiB of free pages, which would hide a leak or look like one.
+      sfm_release_free_pages()
       let elapsed = Int((clock.monotonicNanoseconds() - began) / 1_000_000_000)
       let sample = SoakSample(elapsedSeconds: elapsed)
       samples.append(sample)
       tally.pause(false)
-      if !json, samples.count % 10 == 0 {
+      if !json {
         print(
           "\(elapsed) s: \(tally.counts.began) calls; when idle \(sample.heapKiB) KiB of heap, "
-            + "\(sample.residentKiB) KiB resident, "
-            + "\(sample.descriptors) descriptors, \(server.connectionCount) connections")
+            + "\(sample.residentKiB) KiB resident, \(sample.descriptors) descriptors")
       }
     }
     return samples
-  }
-
-  /// Waits until all calls and connections have ended, and returns what is left.
-  ///
-  /// - Parameter before: the number of descriptors before the calls.
-  private func waitUntilIdle(_ server: Server, descriptors before: Int) async -> SoakLeft {
-    var descriptors: Int { SoakSample(elapsedSeconds: 0).descriptors - before }
-    let deadline = SystemClock().monotonicNanoseconds() + 30_000_000_000
-    while server.runningCalls > 0 || server.unreadBytes > 0 || descriptors > Self.lateDescriptors {
-      guard SystemClock().monotonicNanoseconds() < deadline else { break }
-      try? await Task.sleep(for: .milliseconds(50))
-    }
-    return SoakLeft(
-      handlers: server.runningCalls, unreadBytes: server.unreadBytes,
-      descriptors: descriptors, resumed: server.connectionCounters["Resumed"] ?? 0,
-      accepted: server.connectionCounters["Accepted"] ?? 0)
   }
 
   private func report(
@@ -110,8 +116,8 @@ struct Soak: AsyncParsableCommand {
   ) throws {
     // Ignore the first third, in which caches and the allocator still grow.
     let steady = Array(samples.dropFirst(samples.count / 3))
-    let slope = SoakSample.heapSlopeKiBPerMinute(steady)
-    let residentSlope = SoakSample.residentGrowthKiBPerMinute(steady)
+    let slope = SoakSample.slopeKiBPerMinute(of: \.heapKiB, in: steady)
+    let residentSlope = SoakSample.slopeKiBPerMinute(of: \.residentKiB, in: steady)
     var faults: [String] = []
     if counts.ended != counts.began {
       faults.append("\(counts.began - counts.ended) calls never ended")
@@ -123,8 +129,10 @@ struct Soak: AsyncParsableCommand {
     if left.descriptors > Self.lateDescriptors {
       faults.append("\(left.descriptors) descriptors were never closed")
     }
-    // With few samples, the slope is mostly noise.
-    let isLong = steady.count >= Self.samplesForSlope
+    let isLong = seconds >= Self.secondsForGrowth
+    if !isLong, !json {
+      print("SKIPPED: the growth of memory is judged only after \(Self.secondsForGrowth) s")
+    }
     if isLong, residentSlope > Self.allowedResidentSlopeKiBPerMinute {
       faults.append("resident memory grows by \(Int(residentSlope)) KiB a minute")
     }
@@ -155,9 +163,10 @@ struct Soak: AsyncParsableCommand {
   /// The number of additional descriptors that is no leak. The runtime opens them for its timers,
   /// when it first needs them.
   private static let lateDescriptors = 4
-  private static let samplesForSlope = 10
-  /// The largest growth of the heap that is no leak. It allows for one connection more or less at
-  /// the time of a sample. A leak of 100 bytes per call would be several MiB.
+  /// The shortest run that judges the growth of memory. A shorter one has too few samples.
+  private static let secondsForGrowth = 300
+  /// The largest growth of the heap that is no leak. A leak of 100 bytes per call would be several
+  /// MiB a minute.
   private static let allowedSlopeKiBPerMinute = 256.0
   /// The largest growth of the resident memory that is no leak. It is high, because the largest
   /// payloads make the resident memory vary.

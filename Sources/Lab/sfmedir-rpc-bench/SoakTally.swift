@@ -82,11 +82,11 @@ struct SoakSample {
     descriptors = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd").count) ?? 0
   }
 
-  /// The slope of a least-squares line through the sizes of the heap.
-  static func heapSlopeKiBPerMinute(_ samples: [SoakSample]) -> Double {
+  /// The slope of a least-squares line through the samples' `size`, which is in KiB.
+  static func slopeKiBPerMinute(of size: (SoakSample) -> Int, in samples: [SoakSample]) -> Double {
     guard samples.count > 1 else { return 0 }
     let times = samples.map { Double($0.elapsedSeconds) / 60 }
-    let sizes = samples.map { Double($0.heapKiB) }
+    let sizes = samples.map { Double(size($0)) }
     let meanTime = times.reduce(0, +) / Double(times.count)
     let meanSize = sizes.reduce(0, +) / Double(sizes.count)
     var above = 0.0
@@ -96,17 +96,5 @@ struct SoakSample {
       below += (time - meanTime) * (time - meanTime)
     }
     return below == 0 ? 0 : above / below
-  }
-
-  /// The median growth of the resident memory from one sample to the next.
-  ///
-  /// A leak raises nearly every sample. A new peak of the load raises one, by up to 64 MiB, because
-  /// the allocator keeps freed pages. A least-squares line would take that step for a leak.
-  static func residentGrowthKiBPerMinute(_ samples: [SoakSample]) -> Double {
-    let rates = zip(samples, samples.dropFirst()).map { earlier, later in
-      let minutes = Double(max(1, later.elapsedSeconds - earlier.elapsedSeconds)) / 60
-      return Double(later.residentKiB - earlier.residentKiB) / minutes
-    }
-    return rates.isEmpty ? 0 : rates.sorted()[rates.count / 2]
   }
 }

@@ -51,8 +51,9 @@ void sfm_close(int descriptor);
 void sfm_shutdown_writing(int descriptor);
 void sfm_thread_name(const char *_Nonnull name);
 void sfm_ignore_sigpipe(void);
-/// Makes malloc keep up to 32 MiB of freed memory. Payloads of several MiB are allocated and freed
-/// all the time, and a page fault for each 4 KiB of new memory costs more than encrypting them.
+/// Makes malloc keep up to 32 MiB of freed memory at the top of each arena. Payloads of several MiB
+/// are allocated and freed all the time, and a page fault for each 4 KiB of new memory costs more
+/// than encrypting them.
 void sfm_keep_freed_memory(void);
 
 #endif

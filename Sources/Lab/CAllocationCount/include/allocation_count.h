@@ -11,5 +11,7 @@ void sfm_allocation_counting(int on);
 uint64_t sfm_allocations_of_this_thread(void);
 /// Returns the bytes that the process has allocated and not freed.
 uint64_t sfm_heap_in_use(void);
+/// Returns the allocator's free pages to the kernel.
+void sfm_release_free_pages(void);
 
 #endif

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Makes random calls to a server in the same process for five minutes. Exits with 1 if a call did
 # not end exactly once or if resources leaked. Options go to 'sfmedir-rpc-bench soak', for example
-# --seconds 60 --seed 7.
+# --seconds 600 --seed 7.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../../.." && pwd)
