@@ -96,7 +96,7 @@ struct Soak: AsyncParsableCommand {
       tally.pause(true)
       await wait { tally.openCalls == 0 && isIdle() }
       try? await Task.sleep(for: .milliseconds(Self.settlingMilliseconds))
-      // The allocator keeps hundreds of MiB of free pages, which would hide a leak or look like one.
+      // The allocator keeps hundreds of MiB of free pages, which can hide a leak or look like one.
       sfm_release_free_pages()
       let elapsed = Int((clock.monotonicNanoseconds() - began) / 1_000_000_000)
       let sample = SoakSample(elapsedSeconds: elapsed)
