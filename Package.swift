@@ -431,7 +431,7 @@ for target in package.targets where target.swiftSettings == nil {
   if !isC { target.swiftSettings = house }
 }
 
-// SFMEDIR_PART keeps only what one part needs: the demo and sanitizer builds take less time.
+// SFMEDIR_PART keeps only what the named parts or targets need, as in `demo,AuditTests`.
 let parts = [
   "demo": ["sfmedir"]
     + ["kce", "mcs", "scs", "mo", "mu", "web", "reader"].map { "sfmedir-\($0)" },
@@ -447,7 +447,8 @@ let parts = [
   "raft": ["RaftTests"],
   "simulator": ["ConsensusTests", "RaftTests", "SegmentStoreTests", "SimulatorTests"],
 ]
-if let part = Context.environment["SFMEDIR_PART"], var pending = parts[part] {
+if let names = Context.environment["SFMEDIR_PART"], !names.isEmpty {
+  var pending = names.split(separator: ",").map(String.init).flatMap { parts[$0] ?? [$0] }
   var needed: Set<String> = []
   while let name = pending.popLast() {
     guard needed.insert(name).inserted else { continue }
