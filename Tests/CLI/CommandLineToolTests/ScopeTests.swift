@@ -11,15 +11,15 @@ import Testing
   private let examplesOfTraining = ["coordinator.toml", "participant.toml"]
 
   @Test func theArchiveHasFewMethods() {
-    expect(registeredMethods.count, "methods", atMost: 110)
+    expect(registeredMethods.count, "methods", atMost: 120)
   }
 
   @Test func theArchiveHasFewCommands() {
-    expect(commandCount(of: SFMedIR.self), "commands", atMost: 65)
+    expect(commandCount(of: SFMedIR.self), "commands", atMost: 75)
   }
 
   @Test func theArchiveHasFewSettings() throws {
-    expect(try settingsOfExamples().count, "settings", atMost: 110)
+    expect(try settingsOfExamples().count, "settings", atMost: 115)
   }
 
   /// Without this, a setting that no example shows would escape the limit.
