@@ -35,13 +35,14 @@ deb: build ## make Debian packages and their repository, in .build-deb; SIGNING_
 release: ## make packages for Debian 12 and 13, image, chart and wheel, in .build-release; needs root
 	@cluster/packaging/release.sh
 
-lint: ## check the format of Swift files, and shell scripts
+lint: ## check the format of Swift files, shell scripts, and new Python and JavaScript
 	swift format lint --strict --parallel -r Package.swift Sources Tests \
 	  cluster/lab/bench/rpc/grpc-swift/Sources
 	@if command -v shellcheck >/dev/null; then \
 	  shellcheck -x cluster/*.sh cluster/*/*.sh cluster/lab/*/*.sh cluster/lab/*/*/*.sh \
 	    .ci/run Protos/generate.sh; \
 	else echo 'SKIPPED: shellcheck is missing; shell scripts are not checked'; fi
+	@$(MAKE) check WHAT=scripts
 
 protos: ## generate C and Swift from Protos/*.proto
 	@cluster/install-dependencies.sh

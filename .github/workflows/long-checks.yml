@@ -27,6 +27,7 @@ jobs:
           - check WHAT=versions
           - check WHAT=monitoring
           - check WHAT=ec2
+          - check WHAT=lint
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:

@@ -62,6 +62,17 @@ pool: ## run all tests and their daemons with one thread in Swift's pool
 harness: python ## test the waits, deadlines and exit codes of the suite itself
 	@$(PYTEST) cluster/lab/harness
 
+# mypy takes the types of libraries from the suite's environment.
+linters: python
+	@cluster/python-environment.sh .build-lab/lint cluster/lab/lint/requirements.txt
+	@cluster/lab/conda-environment.sh .build-servers/lint eslint=10.1.0 typescript=5.9.3
+
+scripts: linters ## check new Python and JavaScript; a part of 'make lint'
+	@.build-lab/lint/bin/python cluster/lab/lint/check.py
+
+lint: linters ## test that 'make lint' finds planted faults in Python and JavaScript
+	@$(PYTEST) cluster/lab/lint
+
 DICOM_PACKAGES = dcmtk nginx orthanc orthanc-dicomweb
 pacs: python ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES)
