@@ -142,7 +142,7 @@ class Archive:
         self.has_problems = False
         state, self.keys = self.newest_root(root_key)
         end_name, self.end = self.find_end()
-        require(state.format <= 1 and self.end.format <= 1, LATER_FORMAT)
+        require(state.format <= 2 and self.end.format <= 2, LATER_FORMAT)
         self.facts = self.read_facts(self.blocks_in_use(end_name))
         # The highest version of a row comes last, and replaces the others.
         self.rows = {key[:3]: fact.row for key, fact in sorted(self.facts[ROW_FACT].items())}
@@ -203,7 +203,7 @@ class Archive:
         """journal.md, Facts; README.md, Later formats. Returns the values by kind and key."""
         facts = defaultdict(dict)
         for block in blocks:
-            if block.format > 1:
+            if block.format > 2:
                 self.report("the journal has a block of a later format")
             for fact in block.facts:
                 kind = fact.key.kind

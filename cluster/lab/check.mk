@@ -140,7 +140,7 @@ federation: python ## train with five real sites, and attack them; DATA=folder w
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/train
 
-versions: python ## upgrade and downgrade a cluster, with a build that has one more log command
+versions: python ## upgrade a cluster of the last release under load; SFMEDIR_RELEASED=its programs
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/versions

@@ -30,7 +30,7 @@ struct JournalReader {
   // MARK: Later formats
 
   /// The highest archive format that this version reads (docs/formats/README.md#later-formats).
-  private static let knownFormat: UInt32 = 1
+  private static let knownFormat = ClusterLevel.highest
 
   /// Refuses the chosen root or end if it has a later format. No other root or block may stop a
   /// restore: a thief can write any number, and `--before` must return to the time before that.
@@ -38,7 +38,7 @@ struct JournalReader {
     guard format > Self.knownFormat else { return }
     throw CommandFailure(
       .badInput,
-      "the archive has format \(format), and this version reads only format \(Self.knownFormat)",
+      "the archive has format \(format), and this version reads formats up to \(Self.knownFormat)",
       advice: "use a newer version of sfmedir; after a theft, use restore --before",
       code: "LATER_FORMAT")
   }
@@ -167,9 +167,10 @@ struct JournalReader {
     }
     let used =
       skipped.generations.filter { $0 <= last.generation + Self.largestStep }.max() ?? 0
-    let origin = StateBuilder.Origin(
+    var origin = StateBuilder.Origin(
       last: last, generation: used + 1, highestSequence: skipped.highestSequence,
       copies: block.copies)
+    origin.format = block.format
     return End(
       origin: origin, arrival: dates.arrival ?? Timestamp(milliseconds: block.atMilliseconds),
       objections: Array(skipped.objections.values))

@@ -110,7 +110,7 @@ actor TrustWatch {
       url: service.url,
       promotion: bulletin.promotion, comparedSequence: comparedSequence,
       keysSerial: bulletin.keysSerial,
-      verdict: node.selfCheck.verdict)
+      verdict: node.selfCheck.verdict, highestLevel: ClusterLevel.highest)
     let reply = try await channel.unary(
       TrustMethods.report, report, CallOptions(timeout: .seconds(10)))
     lostRevocations.removeFirst(report.lostRevocations.count)

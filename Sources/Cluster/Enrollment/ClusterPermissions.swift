@@ -29,7 +29,7 @@ extension PermissionTable {
       KeyControlMethods.listGrants.name: [.uploader, .officer, .auditor],
 
       TrustMethods.report.name: Set(Role.allCases),
-      TrustMethods.progress.name: [.imageUser, .admin, .operator, .officer, .auditor],
+      TrustMethods.progress.name: [.master, .imageUser, .admin, .operator, .officer, .auditor],
       TrustMethods.createToken.name: [.officer],
       TrustMethods.listMembers.name: [.officer, .auditor],
       TrustMethods.revokeMember.name: [.officer],

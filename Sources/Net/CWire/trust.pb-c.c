@@ -2141,7 +2141,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_erasures_request__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__list_erasures_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descriptors[7] =
 {
   {
     "voters",
@@ -2215,20 +2215,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descript
     PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "level",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LeaderReport, level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__leader_report__field_indices_by_name[] = {
   2,   /* field[2] = applied_index */
   5,   /* field[5] = completed_orders */
   4,   /* field[4] = erasure */
+  6,   /* field[6] = level */
   1,   /* field[1] = slaves */
   3,   /* field[3] = usage */
   0,   /* field[0] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__leader_report__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__leader_report__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 3, 1 },
-  { 0, 6 }
+  { 10, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
 {
@@ -2238,10 +2252,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
   "Sfmedir__V1__LeaderReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LeaderReport),
-  6,
+  7,
   sfmedir__v1__leader_report__field_descriptors,
   sfmedir__v1__leader_report__field_indices_by_name,
-  2,  sfmedir__v1__leader_report__number_ranges,
+  3,  sfmedir__v1__leader_report__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__leader_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2309,7 +2323,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__node_verdict__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptors[15] =
 {
   {
     "sequence",
@@ -2479,11 +2493,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "highest_level",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeReport, highest_level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_report__field_indices_by_name[] = {
   3,   /* field[3] = address */
   1,   /* field[1] = certificate */
   11,   /* field[11] = compared_sequence */
+  14,   /* field[14] = highest_level */
   8,   /* field[8] = is_public */
   12,   /* field[12] = keys_serial */
   6,   /* field[6] = leader */
@@ -2496,11 +2523,12 @@ static const unsigned sfmedir__v1__node_report__field_indices_by_name[] = {
   13,   /* field[13] = verdict */
   7,   /* field[7] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__node_report__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_report__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 15, 13 },
-  { 0, 14 }
+  { 20, 14 },
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor =
 {
@@ -2510,10 +2538,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor =
   "Sfmedir__V1__NodeReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeReport),
-  14,
+  15,
   sfmedir__v1__node_report__field_descriptors,
   sfmedir__v1__node_report__field_indices_by_name,
-  2,  sfmedir__v1__node_report__number_ranges,
+  3,  sfmedir__v1__node_report__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2581,7 +2609,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__report_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descriptors[8] =
 {
   {
     "node",
@@ -2667,9 +2695,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "highest_level",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeProgress, highest_level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_progress__field_indices_by_name[] = {
   2,   /* field[2] = address */
+  7,   /* field[7] = highest_level */
   4,   /* field[4] = is_current */
   6,   /* field[6] = is_voter */
   0,   /* field[0] = node */
@@ -2677,10 +2718,11 @@ static const unsigned sfmedir__v1__node_progress__field_indices_by_name[] = {
   1,   /* field[1] = role */
   5,   /* field[5] = verdict */
 };
-static const ProtobufCIntRange sfmedir__v1__node_progress__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_progress__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 10, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_progress__descriptor =
 {
@@ -2690,14 +2732,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_progress__descriptor =
   "Sfmedir__V1__NodeProgress",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeProgress),
-  7,
+  8,
   sfmedir__v1__node_progress__field_descriptors,
   sfmedir__v1__node_progress__field_indices_by_name,
-  1,  sfmedir__v1__node_progress__number_ranges,
+  2,  sfmedir__v1__node_progress__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_progress__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__progress_reply__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__progress_reply__field_descriptors[6] =
 {
   {
     "nodes",
@@ -2759,18 +2801,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__progress_reply__field_descrip
     PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "highest_level",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ProgressReply, highest_level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__progress_reply__field_indices_by_name[] = {
   1,   /* field[1] = awaited */
   4,   /* field[4] = delayed_erasures */
+  5,   /* field[5] = highest_level */
   3,   /* field[3] = holding */
   0,   /* field[0] = nodes */
   2,   /* field[2] = usage */
 };
-static const ProtobufCIntRange sfmedir__v1__progress_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__progress_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 10, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__progress_reply__descriptor =
 {
@@ -2780,10 +2836,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__progress_reply__descriptor =
   "Sfmedir__V1__ProgressReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ProgressReply),
-  5,
+  6,
   sfmedir__v1__progress_reply__field_descriptors,
   sfmedir__v1__progress_reply__field_indices_by_name,
-  1,  sfmedir__v1__progress_reply__number_ranges,
+  2,  sfmedir__v1__progress_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__progress_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -2,17 +2,6 @@ import Base
 import Messages
 import SQLite
 
-/// The cluster's level says which commands and formats the masters may use. It lets two versions
-/// run together during an upgrade (docs/design/membership.md).
-package enum ClusterLevel {
-  /// The cluster level at which a new cluster starts. The level says which kinds of log entries and
-  /// which formats the masters may use.
-  package static let first: UInt32 = 1
-  /// The highest cluster level that this version of the program supports. The level says which
-  /// kinds of log entries and which formats the masters may use.
-  package static let highest: UInt32 = 1
-}
-
 extension LogCommand {
   /// The cluster level (see ``ClusterLevel``) that introduced this kind of command in the
   /// replicated log. Masters refuse the command while the cluster is at a lower level.
@@ -30,18 +19,27 @@ extension LogCommand {
 extension StateMachine {
   /// Returns the cluster's present level, which says which kinds of log entries the masters may
   /// use; see ``ClusterLevel``.
-  package func level() throws(DatabaseError) -> UInt32 {
-    max(ClusterLevel.first, UInt32(clamping: try database.meta("level")))
-  }
+  package func level() throws(DatabaseError) -> UInt32 { try database.level() }
 
   func permits(_ command: LogCommand) throws(DatabaseError) -> Bool {
     if command.level == ClusterLevel.first { return true }
     return try command.level <= level()
   }
 
-  func apply(_ raise: RaiseLevel) throws(DatabaseError) {
+  /// Whether no command was ever applied and nothing was restored, so that the cluster is new.
+  package func isOfNewCluster() throws(DatabaseError) -> Bool {
+    try max(database.meta("clock"), database.meta("generation")) == 0
+  }
+
+  /// Raises the level. A journal that has begun gets a block of the new format at once, because a
+  /// restore takes the level from the journal's end.
+  func apply(_ raise: RaiseLevel, of command: LogCommand) throws {
     try requireSupport(of: raise.level)
-    try database.setMeta("level", Int64(max(raise.level, try level())))
+    guard try raise.level > level() else { return }
+    try database.setLevel(raise.level)
+    guard try !blockTable.lastName().isEmpty else { return }
+    var writer = try BlockWriter(.change, for: command, in: database)
+    try writer.writeEmpty()
   }
 
   /// Throws if this version of the program does not support the cluster level. That stops a master
@@ -53,4 +51,13 @@ extension StateMachine {
       description: "the cluster is at level \(level), and version \(Build.version) supports level"
         + " \(highestLevel) at most: install the version that the other masters run")
   }
+}
+
+extension Database {
+  /// Returns the cluster's present level.
+  func level() throws(DatabaseError) -> UInt32 {
+    max(ClusterLevel.first, UInt32(clamping: try meta("level")))
+  }
+
+  func setLevel(_ level: UInt32) throws(DatabaseError) { try setMeta("level", Int64(level)) }
 }

@@ -30,9 +30,10 @@ package struct StateMachine: StateTable {
     self.keptChanges = keptChanges
     self.highestLevel = highestLevel
     database = try Database(path: path)
-    try StateSchema(database).prepare()
+    try StateSchema(database).prepare { () throws(DatabaseError) in
+      try requireSupport(of: level())
+    }
     try FactSource(database: database).watch()
-    try requireSupport(of: level())
   }
 
   package var changeLog: ChangeLog { ChangeLog(database: database, keptChanges: keptChanges) }
@@ -202,7 +203,7 @@ package struct StateMachine: StateTable {
     case .setSlaveCondition(let set): outcome = try slaveTable.apply(set)
     case .addSlave(let add): outcome = try slaveTable.apply(add)
     case .removeSlave(let remove): outcome = try slaveTable.apply(remove)
-    case .raiseLevel(let raise): try apply(raise)
+    case .raiseLevel(let raise): try apply(raise, of: command)
     case .setQuota(let quota): outcome = try siteTable.apply(quota)
     case .keepInventory(let keep): try keyTable.apply(keep)
     case .continueCheckpoint(let step):

@@ -6,12 +6,25 @@ import SQLite
 struct StateSchema {
   private let database: Database
 
-  /// The version of these tables. A state with any other version is refused.
+  /// The version of ``tables``. It changes only when a table goes, because the first release
+  /// refuses any other version, and a cluster may return to that release until its level is raised.
   static let version: Int64 = 18
+
+  /// The steps that add tables and indexes to ``tables``, in their order. A master takes the
+  /// missing ones when it opens a state or a snapshot (docs/design/upgrades.md).
+  ///
+  /// A step changes no fact, and adds no column: older programs insert without naming columns. They
+  /// also ignore a new table, so only commands of a higher level may depend on its content.
+  static let additions: [String] = []
 
   init(_ database: Database) { self.database = database }
 
-  func prepare() throws(DatabaseError) {
+  /// Creates the tables, or adds the missing ones, in one transaction.
+  ///
+  /// - Parameter check: Throws if the state must not be used. It runs before any addition.
+  func prepare(
+    adding additions: [String] = Self.additions, check: () throws(DatabaseError) -> Void
+  ) throws(DatabaseError) {
     try database.transaction { () throws(DatabaseError) in
       try database.execute(
         "CREATE TABLE IF NOT EXISTS meta (key TEXT PRIMARY KEY, value INTEGER NOT NULL)")
@@ -19,15 +32,28 @@ struct StateSchema {
       case 0:
         try database.execute(Self.tables)
         try database.setMeta("format_version", Self.version)
-      case Self.version: return
-      case let found:
-        throw DatabaseError(
-          code: 0,
-          description: "the state has format version \(found); this program reads version"
-            + " \(Self.version) only; stop all voters, and rebuild the state from the slaves with"
-            + " 'sfmedir restore --master'; see the runbook restore")
+      case Self.version: break
+      case let found: throw Self.refusal(ofVersion: found)
       }
+      try check()
+      let taken = Int(clamping: max(0, try database.meta("additions")))
+      guard taken < additions.count else { return }
+      for step in additions[taken...] { try database.execute(step) }
+      try database.setMeta("additions", Int64(additions.count))
     }
+  }
+
+  private static func refusal(ofVersion found: Int64) -> DatabaseError {
+    let advice =
+      found > version
+      ? "a newer version of SFMedIR wrote it: install that version again"
+      : "it belongs to an archive of format 0: install the former version again, run its"
+        + " 'sfmedir export --all', and import that into a new cluster, as"
+        + " the changelog describes"
+    return DatabaseError(
+      code: 0,
+      description: "the state has version \(found), and this program reads version \(version);"
+        + " nothing was changed; \(advice)")
   }
 
   private static let tables = """

@@ -73,7 +73,7 @@ import Testing
     operator officer auditor: ListKeys
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
     officer: RevokeMember SignDecision TakeEmergencyAccess OrderErasure
-    mu admin operator officer auditor: Progress
+    mcs mu admin operator officer auditor: Progress
     officer auditor: ListMembers ListDecisions ListErasures
     auditor: SearchAudit CopyAudit
     """

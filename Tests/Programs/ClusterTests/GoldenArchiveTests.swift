@@ -81,18 +81,17 @@ import Testing
     #expect(ofSheet.status == 65, ofSheet.comment)
   }
 
-  /// The masters' state is an index of the archive, so it needs no migration.
-  @Test func aMasterRefusesAStateOfAnotherVersionAndARestoreRebuildsIt() async throws {
+  @Test func aRestoreRebuildsAStateThatTheMasterRefuses() async throws {
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let ids = try await cluster.uploadSeries(1)
       try await cluster.require(["sfmedir label 1 diagnosis=benign", "sfmedir export before --all"])
       try await cluster.kill("mcs-1")
       let state = try Database(path: cluster.state("mcs-1") + "/state.sqlite")
-      try state.execute("UPDATE meta SET value = value - 1 WHERE key = 'format_version'")
+      try state.execute("UPDATE meta SET value = value + 1 WHERE key = 'format_version'")
       state.close()
       let refusal = try await cluster.follow(["sfmedir-mcs --config /etc/sfmedir/mcs.toml"])
       #expect(refusal.status == 74, "\(refusal.text)")
-      #expect(refusal.text.contains("see the runbook restore"), "\(refusal.text)")
+      #expect(refusal.text.contains("install that version again"), "\(refusal.text)")
 
       try await cluster.restore(keyStore: false, masters: true)
       try await cluster.require(["sfmedir export after --all"])

@@ -44,25 +44,25 @@ import Testing
   }
 
   @Test func anEndOfALaterFormatIsRefusedButAnEarlierTimeIsRestored() async throws {
-    try await add(block(JournalBlock(format: 2), after: end))
+    try await add(block(JournalBlock(format: 99), after: end))
     try await expectRefusal()
-    try await expectAllFiles(["--before", "\(Self.arrival)"], "later blocks have format 2")
+    try await expectAllFiles(["--before", "\(Self.arrival)"], "later blocks have format 99")
   }
 
   @Test func aRootOfALaterFormatIsRefusedButAnEarlierTimeIsRestored() async throws {
     var later = keyStore
-    later.state.format = 2
+    later.state.format = 99
     later.advanceRoot(at: .earliest)
     try await add(later.root())
     try await expectRefusal()
-    try await expectAllFiles(["--before", "\(Self.arrival)"], "later roots have format 2")
+    try await expectAllFiles(["--before", "\(Self.arrival)"], "later roots have format 99")
   }
 
   @Test func aLaterFormatBeforeTheEndIsReported() async throws {
-    let later = try block(JournalBlock(format: 2), after: end)
+    let later = try block(JournalBlock(format: 99), after: end)
     try await add(later)
     try await add(block(JournalBlock(), after: later.name))
-    try await expectAllFiles([], "blocks of the journal have format 2")
+    try await expectAllFiles([], "blocks of the journal have format 99")
   }
 
   @Test func factsOfUnknownKindsAreReported() async throws {

@@ -30,6 +30,8 @@ final class TestCluster: Sendable {
   static let electionTimeout = "election_milliseconds = 800\n"
 
   let directory: TemporaryDirectory
+  /// Further environment variables for all programs of this cluster.
+  let environment = Locked<[String: String]>([:])
   private let sfmedir: String
   private let arguments: [String]
 
@@ -62,6 +64,7 @@ final class TestCluster: Sendable {
   /// Starts a cluster, runs the body, and always stops the cluster.
   static func run(
     slaves: Int, threshold: Int? = nil, shadows: Int? = nil, options: [String] = [],
+    preparing prepare: (TestCluster) async throws -> Void = { _ in },
     _ body: (TestCluster) async throws -> Void
   ) async throws {
     let cluster = try TestCluster(
@@ -69,6 +72,7 @@ final class TestCluster: Sendable {
     let watchdog = try cluster.startWatchdog()
     defer { try? watchdog.write(contentsOf: Data("stopped\n".utf8)) }
     do {
+      try await prepare(cluster)
       try await cluster.up()
       try await body(cluster)
     } catch {
@@ -125,7 +129,7 @@ final class TestCluster: Sendable {
   func run(
     _ arguments: [String], environment: [String: String] = [:]
   ) async throws -> Outcome {
-    var variables = environment
+    var variables = self.environment.withLock { $0 }.merging(environment) { $1 }
     variables["SFMEDIR_CONFIG"] = directory.path("dev/cli.toml")
     variables["SFMEDIR_ENCODER"] = "none"
     if arguments.first == "check" { variables["XDG_CACHE_HOME"] = directory.path("cache") }
@@ -170,7 +174,7 @@ final class TestCluster: Sendable {
       environment: [
         "PATH": "\(programs):/usr/bin:/bin", "SFMEDIR_CONFIG": directory.path("dev/cli.toml"),
         "SFMEDIR_ENCODER": "none", "XDG_CACHE_HOME": directory.path("cache"),
-      ])
+      ].merging(environment.withLock { $0 }) { $1 })
     return (ended.status, String(decoding: ended.output + ended.errors, as: UTF8.self))
   }
 
@@ -196,6 +200,8 @@ final class TestCluster: Sendable {
     let process = Process()
     process.executableURL = URL(fileURLWithPath: try Self.program(program))
     process.arguments = arguments
+    process.environment = ProcessInfo.processInfo.environment
+      .merging(environment.withLock { $0 }) { $1 }
     process.standardOutput = FileHandle.nullDevice
     process.standardError = FileHandle.nullDevice
     try process.run()

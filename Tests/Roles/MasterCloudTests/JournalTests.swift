@@ -70,10 +70,23 @@ import Testing
     }
     while try StateBuilder(path: path).step(from: staged) {}
     let builder = try StateBuilder(path: path)
-    let origin = StateBuilder.Origin(
-      last: try #require(blocks.last).name, generation: 1, highestSequence: 0, copies: 2)
+    let last = try #require(blocks.last)
+    var origin = StateBuilder.Origin(last: last.name, generation: 1, highestSequence: 0, copies: 2)
+    origin.format = try JournalBlock(decoding: last.text).format
     try builder.finish(staged, as: origin, keeping: [], keys: ring)
     return builder
+  }
+
+  @Test func aRaisedLevelReachesTheJournalAtOnceAndIsRestored() async throws {
+    try await sample.store(SampleObject(1, files: 1))
+    let next = try await sample.state.appliedIndex() + 1
+    let raise = LogCommand(command: .raiseLevel(RaiseLevel(level: 2)), proposedAtMilliseconds: 9)
+    _ = try await sample.state.apply([raise, raise], first: next)
+    let blocks = try await blocks()
+    let formats = try blocks.map { try JournalBlock(decoding: $0.text).format }
+    #expect(formats == Array(repeating: 0, count: blocks.count - 1) + [2])
+    #expect(try await blocking { try rebuild(from: blocks).machine.level() } == 2)
+    #expect(try await blocking { try rebuild(from: blocks.dropLast()).machine.level() } == 1)
   }
 
   private func expectEqualRebuild(at place: SourceLocation = #_sourceLocation) async throws {

@@ -410,11 +410,11 @@ import Testing
     let directory = try TemporaryDirectory("state")
     let path = directory.path("state.sqlite")
     _ = try StateMachine(path: path)
-    for version in [StateSchema.version - 1, StateSchema.version + 1] {
+    for (version, advice) in [(Int64(14), "export --all"), (19, "install that version again")] {
       try Database(path: path).setMeta("format_version", version)
       let error = #expect(throws: DatabaseError.self) { try StateMachine(path: path) }
-      let versions = "version \(version); this program reads version \(StateSchema.version) only"
-      #expect(error?.description.contains(versions) == true)
+      #expect(error?.description.contains(advice) == true)
+      #expect(try Database(path: path).meta("format_version") == version)
     }
   }
 }

@@ -225,7 +225,7 @@ def add_to_blocks(monkeypatch, reader, fields, only=lambda block: True):
 
 @pytest.mark.short
 def test_an_end_of_a_later_format_is_refused(monkeypatch, reader):
-    add_to_blocks(monkeypatch, reader, "4802")
+    add_to_blocks(monkeypatch, reader, "4863")
     with pytest.raises(reader.Unreadable, match="use a newer version"):
         open_golden(reader)
 
@@ -236,7 +236,7 @@ def test_a_root_of_a_later_format_is_refused(monkeypatch, reader):
 
     def extended(*arguments):
         state, keys = open_root(*arguments)
-        state.MergeFromString(bytes.fromhex("b00102"))
+        state.MergeFromString(bytes.fromhex("b00163"))
         return state, keys
 
     monkeypatch.setattr(reader.decoding, "open_root", extended)
@@ -245,8 +245,8 @@ def test_a_root_of_a_later_format_is_refused(monkeypatch, reader):
 
 
 @pytest.mark.short
-@pytest.mark.parametrize("fields", ["4802", "3a040a02080c", "3a060a0408011808", "3a00"],
-                         ids=["format 2", "fact of kind 12", "row of kind 8", "no key"])
+@pytest.mark.parametrize("fields", ["4863", "3a040a02080c", "3a060a0408011808", "3a00"],
+                         ids=["format 99", "fact of kind 12", "row of kind 8", "no key"])
 def test_unknown_data_before_the_end_are_reported(monkeypatch, reader, fields):
     golden = open_golden(reader)
     assert not golden.has_problems

@@ -117,7 +117,7 @@ struct ClusterReport: Sendable {
       }
       printRepair(state, to: output)
     }
-    for line in versionLines { output.print(printable(line)) }
+    UpgradeReport(report: self).print(to: output)
     if let leader = daemons.first(where: \.leads)?.consensus {
       VoterReport.printParity(of: leader, to: output)
     }
@@ -152,25 +152,6 @@ struct ClusterReport: Sendable {
     else { return nil }
     return "an unreachable key control entity may be sealed: run 'systemctl status sfmedir-kce'"
       + " on its machine; see the runbook kce-sealed"
-  }
-
-  /// The versions, with their nodes if they differ, and the cluster's level.
-  var versionLines: [String] {
-    let nodes =
-      daemons.map { (name: $0.name, version: $0.version) }
-      + (state?.slaves ?? []).map { (name: $0.node, version: $0.version) }
-    let groups = Dictionary(grouping: nodes.filter { !$0.version.isEmpty }, by: \.version)
-    var lines = groups.sorted { $0.key < $1.key }.map { version, nodes in
-      "version \(version)"
-        + (groups.count > 1 ? ": " + nodes.map(\.name).joined(separator: ", ") : "")
-    }
-    guard let level = state?.level else { return lines }
-    let voters = daemons.filter { $0.isUsed && [.master, .witness].contains($0.role) }
-    let supported = voters.map { $0.consensus?.highestLevel ?? 0 }.min() ?? 0
-    lines.append(
-      "cluster level \(level)"
-        + (supported > level ? "; 'sfmedir admin upgrade' raises it to \(supported)" : ""))
-    return groups.count == 1 ? [lines.joined(separator: ", ")] : lines
   }
 
   /// The progress of a user's index.
@@ -287,6 +268,7 @@ struct ClusterReport: Sendable {
     line["own_site"] = nil
     line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresAt.milliseconds)
     ClusterAnswers(report: self).add(to: &line)
+    UpgradeReport(report: self).add(to: &line)
     line["delayed_erasures"] = .array(
       SafetyReport(report: self).delayedErasures.map { JSONValue($0) })
     line["works"] = .bool(works)

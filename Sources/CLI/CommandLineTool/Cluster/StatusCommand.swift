@@ -31,7 +31,7 @@ struct StatusCommand: ClusterCommand {
       distrusted, read-only, draining, drained, unreachable, given up, lost), problem, \
       \(SlaveHealth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
       files, removed_files, file_bytes, shadows, pending_uploads, pending_deletions, \
-      applied_index, level, repair \
+      applied_index, level, upgrade_unfinished, upgrade_awaits, repair \
       {\(RepairStatus.keys)}, missing_keys, journal {\(JournalStatus.keys)}, \
       placement_problem, tolerated_slaves, can_store, can_find, slaves_may_fail, \
       all_read_milliseconds, delayed_erasures, works (healthy apart from alarms), \

@@ -7,18 +7,18 @@ import Terminal
 struct UpgradeCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "upgrade",
-    abstract: "Finish an upgrade: let the masters use the new version's commands and formats.",
+    abstract: "Finish an upgrade: let the cluster use the new version's commands and formats.",
     discussion: """
-      Run this after all masters and the witness run the new version. Until then the cluster stays \
-      at its level, and you can go back to the old version. Afterwards a master of the old version \
-      refuses to start. 'sfmedir status' shows the versions and the level.
+      Run this when all daemons run the new version; 'sfmedir status' then asks for it. Until then \
+      the cluster stays at its level, and you can go back to the old version. Afterwards a master \
+      of the old version refuses to start, and the old 'sfmedir restore' refuses the archive.
 
       EXAMPLE
         sfmedir admin upgrade
 
       JSON: one line {"type":"upgrade"} with \(UpgradeClusterReply.keys).
 
-      Exit codes: 0, also if there is nothing to raise; 69 a voter is silent or runs an older \
+      Exit codes: 0, also if there is nothing to raise; 69 a daemon is silent or runs an older \
       version.
       """)
 

@@ -779,10 +779,14 @@ struct  Sfmedir__V1__LeaderReport
    */
   size_t n_completed_orders;
   uint64_t *completed_orders;
+  /*
+   * The cluster's level. The root states the format of this level.
+   */
+  uint32_t level;
 };
 #define SFMEDIR__V1__LEADER_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__leader_report__descriptor) \
-    , 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0 }
 
 
 /*
@@ -870,10 +874,14 @@ struct  Sfmedir__V1__NodeReport
    */
   uint64_t keys_serial;
   Sfmedir__V1__NodeVerdict *verdict;
+  /*
+   * The highest level of the cluster that the caller's program supports. 0 stands for 1.
+   */
+  uint32_t highest_level;
 };
 #define SFMEDIR__V1__NODE_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_report__descriptor) \
-    , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, NULL }
+    , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, NULL, 0 }
 
 
 /*
@@ -927,10 +935,14 @@ struct  Sfmedir__V1__NodeProgress
    * has only joined is no voter yet.
    */
   protobuf_c_boolean is_voter;
+  /*
+   * The `highest_level` of the daemon's last report.
+   */
+  uint32_t highest_level;
 };
 #define SFMEDIR__V1__NODE_PROGRESS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_progress__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, NULL, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, NULL, 0, 0 }
 
 
 /*
@@ -964,10 +976,14 @@ struct  Sfmedir__V1__ProgressReply
    */
   size_t n_delayed_erasures;
   uint64_t *delayed_erasures;
+  /*
+   * The highest level of the cluster that the answering key control entity supports.
+   */
+  uint32_t highest_level;
 };
 #define SFMEDIR__V1__PROGRESS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__progress_reply__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0 }
 
 
 /* Sfmedir__V1__MemberRecord methods */

@@ -255,7 +255,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case cannotJoin = "CannotJoin"
   /// the request needs a higher level of the cluster
   case levelTooLow = "LevelTooLow"
-  /// a voter's version does not support the level
+  /// a daemon's version does not support the level
   case versionsDiffer = "VersionsDiffer"
   /// the sender belongs to another log
   case otherLog = "OtherLog"
@@ -688,7 +688,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .leads: "'sfmedir admin node transfer' lets another master lead"
     case .badChange: "nothing was changed; 'sfmedir status' lists all nodes"
     case .cannotJoin: "nothing was changed; check its name, role, address and daemon"
-    case .versionsDiffer: "all masters and the witness must run the new version; see 'sfmedir status'"
+    case .versionsDiffer: "install the new version on all machines, and start or revoke silent daemons; see 'sfmedir status'"
     case .keyMissing: "check 'sfmedir status': start the key control entity, or see the runbook restore"
     case .standby: "start the primary, or run 'sfmedir-kce promote' at the standby (runbook kce-sealed)"
     case .standbyBehind: "start the primary; see the runbook kce-sealed"

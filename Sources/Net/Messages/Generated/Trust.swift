@@ -663,11 +663,12 @@ public struct LeaderReport: WireMessage, Equatable {
   public var usage: [KeyUsage] = []
   public var erasure: ErasureOutcome?
   public var completedOrders: [UInt64] = []
+  public var level: UInt32 = 0
 
   public init() {}
   public init(
     voters: [String] = [], slaves: [String] = [], appliedIndex: UInt64 = 0, usage: [KeyUsage] = [],
-    erasure: ErasureOutcome? = nil, completedOrders: [UInt64] = []
+    erasure: ErasureOutcome? = nil, completedOrders: [UInt64] = [], level: UInt32 = 0
   ) {
     self.voters = voters
     self.slaves = slaves
@@ -675,6 +676,7 @@ public struct LeaderReport: WireMessage, Equatable {
     self.usage = usage
     self.erasure = erasure
     self.completedOrders = completedOrders
+    self.level = level
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LeaderReport>) { sfmedir__v1__leader_report__init(c) }
@@ -685,6 +687,7 @@ public struct LeaderReport: WireMessage, Equatable {
     try a.copy(&usage, &c.usage, &c.n_usage)
     try a.copy(&erasure, &c.erasure)
     try a.copy(&completedOrders, &c.completed_orders, &c.n_completed_orders)
+    try a.copy(&level, &c.level)
   }
 }
 
@@ -725,6 +728,7 @@ public struct NodeReport: WireMessage, Equatable {
   public var comparedSequence: UInt64 = 0
   public var keysSerial: UInt64 = 0
   public var verdict: NodeVerdict?
+  public var highestLevel: UInt32 = 0
 
   public init() {}
   public init(
@@ -732,7 +736,7 @@ public struct NodeReport: WireMessage, Equatable {
     address: String = "", purge: PurgeResult? = nil, purgeProblem: String = "",
     leader: LeaderReport? = nil, voters: [String] = [], isPublic: Bool = false, url: String = "",
     promotion: Promotion? = nil, comparedSequence: UInt64 = 0, keysSerial: UInt64 = 0,
-    verdict: NodeVerdict? = nil
+    verdict: NodeVerdict? = nil, highestLevel: UInt32 = 0
   ) {
     self.sequence = sequence
     self.certificate = certificate
@@ -748,6 +752,7 @@ public struct NodeReport: WireMessage, Equatable {
     self.comparedSequence = comparedSequence
     self.keysSerial = keysSerial
     self.verdict = verdict
+    self.highestLevel = highestLevel
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeReport>) { sfmedir__v1__node_report__init(c) }
@@ -766,6 +771,7 @@ public struct NodeReport: WireMessage, Equatable {
     try a.copy(&comparedSequence, &c.compared_sequence)
     try a.copy(&keysSerial, &c.keys_serial)
     try a.copy(&verdict, &c.verdict)
+    try a.copy(&highestLevel, &c.highest_level)
   }
 }
 
@@ -799,11 +805,13 @@ public struct NodeProgress: WireMessage, Equatable {
   public var isCurrent: Bool = false
   public var verdict: NodeVerdict?
   public var isVoter: Bool = false
+  public var highestLevel: UInt32 = 0
 
   public init() {}
   public init(
     node: String = "", role: String = "", address: String = "", reports: Bool = false,
-    isCurrent: Bool = false, verdict: NodeVerdict? = nil, isVoter: Bool = false
+    isCurrent: Bool = false, verdict: NodeVerdict? = nil, isVoter: Bool = false,
+    highestLevel: UInt32 = 0
   ) {
     self.node = node
     self.role = role
@@ -812,6 +820,7 @@ public struct NodeProgress: WireMessage, Equatable {
     self.isCurrent = isCurrent
     self.verdict = verdict
     self.isVoter = isVoter
+    self.highestLevel = highestLevel
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeProgress>) { sfmedir__v1__node_progress__init(c) }
@@ -823,6 +832,7 @@ public struct NodeProgress: WireMessage, Equatable {
     try a.copy(&isCurrent, &c.is_current)
     try a.copy(&verdict, &c.verdict)
     try a.copy(&isVoter, &c.is_voter)
+    try a.copy(&highestLevel, &c.highest_level)
   }
 }
 
@@ -832,17 +842,19 @@ public struct ProgressReply: WireMessage, Equatable {
   public var usage: [KeyUsage] = []
   public var holding: [String] = []
   public var delayedErasures: [UInt64] = []
+  public var highestLevel: UInt32 = 0
 
   public init() {}
   public init(
     nodes: [NodeProgress] = [], awaited: [String] = [], usage: [KeyUsage] = [],
-    holding: [String] = [], delayedErasures: [UInt64] = []
+    holding: [String] = [], delayedErasures: [UInt64] = [], highestLevel: UInt32 = 0
   ) {
     self.nodes = nodes
     self.awaited = awaited
     self.usage = usage
     self.holding = holding
     self.delayedErasures = delayedErasures
+    self.highestLevel = highestLevel
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ProgressReply>) { sfmedir__v1__progress_reply__init(c) }
@@ -852,6 +864,7 @@ public struct ProgressReply: WireMessage, Equatable {
     try a.copy(&usage, &c.usage, &c.n_usage)
     try a.copy(&holding, &c.holding, &c.n_holding)
     try a.copy(&delayedErasures, &c.delayed_erasures, &c.n_delayed_erasures)
+    try a.copy(&highestLevel, &c.highest_level)
   }
 }
 

@@ -129,7 +129,7 @@ package struct RestoredKeyStore: Sendable {
     let old = contents.state
     contents.state = KeyStoreState(
       cluster: old.cluster, rootSerial: old.rootSerial, keys: old.keys, grants: old.grants,
-      erasures: old.erasures, purge: old.purge)
+      erasures: old.erasures, purge: old.purge, format: old.format)
     contents.secrets = contents.secrets.filter { $0.key.name != .authority }
     try contents.addAuthority(usedFrom: .earliest, at: now)
     let authority = try contents.authority(at: now).key

@@ -19,6 +19,13 @@ extension KeyStoreContents {
     state.rootSerial = min(max(now.milliseconds, state.rootSerial + 1), BlockName.sequenceLimit - 1)
   }
 
+  /// Lets the key store and the root state the format of the cluster's level. The format never
+  /// falls, and a stolen leader cannot raise it beyond what this version reads.
+  mutating func follow(level: UInt32) {
+    state.format = max(
+      state.format, ClusterLevel.statedFormat(at: min(level, ClusterLevel.highest)))
+  }
+
   /// Whether the change since `old` must reach the slaves in a new root. Renewed certificates and
   /// open decisions need none.
   func needsRoot(after old: KeyStoreContents) -> Bool {
@@ -28,7 +35,7 @@ extension KeyStoreContents {
         members: all.members.map { MemberRecord(keyDigest: $0.keyDigest, address: $0.address) },
         revocations: all.revocations, voters: all.voters, erasures: all.erasures,
         officersNeeded: all.officersNeeded, certificateDays: all.certificateDays,
-        codeSpaces: all.codeSpaces)
+        codeSpaces: all.codeSpaces, format: all.format)
     }
     return secrets != old.secrets || lasting(state) != lasting(old.state)
   }

@@ -18,6 +18,7 @@ extension KeyStoreContents {
   /// A new cluster: an authority and the keys that belong to no site.
   init(cluster: String, at now: Timestamp) throws {
     state = KeyStoreState(cluster: cluster)
+    follow(level: ClusterLevel.highest)
     try addAuthority(usedFrom: .earliest, at: now)
     for name in [KeyName.threshold, .index] { try addKey(name, at: now) }
   }

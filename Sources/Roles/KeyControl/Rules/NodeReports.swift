@@ -11,7 +11,7 @@ struct NodeReports: Sendable {
     var purge: PurgeResult
     var purgeProblem: String
     var verdict: NodeVerdict
-
+    var highestLevel: UInt32
     var at: Instant
   }
 
@@ -42,7 +42,7 @@ struct NodeReports: Sendable {
     entries[node] = Entry(
       sequence: report.sequence, address: sanitised(report.address), purge: purge,
       purgeProblem: sanitised(report.purgeProblem), verdict: verdict,
-      at: now)
+      highestLevel: report.highestLevel, at: now)
   }
 
   mutating func record(_ leader: LeaderReport) {
@@ -150,7 +150,8 @@ struct NodeReports: Sendable {
         node: member.name, role: member.roles, address: entry?.address ?? "",
         reports: entry.map { isFresh($0.at) } ?? false,
         isCurrent: isPrimary && entry?.sequence == sequence, verdict: entry?.verdict,
-        isVoter: contents.state.voters.contains(member.name))
+        isVoter: contents.state.voters.contains(member.name),
+        highestLevel: entry?.highestLevel ?? 0)
     }
     guard isPrimary else {
       return ProgressReply(nodes: nodes, awaited: ["the primary key control entity"])

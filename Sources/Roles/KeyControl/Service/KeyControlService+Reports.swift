@@ -32,11 +32,20 @@ extension KeyControlService {
   private func progress(for caller: Identity) -> ProgressReply {
     let contents = store.contents
     var reply = reports.progress(contents, sequence: bulletin.sequence)
+    // A master needs only the daemons' levels, and must not learn their problems and addresses.
+    guard caller.role != .master else {
+      let nodes = reply.nodes.map {
+        NodeProgress(
+          node: $0.node, role: $0.role, reports: $0.reports, highestLevel: $0.highestLevel)
+      }
+      return ProgressReply(nodes: nodes, highestLevel: ClusterLevel.highest)
+    }
     var erasures = contents.state.erasures.filter { $0.stage != .finished }.compactMap(\.order)
     if Set(caller.roles).isDisjoint(with: [.operator, .officer, .auditor]) {
       reply = ProgressReply(nodes: reply.nodes.filter { Identity.site(of: $0.node) == caller.site })
       erasures.removeAll { $0.site != caller.site }
     }
+    reply.highestLevel = ClusterLevel.highest
     reply.holding = reports.holding(contents)
     if audit.holdsExpiry { reply.holding.append(configuration.common.node) }
     if !reply.holding.isEmpty { reply.delayedErasures = erasures.map(\.number) }
@@ -146,6 +155,7 @@ extension KeyControlService {
     withReports { $0.record(leader) }
     let (revoked, finished) = try await change(context) { [reports] contents, now in
       let revoked = try contents.revokeFormerVoters(of: leader, at: now)
+      contents.follow(level: leader.level)
       contents.follow(leader, at: now)
       return (revoked, try contents.signReceipts(reports, at: now))
     }

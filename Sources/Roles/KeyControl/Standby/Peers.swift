@@ -55,7 +55,8 @@ actor Peers {
     NodeReport(
       sequence: service.bulletin.sequence,
       address: "\(node.settings.announcedAddress(port: node.settings.listen.port))",
-      promotion: contents.state.promotion, verdict: node.selfCheck.verdict)
+      promotion: contents.state.promotion, verdict: node.selfCheck.verdict,
+      highestLevel: ClusterLevel.highest)
   }
 
   /// Reports to a peer, and copies its key store if it is the primary and has a newer one. Returns

@@ -1,4 +1,5 @@
 import Base
+import Messages
 import RPC
 
 /// The KCE's keys and its register of members, in memory and in a sealed file.
@@ -18,7 +19,12 @@ final class KeyStore: Sendable {
     sealKey.neededShares = try KeyStoreFormat.header(bytes, path: path).neededShares
     self.path = path
     self.sealKey = sealKey
-    current = Locked(try KeyStoreFormat.open(bytes, sealKey: sealKey, path: path))
+    let contents = try KeyStoreFormat.open(bytes, sealKey: sealKey, path: path)
+    // The next change would drop the fields that this version does not know.
+    guard contents.state.format <= ClusterLevel.highest else {
+      throw .laterFormat(path: path, contents.state.format)
+    }
+    current = Locked(contents)
   }
 
   /// Writes a key store for a new cluster. Throws if the file exists.

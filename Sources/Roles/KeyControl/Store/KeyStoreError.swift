@@ -16,6 +16,8 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
   case truncated(path: String)
   case notAKeyStore(path: String)
   case unknownVersion(path: String, UInt8)
+  /// The key store belongs to a cluster whose level this version does not support.
+  case laterFormat(path: String, UInt32)
   /// The key store at `path` was encrypted under another key than the one given to open it.
   case sealedKey(path: String)
   case altered(path: String)
@@ -45,6 +47,9 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
     case .unknownVersion(let path, let version):
       "the key store \(path) has format version \(version); this program reads version "
         + "\(KeyStoreFormat.version)"
+    case .laterFormat(let path, let format):
+      "the key store \(path) has the archive format \(format), which this program does not know;"
+        + " nothing was changed; install the version that the other daemons run"
     case .sealedKey(let path): "the seal key does not open the key store \(path)"
     case .altered(let path): "the key store \(path) was altered: its seal is not valid"
     case .malformed(let path, let reason): "the key store \(path) is malformed: \(reason)"
@@ -72,7 +77,7 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
       .configuration
     case .wrongCluster, .sameSealKey: .configuration
     case .inUse, .notWaiting: .unavailable
-    case .file, .truncated, .notAKeyStore, .unknownVersion, .altered, .malformed:
+    case .file, .truncated, .notAKeyStore, .unknownVersion, .laterFormat, .altered, .malformed:
       .inputOutput
     }
   }

@@ -7,13 +7,15 @@ import RPC
 import Raft
 
 /// Calls that list and change the voters, and raise the cluster's level
-/// (docs/design/membership.md).
+/// (docs/design/membership.md, docs/design/upgrades.md).
 struct VoterCalls: Sendable {
   let node: String
   let configuration: MasterConfiguration
   let state: ClusterState
   let log: any ReplicatedLog
   let voter: ConsensusNode<ClusterState>
+  /// The channel to the key control entity, which knows the other daemons' versions.
+  let keyControl: Channel?
   let bulletin: Locked<Bulletin?>
   let logger: Logger
   /// Whether the voters or the level are being changed.
@@ -174,9 +176,30 @@ struct VoterCalls: Sendable {
     }
     let previous = try await state.level()
     if highest > previous {
+      try await requireOtherDaemons(toSupport: highest)
       try await log.propose(.raiseLevel(RaiseLevel(level: highest))).check()
       logger.notice("operator raised the level", metadata: ["level": "\(highest)"])
     }
+    // A repeated call finds the level raised, and must still wait for its block.
+    try await log.flushJournal()
     return UpgradeClusterReply(previousLevel: previous, level: highest)
+  }
+
+  private func requireOtherDaemons(toSupport level: UInt32) async throws {
+    guard let keyControl else { return }
+    let older: [String]
+    do {
+      older = try await keyControl.unary(
+        TrustMethods.progress, Empty(), CallOptions(timeout: .seconds(5))
+      ).daemons(below: level)
+    } catch {
+      // The first release does not answer masters.
+      throw RPCError(
+        .versionsDiffer, "the version of the key control entity is unknown: \(error.message)")
+    }
+    guard !older.isEmpty else { return }
+    throw RPCError(
+      .versionsDiffer,
+      "these daemons may not support level \(level): \(older.joined(separator: ", "))")
   }
 }

@@ -30,8 +30,9 @@ public struct MasterConfiguration: Sendable {
   public var consensus = RaftConfiguration()
   /// The number of changes of objects that are kept for readers (see ``StateMachine/keptChanges``).
   var keptChanges = StateMachine.defaultKeptChanges
-  /// The highest cluster level that this master supports. Tests raise it to run as a later version.
-  var highestLevel = ClusterLevel.highest
+  /// The highest cluster level that this master supports.
+  /// Tests change it to run as another version.
+  package var highestLevel = ClusterLevel.highest
 
   public init(slaves: [SlaveAddress]) { self.slaves = slaves }
 

@@ -160,7 +160,7 @@ extension LogCommand {
   var awaitsJournal: Bool {
     switch command {
     case .beginUpload, .abortUpload, .shadowsCollected, .beginMove, .commitMove, .abortMove,
-      .setSlaveCondition, .addSlave, .removeSlave, .keepInventory, .raiseLevel, .tick:
+      .setSlaveCondition, .addSlave, .removeSlave, .keepInventory, .tick:
       false
     default: true
     }

@@ -150,7 +150,8 @@ struct LeaderDuties: Sendable {
         slaves: roster.inUse + roster.unrecorded(of: configured).map(\.node),
         appliedIndex: base.position.index,
         usage: try machine.keyTable.usage(of: closed).map(machine.blockTable.adding),
-        erasure: outcome, completedOrders: try machine.erasureTable.numbers(limit: 1000))
+        erasure: outcome, completedOrders: try machine.erasureTable.numbers(limit: 1000),
+        level: try machine.level())
     }
   }
 }

@@ -29,6 +29,7 @@ public final class MasterService: Sendable {
   let journal: JournalKeeper
   let bad = BadShadows()
   let keys: KeySource
+  private let keyControl: Channel?
   let reader: ShadowReader
   let survey: RepairSurvey
   let repair: ClusterRepair
@@ -81,6 +82,7 @@ public final class MasterService: Sendable {
     self.directory = directory
     self.configuration = configuration
     self.keys = keys
+    self.keyControl = keyControl
     self.workers = workers.group()
     leaderWorkers = workers.group()
     let clock = workers.clock
@@ -108,7 +110,9 @@ public final class MasterService: Sendable {
     let blocks = BlockSender(
       state: state, slaves: slaves, roots: roots, keys: keys, restores: restores,
       placement: configuration.placement)
-    log = GuardedLog(log: consensusLog, restores: restores, state: state, blocks: blocks)
+    log = GuardedLog(
+      log: consensusLog, restores: restores, state: state, blocks: blocks,
+      highestLevel: configuration.highestLevel)
     journal = JournalKeeper(
       sender: blocks, log: log, leadership: leadership, trail: audit,
       mastersFollow: voter.mastersFollow)
@@ -152,7 +156,7 @@ public final class MasterService: Sendable {
   private var voterCalls: VoterCalls {
     VoterCalls(
       node: node, configuration: configuration, state: state, log: log, voter: voter,
-      bulletin: bulletin, logger: logger, isChangingVoters: isChangingVoters
+      keyControl: keyControl, bulletin: bulletin, logger: logger, isChangingVoters: isChangingVoters
     )
   }
 

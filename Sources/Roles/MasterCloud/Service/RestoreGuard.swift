@@ -128,12 +128,15 @@ extension MasterMark {
 
 /// The log as the rest of the master uses it. It refuses all commands while the state is an older
 /// copy, and those above the cluster's level. A proposal returns when the slaves have the change in
-/// their journal.
+/// their journal. The first command of a new cluster is preceded by one that raises its level.
 struct GuardedLog: ReplicatedLog {
   let log: any ReplicatedLog
   let restores: RestoreGuard
   let state: ClusterState
   let blocks: BlockSender
+  let highestLevel: UInt32
+  /// Whether the cluster is known to be no longer new.
+  let hasBegun = Locked(false)
 
   func propose(_ command: LogCommand) async throws(RPCError) -> LogOutcome {
     if !restores.isSound {
@@ -141,6 +144,7 @@ struct GuardedLog: ReplicatedLog {
       try await log.readBarrier()
       try await restores.admit()
     }
+    if !hasBegun.withLock({ $0 }) { try await begin() }
     if command.level > ClusterLevel.first { try await require(level: command.level) }
     var command = command
     command.copies = UInt32(blocks.copies)
@@ -151,6 +155,20 @@ struct GuardedLog: ReplicatedLog {
 
   func flushJournal() async throws(RPCError) { try await blocks.flush() }
 
+  /// Gives a new cluster the highest level. Only the log can do that, because a master with a new
+  /// state may be about to apply the log of an older cluster.
+  private func begin() async throws(RPCError) {
+    try await log.readBarrier()
+    let isNew: Bool
+    do { isNew = try await state.read { try $0.isOfNewCluster() } } catch {
+      throw RPCError(answering: error)
+    }
+    if isNew, highestLevel > ClusterLevel.first {
+      _ = try await log.propose(.raiseLevel(RaiseLevel(level: highestLevel)))
+    }
+    hasBegun.withLock { $0 = true }
+  }
+
   private func require(level needed: UInt32) async throws(RPCError) {
     try await log.readBarrier()
     let level: UInt32
@@ -159,7 +177,7 @@ struct GuardedLog: ReplicatedLog {
     throw RPCError(
       .levelTooLow,
       "this needs level \(needed), and the cluster is at level \(level): install this version on"
-        + " all voters, then run 'sfmedir admin upgrade'")
+        + " all machines, then run 'sfmedir admin upgrade'")
   }
 
   func readBarrier() async throws(RPCError) {

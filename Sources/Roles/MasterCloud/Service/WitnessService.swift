@@ -1,7 +1,7 @@
 import Base
 import Consensus
 import Logging
-import MasterState
+import Messages
 import RPC
 import Raft
 

@@ -182,6 +182,7 @@ struct BlockWriter: StateTable {
     block = JournalBlock(
       kind: kind, atMilliseconds: command.proposedAtMilliseconds, copies: command.copies)
     block.previous = try blockTable.lastName()
+    block.format = ClusterLevel.statedFormat(at: try database.level())
   }
 
   var isFull: Bool { sizeBytes >= Self.fullBytes }
@@ -215,6 +216,9 @@ struct BlockWriter: StateTable {
     }
     try write(continues: false)
   }
+
+  /// Writes a block without facts, which states only the format.
+  mutating func writeEmpty() throws { try write(continues: false) }
 
   mutating func finish() throws { if !isEmpty { try write(continues: false) } }
 

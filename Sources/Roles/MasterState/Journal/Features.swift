@@ -120,8 +120,8 @@ extension JournalBlock {
   var featureStarts: [ObjectID: Int] {
     var starts: [ObjectID: Int] = [:]
     guard facts.contains(where: { $0.key?.kind == .features }) else { return starts }
-    // Facts are the last field of such a block, and the content is the last one of its fact.
-    var end = encodedByteCount
+    // Only the format follows the facts of such a block, and the content ends its fact.
+    var end = encodedByteCount - JournalBlock(format: format).encodedByteCount
     for fact in facts.reversed() {
       if case .features(let features) = fact.value, let id = ObjectID(fact.key?.id ?? []) {
         starts[id] = end - features.content.count

@@ -25,6 +25,8 @@ package struct StateBuilder: StateTable {
     package var copies: UInt32
     /// The sequence numbers of the journal blocks that the restore could not read.
     package var gaps: [UInt64] = []
+    /// The format of the last block. The restored cluster continues at the level of this format.
+    package var format: UInt32 = 0
 
     package init(last: BlockName, generation: UInt32, highestSequence: UInt64, copies: UInt32) {
       self.last = last
@@ -112,6 +114,7 @@ package struct StateBuilder: StateTable {
     try database.begin()
     try takeBlocks(of: staged)
     try database.setMeta("generation", Int64(origin.generation))
+    try database.setLevel(origin.format)
     try database.setMeta("seen_by_restore", Int64(origin.highestSequence))
     try database.setMeta("block_key", Int64(keys.current(.threshold)?.version ?? 0))
     try database.setConsensus(
