@@ -18,6 +18,8 @@ final class Cluster: @unchecked Sendable {
     var owners = 1
     var hasEncoder = false
     var undoDays = 14
+    /// The level at which the cluster begins. See ``Upgrade``.
+    var level = ClusterLevel.highest
     /// Further lines for the configuration files of each role.
     var settings: [Role: [String]] = [:]
 
@@ -28,7 +30,8 @@ final class Cluster: @unchecked Sendable {
       Layout(
         slaves: Random.number(4...6), hasThreeVoters: Random.chance(0.85),
         hasStandby: Random.chance(0.4), owners: Random.chance(0.3) ? 2 : 1,
-        hasEncoder: Random.chance(0.4), undoDays: Random.element([0, 1, 14])!)
+        hasEncoder: Random.chance(0.4), undoDays: Random.element([0, 1, 14])!,
+        level: Random.chance(0.4) ? ClusterLevel.first : ClusterLevel.highest)
     }
   }
 
@@ -45,6 +48,8 @@ final class Cluster: @unchecked Sendable {
   /// The slave with flipped bits.
   var rotten: Daemon?
   var alarms = Alarms()
+  /// The highest level of the version that a new master gets.
+  var installedLevel: UInt32
   /// How many nodes have had a name with each prefix.
   private var nameCounts = ["kce": 1]
 
@@ -60,6 +65,7 @@ final class Cluster: @unchecked Sendable {
   init(_ layout: Layout = Layout()) async {
     trace("cluster", "\(layout)")
     self.layout = layout
+    installedLevel = layout.level
     primary = Daemon("kce-1", .keyControl)
     daemons = [primary]
     configure(primary)
@@ -96,6 +102,7 @@ final class Cluster: @unchecked Sendable {
     let prefix = (site == "main" ? "" : "\(site)/") + role.rawValue
     nameCounts[prefix, default: 0] += 1
     daemons.append(Daemon("\(prefix)-\(nameCounts[prefix]!)", role))
+    daemons.last!.highestLevel = installedLevel
     return daemons.last!
   }
 

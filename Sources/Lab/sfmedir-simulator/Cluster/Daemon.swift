@@ -19,6 +19,8 @@ final class Daemon: @unchecked Sendable {
   let name: String
   let role: Role
   let host: Host
+  /// The highest cluster level that a master's next process supports.
+  var highestLevel = ClusterLevel.highest
   /// Whether the node should run. It is false while an administrator works on the machine, and
   /// faults then leave the machine alone.
   private(set) var isEnabled = false
@@ -100,7 +102,9 @@ final class Daemon: @unchecked Sendable {
     case .imageOwner: return try await NodeDaemon.imageOwner(path).start(context)
     case .imageUser: return try await NodeDaemon.imageUser(path).start(context)
     default:
-      let settings = try MasterSettings(path: path, isWitness: role == .witness)
+      var loaded = try MasterSettings(path: path, isWitness: role == .witness)
+      loaded.master.highestLevel = highestLevel
+      let settings = loaded
       return try await NodeDaemon(role, settings.common) { try await settings.makeVoter($0, &$1) }
         .start(context)
     }

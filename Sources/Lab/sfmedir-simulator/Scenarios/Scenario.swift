@@ -42,6 +42,7 @@ struct Scenario: ExpressibleByArgument {
     "transfer": MasterStories.theLeadershipGoesToTheNamedMaster,
     "no-leader": MasterStories.withoutALeaderOnlyOldAnswersAreGiven,
     "old-log": MasterStories.aMasterWithAnOldLogLearnsFromTheWitness,
+    "upgrade": Upgrade.anUpgradeOutlastsKillsAndARestore,
     "quota": MasterStories.quotasAreEnforced,
     "expiry": MasterStories.aRemovalCanBeUndoneForADayOfRunningTime,
     "drain": SlaveStories.filesStayCompleteWhenSlavesAreDrainedOrLost,
@@ -70,11 +71,16 @@ struct Scenario: ExpressibleByArgument {
     // Each seed leaves some kinds of faults out, so that the others coincide more often (swarm
     // testing).
     let kinds = Fault.allCases.filter { _ in Random.chance(0.5) }
+    let upgrade = Upgrade(cluster: cluster)
+    let roundOfUpgrade = Random.number(1...2)
     for round in 1...2 {
       await withTaskGroup { group in
         group.addTask { await Clinician(archive: archive, site: "main").work(steps: 7) }
         group.addTask { await Clinician(archive: archive, site: "north").work(steps: 2) }
-        group.addTask { await Administrator(archive: archive).work(steps: 2) }
+        group.addTask {
+          if round == roundOfUpgrade { await upgrade.perform() }
+          await Administrator(archive: archive).work(steps: 2)
+        }
         group.addTask { await Fault.inject(5, of: kinds, into: archive) }
       }
       if round == 1 { await cluster.skip(days: Random.element([1, 2, 8, 45, 200])!) }
@@ -83,5 +89,6 @@ struct Scenario: ExpressibleByArgument {
     await checks.rotIsRepaired()
     await checks.erasuresFinish()
     await checks.all()
+    await upgrade.check()
   }
 }

@@ -9,7 +9,7 @@ import Shadows
 /// The configuration file of a master or of the witness.
 package struct MasterSettings: Sendable {
   package var common: CommonConfiguration
-  var master: MasterConfiguration
+  package var master: MasterConfiguration
   var isWitness: Bool
   private let path: String
   /// The source of the key that seals the local copy of this master's keys. With that copy the
