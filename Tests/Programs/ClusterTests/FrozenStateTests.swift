@@ -112,7 +112,8 @@ private struct FrozenState {
       let missing = try Self.objects(recorded.dropFirst()).filter { old in
         // The daemons that `dev up` does not manage need not run.
         let node = old["node"] ?? ""
-        guard old["type"] != "summary", !["/north/", "gateway"].contains(where: node.contains)
+        guard !["summary", "problem"].contains(old["type"]),
+          !["/north/", "gateway"].contains(where: node.contains)
         else { return false }
         return !lines.contains { new in old.allSatisfy { new[$0.key] == $0.value } }
       }
