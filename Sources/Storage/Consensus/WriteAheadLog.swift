@@ -161,12 +161,17 @@ public final class WriteAheadLog {
     directory: String, disk: any Disk, cluster: String, node: NodeID?,
     configuration: SegmentStoreConfiguration = configuration()
   ) throws -> (WriteAheadLog, StoredLog) {
-    let (store, report) = try SegmentStore.open(
-      directory: directory, disk: disk, configuration: configuration)
-    // A torn synchronization mark is harmless if the next record is complete.
-    let damages = report.damages.filter { $0.kind != .unprovenBatch }
-    guard damages.isEmpty else {
-      throw WriteAheadDamage("\(directory): \(damages.map(\.description).joined(separator: "; "))")
+    var configuration = configuration
+    configuration.refusesDamage = true
+    let store: SegmentStore
+    do {
+      store = try SegmentStore.open(directory: directory, disk: disk, configuration: configuration)
+        .0
+    } catch {
+      guard case .damaged(let damage) = error else { throw error }
+      throw WriteAheadDamage(
+        "the write-ahead log \(directory) is damaged (\(damage)), and was not changed;"
+          + " see the runbook voter-restored")
     }
     var replay = WriteAheadReplay(cluster: cluster, node: node)
     var failure: WriteAheadDamage?

@@ -118,7 +118,7 @@ extension WriteAheadRecord {
     guard version == Self.version else {
       throw WriteAheadDamage(
         "a record of version \(version); this program reads version \(Self.version);"
-          + " see the runbook restore")
+          + " install the version that wrote it")
     }
     let parts = try reader.byte()
     guard parts & ~Part.all == 0,

@@ -107,6 +107,16 @@ struct Recovery {
     return finish(store: store, active: active)
   }
 
+  /// Runs a copy of this recovery that may not write, and throws its first damage. A torn
+  /// synchronization mark is harmless if the next record is complete.
+  func requireNoDamage() throws(SegmentStoreError) {
+    var trial = self
+    trial.state.status = .readOnly(.recoveryFailed(DiskError(.write, files.directory, code: EROFS)))
+    if let damage = try trial.run().report.damages.first(where: { $0.kind != .unprovenBatch }) {
+      throw .damaged(damage)
+    }
+  }
+
   /// Runs a write that repairs the folder. The first error makes the store read-only and prevents
   /// all further repairs.
   mutating func repair(_ body: () throws(DiskError) -> Void) -> Bool {

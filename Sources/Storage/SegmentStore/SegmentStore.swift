@@ -46,6 +46,7 @@ public final class SegmentStore: Sendable {
     guard let lock else { throw .alreadyOpen(directory: directory) }
     do throws(SegmentStoreError) {
       var recovery = Recovery(files: files, configuration: configuration)
+      if configuration.refusesDamage, try files.hasStore() { try recovery.requireNoDamage() }
       if let options = configuration.bucket, try !files.hasStore() {
         recovery.report.rebuiltSegments = try failing {
           try BucketRebuild(options: options, files: files).run()

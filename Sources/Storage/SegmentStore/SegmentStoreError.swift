@@ -137,7 +137,8 @@ public enum SegmentStoreError: Error, Sendable, Equatable, CustomStringConvertib
     case .payloadTooLarge(let size, let limit):
       "a payload of \(size) bytes is larger than the limit of \(limit) bytes"
     case .unsupportedVersion(let path, let version):
-      "\(path) has format version \(version), which this program does not know"
+      "\(path) has format version \(version), which this program does not know;"
+        + " install the newer version that wrote it"
     case .identityLost(let directory):
       "the manifest and every segment header in \(directory) are unreadable"
     case .readOnly(let reason): "the segment store is read-only: \(reason)"

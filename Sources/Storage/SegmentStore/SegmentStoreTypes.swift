@@ -18,6 +18,9 @@ public struct SegmentStoreConfiguration: Sendable {
   /// Whether opening the store reads and verifies every record. Otherwise it reads only the saved
   /// lists of records (hint files) of older segments, and a later read or scrub finds their damage.
   public var verifiesAtOpen = false
+  /// Whether opening throws `.damaged`, and changes no file, if the store has other damage than a
+  /// crash leaves. Otherwise the store repairs what it can, and opens. This reads the store twice.
+  public var refusesDamage = false
   /// The number of threads for blocking reads. If `maximumWaitingReads` reads wait for them,
   /// further reads fail with `.overloaded`.
   public var readerThreads = 2

@@ -91,7 +91,20 @@ extension WriteAheadLog {
       flipped[place] ^= 4
       copy.setContent(path, flipped)
       #expect(throws: WriteAheadDamage.self, "byte \(place)") { try open(copy) }
+      #expect(copy.paths == disk.paths && copy.content(path) == flipped, "byte \(place)")
     }
+  }
+
+  @Test func aDamagedManifestIsNotWrittenAgain() throws {
+    let original = SimulatedDisk()
+    _ = try create(original)
+    let disk = original.copy()
+    let path = try #require(disk.paths.first { $0.hasSuffix(".manifest") })
+    let flipped = try #require(disk.content(path)).map { $0 ^ 1 }
+    disk.setContent(path, flipped)
+    let damage = #expect(throws: WriteAheadDamage.self) { try open(disk) }
+    #expect(damage?.description.hasSuffix("see the runbook voter-restored") == true)
+    #expect(disk.content(path) == flipped)
   }
 
   @Test func compactionDropsSegments() throws {

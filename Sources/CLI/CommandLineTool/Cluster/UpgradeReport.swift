@@ -39,9 +39,16 @@ struct UpgradeReport {
     return groups.count == 1 ? [lines.joined(separator: ", ")] : lines
   }
 
-  /// The operator's next step, or nil if no upgrade is under way.
+  /// The operator's next step, or nil if all daemons are at the highest level.
   var advice: String? {
-    guard isUnfinished else { return nil }
+    guard isUnfinished else {
+      let older = (report.register?.nodes ?? []).filter {
+        $0.reports && max($0.highestLevel, ClusterLevel.first) < level ?? 0
+      }
+      // An older key control entity knows no levels.
+      guard !older.isEmpty, report.register?.highestLevel != 0 else { return nil }
+      return "install the cluster's version at \(older.map(\.node).joined(separator: ", "))"
+    }
     return "the upgrade to level \(target) is not finished: "
       + (awaited.isEmpty
         ? "run 'sfmedir admin upgrade'; you cannot go back to the old version afterwards"

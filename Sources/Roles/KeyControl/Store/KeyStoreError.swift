@@ -35,6 +35,8 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
   /// Another process has locked the state folder at `path`.
   case inUse(path: String)
 
+  private static let replacement = "; promote a standby or restore it, see the runbook kce-sealed"
+
   public var description: String {
     switch self {
     case .file(let error): "\(error)"
@@ -42,8 +44,8 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
     case .sameSealKey:
       "seal_key_command prints the present key; set a new command, and name a file with the old "
         + "one as --old-config"
-    case .truncated(let path): "the key store \(path) is truncated"
-    case .notAKeyStore(let path): "\(path) is not a key store"
+    case .truncated(let path): "the key store \(path) is truncated" + Self.replacement
+    case .notAKeyStore(let path): "\(path) is not a key store" + Self.replacement
     case .unknownVersion(let path, let version):
       "the key store \(path) has format version \(version); this program reads version "
         + "\(KeyStoreFormat.version)"
@@ -51,7 +53,8 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
       "the key store \(path) has the archive format \(format), which this program does not know;"
         + " nothing was changed; install the version that the other daemons run"
     case .sealedKey(let path): "the seal key does not open the key store \(path)"
-    case .altered(let path): "the key store \(path) was altered: its seal is not valid"
+    case .altered(let path):
+      "the key store \(path) was altered: its seal is not valid" + Self.replacement
     case .malformed(let path, let reason): "the key store \(path) is malformed: \(reason)"
     case .wrongCluster(let path, let wanted, let found):
       "the key store \(path) belongs to cluster '\(found)', the configuration says '\(wanted)'"
