@@ -121,5 +121,4 @@ nav:
       - For contributors:
           - CONTRIBUTING.md
           - docs/lab.md
-          - docs/status.md
           - Protos/README.md
