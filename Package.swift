@@ -133,6 +133,7 @@ package.targets += layer(
   .target(name: "Raft", swiftSettings: fast),
   .target(name: "Consensus", dependencies: ["Base", "Messages", "RPC", "Raft", "SegmentStore",
     logging]),
+  .testTarget(name: "BucketsTests", dependencies: ["Base", "Buckets", "TestScheduling"]),
   .testTarget(name: "ConsensusTests", dependencies: ["Base", "Consensus", "Messages", "Raft",
     "SegmentStore", "Simulator", "TestScheduling", "TestSupport", logging]),
   .testTarget(name: "HammingIndexTests", dependencies: ["Base", "HammingIndex", "TestScheduling"],

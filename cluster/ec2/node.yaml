@@ -90,7 +90,7 @@ Resources:
             - IsSlave
             - Effect: Allow
               Action: [s3:ListBucket*, s3:GetObject*, s3:PutObject, s3:PutObjectRetention,
-                s3:DeleteObject*]
+                s3:DeleteObject*, s3:GetBucketObjectLockConfiguration]
               Resource:
               - !Sub
                 - "arn:${AWS::Partition}:s3:::${Own}"

@@ -50,7 +50,7 @@ package final class Archive {
     reader = JournalReader(index: index, before: before, findings: findings)
     do {
       for source in sources { try index.add(source.journal) }
-      keyStore = try reader.keyStore(opening: key)
+      keyStore = try index.explainingAbsence { [reader] in try reader.keyStore(opening: key) }
     } catch {
       if isNew { try? Runtime.disk.removeTree(workFolder) }
       throw error
@@ -65,7 +65,7 @@ package final class Archive {
   /// Rebuilds the masters' state (records, rows and placements) from the slaves' journal, stores it
   /// at ``statePath``, and returns it. Reads no shadows.
   package func buildState() throws -> StateMachine {
-    let end = try reader.end(keys: keys)
+    let end = try index.explainingAbsence { try reader.end(keys: keys) }
     endsAt = Timestamp(nonzero: end.arrival.milliseconds)
     try prepareFolder(for: end)
     let staged = try StagedFacts(path: stateFolder + "/facts.sqlite")
@@ -149,6 +149,7 @@ package final class Archive {
   /// Ends the reading of the archive: deletes the local folder of intermediate results, and
   /// releases the lock on that folder.
   package func close() throws {
+    index.reportFailedReads()
     findings.progress.end()
     try Runtime.disk.removeTree(workFolder)
     lock.release()

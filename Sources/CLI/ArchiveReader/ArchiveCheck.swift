@@ -67,6 +67,11 @@ package struct ArchiveCheck {
     for source in walk.archive.index.emptySources where !walk.archive.hasAllSlaves {
       findings.report("a slave is missing, and \(source) is empty", ["source": .string(source)])
     }
+    for store in walk.archive.index.stores where store.hiddenObjects > 0 {
+      findings.report(
+        "\(store.origin.name) has hidden objects; see 'objects hidden' in the runbook audit-alarm",
+        ["source": .string(store.origin.name)])
+    }
     for store in walk.archive.index.stores {
       for (place, file) in store.files.enumerated() where covers(file.identifier) {
         findings.progress.show(
@@ -113,6 +118,8 @@ package struct ArchiveCheck {
     // A replaced segment needs no check, because a compaction verifies all that it copies.
     if (try? result.get())?.isEmpty == true || store.hasReplaced(file) { return }
     switch result {
+    case .failure(let error) where store.isUnreadable(file):
+      findings.reportUnread(source, error)
     case .failure(let error):
       findings.report("\(error)", ["source": .string(source), "file": .string(file.name)])
     case .success(let found):

@@ -47,7 +47,7 @@ struct FileWalk {
     slaves = try state.slaveTable.roster().slaves.keys.sorted()
     total = try state.counts().files
     try archive.listShadows()
-    if total > 0, !archive.index.hasShadows {
+    if total > 0, !archive.index.hasShadows, !archive.index.reportFailedReads() {
       findings.report("the sources have no shadows; files need each slave's whole folder")
     }
   }
@@ -163,18 +163,20 @@ struct FileWalk {
   }
 
   private func report(_ outcome: Outcome, lost: Int, of entry: ObjectEntry, patient: PatientID?) {
-    var faults = lost > 0 ? ["\(Units.count(lost, "file")) lost: \(outcome.failure)"] : []
+    let isUnproven = archive.index.reportFailedReads()
+    let fate = isUnproven ? "cannot be read now" : "lost"
+    var faults = lost > 0 ? ["\(Units.count(lost, "file")) \(fate): \(outcome.failure)"] : []
     if let flaw = outcome.flaw { faults.append("its labels are lost: \(flaw)") }
     if let damaged = outcome.shadows?.damaged.withLock({ $0.sorted() }), !damaged.isEmpty {
       faults.append("damaged in " + damaged.joined(separator: ", "))
     }
     if lost > 0 || isCheck && archive.hasAllSlaves, let absent = outcome.shadows?.absent,
-      !absent.isEmpty
+      !absent.isEmpty, !isUnproven
     {
       faults.append("no source has the shadows of " + absent.sorted().joined(separator: ", "))
     }
     if faults.isEmpty { return }
-    findings.lostFiles += lost
+    if isUnproven { findings.unreadFiles += lost } else { findings.lostFiles += lost }
     let name = outcome.patient.isEmpty ? patient?.shortID ?? "unknown" : outcome.patient
     findings.report(
       "site \(entry.site), patient \(name), series \(entry.series?.shortID ?? "unknown"): "
@@ -182,7 +184,8 @@ struct FileWalk {
       [
         "site": .string(entry.site), "patient": .string(outcome.patient),
         "patient_id": .string(patient?.description ?? ""),
-        "series_id": .string(entry.series?.description ?? ""), "lost_files": JSONValue(lost),
+        "series_id": .string(entry.series?.description ?? ""),
+        "lost_files": JSONValue(isUnproven ? 0 : lost),
       ])
   }
 

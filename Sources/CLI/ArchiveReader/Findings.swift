@@ -8,6 +8,10 @@ package final class Findings {
   package private(set) var problems = 0
   package var files = 0
   package var lostFiles = 0
+  /// The number of files that did not open while a source could not be read. They may be intact.
+  package var unreadFiles = 0
+  /// The names of the sources that could not be read, wholly or in part.
+  package private(set) var unreadSources: Set<String> = []
 
   package init(_ output: Output) {
     self.output = output
@@ -26,6 +30,12 @@ package final class Findings {
     for (key, value) in facts { line[key] = value }
     output.emit(line)
     output.print(output.styled(printable(problem), .red))
+  }
+
+  /// Reports once for each source that it cannot be read.
+  func reportUnread(_ source: String, _ error: any Error) {
+    guard unreadSources.insert(source).inserted else { return }
+    report("a source cannot be read: \(error)", ["source": .string(source)])
   }
 
   /// Prints a message that does not count as a problem, and so does not change the exit code.

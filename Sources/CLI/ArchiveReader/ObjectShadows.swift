@@ -136,7 +136,10 @@ final class ObjectShadows: Sendable {
       let place =
         candidate.copy.parts[part]
         ?? copies.first { $0.name == candidate.copy.name && $0.parts[part] != nil }?.parts[part]
-      guard let bytes = place?.read(start..<start + count) else { break }
+      guard let bytes = place?.read(start..<start + count) else {
+        if place?.isUnreadable == true { return nil }
+        break
+      }
       body += bytes
       rest = rest.dropFirst(count)
     }

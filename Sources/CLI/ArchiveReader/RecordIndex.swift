@@ -21,6 +21,9 @@ final class RecordIndex {
       return try? store.read(bytes.dropFirst(range.lowerBound).prefix(range.count), of: file)
     }
 
+    /// Whether a read has failed for a reason that says nothing about the bytes.
+    var isUnreadable: Bool { store.isUnreadable(file) }
+
     /// The date with which a block or a deletion marker begins. Reading it blocks.
     var date: UInt64? { read(0..<StoredKey.dateBytes).flatMap { UInt64(bigEndian: $0, at: 0) } }
   }
@@ -73,7 +76,7 @@ final class RecordIndex {
   func add(_ origin: StoreCopy.Origin) throws {
     let store: StoreCopy?
     do { store = try list(origin) } catch {
-      return findings.report("\(error)", ["source": .string(origin.name)])
+      return findings.reportUnread(origin.name, error)
     }
     guard let store else {
       emptySources.append(origin.name)
@@ -83,7 +86,34 @@ final class RecordIndex {
     if store.hasGaps {
       findings.report("\(origin.name) lacks segments", ["source": .string(origin.name)])
     }
+    if store.hiddenObjects > 0 {
+      findings.remark(
+        "somebody has deleted or overwritten \(Units.count(store.hiddenObjects, "object")) in"
+          + " \(origin.name); the slave's own versions are read")
+    }
     try index(stores.count - 1)
+    reportFailedReads()
+  }
+
+  /// Reports the stores in which a read has failed, and returns whether any source cannot be read.
+  /// Then nothing proves that the missing data is lost.
+  @discardableResult
+  func reportFailedReads() -> Bool {
+    for store in stores {
+      if let failure = store.readFailure { findings.reportUnread(store.origin.name, failure) }
+    }
+    return !findings.unreadSources.isEmpty
+  }
+
+  /// Runs `body`. If it finds no archive while a source cannot be read, throws that cause instead.
+  func explainingAbsence<Value>(_ body: () throws -> Value) throws -> Value {
+    do { return try body() } catch let failure as CommandFailure
+      where [.notFound, .notPermitted].contains(failure.status) && reportFailedReads()
+    {
+      throw CommandFailure(
+        .unavailable, "the archive cannot be read now; this does not show that it is lost",
+        advice: "remove the causes above, and run the command again")
+    }
   }
 
   /// Reads the stores again in which a running slave has moved one of these copies. Returns whether
@@ -113,6 +143,7 @@ final class RecordIndex {
   /// nothing, if the store cannot be read.
   private func listAgain(_ number: Int) throws -> Bool {
     guard let store = try? list(stores[number].origin) else { return false }
+    reportFailedReads()
     stores[number] = store
     try database.query("DELETE FROM records WHERE store = ?", [.integer(Int64(number))])
     refreshes += 1
@@ -139,7 +170,7 @@ final class RecordIndex {
       do { records = try store.records(of: file) } catch {
         if store.hasReplaced(file) {
           isComplete = false
-        } else {
+        } else if !store.isUnreadable(file) {
           findings.report(
             "\(error)", ["source": .string(store.origin.name), "file": .string(file.name)])
         }

@@ -49,7 +49,6 @@ struct HubFile: Sendable {
     request.silenceSeconds = 30
     request.minimumBytesPerSecond = 10_000
     request.timeoutSeconds = 3 * 3600
-    request.fields = ["User-Agent: sfmedir/\(Build.version)"]
     if isFound { request.fields.append("Range: bytes=\(bytes.count)-") }
     var isFirstPiece = true
     (status, retryAfter) = try client.send(request) { response, piece in

@@ -86,7 +86,7 @@ package enum Store: Sendable, CustomStringConvertible {
   /// Reads the marker that says whose store this is, or returns nil if the store is unused. Throws
   /// if the store has an archive without a marker.
   package func marker() throws -> StoreMarker? {
-    if let object = try read(Self.markerName).flatMap({ JSONObject(parsing: $0) }),
+    if let object = try readMarker().flatMap({ JSONObject(parsing: $0) }),
       let cluster = object.string("cluster"), Identity.isName(cluster),
       let node = object.string("node"), Identity.isNodeName(node)
     {
@@ -97,6 +97,17 @@ package enum Store: Sendable, CustomStringConvertible {
     throw CommandFailure(
       .badInput, "\(self) has an archive without a label; nothing was changed",
       advice: "the runbook restore shows how 'sfmedir restore' reads it")
+  }
+
+  /// Reads the marker's bytes, in a bucket also if somebody has deleted or overwritten them.
+  private func readMarker() throws -> [UInt8]? {
+    try using { _ in
+      try read(Self.markerName)
+    } bucket: {
+      try $0.newestContents(of: Self.markerName, maximumBytes: 1 << 16) {
+        JSONObject(parsing: $0)?.string("node") != nil
+      }?.bytes
+    }
   }
 
   /// Returns whether the store has data. Also looks where a slave with a hand-written configuration

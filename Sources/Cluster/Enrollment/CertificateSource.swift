@@ -1,5 +1,4 @@
 import Base
-import FoundationEssentials
 import Logging
 import Messages
 import RPC
@@ -22,11 +21,3 @@ extension NodeIdentity {
       startsAt: certificate.startsAt, expiresAt: certificate.expiresAt)
   }
 }
-
-/// Formats a time in milliseconds since 1970 as "2026-01-31T23:59:59Z".
-public func timeText(milliseconds: UInt64) -> String {
-  Date(timeIntervalSince1970: Double(milliseconds / 1000)).ISO8601Format()
-}
-
-/// Formats a time as "2026-01-31T23:59:59Z".
-public func timeText(_ time: Timestamp) -> String { timeText(milliseconds: time.milliseconds) }

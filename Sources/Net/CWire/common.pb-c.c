@@ -849,7 +849,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__completion_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_bucket__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_bucket__field_descriptors[12] =
 {
   {
     "name",
@@ -935,20 +935,85 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_bucket__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lock_is_known",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, lock_is_known),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "lock_days",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, lock_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unlocked_bytes",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, unlocked_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "lock_problem",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, lock_problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "locking_fails",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, locking_fails),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_bucket__field_indices_by_name[] = {
   2,   /* field[2] = backlog_bytes */
   3,   /* field[3] = backlog_seconds */
   6,   /* field[6] = lag_milliseconds */
+  8,   /* field[8] = lock_days */
+  7,   /* field[7] = lock_is_known */
+  10,   /* field[10] = lock_problem */
+  11,   /* field[11] = locking_fails */
   0,   /* field[0] = name */
   5,   /* field[5] = problem */
   4,   /* field[4] = requests */
+  9,   /* field[9] = unlocked_bytes */
   1,   /* field[1] = uploaded_bytes */
 };
 static const ProtobufCIntRange sfmedir__v1__slave_bucket__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor =
 {
@@ -958,7 +1023,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor =
   "Sfmedir__V1__SlaveBucket",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveBucket),
-  7,
+  12,
   sfmedir__v1__slave_bucket__field_descriptors,
   sfmedir__v1__slave_bucket__field_indices_by_name,
   1,  sfmedir__v1__slave_bucket__number_ranges,

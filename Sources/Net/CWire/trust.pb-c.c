@@ -1742,7 +1742,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_deletion__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[12] =
 {
   {
     "number",
@@ -1876,6 +1876,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lock_days",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, lock_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   4,   /* field[4] = awaited_objects */
@@ -1883,6 +1895,7 @@ static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   8,   /* field[8] = deletions */
   1,   /* field[1] = erased_files */
   10,   /* field[10] = generation */
+  11,   /* field[11] = lock_days */
   9,   /* field[9] = moved_studies */
   0,   /* field[0] = number */
   6,   /* field[6] = stage */
@@ -1890,10 +1903,11 @@ static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   2,   /* field[2] = unknown_ids */
   5,   /* field[5] = unknown_shadows */
 };
-static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 16, 11 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
 {
@@ -1903,10 +1917,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
   "Sfmedir__V1__ErasureOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOutcome),
-  11,
+  12,
   sfmedir__v1__erasure_outcome__field_descriptors,
   sfmedir__v1__erasure_outcome__field_indices_by_name,
-  1,  sfmedir__v1__erasure_outcome__number_ranges,
+  2,  sfmedir__v1__erasure_outcome__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__erasure_outcome__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

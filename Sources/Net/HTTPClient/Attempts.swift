@@ -5,6 +5,8 @@ import Base
 public struct Attempts {
   private let isInterrupted: () -> Bool
   private var backoffBudget: Duration
+  /// The time until which the limits for the number of attempts do not apply.
+  private let patientUntil: Instant?
   private var failures = 0
 
   /// The most attempts for each HTTP status. A server that says it is busy gets more attempts than
@@ -16,14 +18,16 @@ public struct Attempts {
   /// Creates the counter for one request.
   ///
   /// - Parameter backoffBudget: the longest sum of all pauses.
-  init(backoffBudget: Duration, isInterrupted: @escaping () -> Bool) {
+  init(backoffBudget: Duration, patience: Duration?, isInterrupted: @escaping () -> Bool) {
+    patientUntil = patience.map { Instant.now + $0 }
     self.backoffBudget = backoffBudget
     self.isInterrupted = isInterrupted
   }
 
   /// Decides whether to send an HTTP request again after a response with this status. If so, blocks
   /// for the backoff and returns true. A request gets at most 6 attempts with the statuses 429 and
-  /// 503, and 3 with 408, 500, 502 and 504. Other statuses are not retried.
+  /// 503, and 3 with 408, 500, 502 and 504, or more while its patience lasts. Other statuses are
+  /// not retried.
   ///
   /// - Parameter retryAfter: the response's header field Retry-After, which sets the shortest pause
   ///   in seconds, or nil if there is none. A value in the form of a date is ignored.
@@ -33,15 +37,18 @@ public struct Attempts {
   }
 
   /// Decides whether to send an HTTP request again after it got no complete response. If so, blocks
-  /// for the backoff and returns true. Only a broken connection is retried, up to 3 attempts in
-  /// all.
+  /// for the backoff and returns true. A broken connection gets 3 attempts. A timeout gets 2, but
+  /// only if the request has patience.
   public mutating func goOn(after failure: HTTPClient.Failure) -> Bool {
-    pause(limit: failure.isTransient ? 3 : 0, atLeast: .zero)
+    let isSlow = failure.isTimeout && patientUntil != nil
+    return pause(limit: failure.isTransient ? 3 : isSlow ? 2 : 0, atLeast: .zero)
   }
 
   private mutating func pause(limit: Int, atLeast least: Duration) -> Bool {
     failures += 1
-    guard failures < limit, case var left = max(least, Self.backoff.delay(afterFailures: failures)),
+    let isPatient = limit > 0 && patientUntil.map { Instant.now < $0 } == true
+    guard failures < limit || isPatient,
+      case var left = max(least, Self.backoff.delay(afterFailures: failures)),
       left <= backoffBudget
     else { return false }
     backoffBudget -= left

@@ -12,9 +12,6 @@ public final class HTTPClient: Sendable {
     /// The header fields to send, each as a whole line "Name: value".
     public var fields: [String] = []
     public var body: (file: any ReadableFile, range: Range<UInt64>)?
-    /// The region and the access key with which the request is signed (AWS Signature Version 4), or
-    /// nil for no signature.
-    public var signature: (region: String, keyID: String, secret: SecretBytes)?
     /// The path of a PEM file with the only certificate authorities to trust, or nil for those of
     /// the system.
     public var authorityFile: String?
@@ -64,6 +61,8 @@ public final class HTTPClient: Sendable {
     public let description: String
     /// Whether a connection broke, so that another attempt may succeed at once.
     let isTransient: Bool
+    /// Whether the server was too slow.
+    let isTimeout: Bool
   }
 
   private final class Handle: @unchecked Sendable {
@@ -107,9 +106,14 @@ public final class HTTPClient: Sendable {
   /// Returns a new counter that decides when to repeat one HTTP request, for callers of
   /// ``send(_:receive:finish:)``, which sends only once. `backoffBudget` limits the total time of
   /// the pauses between the attempts.
-  public func attempts(backoffBudget: Duration) -> Attempts {
+  ///
+  /// - Parameter patience: how long a busy, failing or slow server is asked again, whatever the
+  ///   number of attempts. With nil, a slow server is not asked again.
+  public func attempts(backoffBudget: Duration, patience: Duration? = nil) -> Attempts {
     let before = interruptions.withLock { $0 }
-    return Attempts(backoffBudget: backoffBudget) { self.interruptions.withLock { $0 } != before }
+    return Attempts(backoffBudget: backoffBudget, patience: patience) {
+      self.interruptions.withLock { $0 } != before || Task.isCancelled
+    }
   }
 
   /// Sends a request once, passes the response's body to `receive`, and returns the result of
@@ -151,7 +155,9 @@ public final class HTTPClient: Sendable {
       CURLE_PARTIAL_FILE, CURLE_GOT_NOTHING, CURLE_SEND_ERROR, CURLE_RECV_ERROR,
       CURLE_SEND_FAIL_REWIND,
     ]
-    throw Failure(description: readError?.description ?? text, isTransient: broken.contains(code))
+    throw Failure(
+      description: readError?.description ?? text, isTransient: broken.contains(code),
+      isTimeout: code == CURLE_OPERATION_TIMEDOUT)
   }
 
   private static func configure(_ curl: UnsafeMutableRawPointer, for request: Request) {
@@ -159,19 +165,10 @@ public final class HTTPClient: Sendable {
       (CURLOPT_URL, request.url), (CURLOPT_CUSTOMREQUEST, request.method),
       (CURLOPT_PROTOCOLS_STR, "http,https"), (CURLOPT_CAINFO, request.authorityFile),
       (CURLOPT_NOPROXY, request.isDirect ? "*" : nil),
-      (CURLOPT_AWS_SIGV4, request.signature.map { "aws:amz:\($0.region):s3" }),
-      (CURLOPT_USERNAME, request.signature?.keyID),
+      (CURLOPT_USERAGENT, "sfmedir/\(Build.version)"),
     ]
     for case (let option, let text?) in texts { sfm_curl_set_text(curl, option, text) }
     if request.authorityFile != nil { sfm_curl_set_text(curl, CURLOPT_CAPATH, nil) }
-    request.signature?.secret.withBytes { secret in
-      var text = [UInt8](repeating: 0, count: secret.count + 1)
-      text.replaceSubrange(0..<secret.count, with: secret)
-      text.withUnsafeMutableBytes {
-        _ = sfm_curl_set_pointer(curl, CURLOPT_PASSWORD, $0.baseAddress)
-      }
-      zero(&text)
-    }
     var numbers = [
       (CURLOPT_NOSIGNAL, 1), (CURLOPT_TIMEOUT, request.timeoutSeconds),
       (CURLOPT_CONNECTTIMEOUT, 10), (CURLOPT_LOW_SPEED_LIMIT, request.minimumBytesPerSecond),

@@ -77,13 +77,19 @@ final class ReopenableStore: Sendable {
       reply.readOnly = true
       reply.readOnlyReason = own.problem
     }
-    var bucket = reply.bucket ?? SlaveBucket(name: own.name)
+    var bucket = reply.bucket ?? SlaveBucket(name: own.name, lockIsKnown: true)
     bucket.uploadedBytes += own.uploadedBytes
     bucket.backlogBytes += own.backlogBytes
     bucket.backlogSeconds = max(bucket.backlogSeconds, own.backlogSeconds)
     bucket.lagMilliseconds = max(bucket.lagMilliseconds, own.lagMilliseconds)
     bucket.requests += own.requests
     if bucket.problem.isEmpty { bucket.problem = own.problem }
+    let lock = own.lock ?? LockStatus()
+    bucket.lockIsKnown = bucket.lockIsKnown && own.lock != nil
+    bucket.lockDays = max(bucket.lockDays, UInt32(clamping: lock.days))
+    bucket.unlockedBytes += lock.unlockedBytes
+    if bucket.lockProblem.isEmpty || lock.fails { bucket.lockProblem = lock.problem }
+    bucket.lockingFails = bucket.lockingFails || lock.fails
     reply.bucket = bucket
   }
 

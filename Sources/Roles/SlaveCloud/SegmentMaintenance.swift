@@ -84,15 +84,16 @@ struct SegmentMaintenance: Sendable {
     }
     guard segments.store.bucketStatus != nil else { return }
     let backoff = Backoff(first: .seconds(10), longest: .seconds(60))
-    workers.start(Worker(label + "object lock", every: .seconds(86_400), backoff: backoff)) {
+    workers.start(Worker(label + "object lock", every: .seconds(6 * 3600), backoff: backoff)) {
       try await segments.store.extendLocks(days: configuration.undoDays)
-      return .idle
+        ? .idle : .after(.seconds(2))
     }
     workers.start(
       Worker(
         label + "bucket", every: .seconds(1),
         backoff: Backoff(first: .seconds(1), longest: .seconds(10)))
     ) {
+      await reportHiddenObjects()
       if try await segments.store.synchronizeBucket() {
         logger.error("the bucket has lost segments; they are uploaded again or scrubbed")
         segments.scrub.withLock { $0.isRequested = true }
@@ -100,6 +101,17 @@ struct SegmentMaintenance: Sendable {
       }
       return .idle
     }
+  }
+
+  private func reportHiddenObjects() async {
+    guard case let count = segments.store.takeHiddenObjects(), count > 0 else { return }
+    logger.error("somebody has hidden objects in the bucket", metadata: ["objects": "\(count)"])
+    try? await audit?.record(
+      AuditEvent(
+        action: "objects hidden",
+        detail: "somebody has deleted or overwritten \(count) of the objects in"
+          + " \(segments.store.bucketStatus?.name ?? ""); the slave reads its own versions",
+        isAlarm: true))
   }
 
   private func load() async {

@@ -82,7 +82,8 @@ private struct SlaveSettings: Sendable {
     var settings = try table.bucket(defaultPrefix: common.node)
     settings.prefix += folder
     var options = BucketOptions(
-      S3Bucket(settings),
+      // Reads wait for this, and the jobs have retries of their own.
+      S3Bucket(settings, patience: .seconds(10)),
       owner: "\(common.cluster)/\(common.node)")
     options.uploadAfter = .seconds(
       try table.integer("upload_after_seconds", default: 600, in: 1...86_400))

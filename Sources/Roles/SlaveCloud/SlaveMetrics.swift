@@ -24,6 +24,8 @@ extension SlaveService {
     page.gauge(
       "sfmedir_bucket_backlog_seconds", "How long a segment has waited for its upload.",
       bucket.backlogSeconds)
+    page.gauge(
+      "sfmedir_bucket_unlocked_bytes", "What Object Lock does not protect.", bucket.unlockedBytes)
     page.counter("sfmedir_bucket_requests_total", "Requests to the bucket.", bucket.requests)
   }
 }

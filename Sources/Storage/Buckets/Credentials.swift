@@ -22,22 +22,6 @@ struct Credentials: Equatable, Sendable {
     self.secret = SecretBytes(copy)
     self.token = token.map { String(decoding: $0, as: UTF8.self) }
   }
-
-  /// Reads the first profile of a file in the format of the AWS command line.
-  init?(file bytes: [UInt8]) {
-    let lines = bytes.split { $0 == 10 || $0 == 13 }.drop { "[#".utf8.contains($0.first ?? 0) }
-    let settings = lines.prefix { $0.first != UInt8(ascii: "[") }.map { line in
-      line.split(separator: UInt8(ascii: "="), maxSplits: 1).flatMap {
-        $0.split { $0 == 32 || $0 == 9 }
-      }
-    }
-    func value(_ name: String) -> ArraySlice<UInt8>? {
-      settings.first { $0.count == 2 && $0[0].elementsEqual(name.utf8) }?[1]
-    }
-    self.init(
-      keyID: value("aws_access_key_id"), secret: value("aws_secret_access_key"),
-      token: value("aws_session_token"))
-  }
 }
 
 /// Reads credentials from a file, or from the metadata service of EC2 (IMDSv2). It reads them again
@@ -74,10 +58,9 @@ final class CredentialSource: Sendable {
   private static func read(_ path: String) throws -> Credentials {
     var bytes = try Runtime.disk.readSecret(path, maximumBytes: 16 << 10)
     defer { zero(&bytes) }
-    guard let credentials = Credentials(file: bytes) else {
-      throw Failure(description: "\(path) must set aws_access_key_id and aws_secret_access_key")
+    do throws(Failure) { return try Credentials(file: bytes) } catch {
+      throw Failure(description: "\(path) \(error)")
     }
-    return credentials
   }
 
   private static func ofInstance() throws -> Credentials {

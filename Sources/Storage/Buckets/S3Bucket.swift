@@ -1,293 +1,189 @@
 import Base
-import COpenSSL
-import FoundationEssentials
-import Glibc
-import HTTPClient
 
 /// A client for a bucket of an S3-compatible storage service. It reads and writes only the S3
 /// objects whose keys begin with one prefix (docs/operate/buckets.md).
 public final class S3Bucket: Bucket {
-  private let settings: BucketSettings
-  private let credentials: CredentialSource
-  private let client = HTTPClient()
-  private let count = Locked<UInt64>(0)
+  private let prefix: String
+  private let connection: S3Connection
+  /// The parameter that selects a version. It is nil until a listing has shown the store's dialect.
+  private let versionParameter = Locked<String?>(nil)
 
-  /// The lowest expected transfer rate. A request may take 20 seconds, and one more for each so
-  /// many bytes.
-  private static let leastBytesPerSecond: UInt64 = 100_000
-  private static let maximumPageBytes = 4 << 20
   /// The limit for all pages of a listing, which is enough for 200 TiB in segments.
   private static let maximumListingBytes = 600 << 20
 
-  public init(_ settings: BucketSettings) {
-    self.settings = settings
-    credentials = CredentialSource(file: settings.credentialsFile)
+  /// Creates a client, and sends nothing yet.
+  ///
+  /// - Parameter patience: how long one request is repeated while the bucket is busy or slow.
+  public init(_ settings: BucketSettings, patience: Duration = .seconds(60)) {
+    prefix = settings.prefix + "/"
+    connection = S3Connection(settings, patience: patience)
   }
 
-  public var name: String { "\(settings.url)/\(settings.prefix)" }
-  public var requests: UInt64 { count.withLock { $0 } }
+  public var name: String { connection.name }
+  public var requests: UInt64 { connection.requests.withLock { $0 } }
 
-  public func interrupt() { client.interrupt() }
+  public func interrupt() { connection.interrupt() }
 
+  private func request(_ method: String, _ key: String, version: String?) -> UnsignedRequest {
+    let parameter = versionParameter.withLock { $0 } ?? ListingPage.amazonParameter
+    return connection.request(method, key, version.map { [(parameter, $0)] } ?? [])
+  }
+
+  private static func rightToRead(_ version: String?) -> String {
+    version == nil ? "s3:GetObject" : "s3:GetObjectVersion"
+  }
+
+  // MARK: Objects
+
+  @discardableResult
   public func put(_ key: String, from file: any ReadableFile, _ range: Range<UInt64>)
-    throws(BucketError)
+    throws(BucketError) -> String?
   {
-    try put(request("PUT", key, sizeBytes: UInt64(range.count)), file, range)
+    let reply = try connection.send(connection.request("PUT", key), body: (file, range))
+    try connection.check(reply, expecting: 200, right: "s3:PutObject")
+    return versionParameter.withLock { $0 } == nil ? nil : reply.version
   }
 
-  private func put(_ request: HTTPClient.Request, _ file: any ReadableFile, _ range: Range<UInt64>)
-    throws(BucketError)
-  {
-    var request = request
-    request.body = (file, range)
-    request.silenceSeconds = 60
-    do { request.fields.append("Content-MD5: \(try Self.md5(file, range))") } catch {
-      throw failure("\(error)")
-    }
-    try check(send(request), expecting: 200)
-  }
-
-  public func read(_ key: String, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64)
-    throws(BucketError) -> Int
-  {
+  public func read(
+    _ key: String, version: String?, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64
+  ) throws(BucketError) -> Int {
     if buffer.isEmpty { return 0 }
-    var request = request("GET", key, sizeBytes: UInt64(buffer.count))
-    request.fields.append("Range: bytes=\(offset)-\(offset + UInt64(buffer.count) - 1)")
+    var request = request("GET", key, version: version)
+    request.fields["range"] = "bytes=\(offset)-\(offset + UInt64(buffer.count) - 1)"
     var isWhole = false
-    let reply: Reply
+    let reply: S3Connection.Reply
     do {
-      reply = try send(request) { status, piece, done in
+      reply = try connection.send(request, sizeBytes: UInt64(buffer.count)) { status, piece, done in
         isWhole = status == 200
         guard !isWhole, Int(done) + piece.count <= buffer.count else { return false }
         UnsafeMutableRawBufferPointer(rebasing: buffer[Int(done)...]).copyMemory(from: piece)
         return true
       }
-    } catch { throw isWhole ? failure("it ignores the range of a request") : error }
+    } catch { throw isWhole ? connection.failure("it ignores the range of a request") : error }
     // The object ends before the offset.
     if reply.status == 416 || reply.status == 200 { return 0 }
-    try check(reply, expecting: 206)
+    try connection.check(reply, expecting: 206, right: Self.rightToRead(version))
     let end = offset + reply.bodyBytes
     let expected = "bytes \(offset)-\(end &- 1)/"
     guard reply.range.hasPrefix(expected),
       reply.bodyBytes == buffer.count || reply.range == "\(expected)\(end)"
-    else { throw failure("it returns another range than the requested one") }
+    else { throw connection.failure("it returns another range than the requested one") }
     return Int(reply.bodyBytes)
   }
 
   public func stream(
-    _ key: String, maximumBytes: UInt64, _ receive: (UnsafeRawBufferPointer, UInt64) -> Bool
+    _ key: String, version: String?, maximumBytes: UInt64,
+    _ receive: (UnsafeRawBufferPointer, UInt64) -> Bool
   ) throws(BucketError) -> UInt64 {
-    let reply = try send(request("GET", key, sizeBytes: maximumBytes)) { _, piece, done in
-      done + UInt64(piece.count) <= maximumBytes && receive(piece, done)
+    var isOversized = false
+    let reply: S3Connection.Reply
+    do {
+      reply = try connection.send(request("GET", key, version: version), sizeBytes: maximumBytes) {
+        _, piece, done in
+        isOversized = done + UInt64(piece.count) > maximumBytes
+        return !isOversized && receive(piece, done)
+      }
+    } catch {
+      guard isOversized else { throw error }
+      throw BucketError(.oversized, name, "\(key) has more than \(maximumBytes) bytes")
     }
-    try check(reply, expecting: 200)
+    try connection.check(reply, expecting: 200, right: Self.rightToRead(version))
     return reply.bodyBytes
   }
 
-  public func versions() throws(BucketError) -> [ObjectVersion] {
+  public func remove(_ version: ObjectVersion) throws(BucketError) {
+    // Without an id, the request would delete the current version.
+    guard version.isCurrent || version.id != nil else {
+      throw connection.failure("it lists old versions without ids, so they cannot be deleted")
+    }
+    let reply = try connection.send(request("DELETE", version.key, version: version.id))
+    if [200, 204].contains(reply.status) || ["NoSuchKey", "NoSuchVersion"].contains(reply.code) {
+      return
+    }
+    var right = version.id == nil ? "s3:DeleteObject" : "s3:DeleteObjectVersion"
+    if reply.status < 500, !version.isDeleteMarker {
+      let state = try connection.send(request("HEAD", version.key, version: version.id))
+      // A retention stays visible after its end.
+      let end = state.retention?.end ?? .earliest
+      if state.hasLegalHold || end > Runtime.clock.wallTime() {
+        throw BucketError(
+          .locked(until: state.hasLegalHold ? nil : end), name, "\(version.key) is locked")
+      }
+      if state.retention == nil { right += ", and s3:GetObjectRetention to recognize a lock" }
+    }
+    try connection.check(reply, expecting: 204, right: right)
+  }
+
+  // MARK: Object Lock
+
+  public func lockRule() throws(BucketError) -> LockRule? {
+    let (reply, body) = try connection.fetch(connection.request("GET", nil, [("object-lock", "")]))
+    // Stores without Object Lock differ in how they say so.
+    let lacksLocks =
+      [404, 405, 501].contains(reply.status) && reply.code != "NoSuchBucket"
+      || reply.status == 400 && ["InvalidRequest", "InvalidArgument"].contains(reply.code)
+    if lacksLocks { return nil }
+    try connection.check(reply, expecting: 200, right: "s3:GetBucketObjectLockConfiguration")
+    return LockRule(configuration: body)
+  }
+
+  public func retention(of version: ObjectVersion) throws(BucketError) -> Retention? {
+    let reply = try connection.send(request("HEAD", version.key, version: version.id))
+    // The answer to HEAD has no body that names the error.
+    if reply.status == 404 { throw BucketError(.missing, name, "\(version.key) does not exist") }
+    try connection.check(reply, expecting: 200, right: Self.rightToRead(version.id))
+    return reply.retention
+  }
+
+  public func setRetention(of version: ObjectVersion, to retention: Retention) throws(BucketError) {
+    let body = Array(
+      ("<Retention xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Mode>\(retention.mode)</Mode>"
+        + "<RetainUntilDate>\(timeText(retention.end))</RetainUntilDate></Retention>").utf8)
+    var request = request("PUT", version.key, version: version.id)
+    request.query.append(("retention", ""))
+    let reply = try connection.send(request, body: (BytesFile(body), 0..<UInt64(body.count)))
+    try connection.check(reply, expecting: 200, right: "s3:PutObjectRetention")
+  }
+
+  // MARK: Listings
+
+  public func versions(startingWith start: String) throws(BucketError) -> [ObjectVersion] {
     // Some stores do not keep versions, and have only the plain listing.
-    if let all = try list([("versions", "")]) { return all }
-    guard let all = try list([("list-type", "2")]) else {
-      throw failure("it cannot list objects")
+    if let all = try list(("versions", ""), start, right: "s3:ListBucketVersions") { return all }
+    guard let all = try list(("list-type", "2"), start, right: "s3:ListBucket") else {
+      throw connection.failure("it cannot list objects")
     }
     return all
   }
 
-  public func remove(_ version: ObjectVersion) throws(BucketError) {
-    let query = version.id.map { [("versionId", $0)] } ?? []
-    let reply = try send(request("DELETE", version.key, query))
-    if [200, 204].contains(reply.status) || ["NoSuchKey", "NoSuchVersion"].contains(reply.code) {
-      return
-    }
-    if reply.status < 500, let lock = try send(request("HEAD", version.key, query)).lock {
-      throw BucketError(lock, name, "\(version.key) is locked")
-    }
-    try check(reply, expecting: 204)
-  }
-
-  public func extendLock(of version: ObjectVersion, until: Timestamp) throws(BucketError)
-    -> Bool
-  {
-    guard let id = version.id else { return false }
-    let query = [("versionId", id)]
-    let present = try send(request("HEAD", version.key, query))
-    if present.status == 404 { return false }
-    try check(present, expecting: 200)
-    guard let (mode, end) = present.retention else { return false }
-    let date = Date(timeIntervalSince1970: Double(until.milliseconds / 1000)).ISO8601Format()
-    // Both dates are in UTC. Compare them without fractions of seconds.
-    guard end.prefix(19) < date.prefix(19) else { return true }
-    let body = Array(
-      ("<Retention xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Mode>\(mode)</Mode>"
-        + "<RetainUntilDate>\(date)</RetainUntilDate></Retention>").utf8)
-    try put(
-      request("PUT", version.key, query + [("retention", "")]), BytesFile(body),
-      0..<UInt64(body.count))
-    return true
-  }
-
   /// Returns nil if the store does not implement this kind of listing.
-  private func list(_ kind: [(String, String)]) throws(BucketError) -> [ObjectVersion]? {
-    let prefix = settings.prefix + "/"
+  private func list(_ kind: (String, String), _ start: String, right: String) throws(BucketError)
+    -> [ObjectVersion]?
+  {
     var all: [ObjectVersion] = []
     var position: [(String, String)] = []
     var listedBytes = 0
+    var hasGenerations = false
     let deadline = Instant.now + .seconds(1800)
     while listedBytes < Self.maximumListingBytes, .now < deadline {
-      var body: [UInt8] = []
-      let reply = try send(request("GET", nil, kind + position + [("prefix", prefix)])) {
-        _, piece, done in
-        if done == 0 { body = [] }
-        body += piece
-        return body.count <= Self.maximumPageBytes
-      }
+      let (reply, body) = try connection.fetch(
+        connection.request("GET", nil, [kind, ("prefix", prefix + start)] + position))
       if reply.status == 501 { return nil }
-      try check(reply, expecting: 200)
+      try connection.check(reply, expecting: 200, right: right)
       guard let page = ListingPage(body, prefix: prefix) else {
-        throw failure("its listing is not that of S3; the url must name the bucket")
+        throw connection.failure("its listing is not that of S3; the url must name the bucket")
+      }
+      if let parameter = page.versionParameter {
+        versionParameter.withLock { $0 = parameter }
+        hasGenerations = parameter != ListingPage.amazonParameter
       }
       all += page.versions
-      guard let next = page.next else { return all }
+      guard let next = page.next else {
+        return ListingPage.oldestFirst(all, hasGenerations: hasGenerations)
+      }
       position = next
-      listedBytes = listedBytes + body.count
+      listedBytes += body.count
     }
-    throw failure("its listing does not end")
-  }
-
-  // MARK: Requests
-
-  private struct Reply {
-    var status = 0
-    var retryAfter: String?
-    var bodyBytes: UInt64 = 0
-    /// The header Content-Range.
-    var range = ""
-    var lock: BucketError.Kind?
-    var retention: (mode: String, end: String)?
-    /// The name of an error, such as NoSuchBucket.
-    var code = ""
-  }
-
-  /// Returns an unsigned request.
-  ///
-  /// - Parameter key: nil for the bucket itself.
-  private func request(
-    _ method: String, _ key: String?, _ query: [(String, String)] = [], sizeBytes: UInt64 = 0
-  ) -> HTTPClient.Request {
-    let path = (key.map { "\(settings.prefix)/\($0)" } ?? "").split(separator: "/")
-    // libcurl 7.88 signs the query as it is, so it must be sorted and encoded here.
-    let pairs = query.sorted { $0.0 < $1.0 }.map { "\($0)=\($1.percentEncoded)" }
-    var request = HTTPClient.Request(
-      method,
-      settings.url + path.map { "/" + String($0).percentEncoded }.joined()
-        + (pairs.isEmpty ? "" : "?" + pairs.joined(separator: "&")))
-    request.fields = ["x-amz-content-sha256: UNSIGNED-PAYLOAD"]
-    request.authorityFile = settings.authorityFile
-    request.timeoutSeconds = 20 + Int(sizeBytes / Self.leastBytesPerSecond)
-    return request
-  }
-
-  /// Repeats a request as ``Attempts`` says, and after expired credentials.
-  ///
-  /// - Parameter receive: gets the status of a success, a piece of its body, and the offset.
-  private func send(
-    _ request: HTTPClient.Request,
-    receive: (Int, UnsafeRawBufferPointer, UInt64) -> Bool = { _, _, _ in true }
-  ) throws(BucketError) -> Reply {
-    var attempts = client.attempts(backoffBudget: .seconds(20))
-    var renewals = 0
-    while true {
-      var signed = request
-      let keys: Credentials
-      do { keys = try credentials.current() } catch { throw failure("\(error)") }
-      signed.signature = (settings.region, keys.keyID, keys.secret)
-      if let token = keys.token { signed.fields.append("x-amz-security-token: \(token)") }
-      do throws(HTTPClient.Failure) {
-        let reply = try sendOnce(signed, receive)
-        let isRefused = reply.status == 403 || reply.code.hasSuffix("Token")
-        if isRefused, renewals < 2, credentials.replace(keys) {
-          renewals += 1
-        } else if !attempts.goOn(after: reply.status, retryAfter: reply.retryAfter) {
-          return reply
-        }
-      } catch {
-        guard attempts.goOn(after: error) else { throw failure("\(error)") }
-      }
-    }
-  }
-
-  private func sendOnce(
-    _ request: HTTPClient.Request, _ receive: (Int, UnsafeRawBufferPointer, UInt64) -> Bool
-  ) throws(HTTPClient.Failure) -> Reply {
-    count.withLock { $0 += 1 }
-    var done: UInt64 = 0
-    var problem: [UInt8] = []
-    var reply = try client.send(request) { response, piece in
-      guard (200..<300).contains(response.status) else {
-        problem += piece
-        return problem.count <= 64 << 10
-      }
-      defer { done += UInt64(piece.count) }
-      return receive(response.status, piece, done)
-    } finish: { response in
-      var reply = Reply(status: response.status, range: response["Content-Range"] ?? "")
-      reply.retryAfter = response["Retry-After"]
-      if let mode = response["x-amz-object-lock-mode"],
-        let end = response["x-amz-object-lock-retain-until-date"]
-      {
-        reply.retention = (Self.word(mode), end)
-      }
-      if response["x-amz-object-lock-legal-hold"] == "ON" {
-        reply.lock = .locked(until: nil)
-      } else if let date = response["x-amz-object-lock-retain-until-date"] {
-        reply.lock = .locked(until: Self.word(date, allowing: "-:.+"))
-      }
-      return reply
-    }
-    reply.bodyBytes = done
-    // The message of an error may repeat the credentials, so only its name is used.
-    reply.code = Self.word(XMLRecords(problem)?.fields["Code"] ?? "")
-    return reply
-  }
-
-  private func check(_ reply: Reply, expecting status: Int) throws(BucketError) {
-    if reply.status == status { return }
-    let advice =
-      switch reply.code {
-      case "NoSuchBucket": "; create the bucket, or correct the url"
-      case "RequestTimeTooSkewed": "; set this machine's clock"
-      case "PermanentRedirect", "AuthorizationHeaderMalformed": "; correct the url or the region"
-      case "ExpiredToken": "; renew the credentials"
-      default: reply.status == 403 ? "; check the credentials and their permissions" : ""
-      }
-    throw BucketError(
-      reply.status == 404 && reply.code == "NoSuchKey" ? .missing : .unavailable, name,
-      "it answers \(reply.status)\(reply.code.isEmpty ? "" : " \(reply.code)")\(advice)")
-  }
-
-  private func failure(_ problem: String) -> BucketError {
-    BucketError(.unavailable, name, problem)
-  }
-
-  /// Makes a text of the server fit for a log.
-  private static func word(_ text: String, allowing others: String = "") -> String {
-    String(
-      text.prefix(40).filter { $0.isASCII && ($0.isLetter || $0.isNumber) || others.contains($0) })
-  }
-
-  /// Returns the MD5 of a range in Base64. Buckets with Object Lock require it.
-  private static func md5(_ file: any ReadableFile, _ range: Range<UInt64>) throws(DiskError)
-    -> String
-  {
-    guard let context = sfm_md5_new() else { fatalError("OpenSSL has no MD5") }
-    var digest = [UInt8](repeating: 0, count: 32)
-    do {
-      defer { sfm_digest_final(context, &digest) }
-      for offset in stride(from: range.lowerBound, to: range.upperBound, by: 1 << 20) {
-        let piece = try file.read(at: offset, count: Int(min(1 << 20, range.upperBound - offset)))
-        sfm_digest_update(context, piece, piece.count)
-      }
-    }
-    return Data(digest.prefix(16)).base64EncodedString()
+    throw connection.failure("its listing does not end")
   }
 }

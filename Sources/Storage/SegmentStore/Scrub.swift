@@ -86,18 +86,11 @@ struct Scrubber {
 
   /// Stores the segment's mark again if the bucket has damaged it. Only a rebuild needs the mark.
   private func checkMark(of segment: Segment) throws(SegmentStoreError) {
-    guard let upload = segment.file.state.upload, let options = files.bucket?.options else {
-      return
-    }
+    guard let upload = segment.file.state.upload, let reader = files.bucket else { return }
+    let options = reader.options
     try failing {
-      guard
-        let mark = try options.bucket.contents(
-          of: upload.name.markKey, maximumBytes: HintBuilder.limitBytes + 1024)
-      else { return }
-      if UploadRecord.decode(mark) == upload {
-        if mark.count == UploadRecord.sizeBytes { return }
-        if case .valid = HintFile.decode(Array(mark[UploadRecord.sizeBytes...])) { return }
-      }
+      guard let mark = try reader.objects.mark(of: upload.name) else { return }
+      if mark.isIntact, UploadRecord.decode(mark.bytes) == upload { return }
       try BucketClaim(options, files).verify()
       try files.putMark(upload, of: segment, into: options.bucket)
     }

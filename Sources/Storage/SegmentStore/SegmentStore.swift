@@ -47,9 +47,9 @@ public final class SegmentStore: Sendable {
     do throws(SegmentStoreError) {
       var recovery = Recovery(files: files, configuration: configuration)
       if configuration.refusesDamage, try files.hasStore() { try recovery.requireNoDamage() }
-      if let options = configuration.bucket, try !files.hasStore() {
+      if let reader = files.bucket, try !files.hasStore() {
         recovery.report.rebuiltSegments = try failing {
-          try BucketRebuild(options: options, files: files).run()
+          try BucketRebuild(reader: reader, files: files).run()
         }
       }
       let recovered = try recovery.run()

@@ -1,4 +1,5 @@
 import Base
+import Glibc
 
 /// Reads a segment store from its folder or its bucket. It takes no lock and writes nothing, so the
 /// store may be in use, or on a read-only medium. All calls block.
@@ -53,13 +54,23 @@ public final class StoreCopy: Sendable {
   /// Whether the store has lost segment files: an identifier below the highest one belongs to no
   /// file, and no compaction explains its absence.
   public let hasGaps: Bool
+  /// The number of objects in the bucket that somebody has deleted or overwritten. This value reads
+  /// the slave's own versions of them.
+  public let hiddenObjects: Int
   private let store: StoreIdentifier
-  private let readBytes: Locked<UInt64>
+  private let access: StoreAccess
+
+  /// Why a file could not be read although its bytes may be intact; nil if that has not happened.
+  public var readFailure: DiskError? { access.failures.first }
+
+  /// Whether a read of this file has failed for a reason that says nothing about its bytes.
+  public func isUnreadable(_ file: File) -> Bool { access.failures.contains(file.name) }
 
   /// The 16 random bytes that identify the store. All copies of one store have the same identity.
   public var identity: [UInt8] { store.bytes }
 
-  /// Opens a store for reading, and lists its segment files. Returns nil if there is no store.
+  /// Opens a store for reading, and lists its segment files. Returns nil if there is no store, and
+  /// throws if none of its files can be read.
   ///
   /// - Parameter readBytes: a counter to which this ``StoreCopy`` adds the number of bytes it
   ///   reads.
@@ -67,10 +78,18 @@ public final class StoreCopy: Sendable {
     var found: [File]
     var evicted: [SegmentHeader] = []
     var stated: StoreIdentifier?
+    var hidden = 0
+    let access: StoreAccess
     switch origin {
-    case .bucket(let bucket): found = try Self.files(in: bucket, readBytes)
+    case .bucket(let bucket):
+      let objects = OwnObjects(bucket, namesVersions: false)
+      access = StoreAccess(place: .bucket(objects), readBytes: readBytes)
+      let listing = try objects.list()
+      found = Self.files(in: listing, objects, access)
+      hidden = found.compactMap { ObjectName(key: $0.name) }.flatMap(listing.hiddenKeys).count
     case .folder(let path):
-      guard Runtime.disk.isDirectory(path) else { return nil }
+      access = StoreAccess(place: .folder(path), readBytes: readBytes)
+      guard try Self.isFolder(path) else { return nil }
       let folder = SegmentFiles(disk: Runtime.disk, directory: path, bucket: nil)
       let names = try Runtime.disk.listDirectory(path)
       let local = Set(names.compactMap(FileName.segmentIdentifier))
@@ -80,16 +99,31 @@ public final class StoreCopy: Sendable {
       if case .valid(let manifest) = try? folder.readManifest() { stated = manifest.store }
     }
     found.sort { $0.identifier < $1.identifier }
-    guard let store = stated ?? found.compactMap(\.header).last?.store else { return nil }
+    guard let store = stated ?? found.compactMap(\.header).last?.store else {
+      if let failure = access.failures.first { throw failure }
+      return nil
+    }
     let all = found.map { ($0.identifier, $0.header) } + evicted.map { ($0.segmentIdentifier, $0) }
     let identifiers = all.map(\.0).sorted()
     let coverage = SegmentCoverage(all, store: store, last: identifiers.last ?? 1)
     self.origin = origin
     self.store = store
-    self.readBytes = readBytes
+    self.access = access
+    hiddenObjects = hidden
     files = found.filter { !coverage.contains($0.identifier) }
     evictedSegments = evicted.count
-    hasGaps = !coverage.missing(from: 1, among: identifiers).isEmpty
+    // A header that cannot be read may cover the gaps.
+    hasGaps = access.failures.first == nil && !coverage.missing(from: 1, among: identifiers).isEmpty
+  }
+
+  /// Returns whether the path is a folder, and throws if this user may not find that out.
+  private static func isFolder(_ path: String) throws -> Bool {
+    do throws(DiskError) {
+      return try Runtime.disk.status(of: path, followingLinks: true)?.kind == .directory
+    } catch {
+      if error.code == EACCES { throw error }
+      return false
+    }
   }
 
   private static func file(_ identifier: UInt64, in folder: SegmentFiles) throws -> File {
@@ -101,21 +135,35 @@ public final class StoreCopy: Sendable {
   }
 
   /// Takes the latest upload of each segment. A segment without its mark is complete too.
-  private static func files(in bucket: any Bucket, _ readBytes: Locked<UInt64>) throws -> [File] {
-    var latest: [UInt64: (name: ObjectName, sizeBytes: UInt64)] = [:]
-    for version in try bucket.versions() where version.isCurrent && version.sizeBytes <= UInt32.max
-    {
-      guard let name = ObjectName(key: version.key), name.segmentKey == version.key,
-        name.revision >= latest[name.segment]?.name.revision ?? 0
-      else { continue }
-      latest[name.segment] = (name, version.sizeBytes)
+  ///
+  /// Anybody with the slave's credentials can add objects. An object counts only if its header or
+  /// its mark describes this segment of the store that has the oldest upload.
+  private static func files(
+    in listing: BucketListing, _ objects: OwnObjects, _ access: StoreAccess
+  ) -> [File] {
+    let uploads = listing.segments.filter { $0.version.sizeBytes <= UInt32.max }.sorted {
+      ($0.version.storedAt ?? .earliest, $0.name.revision)
+        < ($1.version.storedAt ?? .earliest, $1.name.revision)
     }
-    return latest.values.map { name, size in
-      File(
-        name: name.segmentKey, identifier: name.segment, sizeBytes: size,
-        header: header(of: CountedFile(name.segmentKey, in: .bucket(bucket), readBytes)),
-        hints: name.markKey)
+    let headers = inParallel(uploads.map(\.version.key)) { header(of: access.file($0)) }.map {
+      try? $0.get()
     }
+    let store = headers.lazy.compactMap { $0?.store }.first
+    var latest: [UInt64: (file: File, rank: (Int, UInt64))] = [:]
+    for ((name, version), header) in zip(uploads, headers) {
+      let stated =
+        header ?? (try? access.mark(of: name, in: objects)).flatMap(UploadRecord.decode)?.header
+      let isOwn = stated?.store == store && stated?.segmentIdentifier == name.segment
+      if header != nil, !isOwn { continue }
+      // An older upload must not stand in for one that cannot be read.
+      let rank = (isOwn || access.failures.contains(version.key) ? 1 : 0, name.revision)
+      guard rank >= latest[name.segment]?.rank ?? (0, 0) else { continue }
+      let file = File(
+        name: name.segmentKey, identifier: name.segment, sizeBytes: version.sizeBytes,
+        header: header, hints: name.markKey)
+      latest[name.segment] = (file, rank)
+    }
+    return latest.values.map(\.file)
   }
 
   private static func header(of file: any ReadableFile) -> SegmentHeader? {
@@ -126,20 +174,19 @@ public final class StoreCopy: Sendable {
   /// Whether a running slave has compacted or removed the segment file since this ``StoreCopy``
   /// listed it.
   public func hasReplaced(_ file: File) -> Bool {
-    if let header = Self.header(of: CountedFile(file.name, in: origin, readBytes)) {
-      return header != file.header
-    }
+    if isUnreadable(file) { return false }
+    if let header = Self.header(of: access.file(file.name)) { return header != file.header }
     switch origin {
     case .folder(let path): return !Runtime.disk.exists("\(path)/\(file.name)")
     case .bucket(let bucket):
-      return (try? bucket.versions())?.contains { $0.key == file.name && $0.isCurrent } == false
+      return (try? bucket.versions(startingWith: file.name))?.contains(where: \.isReadable) == false
     }
   }
 
   /// Reads a range of a segment file without checking checksums, so the caller must verify the
   /// bytes. Returns fewer at the end of the file.
   public func read(_ range: Range<UInt64>, of file: File) throws -> [UInt8] {
-    try CountedFile(file.name, in: origin, readBytes).read(at: range.lowerBound, count: range.count)
+    try access.file(file.name).read(at: range.lowerBound, count: range.count)
   }
 
   /// Lists the writes and deletions in a segment file, also those with a damaged payload. If it
@@ -190,6 +237,7 @@ public final class StoreCopy: Sendable {
   public func damage(in file: File) throws -> [Damage] {
     var found: [Damage] = []
     if file.header == nil {
+      if isUnreadable(file), let readFailure { throw readFailure }
       found.append(Damage(file: file.name, bytes: 0..<UInt64(SegmentHeader.sizeBytes)))
     }
     if let hints = try hints(of: file), hints.isDamaged {
@@ -230,7 +278,7 @@ public final class StoreCopy: Sendable {
     -> SegmentScanner
   {
     let window = SegmentWindow(
-      file: CountedFile(file.name, in: origin, readBytes), sizeBytes: file.sizeBytes,
+      file: access.file(file.name), sizeBytes: file.sizeBytes,
       capacityBytes: 4 << 20)
     return SegmentScanner(
       window: window, binding: RecordBinding(store: store, segmentIdentifier: file.identifier),
@@ -242,47 +290,22 @@ public final class StoreCopy: Sendable {
     let limit = HintBuilder.limitBytes + 1024
     let bytes: [UInt8]
     var start = 0
-    switch origin {
+    switch access.place {
     case .folder(let path):
       guard Runtime.disk.exists("\(path)/\(file.hints)") else { return nil }
       bytes = try Runtime.disk.read("\(path)/\(file.hints)", maximumBytes: limit)
-    case .bucket(let bucket):
-      guard let mark = try bucket.contents(of: file.hints, maximumBytes: limit) else { return nil }
+    case .bucket(let objects):
+      guard let name = ObjectName(key: file.hints),
+        let mark = try access.mark(of: name, in: objects)
+      else { return nil }
       guard UploadRecord.decode(mark) != nil else { return (nil, true, mark.count) }
       bytes = mark
       start = UploadRecord.sizeBytes
     }
-    readBytes.withLock { $0 += UInt64(bytes.count) }
+    access.readBytes.withLock { $0 += UInt64(bytes.count) }
     guard case .valid(let hint) = HintFile.decode(Array(bytes[start...])) else {
       return (nil, bytes.count > start, bytes.count)
     }
     return (hint, false, bytes.count)
-  }
-}
-
-/// Opens the file for each read, because an archive has more segments than a process has handles.
-private final class CountedFile: ReadableFile {
-  private let name: String
-  private let origin: StoreCopy.Origin
-  private let readBytes: Locked<UInt64>
-
-  init(_ name: String, in origin: StoreCopy.Origin, _ readBytes: Locked<UInt64>) {
-    self.name = name
-    self.origin = origin
-    self.readBytes = readBytes
-  }
-
-  func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int
-  {
-    let count: Int
-    switch origin {
-    case .folder(let path):
-      count = try Runtime.disk.open("\(path)/\(name)", mode: .readOnly).read(
-        into: buffer, at: offset)
-    case .bucket(let bucket):
-      do { count = try bucket.read(name, into: buffer, at: offset) } catch { throw .remote(error) }
-    }
-    readBytes.withLock { $0 += UInt64(count) }
-    return count
   }
 }

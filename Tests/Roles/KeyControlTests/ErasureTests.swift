@@ -42,9 +42,9 @@ import Testing
   }
 
   /// Completes the leader's stage, and checks that the receipt needs exactly these nodes.
-  private func receipt(purgedBy nodes: [String]) throws -> String {
+  private func receipt(purgedBy nodes: [String], lockDays: UInt32 = 0) throws -> String {
     var reports = NodeReports()
-    let leader = report()
+    let leader = report { $0.lockDays = lockDays }
     reports.record(leader)
     let round = try #require(rules.contents.state.purge)
     #expect(round.logIndex == 9)
@@ -86,6 +86,17 @@ import Testing
       { #expect(text.contains(part)) }
       #expect(!text.contains("disk of scs") && !text.contains("backup"))
     }
+  }
+
+  @Test func theDaysOfALockFollowTheUndoDays() throws {
+    _ = try order(1)
+    let first = try receipt(purgedBy: ["mcs", "mu", "mo-1"], lockDays: 14)
+    #expect(first.contains("by \(timeText(rules.now + .days(30)).prefix(10))"))
+    #expect(first.contains("Object Lock keeps deleted bytes in the buckets for 14 of these days"))
+    report { $0.lockDays = 30 }
+    report { $0.lockDays = 0 }
+    let due = rules.contents.state.erasures[0].dueAtMilliseconds
+    #expect(due == (rules.now + .days(46)).milliseconds)
   }
 
   @Test func slavesMustDeleteAgainAfterARestoreOfTheMasters() throws {

@@ -6,11 +6,11 @@ import TestSupport
 import Testing
 
 @Suite(.computes) struct BucketTests {
-  private let bucket = SimulatedBucket()
-  private let clock = ManualClock()
-  private let all = 1..<13
+  let bucket = SimulatedBucket()
+  let clock = ManualClock()
+  let all = 1..<13
 
-  private func store(
+  func store(
     on disk: SimulatedDisk = SimulatedDisk(), in other: SimulatedBucket? = nil,
     owner: String = "test/scs-1", keepLocal: Duration = .zero
   ) throws(SegmentStoreError) -> (store: SegmentStore, report: RecoveryReport) {
@@ -23,7 +23,7 @@ import Testing
   }
 
   /// Twelve records in three segments, which only the bucket has.
-  private func uploaded(on disk: SimulatedDisk = SimulatedDisk(), in other: SimulatedBucket? = nil)
+  func uploaded(on disk: SimulatedDisk = SimulatedDisk(), in other: SimulatedBucket? = nil)
     async throws -> SegmentStore
   {
     let store = try store(on: disk, in: other).store
@@ -32,7 +32,7 @@ import Testing
     return store
   }
 
-  private func present(in store: SegmentStore) async throws -> [Int] {
+  func present(in store: SegmentStore) async throws -> [Int] {
     var numbers: [Int] = []
     for number in 1..<40 {
       guard let found = try await store.read(key: bytes("key-\(number)")) else { continue }
@@ -42,7 +42,7 @@ import Testing
     return numbers
   }
 
-  private func presentAfterRebuild(of other: SimulatedBucket? = nil) async throws -> [Int] {
+  func presentAfterRebuild(of other: SimulatedBucket? = nil) async throws -> [Int] {
     let (store, report) = try store(in: (other ?? bucket).copy())
     #expect(report.damages == [])
     let numbers = try await present(in: store)
@@ -54,7 +54,7 @@ import Testing
     disk.paths.count { $0.hasSuffix(".segment") }
   }
 
-  private func problem(of store: SegmentStore) async -> String {
+  func problem(of store: SegmentStore) async -> String {
     _ = try? await store.synchronizeBucket()
     return store.bucketStatus?.problem ?? ""
   }
@@ -80,7 +80,8 @@ import Testing
     #expect(bucket.requests == before)
     #expect(try await present(in: again) == Array(all))
     #expect(try await again.readUnverified(key: bytes("key-3"), range: 5..<9) == [3, 3, 3, 3])
-    #expect(bucket.requests == before + 13)
+    // Before the first sweep, the first read of each segment looks for the store's own version.
+    #expect(bucket.requests == before + 13 + 3)
     await again.close()
     #expect(try SegmentInspector(directory: folder, disk: disk).damages == [])
     #expect(await failure { try open(disk) }?.description.contains("[bucket]") == true)
@@ -215,8 +216,8 @@ import Testing
     let store = try await uploaded()
     let before = bucket.requests
     try await store.extendLocks(days: 14)
-    #expect(bucket.requests == before + 3)
-    bucket.state.withLock { $0.lockedUntil = "2030-01-01T00:00:00Z" }
+    #expect(bucket.requests == before + 1)
+    lock(forDays: 1)
     let replaced = bucket.keys.filter { $0.hasPrefix("0000000000000001-") }
     try await store.delete(key: bytes("key-1"))
     _ = try await store.purge()
@@ -240,7 +241,7 @@ import Testing
     let store = try await uploaded()
     try await store.fill(13..<15, payloadBytes: 700)
     for number in [1, 13] { try await store.delete(key: bytes("key-\(number)")) }
-    bucket.state.withLock { $0.lockedUntil = "2030-01-01T00:00:00Z" }
+    bucket.state.withLock { $0.lockedUntil = Timestamp(milliseconds: 1_893_456_000_000) }
     _ = try await store.purge()
     #expect(try await presentAfterRebuild() == Array(2...12) + [14])
     #expect(!bucket.contains(payload(13, 32)))
@@ -250,7 +251,7 @@ import Testing
   @Test func aPurgeNamesALockAndNoticesIgnoredDeletions() async throws {
     let store = try await uploaded()
     try await store.delete(key: bytes("key-1"))
-    bucket.state.withLock { $0.lockedUntil = "2030-01-01T00:00:00Z" }
+    bucket.state.withLock { $0.lockedUntil = Timestamp(milliseconds: 1_893_456_000_000) }
     #expect(
       try await store.purge().bucketRemarks == [
         "bucket simulated keeps deleted shadows until 2030-01-01T00:00:00Z"

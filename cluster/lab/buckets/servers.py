@@ -6,6 +6,7 @@ import hashlib
 import http.client
 import http.server
 import json
+import re
 import secrets
 import socket
 import ssl
@@ -39,11 +40,16 @@ class Server:
         self.process = lab.start(
             *words, cwd=self.folder, environment=environment,
             ready=lambda: self._call("", "-X", "PUT", "-d", "", *lock) is not None)
-        query, body = ("object-lock", LOCK) if is_locked else ("versioning", VERSIONING)
+        self._configure(*(("object-lock", LOCK) if is_locked else ("versioning", VERSIONING)))
+
+    def _configure(self, query, body):
         digest = base64.b64encode(hashlib.md5(body.encode()).digest()).decode()
         reply = self._call(f"?{query}=", "-X", "PUT", "--data-binary", body,
                            "-H", f"Content-MD5: {digest}", "-H", "Content-Type: text/xml")
-        assert reply is not None, f"{kind} refuses {query}"
+        assert reply is not None, f"{self.kind} refuses {query}"
+
+    def set_default_retention(self, is_set):
+        self._configure("object-lock", LOCK if is_set else re.sub("(?s)<Rule>.*</Rule>", "", LOCK))
 
     @property
     def url(self):
@@ -93,10 +99,16 @@ class Server:
         (self.folder / "object").write_bytes(body)
         assert self._call(f"/{key}", "-T", self.folder / "object") is not None
 
-    def end_of_lock(self, key):
-        """The day, as YYYY-MM-DD."""
-        retention = ElementTree.fromstring(self._call(f"/{key}?retention="))
-        return retention.findtext("{*}RetainUntilDate")[:10]
+    def delete(self, key, version=None):
+        """Without a version, it only adds a delete marker."""
+        query = f"?versionId={urllib.parse.quote(version)}" if version else ""
+        assert self._call(f"/{key}{query}", "-X", "DELETE") is not None
+
+    def end_of_lock(self, key, version=None):
+        """The day, as YYYY-MM-DD; empty without a lock."""
+        query = f"&versionId={urllib.parse.quote(version)}" if version else ""
+        retention = ElementTree.fromstring(self._call(f"/{key}?retention={query}") or "<none/>")
+        return retention.findtext("{*}RetainUntilDate", "")[:10]
 
     def contents(self):
         """The bytes of all versions of all objects, by key and version."""

@@ -245,7 +245,7 @@ def test_a_scrub_finds_one_rotten_byte_in_two_buckets(lab, kind):
     cluster.command("upload", folder)
     wait_until_uploaded(cluster)
     cluster.command("status", "--wait", 120)
-    for (key, _), body in server.contents().items():
+    for (key, version), body in server.contents().items():
         if not re.fullmatch(r"scs-[12]/[^/]*\.segment", key):
             continue
         for record in re.finditer(b"SFMR\x01\x01", body):
@@ -253,6 +253,8 @@ def test_a_scrub_finds_one_rotten_byte_in_two_buckets(lab, kind):
                 rotten = bytearray(body)
                 rotten[record.start() + 30_000] ^= 1
                 server.overwrite(key, rotten)
+                # Otherwise the slave would read its own version.
+                server.delete(key, version)
     for slave in ("scs-1", "scs-2"):
         cluster.command("admin", "node", "scrub", slave)
         log = cluster.folder / f"logs/{slave}.log"

@@ -18,11 +18,12 @@ struct ArchiveOptions: ParsableArguments, Sendable {
   static let resultHelp = """
     JSON: a line {"type":"problem"} for each fault with problem, and if known source, file, \
     offset, size_bytes, or site, patient, patient_id, series_id, lost_files; lines \
-    {"type":"remark"} with remark; then one {"type":"summary"} with files, lost_files, problems, \
-    read_bytes, ends_at_milliseconds.
+    {"type":"remark"} with remark; then one {"type":"summary"} with files, lost_files, \
+    unread_files, problems, read_bytes, ends_at_milliseconds.
     Exit codes: 0 all is well; 1 something is lost, damaged or unproven; 65 the key is mistyped, \
-    or the archive has a later format; 66 there is no archive; 69 its daemon runs; 74 an output \
-    exists or cannot be written; 77 the key belongs to another archive; 78 a configuration is wrong.
+    or the archive has a later format; 66 there is no archive; 69 a source cannot be read now, or \
+    its daemon runs; 74 an output exists or cannot be written; 77 the key belongs to another \
+    archive; 78 a configuration is wrong.
     """
 
   @Argument(
@@ -120,7 +121,7 @@ extension Archive {
     let output = findings.output
     output.emit([
       "type": "summary", "files": JSONValue(findings.files),
-      "lost_files": JSONValue(findings.lostFiles),
+      "lost_files": JSONValue(findings.lostFiles), "unread_files": JSONValue(findings.unreadFiles),
       "problems": JSONValue(findings.problems), "read_bytes": JSONValue(readBytes),
       "ends_at_milliseconds": JSONValue(endsAt?.milliseconds ?? 0),
     ])
@@ -131,11 +132,14 @@ extension Archive {
     }
     for line in results { output.print(printable(line)) }
     if findings.problems == 0 { return .success }
-    let lost = findings.lostFiles > 0 ? ", \(Units.count(findings.lostFiles, "file")) lost" : ""
+    var lost = findings.lostFiles > 0 ? ", \(Units.count(findings.lostFiles, "file")) lost" : ""
+    if findings.unreadFiles > 0 {
+      lost += ", \(Units.count(findings.unreadFiles, "file")) cannot be read now"
+    }
     output.print(
       output.styled(
         "\(Units.count(findings.problems, "problem"))\(lost); see above, and the runbook restore",
         .red))
-    return .someFailed
+    return findings.unreadSources.isEmpty ? .someFailed : .unavailable
   }
 }

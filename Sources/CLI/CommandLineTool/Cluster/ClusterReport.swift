@@ -114,6 +114,10 @@ struct ClusterReport: Sendable {
         guard let bucket = slave.bucket else { continue }
         let line = printable("\(slave.node): \(bucket.text)")
         output.print(bucket.problem.isEmpty ? line : output.styled(line, .red))
+        guard !bucket.lockProblem.isEmpty else { continue }
+        let lock =
+          "\(slave.node): \(Units.bytes(bucket.unlockedBytes)) not locked: \(bucket.lockProblem)"
+        output.print(output.styled(printable(lock), bucket.lockingFails ? .red : .yellow))
       }
       printRepair(state, to: output)
     }

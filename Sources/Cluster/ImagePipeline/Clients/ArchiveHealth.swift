@@ -145,7 +145,8 @@ extension SlaveHealth {
     if bucket?.problem.isEmpty == false { return "bucket fails" }
     if distrusted { return "distrusted" }
     if badShadows > 0 { return "bad shadows" }
-    return freeBytes <= reserveBytes ? "full" : "ok"
+    if freeBytes <= reserveBytes { return "full" }
+    return bucket?.lockingFails == true ? "bucket unlocked" : "ok"
   }
 
   /// Whether the slave needs no attention: it works normally, is being emptied or has been emptied

@@ -396,10 +396,30 @@ struct  Sfmedir__V1__SlaveBucket
    * uint64 means that the lag is unknown.
    */
   uint64_t lag_milliseconds;
+  /*
+   * Whether the slave has asked the bucket about Object Lock. The following fields count only then.
+   */
+  protobuf_c_boolean lock_is_known;
+  /*
+   * The most days for which a lock can keep a segment that the slave no longer needs.
+   */
+  uint32_t lock_days;
+  /*
+   * The uploaded bytes that Object Lock does not protect.
+   */
+  uint64_t unlocked_bytes;
+  /*
+   * Why Object Lock does not protect all segments; empty if it does.
+   */
+  char *lock_problem;
+  /*
+   * Whether the slave has tried to lock a segment, and has failed.
+   */
+  protobuf_c_boolean locking_fails;
 };
 #define SFMEDIR__V1__SLAVE_BUCKET__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_bucket__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 /* Sfmedir__V1__Empty methods */

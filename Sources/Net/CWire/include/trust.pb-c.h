@@ -666,10 +666,15 @@ struct  Sfmedir__V1__ErasureOutcome
    * The generation of the journal. A restore of the masters raises it, and may take deletions back.
    */
   uint32_t generation;
+  /*
+   * The most days for which the lock of a slave's bucket can keep bytes that the slave has
+   * destroyed.
+   */
+  uint32_t lock_days;
 };
 #define SFMEDIR__V1__ERASURE_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_outcome__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0 }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0, 0 }
 
 
 /*

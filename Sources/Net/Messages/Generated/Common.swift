@@ -265,12 +265,18 @@ public struct SlaveBucket: WireMessage, Equatable {
   public var requests: UInt64 = 0
   public var problem: String = ""
   public var lagMilliseconds: UInt64 = 0
+  public var lockIsKnown: Bool = false
+  public var lockDays: UInt32 = 0
+  public var unlockedBytes: UInt64 = 0
+  public var lockProblem: String = ""
+  public var lockingFails: Bool = false
 
   public init() {}
   public init(
     name: String = "", uploadedBytes: UInt64 = 0, backlogBytes: UInt64 = 0,
     backlogSeconds: UInt64 = 0, requests: UInt64 = 0, problem: String = "",
-    lagMilliseconds: UInt64 = 0
+    lagMilliseconds: UInt64 = 0, lockIsKnown: Bool = false, lockDays: UInt32 = 0,
+    unlockedBytes: UInt64 = 0, lockProblem: String = "", lockingFails: Bool = false
   ) {
     self.name = name
     self.uploadedBytes = uploadedBytes
@@ -279,6 +285,11 @@ public struct SlaveBucket: WireMessage, Equatable {
     self.requests = requests
     self.problem = problem
     self.lagMilliseconds = lagMilliseconds
+    self.lockIsKnown = lockIsKnown
+    self.lockDays = lockDays
+    self.unlockedBytes = unlockedBytes
+    self.lockProblem = lockProblem
+    self.lockingFails = lockingFails
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveBucket>) { sfmedir__v1__slave_bucket__init(c) }
@@ -290,6 +301,11 @@ public struct SlaveBucket: WireMessage, Equatable {
     try a.copy(&requests, &c.requests)
     try a.copy(&problem, &c.problem)
     try a.copy(&lagMilliseconds, &c.lag_milliseconds)
+    try a.copy(&lockIsKnown, &c.lock_is_known)
+    try a.copy(&lockDays, &c.lock_days)
+    try a.copy(&unlockedBytes, &c.unlocked_bytes)
+    try a.copy(&lockProblem, &c.lock_problem)
+    try a.copy(&lockingFails, &c.locking_fails)
   }
 }
 

@@ -542,13 +542,15 @@ public struct ErasureOutcome: WireMessage, Equatable {
   public var deletions: [SlaveDeletion] = []
   public var movedStudies: [[UInt8]] = []
   public var generation: UInt32 = 0
+  public var lockDays: UInt32 = 0
 
   public init() {}
   public init(
     number: UInt64 = 0, erasedFiles: UInt64 = 0, unknownIDs: [[UInt8]] = [],
     awaitedSlaves: [String] = [], awaitedObjects: [[UInt8]] = [], unknownShadows: UInt64 = 0,
     stage: ErasureStage = ErasureStage(rawValue: 0), undoDays: UInt32 = 0,
-    deletions: [SlaveDeletion] = [], movedStudies: [[UInt8]] = [], generation: UInt32 = 0
+    deletions: [SlaveDeletion] = [], movedStudies: [[UInt8]] = [], generation: UInt32 = 0,
+    lockDays: UInt32 = 0
   ) {
     self.number = number
     self.erasedFiles = erasedFiles
@@ -561,6 +563,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
     self.deletions = deletions
     self.movedStudies = movedStudies
     self.generation = generation
+    self.lockDays = lockDays
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOutcome>) { sfmedir__v1__erasure_outcome__init(c) }
@@ -576,6 +579,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
     try a.copy(&deletions, &c.deletions, &c.n_deletions)
     try a.copy(&movedStudies, &c.moved_studies, &c.n_moved_studies)
     try a.copy(&generation, &c.generation)
+    try a.copy(&lockDays, &c.lock_days)
   }
 }
 

@@ -86,6 +86,7 @@ extension KeyStoreContents {
         undoDays: min(new.undoDays, 365),
         movedStudies: new.movedStudies.prefix(100).filter { StudyID($0) != nil })
     }
+    erasure.allowFor(lockDays: new.lockDays)
     erasure.outcome?.unknownShadows = new.unknownShadows
     erasure.outcome?.generation = new.generation
     erasure.outcome?.deletions = new.deletions.prefix(1000).filter {
@@ -121,7 +122,12 @@ extension KeyStoreContents {
       if erasure.stage == .purging {
         // One day is for the rewrites and the slaves' purge.
         let undoDays: UInt32 = erasure.outcome?.undoDays ?? 0
-        erasure.dueAtMilliseconds = (now + Duration.days(Int(undoDays) + 1)).milliseconds
+        let days = Int(undoDays) + 1 + erasure.daysForLocks
+        erasure.dueAtMilliseconds = (now + Duration.days(days)).milliseconds
+      } else if erasure.daysForLocks > 0 {
+        // After a delay, the locks have been extended for longer.
+        let end = now + Duration.days(erasure.daysForLocks)
+        erasure.dueAtMilliseconds = max(erasure.dueAtMilliseconds, end.milliseconds)
       }
       erasure.stage.rawValue += 1
       let text = ReceiptText(erasure: erasure, contents: self, reports: reports).text(at: now)
@@ -139,6 +145,23 @@ extension KeyStoreContents {
 extension Erasure {
   var awaitsLeader: Bool { [.hiding, .deleting, .waiting].contains(stage) }
   var awaitsPurge: Bool { [.purging, .destroying].contains(stage) }
+
+  /// The days by which the locks of buckets delay the destruction. A slave extends the lock of a
+  /// segment until it has destroyed the shadows in it, so the lock's days follow the undo days. One
+  /// more day is for the slave's next sweep of its bucket.
+  var daysForLocks: Int {
+    guard let days = outcome?.lockDays, days > 0 else { return 0 }
+    return Int(days) + 1
+  }
+
+  /// Takes note of a longer lock, and moves the day of the destruction if it is set.
+  fileprivate mutating func allowFor(lockDays: UInt32) {
+    let before = daysForLocks
+    let longest = max(outcome?.lockDays ?? 0, min(lockDays, 36_600))
+    outcome?.lockDays = longest
+    guard let due = Timestamp(nonzero: dueAtMilliseconds) else { return }
+    dueAtMilliseconds = (due + Duration.days(daysForLocks - before)).milliseconds
+  }
 }
 
 extension ErasureOrder {

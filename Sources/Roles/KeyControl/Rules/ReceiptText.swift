@@ -46,13 +46,20 @@ struct ReceiptText {
         [
           "until then the recovery key can restore the data",
           "downtime and open alarms about loss delay that day",
-          "this receipt is completed then",
-        ])
+        ] + (outcome.lockDays > 0 ? lockLines : ["this receipt is completed then"]))
     }
     let remarks = purged.flatMap { node in reports.remarks(of: node).map { "\(node) says: \($0)" } }
     add(
       "Not reached:", leftovers + disks(besides: isFinished ? purged : nodes) + remarks.prefix(500))
     return lines.joined(separator: "\n") + "\n"
+  }
+
+  private var lockLines: [String] {
+    [
+      "Object Lock keeps deleted bytes in the buckets for \(outcome.lockDays) of these days",
+      "a longer retention or a legal hold delays that day too",
+      "this receipt is completed when only locks keep the bytes, and then names their end",
+    ]
   }
 
   private var leftovers: [String] {

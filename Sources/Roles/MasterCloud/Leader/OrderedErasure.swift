@@ -78,6 +78,11 @@ struct OrderedErasure: Sendable {
       reconciler.slaves.status(of: $0.node)?.undoDays ?? UInt32(upkeep.configuration.undoDays)
     }
     outcome.undoDays = days.max() ?? 0
+    // If a slave has not said how its bucket locks, assume the retention that the guide advises.
+    outcome.lockDays =
+      zip(slaves, days).compactMap { slave, undoDays in
+        slave.bucket.map { $0.lockIsKnown ? $0.lockDays : max($0.lockDays, undoDays) }
+      }.max() ?? 0
     work.withLock { if $0.erasure == erasure { $0.outcome = outcome } }
   }
 

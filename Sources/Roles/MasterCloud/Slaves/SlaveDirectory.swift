@@ -280,6 +280,8 @@ final class SlaveDirectory: Sendable {
       if let bucket = status.bucket {
         status.bucket?.name = bucket.name.shortened(toBytes: Self.maximumReasonBytes)
         status.bucket?.problem = bucket.problem.shortened(toBytes: 2 * Self.maximumReasonBytes)
+        status.bucket?.lockProblem = bucket.lockProblem.shortened(
+          toBytes: 2 * Self.maximumReasonBytes)
       }
       let wasReachable = state.withLock { [status] state in
         // The slave may have been removed during the call.

@@ -24,31 +24,40 @@ struct BucketClaim {
     self.files = files
   }
 
-  /// Reads the bucket's claim and note. Returns nil if the bucket has no owner, and throws if it
-  /// has another one.
-  func readOwner() throws(SegmentStoreError) -> (claim: Claim, note: [UInt8])? {
+  /// Reads the bucket's claim and note, also below delete markers and bytes that are no claim.
+  /// Returns nil if the bucket has no owner, and throws if it has another one.
+  func readOwner() throws(SegmentStoreError) -> (claim: Claim, note: [UInt8], isHidden: Bool)? {
     let limit = 2 * SegmentFiles.maximumNoteBytes + 1024
-    guard let bytes = try failing({ try bucket.contents(of: Self.key, maximumBytes: limit) }) else {
-      return nil
+    let found = try failing {
+      try bucket.newestContents(of: Self.key, maximumBytes: limit) { Self.parse($0) != nil }
     }
+    guard let found else { return nil }
+    guard let (claim, note, owner) = Self.parse(found.bytes) else {
+      throw refusal("its object '\(Self.key)' is not that of a slave; choose another prefix")
+    }
+    guard owner == options.owner else {
+      let other = JSONValue.string(String(owner.prefix(200))).text
+      throw refusal("it belongs to \(other); give each slave its own prefix")
+    }
+    if found.isHidden { files.bucket?.objects.noteHidden() }
+    return (claim, note, found.isHidden)
+  }
+
+  private static func parse(_ bytes: [UInt8]) -> (claim: Claim, note: [UInt8], owner: String)? {
     guard let object = JSONObject(parsing: bytes), object.integer("format") == 1,
       let lineage = object.string("lineage").flatMap({ UInt64($0, radix: 16) }),
       let revision = object.integer("revision").flatMap(UInt64.init(exactly:)),
-      revision < Self.revisionLimit, let note = object.string("note").flatMap([UInt8].init(hex:)),
-      note.count <= SegmentFiles.maximumNoteBytes
-    else { throw refusal("its object '\(Self.key)' is not that of a slave; choose another prefix") }
-    guard object.string("owner") == options.owner else {
-      let other = JSONValue.string(String(object.string("owner")?.prefix(200) ?? "")).text
-      throw refusal("it belongs to \(other); give each slave its own prefix")
-    }
-    return (Claim(lineage: lineage, revision: revision), note)
+      revision < revisionLimit, let note = object.string("note").flatMap([UInt8].init(hex:)),
+      note.count <= SegmentFiles.maximumNoteBytes, let owner = object.string("owner")
+    else { return nil }
+    return (Claim(lineage: lineage, revision: revision), note, owner)
   }
 
   /// Throws unless this folder may change the bucket. Returns the bucket's claim, or nil if the
   /// bucket is still empty.
   @discardableResult
-  func verify() throws(SegmentStoreError) -> Claim? {
-    guard let found = try readOwner()?.claim else {
+  func verify() throws(SegmentStoreError) -> (claim: Claim, isHidden: Bool)? {
+    guard let (found, _, isHidden) = try readOwner() else {
       let names = try failing { try files.disk.listDirectory(files.directory) }
       guard !names.contains(where: { FileName.uploadIdentifier(of: $0) != nil }),
         try failing({ try bucket.versions() }).allSatisfy({ ObjectName(key: $0.key) == nil })
@@ -61,21 +70,23 @@ struct BucketClaim {
     guard found.revision <= own.revision else {
       throw refusal("it is newer than this disk; rebuild the slave")
     }
-    return found
+    return (found, isHidden)
   }
 
   /// Throws unless the bucket can return a range of an object. The object `owner` must exist.
   func checkRanges() throws(SegmentStoreError) {
     var byte: UInt8 = 0
     _ = try failing {
-      try withUnsafeMutableBytes(of: &byte) { try bucket.read(Self.key, into: $0, at: 1) }
+      try withUnsafeMutableBytes(of: &byte) {
+        try bucket.read(Self.key, version: nil, into: $0, at: 1)
+      }
     }
   }
 
   /// Verifies the claim, and returns a revision for one upload.
   func advance() throws(SegmentStoreError) -> UInt64 {
     // The bucket's revision counts, so failed attempts cannot make an old copy the newest one.
-    var claim = try verify() ?? readLocal() ?? Self.new(after: 0)
+    var claim = try verify()?.claim ?? readLocal() ?? Self.new(after: 0)
     claim.revision += 1
     try write(claim, note: files.readNote() ?? [])
     return claim.revision

@@ -32,7 +32,7 @@ public struct BucketOptions: Sendable {
     let claim = BucketClaim(self, files)
     _ = try failing { try bucket.versions() }
     if try files.hasStore() { try claim.verify() }
-    if try claim.readOwner() != nil { try claim.checkRanges() }
+    if try claim.readOwner()?.isHidden == false { try claim.checkRanges() }
   }
 }
 
@@ -51,6 +51,8 @@ public struct BucketStatus: Sendable, Equatable {
   public var problem = ""
   /// Whether the bucket belongs to another store or disk, so that nothing will be uploaded.
   public var isFenced = false
+  /// The state of Object Lock, or nil until ``SegmentStore/extendLocks(days:)`` has learned it.
+  public var lock: LockStatus?
 }
 
 /// Gives the errors of a bucket and of a disk the type of the store's errors.

@@ -13,9 +13,13 @@ final class BucketReader: Sendable {
   private static let pause = Duration.seconds(2)
 
   let options: BucketOptions
+  let objects: OwnObjects
   private let state = Locked(State())
 
-  init(_ options: BucketOptions) { self.options = options }
+  init(_ options: BucketOptions) {
+    self.options = options
+    objects = OwnObjects(options.bucket, namesVersions: true)
+  }
 
   var needsCheck: Bool { state.withLock { !$0.isVerified || $0.failure != nil } }
 
@@ -32,7 +36,7 @@ final class BucketReader: Sendable {
     {
       throw .remote(error)
     }
-    do { return try options.bucket.read(key, into: buffer, at: offset) } catch {
+    do { return try objects.read(key, into: buffer, at: offset) } catch {
       let until = options.clock.now + Self.pause
       let isLost = state.withLock { state in
         if error.kind != .missing { state.failure = (error, until) }

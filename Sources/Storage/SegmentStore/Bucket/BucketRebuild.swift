@@ -2,10 +2,9 @@ import Base
 
 /// Fills an empty folder from its bucket: with the hints of all segments, and without their bytes.
 struct BucketRebuild {
-  let options: BucketOptions
+  let reader: BucketReader
   let files: SegmentFiles
-
-  private static let parallelRequests = 16
+  private var options: BucketOptions { reader.options }
 
   /// Rebuilds the folder. A crash before the end leaves no segment and no manifest, so the next
   /// start repeats it.
@@ -13,7 +12,8 @@ struct BucketRebuild {
   /// - Returns: the number of segments in the bucket.
   func run() throws -> Int {
     let claim = BucketClaim(options, files)
-    guard let owner = try claim.readOwner() ?? claimOfLostOwner() else { return 0 }
+    let stated = try claim.readOwner().map { (claim: $0.claim, note: $0.note) }
+    guard let owner = try stated ?? claimOfLostOwner() else { return 0 }
     if let objection = options.objectionToRebuild {
       throw SegmentStoreError.invalidConfiguration(objection)
     }
@@ -21,8 +21,8 @@ struct BucketRebuild {
     try claim.takeOver(after: owner.claim.revision, note: owner.note)
     let names = try marks()
     var taken: [UploadRecord] = []
-    for start in stride(from: 0, to: names.count, by: Self.parallelRequests) {
-      let batch = Array(names[start...].prefix(Self.parallelRequests))
+    for start in stride(from: 0, to: names.count, by: parallelRequests) {
+      let batch = Array(names[start...].prefix(parallelRequests))
       for (name, mark) in zip(batch, try fetch(batch)) {
         // A later upload replaces all that it overlaps. The recovery reports what is missing.
         guard let record = UploadRecord.decode(mark), record.name == name,
@@ -59,21 +59,13 @@ struct BucketRebuild {
 
   /// The committed uploads, the latest first.
   private func marks() throws -> [ObjectName] {
-    try options.bucket.versions().filter(\.isCurrent).compactMap { version in
-      ObjectName(key: version.key).flatMap { $0.markKey == version.key ? $0 : nil }
+    try reader.objects.list().readable.keys.compactMap { key in
+      ObjectName(key: key).flatMap { $0.markKey == key ? $0 : nil }
     }.sorted { $0.revision > $1.revision }
   }
 
   private func fetch(_ names: [ObjectName]) throws -> [[UInt8]] {
-    let results = Monitor<[ObjectName: Result<[UInt8], any Error>]>([:])
-    let limit = HintBuilder.limitBytes + 1024
-    let requests = BlockingQueue(width: 32)
-    for name in Set(names) {
-      requests.submit { [bucket = options.bucket] in
-        let result = Result { try bucket.contents(of: name.markKey, maximumBytes: limit) ?? [] }
-        results.withLockSignalling { $0[name] = result }
-      }
-    }
-    return try names.map { name in try results.wait { $0[name] }.get() }
+    try inParallel(names) { [objects = reader.objects] in try objects.mark(of: $0)?.bytes ?? [] }
+      .map { try $0.get() }
   }
 }

@@ -10,55 +10,87 @@ struct BucketSweep {
     var remarks: [String] = []
   }
 
-  let claim: BucketClaim
-  private let bucket: any Bucket
+  private let reader: BucketReader
   private let files: SegmentFiles
-  /// Versions that could not be deleted, and the end of their lock.
-  private var locked: [ObjectVersion: String] = [:]
+  private var bucket: any Bucket { reader.options.bucket }
+  /// Versions that could not be deleted, and the end of their lock. A legal hold has no end.
+  private var locked: [ObjectVersion: Timestamp?] = [:]
 
-  private static let legalHold = "their legal hold is lifted"
-
-  init(_ options: BucketOptions, _ files: SegmentFiles) {
-    claim = BucketClaim(options, files)
-    bucket = options.bucket
+  init(_ reader: BucketReader, _ files: SegmentFiles) {
+    self.reader = reader
     self.files = files
   }
 
   /// Lists the bucket, marks lost segments, and deletes replaced objects.
   ///
-  /// - Parameter retriesLocked: false skips the versions that were locked at the last time.
-  mutating func run(_ segments: [Segment], retriesLocked: Bool, isStopped: () -> Bool) throws
-    -> Outcome
-  {
-    let listing = try bucket.versions()
+  /// - Parameters:
+  ///   - isThorough: whether to try segments whose lock should not have ended yet. Only then are
+  ///     the remarks complete.
+  ///   - hidden: gets the keys of the needed objects that somebody has deleted or overwritten.
+  ///   - meanwhile: runs before each deletion. It may upload segments, or throw to end the sweep.
+  mutating func run(
+    _ segments: [Segment], isThorough: Bool, hidden: (Set<String>) -> Void,
+    meanwhile: () throws -> Void
+  ) throws -> Outcome {
+    let listing = try reader.objects.list()
     // The claim is verified after the listing, so the listing has no object of a disk that has
     // taken over.
-    try claim.verify()
+    let isOwnerHidden = try BucketClaim(reader.options, files).verify()?.isHidden == true
+    hidden(Set(segments.compactMap(\.file.state.upload?.name).flatMap(listing.hiddenKeys)))
     var outcome = Outcome(lostSegments: try markLost(segments, listing))
     let (garbage, foreign) = classify(listing, segments)
-    let before = retriesLocked ? [:] : locked
-    locked = before.filter { garbage.contains($0.key) }
-    // Marks go first, so that a rebuild finds none without its segment.
-    for version in garbage.sorted(by: { $0.key < $1.key }) where locked[version] == nil {
-      if isStopped() { throw SegmentStoreError.closed }
-      do throws(BucketError) { try bucket.remove(version) } catch {
-        guard case .locked(let end) = error.kind else { throw error }
-        locked[version] = end ?? Self.legalHold
-      }
+    let claims = listing.all.filter { $0.key == BucketClaim.key && !$0.isCurrent && $0.id != nil }
+    let remaining = Set(garbage)
+    locked = locked.filter { remaining.contains($0.key) }
+    // The rule only saves requests, so the sweep can do without it.
+    let rule = garbage.isEmpty && claims.isEmpty ? nil : try? bucket.lockRule()
+    let now = reader.options.clock.wallTime()
+    func isStillLocked(_ version: ObjectVersion) -> Bool {
+      guard let rule, rule.days > 0, !version.isDeleteMarker else { return false }
+      return version.storedAt.map { $0 + Duration.days(rule.days) > now } ?? false
     }
-    let removed = Set(garbage.filter { locked[$0] == nil && Self.hasShadows($0) })
+    var removed: Set<ObjectVersion> = []
+    // The listing has each mark before its segment, so a rebuild finds no mark without a segment.
+    for version in garbage {
+      let end = (locked[version] ?? nil) ?? .earliest
+      if !isThorough, end > now || isStillLocked(version) { continue }
+      try meanwhile()
+      locked[version] = try remove(version)
+      if locked[version] == nil, Self.hasShadows(version) { removed.insert(version) }
+    }
+    for version in claims where !isOwnerHidden && !isStillLocked(version) {
+      try meanwhile()
+      // The remaining claims are younger, so their locks have not ended either.
+      if case .some(.some) = try remove(version) { break }
+    }
     if !removed.isEmpty, try bucket.versions().contains(where: removed.contains) {
       throw BucketError(.unavailable, bucket.name, "it keeps objects that it has deleted")
     }
-    if let end = locked.filter({ Self.hasShadows($0.key) }).values.max() {
-      outcome.remarks.append("bucket \(bucket.name) keeps deleted shadows until \(end)")
+    outcome.remarks = remarks(foreign: foreign)
+    return outcome
+  }
+
+  /// Deletes a version. Returns nil if it is gone, and otherwise the end of its lock.
+  private func remove(_ version: ObjectVersion) throws(BucketError) -> Timestamp?? {
+    do { try bucket.remove(version) } catch {
+      guard case .locked(let end) = error.kind else { throw error }
+      return .some(end)
+    }
+    return .none
+  }
+
+  private func remarks(foreign: [String]) -> [String] {
+    var remarks: [String] = []
+    if let end = locked.filter({ Self.hasShadows($0.key) }).map({ $0.value ?? .latest }).max() {
+      let text = end == .latest ? "their legal hold is lifted" : timeText(end)
+      remarks.append("bucket \(bucket.name) keeps deleted shadows until \(text)")
     }
     if let first = foreign.min() {
-      outcome.remarks.append(
+      remarks.append(
         "bucket \(bucket.name) has \(foreign.count) old segments that may contain deleted shadows,"
           + " such as \(first); delete them after the slave is repaired")
     }
-    return outcome
+    return remarks
   }
 
   private static func hasShadows(_ version: ObjectVersion) -> Bool {
@@ -67,14 +99,13 @@ struct BucketSweep {
 
   /// Marks the segments whose objects are lost, and returns their number. Also stores lost commit
   /// marks again.
-  private func markLost(_ segments: [Segment], _ listing: [ObjectVersion]) throws -> Int {
-    let sizes = Dictionary(listing.filter(\.isCurrent).map { ($0.key, $0.sizeBytes) }) { $1 }
-    return try segments.count { segment in
+  private func markLost(_ segments: [Segment], _ listing: BucketListing) throws -> Int {
+    try segments.count { segment in
       guard let upload = segment.file.state.upload else { return false }
-      let isLost = sizes[upload.name.segmentKey] != segment.sizeBytes
+      let isLost = listing.own(upload.name.segmentKey)?.sizeBytes != segment.sizeBytes
       // A local segment stays suspect until its next upload, because a scrub may have found rot.
       if isLost || !segment.file.isLocal { segment.file.setSuspect(isLost) }
-      if !isLost, sizes[upload.name.markKey] == nil {
+      if !isLost, listing.own(upload.name.markKey) == nil {
         try files.putMark(upload, of: segment, into: bucket)
       }
       return isLost
@@ -84,23 +115,24 @@ struct BucketSweep {
   /// Finds the versions to delete, and the segment objects that this store cannot explain. A
   /// committed object is garbage only if the bucket has the segment that replaces it. So a disk
   /// that has lost files deletes nothing.
-  private func classify(_ listing: [ObjectVersion], _ segments: [Segment]) -> (
-    garbage: Set<ObjectVersion>, foreign: [String]
+  private func classify(_ listing: BucketListing, _ segments: [Segment]) -> (
+    garbage: [ObjectVersion], foreign: [String]
   ) {
-    let keys = Set(listing.map(\.key))
-    var garbage: Set<ObjectVersion> = []
+    let keys = Set(listing.all.map(\.key))
+    var garbage: [ObjectVersion] = []
     var foreign: [String] = []
-    for version in listing {
-      guard let name = ObjectName(key: version.key) else {
-        if version.key == BucketClaim.key, !version.isCurrent { garbage.insert(version) }
-        continue
-      }
+    for version in listing.all {
+      guard let name = ObjectName(key: version.key) else { continue }
       let place = firstPosition(of: segments.count) { segments[$0].coversThrough < name.segment }
       let present = segments.dropFirst(place).first
         .flatMap { $0.identifier <= name.segment ? $0.file.state : nil }
-      if present?.upload?.name == name { continue }
+      if present?.upload?.name == name {
+        // A marker would hide the object from other tools, and let a lifecycle rule expire it.
+        if version.isDeleteMarker { garbage.append(version) }
+        continue
+      }
       if let present, present.upload != nil && !present.isSuspect || !keys.contains(name.markKey) {
-        garbage.insert(version)
+        garbage.append(version)
       } else if Self.hasShadows(version) {
         foreign.append(version.key)
       }

@@ -11,17 +11,25 @@ final class SegmentUploader: @unchecked Sendable {
     var holds = 0
     /// The monotonic time before which all stored records are in the bucket.
     var completeAt: Instant?
+    /// The number of hidden objects that nobody has been told about.
+    var newlyHidden = 0
   }
 
   private static let checkInterval = Duration.seconds(60)
   private static let sweepInterval = Duration.seconds(86_400)
+  /// How long a sweep may keep uploads waiting.
+  private static let sweepSlice = Duration.seconds(1)
 
   let jobs = StoreJobs(width: 1, maximumWaiting: 4)
+  let locks: LockExtension
   private let shared: Monitor<StoreState>
   private let writer: SegmentWriter
   private let reader: BucketReader
   private let progress = Locked(Progress())
+  private let claim: BucketClaim
   private var sweep: BucketSweep
+  /// The keys of the objects that were hidden at the last sweep.
+  private var hidden: Set<String> = []
   /// The monotonic times of the last check and the last sweep. Nil makes that work due.
   private var lastCheck: Instant?
   private var lastSweep: Instant?
@@ -41,7 +49,9 @@ final class SegmentUploader: @unchecked Sendable {
     self.reader = reader
     self.writer = writer
     shared = writer.shared
-    sweep = BucketSweep(reader.options, writer.files)
+    claim = BucketClaim(reader.options, writer.files)
+    sweep = BucketSweep(reader, writer.files)
+    locks = LockExtension(reader, writer.files, writer.shared)
     start = reader.options.clock.now
   }
 
@@ -59,8 +69,11 @@ final class SegmentUploader: @unchecked Sendable {
         status.uploadedBytes += segment.sizeBytes
       }
     }
+    status.lock = locks.status(uploadedBytes: status.uploadedBytes)
     return status
   }
+
+  func takeNewlyHidden() -> Int { progress.withLock { exchange(&$0.newlyHidden, with: 0) } }
 
   /// Whether the bucket works, and has all rolled segments.
   var isCaughtUp: Bool { progress.withLock { $0.problem.isEmpty } && waiting().isEmpty }
@@ -105,6 +118,23 @@ final class SegmentUploader: @unchecked Sendable {
   }
 
   private func work(sweeps: Bool?) throws -> BucketSweep.Outcome {
+    try uploadWhatIsDue()
+    if reader.objects.takeHiddenNote() { lastSweep = nil }
+    guard sweeps ?? isDue(lastSweep, Self.sweepInterval) else { return BucketSweep.Outcome() }
+    lastSweep = now
+    var lastUpload = now
+    return try sweep.run(segments, isThorough: sweeps == true) { keys in
+      let count = keys.subtracting(exchange(&hidden, with: keys)).count
+      progress.withLock { $0.newlyHidden += count }
+    } meanwhile: {
+      if isStopped { throw SegmentStoreError.closed }
+      guard isDue(lastUpload, Self.sweepSlice) else { return }
+      try uploadWhatIsDue()
+      lastUpload = now
+    }
+  }
+
+  private func uploadWhatIsDue() throws {
     let began = now
     // A compaction drops records that later ones replace, so those must reach the bucket first.
     let compacted = waiting().filter { $0.generation > 0 }
@@ -130,18 +160,14 @@ final class SegmentUploader: @unchecked Sendable {
     progress.withLock { [rest = waiting()] in $0.backlogSince = rest.isEmpty ? nil : began }
     if waiting().isEmpty { progress.withLock { [lastEmpty] in $0.completeAt = lastEmpty } }
     try evict()
-    guard sweeps ?? isDue(lastSweep, Self.sweepInterval) else { return BucketSweep.Outcome() }
-    let outcome = try sweep.run(segments, retriesLocked: sweeps == true || lastSweep != nil) {
-      isStopped
-    }
-    lastSweep = now
-    return outcome
   }
 
   private func check() throws {
     reader.setVerified(false)
-    if try sweep.claim.verify() == nil { _ = try sweep.claim.advance() }
-    try sweep.claim.checkRanges()
+    let found = try claim.verify()
+    if found?.isHidden == true { progress.withLock { $0.newlyHidden += 1 } }
+    if found?.isHidden != false { _ = try claim.advance() }
+    try claim.checkRanges()
     reader.setVerified(true)
     lastCheck = now
   }
@@ -150,7 +176,7 @@ final class SegmentUploader: @unchecked Sendable {
     var byte: UInt8 = 0
     do {
       return try withUnsafeMutableBytes(of: &byte) {
-        try options.bucket.read(key, into: $0, at: offset) == 1
+        try reader.objects.read(key, into: $0, at: offset) == 1
       }
     } catch let error as BucketError where error.kind == .missing { return false }
   }
@@ -188,12 +214,15 @@ final class SegmentUploader: @unchecked Sendable {
     if isStopped { throw SegmentStoreError.closed }
     guard let header = segment.header else { return }
     let name = ObjectName(
-      segment: segment.identifier, revision: try sweep.claim.advance(),
+      segment: segment.identifier, revision: try claim.advance(),
       nonce: Runtime.entropy.uniform(below: .max))
     let record = UploadRecord(
       name: name, header: header, segmentSizeBytes: segment.sizeBytes,
       nextSequence: segment.nextSequence)
-    try options.bucket.putVerified(name.segmentKey, from: segment.file, 0..<segment.sizeBytes)
+    let id = try options.bucket.putVerified(
+      name.segmentKey, from: segment.file, 0..<segment.sizeBytes)
+    reader.objects.remember(
+      ObjectVersion(key: name.segmentKey, id: id, sizeBytes: segment.sizeBytes, isCurrent: true))
     try files.putMark(record, of: segment, into: options.bucket)
     if header.generation > 0 || segment.file.state.isSuspect { lastSweep = nil }
     try segment.file.commit(record, at: now)
@@ -219,6 +248,10 @@ final class SegmentUploader: @unchecked Sendable {
 extension SegmentStore {
   /// The progress of the uploads to the store's bucket, or nil if the store has no bucket.
   public var bucketStatus: BucketStatus? { uploader?.status }
+
+  /// Returns how many needed objects in the bucket have been found deleted or overwritten since the
+  /// last call. The bucket still has the store's own versions of them.
+  public func takeHiddenObjects() -> Int { uploader?.takeNewlyHidden() ?? 0 }
 
   /// Uploads the closed segment files to the bucket, removes local files of uploaded segments (see
   /// ``BucketOptions/keepLocal``), and deletes bucket objects that newer ones have replaced. Call
