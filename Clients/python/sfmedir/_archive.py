@@ -172,6 +172,8 @@ class Archive:
         table = pd.DataFrame(results, columns=COLUMNS)
         counts = table[table.id != ""][["patient_id", "study_id", "series_id", "id"]].nunique()
         table.attrs.update(command_id=command, counts=dict(zip(LEVELS, counts)))
+        erased = table[(table.outcome == "dropped") & table.detail.str.contains("erased")]
+        _warn("files were left out", dict(zip(erased.path, erased.detail)))
         failed = table[table.outcome.isin(["failed", "damaged"])]
         problems = dict(zip(failed.path, failed.detail))
         try:

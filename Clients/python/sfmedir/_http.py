@@ -1,13 +1,15 @@
 """Requests that outlast the restart of a server, and their errors."""
 
+import os
 import socket
 import ssl
 import threading
 import time
 import warnings
 from collections.abc import Callable
+from multiprocessing.reduction import ForkingPickler
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 from urllib.request import getproxies, proxy_bypass
 
 import httpx
@@ -40,9 +42,25 @@ class Connection:
 
     def __init__(self, url: str, token: str, authority: str | None):
         self._token, self._trust = token.strip(), ssl.create_default_context(cafile=authority)
-        self._clients: dict[tuple[str, bool], httpx.Client] = {}
+        self._authority = authority
+        self._pool: tuple[int, dict[tuple[str, bool], httpx.Client]] = (os.getpid(), {})
         self._urls, self._in_use = [url], 0
         self._attempt = threading.local()
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(
+            "a client has a token, so only multiprocessing may pickle it; "
+            "call sfmedir.connect in each worker")
+
+    def _for_worker(self) -> tuple[Any, ...]:
+        return Connection, (self._urls[0], self._token, self._authority), {"_urls": self._urls}
+
+    @property
+    def _clients(self) -> dict[tuple[str, bool], httpx.Client]:
+        """The clients of this process. On its parent's sockets it would get others' answers."""
+        if self._pool[0] != os.getpid():
+            self._pool = (os.getpid(), {})
+        return self._pool[1]
 
     def add_stand_ins(self, urls: list[str]) -> None:
         self._urls += [url for url in urls if url.startswith(self._urls[0][:5])]
@@ -102,6 +120,9 @@ class Connection:
                 self._in_use = (tried + 1) % len(self._urls)
             time.sleep(max(pause, error.retry_after))
             pause = min(2 * pause, 4)
+
+
+ForkingPickler.register(Connection, Connection._for_worker)
 
 
 def checked(response: httpx.Response) -> httpx.Response:

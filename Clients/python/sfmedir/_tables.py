@@ -34,6 +34,10 @@ class Cases(pd.DataFrame):
     def _constructor(self):
         return Cases
 
+    def __getstate__(self) -> dict[str, Any]:
+        """A pickled table has no previews, because they need the client and its token."""
+        return {**super().__getstate__(), "_preview": None}
+
     def _repr_html_(self):
         if self._preview is None or "id" not in self.columns or self.empty:
             return super()._repr_html_()
