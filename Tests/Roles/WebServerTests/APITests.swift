@@ -43,7 +43,7 @@ import Testing
     for (line, status) in [
       ("GET /dicomweb/studies?PatientName=a*&00080020=20260101-", 204),
       ("OPTIONS /dicomweb/studies", 204),
-      ("GET /dicomweb/studies?PatientNom=a", 400), ("GET /dicomweb/series?StudyDate=2026", 400),
+      ("GET /dicomweb/studies?PatientNom=a", 204), ("GET /dicomweb/series?StudyDate=2026", 400),
       ("GET /dicomweb/studies/1.2/metadata", 404),
       ("GET /dicomweb/studies/1.2?accept=text/html", 406),
       ("POST /dicomweb/studies", 415),
@@ -53,6 +53,18 @@ import Testing
         answer.status == status && answer.fields["Access-Control-Allow-Origin"] == "*", "\(line)")
     }
     #expect(await site.ask("GET /api/cases", fields).status == 403)
+    await site.stop()
+  }
+
+  @Test func dicomWebNamesTheParametersThatItIgnores() async throws {
+    let site = try WebFixture()
+    let fields = await site.token(try await site.logIn(by: site.link())).bearer
+    let answer = await site.ask("GET /dicomweb/studies?PatientNom=a&_=1&a\"\nb=1", fields)
+    #expect(
+      answer.fields["Warning"]?.hasSuffix("were ignored: PatientNom _ a%22%0Ab.\"") == true)
+    #expect(await site.ask("GET /dicomweb/studies/1.2/metadata?_=1", fields).status == 404)
+    #expect(await site.ask("GET /dicomweb/studies/1.2?anonymize=yes", fields).status == 400)
+    #expect(await site.ask("GET /api/cases?_=1", fields).status == 400)
     await site.stop()
   }
 

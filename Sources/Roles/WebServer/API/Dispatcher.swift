@@ -221,11 +221,13 @@ struct Dispatcher {
       context.web.accessAudit.refuse(context.request, of: context.login.person, problem.detail)
       throw problem
     }
+    var warnings = [context.parameterWarning].compactMap { $0 }
     if let time = context.site.asOf.withLock({ $0 }) {
       response.fields["As-Of"] = timeText(time)
-      response.fields.merge(["Warning": "299 sfmedir \"\(MasterLink.warning(asOf: time))\""]) {
-        "\($0), \($1)"
-      }
+      warnings.append(MasterLink.warning(asOf: time))
+    }
+    for warning in warnings {
+      response.fields.merge(["Warning": "299 sfmedir \"\(warning)\""]) { "\($0), \($1)" }
     }
     guard case .stream(let sizeBytes, let produce) = response.body else { return response }
     isStreaming = true

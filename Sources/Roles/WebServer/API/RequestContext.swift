@@ -12,6 +12,8 @@ final class RequestContext: Sendable {
   /// The parts of the path that the route has in braces.
   let names: [String]
   let site: SiteClient
+  /// The names of the DICOMweb parameters that the handler has ignored.
+  let ignoredParameters = Locked<Set<String>>([])
   private let memory = Locked<AdmissionPass?>(nil)
 
   init(

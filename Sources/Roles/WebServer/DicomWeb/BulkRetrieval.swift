@@ -21,7 +21,7 @@ struct BulkRetrieval: Sendable {
   private var syntax: String { instance.dicom.transferSyntax }
 
   init(_ context: RequestContext) async throws {
-    _ = try context.parameters(["accept"])
+    _ = try context.supportedParameters(["accept"])
     self.context = context
     instance = try await Resource(context: context).instance()
     isMultipart = context.accepted.first?.part != nil

@@ -64,6 +64,31 @@ extension RequestContext {
       by: request.query.first { $0.name == "accept" }?.value ?? request.fields["accept"])
   }
 
+  /// The parameters that a server must not ignore, because the client would take the answer for
+  /// something that it is not, such as an object without names.
+  private static let refusedParameters = [
+    "anonymize", "region", "presentationuid", "presentationseriesuid",
+  ]
+
+  /// Returns the known parameters of the URL, and ignores the others (PS3.18, section 8.3).
+  func supportedParameters(_ known: [String]) throws(Problem) -> Parameters {
+    let unknown = request.query.map(\.name).filter { !known.contains($0) }
+    if let name = unknown.first(where: { Self.refusedParameters.contains($0.lowercased()) }) {
+      throw Problem(400, "'\(name)' is not supported.")
+    }
+    ignoredParameters.withLock { $0.formUnion(unknown) }
+    return try Parameters(request.query.filter { known.contains($0.name) }, known: known)
+  }
+
+  /// The warning that names the ignored parameters, or nil. A mistyped attribute widens a search.
+  var parameterWarning: String? {
+    let names = ignoredParameters.withLock { $0 }.subtracting([""]).sorted()
+    if names.isEmpty { return nil }
+    let shown = names.prefix(10).map { $0.shortened(toBytes: 64).percentEncoded }
+    return "These parameters are not supported, and were ignored: \(shown.joined(separator: " "))"
+      + (names.count > shown.count ? " and \(names.count - shown.count) more." : ".")
+  }
+
   /// Throws 406 unless the client takes DICOM JSON.
   func requireJSON() throws(Problem) {
     guard accepted.contains(where: { $0.includes(Self.json) || $0.name == "application/json" })

@@ -36,7 +36,7 @@ struct PixelRetrieval {
   }
 
   func frames() async throws -> HTTPResponse {
-    _ = try context.parameters(["accept"])
+    _ = try context.supportedParameters(["accept"])
     let uids = Array(context.names.prefix(3))
     // Use the remembered id: a viewer asks for one frame after the other, and each then takes only
     // one call.

@@ -15,7 +15,7 @@ struct Rendering {
   ///
   /// - Parameter side: the longest side in pixels, unless the request has a viewport.
   func picture(side: UInt32) async throws -> HTTPResponse {
-    let parameters = try context.parameters([
+    let parameters = try context.supportedParameters([
       "accept", "charset", "viewport", "window", "quality", "annotation", "iccprofile",
     ])
     let types = context.accepted.compactMap {

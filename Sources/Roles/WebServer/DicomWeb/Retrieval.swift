@@ -15,7 +15,7 @@ struct Retrieval {
   private static let explicit = TransferSyntax.explicitLittleEndian
 
   func instances() async throws -> HTTPResponse {
-    _ = try context.parameters(["accept", "charset"])
+    _ = try context.supportedParameters(["accept", "charset"])
     let ranges = context.accepted.compactMap(\.part).filter { $0.includes(Self.type) }
     let singles = context.accepted.filter { $0.name == Self.type && context.names.count == 3 }
     guard !ranges.isEmpty || !singles.isEmpty else {
@@ -85,7 +85,7 @@ struct Retrieval {
   // MARK: Metadata
 
   func metadata() async throws -> HTTPResponse {
-    _ = try context.parameters(["accept", "charset"])
+    _ = try context.supportedParameters(["accept", "charset"])
     try context.requireJSON()
     let resource = Resource(context: context)
     let isWhole = context.names.count < 3

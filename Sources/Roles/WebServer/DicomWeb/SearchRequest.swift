@@ -35,9 +35,16 @@ struct SearchRequest {
     }
     isFuzzy = try parameters.flag("fuzzymatching")
     let stated = Dictionary(grouping: pairs.filter { !Self.options.contains($0.name) }, by: \.name)
-    let keys =
-      try zip([DicomTag.studyUID, .seriesUID], context.names).map { try MatchingKey([$0], [$1]) }
-      + stated.map { try MatchingKey(Self.path($0), $1.map(\.value)) }
+    var keys = try zip([DicomTag.studyUID, .seriesUID], context.names).map {
+      try MatchingKey([$0], [$1])
+    }
+    for (name, values) in stated {
+      if let path = Self.path(name) {
+        keys.append(try MatchingKey(path, values.map(\.value)))
+      } else {
+        context.ignoredParameters.withLock { _ = $0.insert(name) }
+      }
+    }
     query = try SearchQuery(level, keys: keys, joinsTimes: true)
     let limit = Int(min(try parameters.number("limit", in: 0...1 << 32) ?? .max, Self.maximumLimit))
     let offset = Int(try parameters.number("offset", in: 0...1 << 32) ?? 0)
@@ -47,20 +54,23 @@ struct SearchRequest {
     for name in parameters.all("includefield").flatMap({ $0.split(separator: ",") }) {
       if name == "all" {
         query.includesAll = true
+      } else if let tag = Self.path(String(name))?.first {
+        query.fields.append(tag)
       } else {
-        query.fields.append(try Self.path(String(name))[0])
+        throw Problem(
+          400, "'\(String(name).shortened(toBytes: 64))' is no attribute.",
+          advice: "Name attributes by their keywords or tags, like PatientID or 00100020.")
       }
     }
   }
 
-  private static func path(_ name: String) throws(Problem) -> [DicomTag] {
+  /// Returns the tags that lead to an attribute, or nil if the text names none.
+  private static func path(_ name: String) -> [DicomTag]? {
     let path = name.split(separator: ".", omittingEmptySubsequences: false).prefix(9).map {
       DataDictionary.tag(named: String($0))
     }
     guard path.count <= 8, !path.contains(nil), path.dropLast().allSatisfy({ $0?.vr == .sq }) else {
-      throw Problem(
-        400, "'\(name.shortened(toBytes: 64))' is neither a parameter nor an attribute.",
-        advice: "Name attributes by their keywords or tags, like PatientID or 00100020.")
+      return nil
     }
     return path.compactMap { $0 }
   }

@@ -19,7 +19,7 @@ struct Storage {
   private static let maximumParts = 100_000
 
   static func run(_ context: RequestContext) async throws -> HTTPResponse {
-    let parameters = try context.parameters(["collection", "command", "accept"])
+    let parameters = try context.supportedParameters(["collection", "command", "accept"])
     let command = try parameters.command()
     let common = StoreHeader(
       collection: try parameters.text("collection") ?? "", onlyIntact: true, command: command.bytes)

@@ -13,7 +13,7 @@ struct URIService {
   private static let dicom = "application/dicom"
 
   func run() async throws -> HTTPResponse {
-    let parameters = try context.parameters(
+    let parameters = try context.supportedParameters(
       ["requestType", "contentType", "charset", "transferSyntax"] + Self.uids + Self.ofPictures)
     let names = try Self.uids.compactMap { try parameters.text($0) }
     guard try parameters.text("requestType") == "WADO", names.count == 3 else {
