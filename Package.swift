@@ -228,7 +228,7 @@ package.targets += layer(
     "Enrollment", "Messages", "Monitoring", "RPC", "SegmentStore", logging]),
   .target(name: "ImageOwner", dependencies: ["Base", "DaemonSupport", "Dicom", "Enrollment",
     "ImageCipher", "ImageEncoder", "ImagePipeline", "Inference", "Keys", "Messages", "Monitoring",
-    "PictureReading", "RPC", "Similarity", logging]),
+    "PictureReading", "RPC", "Similarity", "Words", logging]),
   .target(name: "Catalogue", dependencies: ["Base", "Dicom", "Enrollment", "ImageCipher",
     "ImagePipeline", "Keys", "Messages", "PostgreSQL", "RPC", "SQLite", "Similarity", "Words"]),
   .target(name: "ImageUser", dependencies: ["Base", "Catalogue", "DaemonSupport", "Dicom",

@@ -257,6 +257,7 @@ public final class RunningNode: RunningDaemon {
       reply.node = node.identity.node
       reply.problem = await node.selfCheck.problem()
       reply.alarms = node.auditLog.alarms.shown
+      reply.unsafeFiles = node.selfCheck.unsafeFiles
       return reply
     }
     router.unary(DaemonMethods.acknowledgeAlarms) { seen, context in

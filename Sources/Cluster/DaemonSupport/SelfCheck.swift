@@ -16,6 +16,7 @@ public final class SelfCheck: Sendable {
   private let workers: Workers
   private let needs = Locked<[Need]>([])
   private let lastProblem = Locked("")
+  private let countUnsafeFiles = Locked<@Sendable () -> UnsafeFiles?>({ nil })
   /// Why the last routine call to the masters has failed, or empty.
   let mastersProblem = Locked("")
 
@@ -42,6 +43,13 @@ public final class SelfCheck: Sendable {
         HealthMethods.check, HealthCheckRequest(), CallOptions(timeout: Self.timeout))
     }
   }
+
+  /// Lets the daemon report the files that it has acknowledged, and that only its own disk has.
+  public func reportUnsafeFiles(_ count: @escaping @Sendable () -> UnsafeFiles) {
+    countUnsafeFiles.withLock { $0 = count }
+  }
+
+  var unsafeFiles: UnsafeFiles? { countUnsafeFiles.withLock { $0() } }
 
   func start() {
     workers.start(Worker("self check", every: .seconds(15), after: .seconds(5))) {
@@ -95,6 +103,6 @@ public final class SelfCheck: Sendable {
     let open = audit.alarms.open
     return NodeVerdict(
       problem: problems.first { !$0.isEmpty } ?? "", alarms: open.map(\.action),
-      hasLoss: open.contains(where: \.isLoss))
+      hasLoss: open.contains(where: \.isLoss), unsafeFiles: unsafeFiles)
   }
 }

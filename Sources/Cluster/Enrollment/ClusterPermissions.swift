@@ -50,7 +50,7 @@ extension PermissionTable {
       ImageOwnerMethods.listObjections.name: [.uploader],
       ImageOwnerMethods.move.name: [.uploader],
       ImageOwnerMethods.withhold.name: [.uploader, .officer],
-      ImageOwnerMethods.listEntries.name: [.uploader],
+      ImageOwnerMethods.listEntries.name: [.uploader, .officer],
       ImageOwnerMethods.completeID.name: [.uploader],
       ImageOwnerMethods.supportTraining.name: [.participant],
       ImageOwnerMethods.ownerStatus.name: [.uploader, .admin, .operator],

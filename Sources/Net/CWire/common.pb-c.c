@@ -73,6 +73,12 @@ void   sfmedir__v1__slave_bucket__init
   static const Sfmedir__V1__SlaveBucket init_value = SFMEDIR__V1__SLAVE_BUCKET__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__unsafe_files__init
+                     (Sfmedir__V1__UnsafeFiles         *message)
+{
+  static const Sfmedir__V1__UnsafeFiles init_value = SFMEDIR__V1__UNSAFE_FILES__INIT;
+  *message = init_value;
+}
 #define sfmedir__v1__empty__field_descriptors NULL
 #define sfmedir__v1__empty__field_indices_by_name NULL
 #define sfmedir__v1__empty__number_ranges NULL
@@ -1028,6 +1034,57 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor =
   sfmedir__v1__slave_bucket__field_indices_by_name,
   1,  sfmedir__v1__slave_bucket__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__slave_bucket__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__unsafe_files__field_descriptors[2] =
+{
+  {
+    "waiting",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnsafeFiles, waiting),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "refused",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnsafeFiles, refused),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__unsafe_files__field_indices_by_name[] = {
+  1,   /* field[1] = refused */
+  0,   /* field[0] = waiting */
+};
+static const ProtobufCIntRange sfmedir__v1__unsafe_files__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__unsafe_files__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.UnsafeFiles",
+  "UnsafeFiles",
+  "Sfmedir__V1__UnsafeFiles",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__UnsafeFiles),
+  2,
+  sfmedir__v1__unsafe_files__field_descriptors,
+  sfmedir__v1__unsafe_files__field_indices_by_name,
+  1,  sfmedir__v1__unsafe_files__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__unsafe_files__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[8] =

@@ -211,7 +211,7 @@ void   sfmedir__v1__list_files_reply__init
   static const Sfmedir__V1__ListFilesReply init_value = SFMEDIR__V1__LIST_FILES_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_descriptors[3] =
 {
   {
     "record",
@@ -238,18 +238,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "overrides_erasure",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PutObjectHeader, overrides_erasure),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "replaces",
     4,
     PROTOBUF_C_LABEL_REPEATED,
@@ -264,14 +252,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_desc
 };
 static const unsigned sfmedir__v1__put_object_header__field_indices_by_name[] = {
   1,   /* field[1] = commit */
-  2,   /* field[2] = overrides_erasure */
   0,   /* field[0] = record */
-  3,   /* field[3] = replaces */
+  2,   /* field[2] = replaces */
 };
-static const ProtobufCIntRange sfmedir__v1__put_object_header__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__put_object_header__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 4, 2 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor =
 {
@@ -281,10 +269,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor =
   "Sfmedir__V1__PutObjectHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutObjectHeader),
-  4,
+  3,
   sfmedir__v1__put_object_header__field_descriptors,
   sfmedir__v1__put_object_header__field_indices_by_name,
-  1,  sfmedir__v1__put_object_header__number_ranges,
+  2,  sfmedir__v1__put_object_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__put_object_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

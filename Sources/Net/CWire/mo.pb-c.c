@@ -91,6 +91,12 @@ void   sfmedir__v1__subject_target__init
   static const Sfmedir__V1__SubjectTarget init_value = SFMEDIR__V1__SUBJECT_TARGET__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__patient_description__init
+                     (Sfmedir__V1__PatientDescription         *message)
+{
+  static const Sfmedir__V1__PatientDescription init_value = SFMEDIR__V1__PATIENT_DESCRIPTION__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__label_change__init
                      (Sfmedir__V1__LabelChange         *message)
 {
@@ -1716,7 +1722,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[4] =
 {
   {
     "stored",
@@ -1754,16 +1760,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "erased",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceState, erased),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__instance_state__field_indices_by_name[] = {
   2,   /* field[2] = class_uid */
+  3,   /* field[3] = erased */
   1,   /* field[1] = intact */
   0,   /* field[0] = stored */
 };
 static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
 {
@@ -1773,14 +1792,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
   "Sfmedir__V1__InstanceState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__InstanceState),
-  3,
+  4,
   sfmedir__v1__instance_state__field_descriptors,
   sfmedir__v1__instance_state__field_indices_by_name,
   1,  sfmedir__v1__instance_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__instance_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__subject_target__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__subject_target__field_descriptors[8] =
 {
   {
     "id",
@@ -1866,9 +1885,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__subject_target__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "described",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SubjectTarget, described),
+    &sfmedir__v1__patient_description__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__subject_target__field_indices_by_name[] = {
   3,   /* field[3] = accession */
+  7,   /* field[7] = described */
   1,   /* field[1] = file_digest */
   0,   /* field[0] = id */
   4,   /* field[4] = patient */
@@ -1879,7 +1911,7 @@ static const unsigned sfmedir__v1__subject_target__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__subject_target__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor =
 {
@@ -1889,11 +1921,88 @@ const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor =
   "Sfmedir__V1__SubjectTarget",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SubjectTarget),
-  7,
+  8,
   sfmedir__v1__subject_target__field_descriptors,
   sfmedir__v1__subject_target__field_indices_by_name,
   1,  sfmedir__v1__subject_target__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__subject_target__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_description__field_descriptors[4] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientDescription, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "birth_date",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientDescription, birth_date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sex",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientDescription, sex),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "issuers",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__PatientDescription, n_issuers),
+    offsetof(Sfmedir__V1__PatientDescription, issuers),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__patient_description__field_indices_by_name[] = {
+  1,   /* field[1] = birth_date */
+  3,   /* field[3] = issuers */
+  0,   /* field[0] = name */
+  2,   /* field[2] = sex */
+};
+static const ProtobufCIntRange sfmedir__v1__patient_description__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__patient_description__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PatientDescription",
+  "PatientDescription",
+  "Sfmedir__V1__PatientDescription",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PatientDescription),
+  4,
+  sfmedir__v1__patient_description__field_descriptors,
+  sfmedir__v1__patient_description__field_indices_by_name,
+  1,  sfmedir__v1__patient_description__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__patient_description__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descriptors[2] =

@@ -518,7 +518,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__sync_day_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__sync_day_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descriptors[8] =
 {
   {
     "study_uid",
@@ -604,8 +604,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "erased",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SyncedInstances, erased),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__synced_instances__field_indices_by_name[] = {
+  7,   /* field[7] = erased */
   3,   /* field[3] = fetched */
   4,   /* field[4] = instance_uids */
   1,   /* field[1] = instances */
@@ -617,7 +630,7 @@ static const unsigned sfmedir__v1__synced_instances__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__synced_instances__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__synced_instances__descriptor =
 {
@@ -627,7 +640,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__synced_instances__descriptor =
   "Sfmedir__V1__SyncedInstances",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SyncedInstances),
-  7,
+  8,
   sfmedir__v1__synced_instances__field_descriptors,
   sfmedir__v1__synced_instances__field_indices_by_name,
   1,  sfmedir__v1__synced_instances__number_ranges,

@@ -2273,7 +2273,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__leader_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descriptors[4] =
 {
   {
     "problem",
@@ -2311,16 +2311,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "unsafe_files",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeVerdict, unsafe_files),
+    &sfmedir__v1__unsafe_files__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_verdict__field_indices_by_name[] = {
   1,   /* field[1] = alarms */
   2,   /* field[2] = has_loss */
   0,   /* field[0] = problem */
+  3,   /* field[3] = unsafe_files */
 };
 static const ProtobufCIntRange sfmedir__v1__node_verdict__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
 {
@@ -2330,7 +2343,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
   "Sfmedir__V1__NodeVerdict",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeVerdict),
-  3,
+  4,
   sfmedir__v1__node_verdict__field_descriptors,
   sfmedir__v1__node_verdict__field_indices_by_name,
   1,  sfmedir__v1__node_verdict__number_ranges,

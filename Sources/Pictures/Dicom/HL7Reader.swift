@@ -18,9 +18,7 @@ public struct HL7Result: Sendable, Equatable {
   /// The date of the result as YYYYMMDD, with hhmmss if the time is known, or empty.
   public var date = ""
   public var text = ""
-  /// The ids that the HL7 message gives for its patient (PID-3). If there are any, the result
-  /// labels a stored study only if that study's patient has one of them.
-  public var patientIDs: [String] = []
+  public var patient = HL7Patient()
   /// Whether the result makes an earlier diagnosis void: the one with `code`, or any if `code` is
   /// empty.
   public var withdraws = false
@@ -32,6 +30,20 @@ public struct HL7Result: Sendable, Equatable {
   public static func read(_ file: ArraySlice<UInt8>) throws(HL7Error) -> [HL7Result] {
     try HL7Reader.read(file)
   }
+}
+
+/// What an HL7 message says about its patient (PID). Unknown values are empty.
+public struct HL7Patient: Sendable, Equatable {
+  /// The patient's ids. If there are any, a result labels a stored study only if that study's
+  /// patient has one of them.
+  public var ids: [String] = []
+  /// The name of the authority that has assigned each id.
+  public var issuers: [String] = []
+  /// The family name and the given name, with "^" between them.
+  public var name = ""
+  /// The birth date as YYYYMMDD.
+  public var birthDate = ""
+  public var sex = ""
 }
 
 /// A defect of an HL7 file. It contains no values of the file.
@@ -77,7 +89,7 @@ private struct HL7Reader {
   private var emptyMessage: HL7Result?
   private var isResult = false
   private var sentAt = ""
-  private var patientIDs: [String] = []
+  private var patient = HL7Patient()
   private var fields: [Bytes] = []
   private var order: Order?
   private var results: [HL7Result] = []
@@ -117,20 +129,16 @@ private struct HL7Reader {
       if let emptyMessage { try add(emptyMessage) }
       sentAt = time(6)
       isResult = value(8) == "ORU"
-      patientIDs = []
+      patient = HL7Patient()
       encoding = TextEncoding(hl7: value(17))
       emptyMessage = HL7Result(
         line: line, skipped: isResult ? "the message has no order" : "the message is no result")
-    case "PID":
-      let ids: Bytes = fields.count > 3 ? fields[3] : []
-      patientIDs = ids.split(separator: delimiters[2], maxSplits: 15).map { id in
-        unescaped(id.prefix { $0 != delimiters[1] }).printable(limit: 256)
-      }.filter { !$0.isEmpty }
+    case "PID": readPatient()
     case "OBR" where isResult:
       let result = HL7Result(
         line: line, accession: [18, 3, 2].map { value($0) }.first { !$0.isEmpty } ?? "",
         isPathology: ["SP", "CP", "PAT"].contains(value(24)),
-        date: time(22).isEmpty ? time(7) : time(22), patientIDs: patientIDs)
+        date: time(22).isEmpty ? time(7) : time(22), patient: patient)
       order = Order(
         result: result, status: Status(value(25)), isDated: !time(22).isEmpty,
         isCancelled: value(25) == "X")
@@ -139,6 +147,24 @@ private struct HL7Reader {
     case "DG1": addCode(3)
     default: break
     }
+  }
+
+  private mutating func readPatient() {
+    patient = HL7Patient()
+    let ids: Bytes = fields.count > 3 ? fields[3] : []
+    for entry in ids.split(separator: delimiters[2], maxSplits: 15) {
+      let parts = entry.split(
+        separator: delimiters[1], maxSplits: 4, omittingEmptySubsequences: false)
+      let id = unescaped(parts[0]).printable(limit: 256)
+      if id.isEmpty { continue }
+      let authority: Bytes = parts.count > 3 ? parts[3].prefix { $0 != delimiters[4] } : []
+      patient.ids.append(id)
+      patient.issuers.append(unescaped(authority).printable(limit: 256))
+    }
+    let names = [value(5), value(5, component: 1)].filter { !$0.isEmpty }
+    patient.name = names.joined(separator: "^").printable(limit: 256)
+    patient.birthDate = CalendarDay(value(7))?.text ?? ""
+    patient.sex = value(8).printable(limit: 16)
   }
 
   private mutating func readObservation() {

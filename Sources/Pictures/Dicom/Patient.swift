@@ -20,10 +20,12 @@ public struct Patient: Hashable, Sendable {
   ///   - study: the Study Instance UID, which identifies the patient if the Patient ID is missing.
   public init(id stated: String, birthDate: String = "", study: String = "") {
     id = Self.id(from: stated)
-    // Anonymisers write the first day of a century.
-    let birth = birthDate > "19000101" ? birthDate : ""
-    name = !id.isEmpty ? [id, birth] : study.isEmpty ? [] : [study]
+    name = !id.isEmpty ? [id, Self.birthDate(from: birthDate)] : study.isEmpty ? [] : [study]
   }
+
+  /// Returns a birth date as YYYYMMDD, or an empty text if it is a placeholder. Anonymisers write
+  /// the first day of a century.
+  public static func birthDate(from text: String) -> String { text > "19000101" ? text : "" }
 
   /// Returns a Patient ID without surrounding spaces, or an empty text if it is a placeholder, such
   /// as ANONYMOUS or 0000.

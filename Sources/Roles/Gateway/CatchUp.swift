@@ -145,10 +145,10 @@ struct CatchUp {
     }
     for start in stride(from: 0, to: instances.count, by: Self.batch) {
       let some = Array(instances[start...].prefix(Self.batch))
-      let wanted = try await missing(among: some)
+      let (wanted, erased) = try await absent(among: some)
       var result = SyncedInstances(
         studyUid: study, instances: UInt32(some.count), missing: UInt32(wanted.count),
-        instanceUids: request.compare ? some : [])
+        instanceUids: request.compare ? some : [], erased: erased)
       if !request.compare, !wanted.isEmpty {
         _ = try await move(wanted, study, series, peer, noting: &result)
         result.fetched = UInt32(wanted.count - (try await missing(among: wanted)).count)
@@ -161,9 +161,10 @@ struct CatchUp {
   private func fetchAll(_ study: String, series: String?, listed: [String], _ peer: Association)
     async throws -> SyncedInstances
   {
-    let wanted = try await missing(among: listed)
+    let (wanted, erased) = try await absent(among: listed)
     var result = SyncedInstances(
-      studyUid: study, instances: UInt32(listed.count), missing: UInt32(wanted.count))
+      studyUid: study, instances: UInt32(listed.count), missing: UInt32(wanted.count),
+      erased: erased)
     guard !request.compare else {
       result.problem = "the PACS has cut a list of this study"
       result.isCut = true
@@ -196,10 +197,17 @@ struct CatchUp {
   }
 
   private func missing(among instances: [String]) async throws -> [String] {
+    try await absent(among: instances).missing
+  }
+
+  /// Returns the instances to fetch, and the number of those that officers have erased.
+  private func absent(among instances: [String]) async throws -> (missing: [String], erased: UInt32)
+  {
     // The spool comes first, because objects move from there to the masters.
     let rest = instances.filter { !forwarder.isSpooled($0) }
     let states = try await context.site.states(of: rest)
-    return rest.filter { states[$0]?.intact != true }
+    let kept = rest.filter { states[$0]?.erased != true }
+    return (kept.filter { states[$0]?.intact != true }, UInt32(rest.count - kept.count))
   }
 }
 

@@ -29,6 +29,13 @@ final class Forwarder: Sendable {
 
   var isIdle: Bool { backlog.withLock { $0.count == 0 } }
 
+  /// The acknowledged objects that only the spool has.
+  var unsafeFiles: UnsafeFiles {
+    backlog.withLock {
+      UnsafeFiles(waiting: UInt64($0.count), refused: UInt64($0.refused.values.joined().count))
+    }
+  }
+
   func isPending(_ instanceUID: String) -> Bool {
     backlog.withLock { $0.isPending(SpoolEntry.key(instanceUID)) }
   }

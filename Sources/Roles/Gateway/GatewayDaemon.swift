@@ -23,6 +23,7 @@ extension NodeDaemon {
       node.selfCheck.need(.imageOwner, at: owner)
       node.selfCheck.need(.imageUser, at: user)
       node.selfCheck.need("its spool") { try await blocking { try gateway.checkSpool() } }
+      node.selfCheck.reportUnsafeFiles { gateway.services.forwarder.unsafeFiles }
       return gateway
     }
   }

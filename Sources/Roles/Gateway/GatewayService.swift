@@ -62,7 +62,7 @@ package final class GatewayService: NodeService {
   }
 
   /// Takes the KCE's latest bulletin, which lists the revoked certificates. A DICOM peer whose
-  /// certificate is revoked can then no longer query or retrieve files through the gateway.
+  /// certificate is revoked can then no longer query, retrieve or store through the gateway.
   package func follow(_ bulletin: Bulletin) { services.readers?.follow(bulletin) }
 
   /// Reads the gateway's TLS certificates for DICOM again. A failure is logged.
@@ -158,6 +158,9 @@ package final class GatewayService: NodeService {
     router.streaming(PacsGatewayMethods.syncDay) { [self] call in
       let request = try await call.receiveMessage()
       try await withPACS(request.pacs, call.context) { pacs in
+        if !request.compare, let refusal = await services.rights(of: pacs.title).storeRefusal {
+          throw RPCError(.pacsFailed, refusal)
+        }
         try await CatchUp(
           context: context, forwarder: forwarder, pacs: pacs, request: request
         )
@@ -197,6 +200,9 @@ package final class GatewayService: NodeService {
         .pacsFailed, "the gateway has no such [[pacs]]; it has \(settings.pacsPeers.map(\.title))")
     }
     call.audit(detail: pacs.title)
+    if let exclusion = await services.rights(of: pacs.title).exclusion {
+      throw RPCError(.pacsFailed, exclusion)
+    }
     do { try await body(pacs) } catch {
       let text = "\(pacs.title) at \(pacs.address): \(error)"
       switch error as? AssociationError {

@@ -101,6 +101,7 @@ struct PACSPeer: Sendable {
   let caller: Caller
   let address: Address
   let mayAskForCommitment: Bool
+  let readsWithoutTLS: Bool
 
   var title: String { caller.title }
 
@@ -108,6 +109,7 @@ struct PACSPeer: Sendable {
     caller = try Caller(table)
     address = try table.address("address")
     mayAskForCommitment = try table.boolean("storage_commitment", default: false)
+    readsWithoutTLS = try table.boolean("read_without_tls", default: false)
   }
 }
 

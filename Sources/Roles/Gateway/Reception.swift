@@ -113,7 +113,9 @@ final class Reception: Sendable {
     let provider = await provider(for: request, host)
     defer { provider?.connections.close() }
     let objects = await Session(
-      services: services, association: association, request: request, host: host, provider: provider
+      services: services, association: association, request: request, host: host,
+      provider: provider,
+      rights: services.rights(of: calling)
     ).run()
     context.associations.withLock { $0 -= 1 }
     if objects > 0 { await context.record("received objects", "\(objects) \(caller)") }
@@ -128,11 +130,12 @@ final class Reception: Sendable {
     let title = request.callingTitle
     do {
       // No other entry admits the title of a PACS, not even that for all titles.
-      guard context.settings.pacs(titled: title) != nil else {
+      guard let peer = context.settings.pacs(titled: title) else {
         throw RPCError(.permissionDenied, "it needs a [[pacs]] of its own in pacs.toml")
       }
+      try peer.requireProtectedLink(at: host)
       return QueryProvider(
-        context: context, connections: try await readers.open(title), negotiation: request,
+        services: services, connections: try await readers.open(title), negotiation: request,
         host: host)
     } catch {
       if context.warn(

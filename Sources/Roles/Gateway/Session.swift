@@ -16,9 +16,13 @@ struct Services: Sendable {
     self.readers = readers
     self.context = context
     forwarder = Forwarder(context)
-    queries = SimilarQueries(context)
+    queries = SimilarQueries(context, readers)
     commitments = Commitments(context, forwarder)
     verifyingSender = VerifyingSender(context)
+  }
+
+  func rights(of title: String) async -> PeerRights {
+    await PeerRights(of: title, context.settings, readers)
   }
 }
 
@@ -30,6 +34,7 @@ struct Session: Sendable {
   let host: String
   /// The provider of Query/Retrieve, or nil unless the peer may read.
   let provider: QueryProvider?
+  let rights: PeerRights
 
   private var context: GatewayContext { services.context }
   private var title: String { request.callingTitle }
@@ -86,6 +91,16 @@ struct Session: Sendable {
   /// Serves one request. Returns whether an object was acknowledged.
   private func serve(_ command: Command) async throws -> Bool {
     let classUID = command.syntax.classUID
+    if let reason = refusal(of: command) {
+      try await association.receiveData(of: command) { _ in }
+      if command.operation == .store { context.counters.withLock { $0.turnedAway += 1 } }
+      if context.warn("the peer may not store", ["title": "\(title)", "reason": "\(reason)"]) {
+        await context.record(
+          "refused storing", "by \(title) at \(host)", outcome: .permissionDenied)
+      }
+      try await association.send(command.response(.notAuthorized, comment: reason))
+      return false
+    }
     if command.operation == .store, SOPClass.isStorage(classUID), command.hasData {
       let status =
         try await isQuery
@@ -116,6 +131,14 @@ struct Session: Sendable {
         command.response(command.operation == .echo ? .success : .unknownOperation))
     }
     return false
+  }
+
+  /// Returns why the peer may not send this object or request for commitment, or nil if it may.
+  private func refusal(of command: Command) -> String? {
+    guard [.store, .action].contains(command.operation) else { return nil }
+    // Neither a query nor the copy of a sent object changes the archive.
+    return isQuery || services.verifyingSender.isReturned(by: command, from: title)
+      ? rights.exclusion : rights.storeRefusal
   }
 
   private func store(_ command: Command) async throws -> Status {
@@ -173,6 +196,8 @@ struct Session: Sendable {
       services.queries.add(
         try draft.commit(.query, title: title, instanceUID: uid), object, over: association)
     } else if !services.verifyingSender.claims(draft, command, from: title) {
+      // The wait for a copy may have ended during its transfer.
+      guard rights.storeRefusal == nil else { return .notAuthorized }
       // If the UIDs differ, the PACS would ask for a commitment under one UID, and the object would
       // have another.
       guard header?.string(.instanceUID) ?? uid == uid,

@@ -37,6 +37,7 @@ final class SimilarQueries: Sendable {
   }
 
   private let context: GatewayContext
+  private let readers: Readers?
   private let state = Locked(State())
   /// Bounds the answers in memory.
   private let answering = AdmissionGate(name: "answers", places: 4, bytes: 1, queueLimit: 4096)
@@ -49,7 +50,10 @@ final class SimilarQueries: Sendable {
   /// The time after which the gateway stops retrying a query.
   private static let retryWindow = Duration.hours(1)
 
-  init(_ context: GatewayContext) { self.context = context }
+  init(_ context: GatewayContext, _ readers: Readers?) {
+    self.context = context
+    self.readers = readers
+  }
 
   func start() { state.withLock { $0.isStarted = true } }
 
@@ -147,6 +151,9 @@ final class SimilarQueries: Sendable {
     guard let purpose = settings.purpose,
       let pacs = settings.pacs(titled: query.title) ?? settings.pacsPeers.first
     else { throw RPCError(.failedPrecondition, "the configuration has no purpose") }
+    if let exclusion = await PeerRights(of: pacs.title, settings, readers).exclusion {
+      throw RPCError(.permissionDenied, exclusion)
+    }
     var file: [UInt8] = []
     for candidate in candidates where file.isEmpty {
       do {

@@ -36,6 +36,12 @@ final class VerifyingSender: Sendable {
     }.sorted(by: >)
   }
 
+  /// Whether the command brings the copy of an object that was sent to this PACS.
+  func isReturned(by command: Command, from title: String) -> Bool {
+    let key = Key(title: title, instanceUID: command.fields.string(.affectedInstance) ?? "")
+    return copies.withLock { $0[key] != nil } || isOfOwnMove(command)
+  }
+
   /// Takes a received object if it is the copy of an object that was sent to this PACS, and returns
   /// whether it is.
   func claims(_ draft: Spool.Draft, _ command: Command, from title: String) -> Bool {
@@ -45,9 +51,12 @@ final class VerifyingSender: Sendable {
       $0[key] = .arrived(draft)
       return true
     }
-    return isAwaited
-      || command.fields.string(.moveOriginator) == context.settings.title
-        && command.fields.integer(.moveOriginatorID) == Self.moveID
+    return isAwaited || isOfOwnMove(command)
+  }
+
+  private func isOfOwnMove(_ command: Command) -> Bool {
+    command.fields.string(.moveOriginator) == context.settings.title
+      && command.fields.integer(.moveOriginatorID) == Self.moveID
   }
 
   func send(_ file: SpoolFile, to pacs: PACSPeer) async throws -> SendInstanceReply {

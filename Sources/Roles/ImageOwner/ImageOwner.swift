@@ -191,12 +191,20 @@ public final class ImageOwner: Sendable {
   private func listEntries(_ request: ListEntriesRequest, _ context: CallContext) async throws
     -> ListEntriesReply
   {
-    if request.target != nil { try await link.require(context) }
-    if request.onlySubjects {
-      let resolver = try TargetResolver(Draft(at: self, context))
-      return ListEntriesReply(
-        subjectIDs: try await resolver.erasedIDs(of: request.target ?? SubjectTarget()))
+    if context.caller?.roles.contains(.uploader) == false {
+      // An officer must not learn files, or the ids that belong to a name.
+      guard request.onlySubjects, case .id(let id) = request.target?.name,
+        request.target == SubjectTarget(name: .id(id)), Subject(id) != nil
+      else { throw RPCError(.permissionDenied, "this needs the role uploader") }
     }
+    if request.onlySubjects {
+      return try await admitted(context) {
+        let resolver = try TargetResolver(Draft(at: self, context))
+        return ListEntriesReply(
+          subjectIDs: try await resolver.erasedIDs(of: request.target ?? SubjectTarget()))
+      }
+    }
+    if request.target != nil { try await link.require(context) }
     var names: [[UInt8]] = []
     if let target = request.target {
       switch try await TargetResolver(Draft(at: self, context)).resolve([target], .samples)[0] {

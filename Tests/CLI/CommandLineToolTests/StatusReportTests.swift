@@ -35,6 +35,17 @@ import Testing
     #expect(answers.health.margin == 0)
   }
 
+  @Test mutating func filesThatOnlyAGatewayHasAreNotYetSafe() {
+    report.state?.slaves = []
+    var gateway = DaemonReport(role: .gateway, address: "h:2", node: "gateway-1")
+    gateway.add(DaemonStatusReply(unsafeFiles: UnsafeFiles(waiting: 2)))
+    report.daemons.append(gateway)
+    #expect(answers.lines[2].hasSuffix("not yet safe: 2 acknowledged files only at gateway-1"))
+    #expect(report.isHealthy)
+    report.daemons[1].unsafeFiles?.refused = 1
+    #expect(answers.lines[2].contains("3 acknowledged files") && !report.isHealthy)
+  }
+
   @Test mutating func aSiteStoresWhileOneOwnerAndTheJournalWork() {
     report.daemons[0].problem = "full"
     #expect(answers.health.storeProblem == "mo-1: full" && answers.health.findProblem == nil)

@@ -57,11 +57,11 @@ import Testing
     gateway: Similar
     gateway uploader: CheckInstances
     uploader: DiscardRefused SyncDay SendInstance
-    uploader: Move ListObjections ListEntries
+    uploader: Move ListObjections
     uploader admin operator: OwnerStatus GatewayStatus
     uploader admin: RetryRefused
     uploader: ImageOwner/CompleteID
-    uploader officer: Withhold
+    uploader officer: Withhold ListEntries
     mo: CheckExcluded
     participant: SupportTraining
     uploader officer auditor: ListGrants

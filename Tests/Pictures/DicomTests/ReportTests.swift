@@ -45,13 +45,15 @@ import Testing
   @Test(arguments: ["\r", "\n", "\r\n"]) func eachResultIsReadOrSkippedWithAReason(end: String)
     throws
   {
+    let patient = HL7Patient(
+      ids: ["7", "8"], issuers: ["A", ""], name: "Albers^Anna", birthDate: "19580714", sex: "F")
     let expected = [
       HL7Result(
         accession: "A1", code: "C71.1", system: "ICD-10", meaning: "Glioma", isPathology: true,
         date: "20240305120000",
-        text: "Glioma\nH&E stain\nGrade 4\nDone", patientIDs: ["7", "8"]),
-      HL7Result(accession: "A2", patientIDs: ["7", "8"], skipped: "the result is not final"),
-      HL7Result(accession: "A3", text: "Normal", patientIDs: ["7", "8"]),
+        text: "Glioma\nH&E stain\nGrade 4\nDone", patient: patient),
+      HL7Result(accession: "A2", patient: patient, skipped: "the result is not final"),
+      HL7Result(accession: "A3", text: "Normal", patient: patient),
       HL7Result(skipped: "the message is no result"),
     ]
     var results = try HL7Result.read(Array(hl7.replacing("\n", with: end).utf8)[...])

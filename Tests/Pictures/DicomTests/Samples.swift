@@ -52,7 +52,7 @@ func compressed(_ codec: Int, _ fragments: [ArraySlice<UInt8>]) -> [UInt8] {
 
 let hl7 = #"""
   MSH|^~\&|LAB||||20240305||ORU^R01|1|P|2.5
-  PID|||7^^^A~8
+  PID|||7^^^A&1.2.3&ISO^MR~8||Albers^Anna^^^Dr||195807140830|F
   OBR|1|P1|A1||||20240304|||||||||||||||202403051200||SP|F
   OBX|1|CWE|DX||C71.1^Glioma^I10||||||F
   OBX|2|FT|TEXT||H\T\E stain\.br\Grade 4~Done||||||F

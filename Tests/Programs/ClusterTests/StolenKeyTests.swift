@@ -23,8 +23,8 @@ enum SafetyCheck {
   @Test(arguments: SafetyCheck.isFull ? Victim.allCases : [.leader])
   func aStolenKeyRaisesAnAlarmAndTheRunbookRestoresEveryImage(of victim: Victim) async throws {
     try await TestCluster.run(slaves: SafetyCheck.isFull ? 5 : 3) { cluster in
-      // The thief knows a genuine order, for a file that is stored again.
-      let folder = try await cluster.phantoms(SafetyCheck.isFull ? 80 : 21)
+      // The thief knows a genuine order.
+      let folder = try await cluster.phantoms(SafetyCheck.isFull ? 81 : 22)
       for (number, slice) in TestFiles.series(SafetyCheck.isFull ? 20 : 2).enumerated() {
         try Data(slice).write(to: URL(fileURLWithPath: "\(folder)/slice-\(number).dcm"))
       }

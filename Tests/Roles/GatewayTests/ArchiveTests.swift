@@ -1,4 +1,5 @@
 import Base
+import DaemonSupport
 import Dicom
 import Messages
 import RPC
@@ -50,6 +51,31 @@ import Testing
         request, at: hospital.address, loop: hospital.loop, timeout: .seconds(100)
       ) { #expect(await $0.accepts(Syntax(privateClass))) }
     }
+  }
+
+  @Test func catchUpCountsErasedInstancesAndDoesNotFetchThem() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { state in
+        state.erased = ["3.1"]
+        state.archived = ["3.1": slice(1), "3.2": slice(2)]
+      }
+      let parts = try await hospital.catchUp()
+      #expect(parts.map { [$0.instances, $0.missing, $0.fetched, $0.erased] } == [[2, 1, 1, 1]])
+      #expect(hospital.gateway.status.receivedObjects == 1)
+    }
+  }
+
+  @Test(arguments: [
+    ("", "192.0.2.10", false), ("", "pacs.example", false), ("", "127.0.0.1", true),
+    ("", "::1", true), ("read_without_tls = true", "192.0.2.10", true),
+    ("tls_name = 'pacs.example'", "192.0.2.10", true),
+  ])
+  func aPeerOnAnotherMachineReadsOnlyWithTLSOrAnException(
+    setting: String, host: String, mayRead: Bool
+  ) throws {
+    let text = "[[pacs]]\ntitle = 'A'\nfrom = ['::/0']\naddress = 'pacs.example:104'\n\(setting)"
+    let peer = try PACSPeer(ConfigurationFile(path: "pacs.toml", text: text).tables("pacs")[0])
+    #expect(((try? peer.requireProtectedLink(at: host)) != nil) == mayRead)
   }
 
   @Test func anIdleAssociationIsReleased() async throws {

@@ -184,7 +184,8 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     let states = instanceUIDs.map { [state] uid in
       let isStored = state.stored[uid] != nil
       return InstanceState(
-        stored: isStored, intact: isStored && !state.damaged.contains(uid), classUid: privateClass)
+        stored: isStored, intact: isStored && !state.damaged.contains(uid), classUid: privateClass,
+        erased: state.erased.contains(uid))
     }
     return Dictionary(zip(instanceUIDs, states)) { $1 }
   }

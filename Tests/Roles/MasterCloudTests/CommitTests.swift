@@ -135,13 +135,23 @@ import Testing
     try await sample.store(late)
   }
 
-  @Test func anErasureCoversAllCopiesAndOnlyAPersonOverridesIt() async throws {
+  @Test func anErasureCoversAllCopiesButAnOldEntryMayOverrideIt() async throws {
     try await sample.commit(object.removal)
     try await sample.store(object.copy(2))
     try await sample.apply(.erase(object.id))
     #expect(try await sample.records().map { $0.files.map(\.erased) } == [[true, false, false]])
     #expect(try await sample.outcome(of: object.copy(3)).reason == .instanceErased)
     try await sample.outcome(of: object.copy(3), overridesErasure: true).check()
+  }
+
+  @Test func theLogRefusesAnErasedFileWithoutAnInstanceOnlyFromLevelTwo() async throws {
+    for (seed, reason) in [(3, nil), (4, .instanceErased)] as [(UInt64, Reason?)] {
+      try await sample.apply(.erase(object.fileID, order: seed))
+      var copy = object.copy(seed)
+      copy.record.files[0].instanceToken = []
+      #expect(try await sample.outcome(of: copy).reason == reason)
+      try await sample.apply(.raiseLevel(RaiseLevel(level: 2)))
+    }
   }
 
   @Test func aBudgetHoldsForOneCallerOfOneSiteForADay() async throws {

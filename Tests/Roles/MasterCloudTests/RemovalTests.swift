@@ -177,7 +177,7 @@ import Testing
     let foreign = SampleObject(2)
     _ = try await foreign.put(on: harness.channel(.imageOwner, "north/mo-1"))
     let order = ErasureOrder(
-      number: 5, site: "main", subjectIDs: [object.fileID, foreign.fileID, object.fileID])
+      number: 5, site: "main", subjectIDs: [object.series, foreign.fileID, object.series])
     let expected = ErasureOutcome(
       number: 5, erasedFiles: 1, unknownIDs: [foreign.fileID], undoDays: 14)
     #expect(try await carryOut(order) == expected)
@@ -185,9 +185,11 @@ import Testing
     #expect(try await harness.shadowsOnSlaves() == 3)
     var copy = object.copy(3)
     copy.record.files[0].instanceToken = []
-    _ = try await harness.store(copy)
+    #expect(await rpcError { [copy] in try await harness.store(copy) }?.reason == .instanceErased)
+    let later = object.sibling(4)
+    _ = try await harness.store(later)
     #expect(try await carryOut(order) == expected)
-    #expect(try await harness.returns(copy))
+    #expect(try await harness.returns(later))
     #expect(try await harness.master.state.counts().files == 2)
   }
 

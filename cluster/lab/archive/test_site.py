@@ -87,6 +87,7 @@ def test_a_site_leaves_with_all_files_labels_objections_and_lists(lab, sites):
     empty = Sites(lab, "--no-web")
     summary = empty.cluster.command("import", lab.root / "first")[-1]
     assert _export(empty, lab.root / "second") == (files, tables)
+    empty.cluster.wait_until_working()
     withheld = empty.lines("file", "ls", "--files", "--patient", "OBJECTS")
     assert [file["withheld"] for file in withheld] == [True] * 4
     print(f"  both exports have the same files ({len(files)}), labels ({summary['labels']}),"

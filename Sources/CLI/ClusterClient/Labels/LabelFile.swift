@@ -21,6 +21,8 @@ package struct LabelAssignment: Equatable, Sendable {
   /// The Patient IDs from an HL7 result, as a guard against labelling the wrong patient: the
   /// patient of `target` must have one of them. An empty list allows any patient.
   package var patientIDs: [String] = []
+  /// What else an HL7 result says about its patient. The stored files must not contradict it.
+  var described: PatientDescription?
   /// The reason why this entry of a file of labels is ignored, or an empty string if its labels are
   /// to be set.
   package var skipped = ""
@@ -98,7 +100,10 @@ package struct LabelFile {
       target: .accession(result.accession),
       labels: labels.filter { !$0.value.isEmpty || $0.key == Label.report && result.withdraws })
     row.origin = origin(line: result.line)
-    row.patientIDs = result.patientIDs
+    let patient = result.patient
+    row.patientIDs = patient.ids
+    row.described = PatientDescription(
+      name: patient.name, birthDate: patient.birthDate, sex: patient.sex, issuers: patient.issuers)
     row.skipped = result.skipped
     return row
   }

@@ -89,7 +89,8 @@ package struct Labeller: Sendable {
   private static func steps(of row: LabelAssignment, at index: Int) throws -> [Step] {
     guard case .path(let path) = row.target else {
       let target = SubjectTarget(
-        name: row.target.name, widenedTo: row.level, patientIDs: row.patientIDs)
+        name: row.target.name, widenedTo: row.level, patientIDs: row.patientIDs,
+        described: row.described)
       return [Step(row: index, target: target)]
     }
     guard Runtime.disk.exists(path) else { return [] }

@@ -39,6 +39,18 @@ struct ClusterAnswers {
     return text
   }
 
+  /// The end of the answer "safe" if gateways have files that the archive lacks, or an empty text.
+  private var spooled: String {
+    let holders = report.daemons.filter { $0.unsafeFiles?.count ?? 0 > 0 }
+    if holders.isEmpty { return "" }
+    return "; not yet safe: \(Units.count(unsafeFiles, "acknowledged file")) only at "
+      + holders.map(\.name).joined(separator: ", ")
+  }
+
+  private var unsafeFiles: UInt64 {
+    report.daemons.reduce(0) { $0.addingClamped($1.unsafeFiles?.count ?? 0) }
+  }
+
   private var reading: String {
     if health.slavesInUse.isEmpty { return "unknown" }
     let unread = health.slavesInUse.count { $0.lastFullScrubMilliseconds == 0 }
@@ -64,7 +76,7 @@ struct ClusterAnswers {
     return [
       "can store:       \(answer(health.storeProblem, warning: storeWarning))",
       "can find:        \(answer(health.findProblem, warning: findWarning))" + outage,
-      "safe:            \(safety)",
+      "safe:            \(safety)" + spooled,
       "all bytes read:  \(reading)",
     ]
   }
@@ -77,6 +89,7 @@ struct ClusterAnswers {
   func add(to line: inout JSONObject) {
     line["can_store"] = .bool(health.storeProblem == nil)
     line["can_find"] = .bool(health.findProblem == nil)
+    line["not_yet_safe_files"] = JSONValue(unsafeFiles)
     line["slaves_may_fail"] = JSONValue(health.margin)
     line["all_read_milliseconds"] = JSONValue(health.allReadAt?.milliseconds ?? 0)
   }

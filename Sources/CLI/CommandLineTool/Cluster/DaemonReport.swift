@@ -24,6 +24,8 @@ struct DaemonReport: Sendable {
   var workers: [WorkerStatus] = []
   /// The daemon's alarms, both open and acknowledged.
   var alarms: [RaisedAlarm] = []
+  /// The acknowledged files that only this daemon has; nil unless it is a gateway.
+  var unsafeFiles: UnsafeFiles?
   /// The channel over which the daemon itself has listed its alarms.
   var channel: Channel?
 
@@ -74,6 +76,7 @@ struct DaemonReport: Sendable {
     if node.isEmpty { node = reply.node }
     version = reply.version.shortened(toBytes: 40)
     workers = reply.workers
+    unsafeFiles = reply.unsafeFiles
     alarms = Array(reply.alarms.prefix(100))
     problem = [reply.problem, problem].filter { !$0.isEmpty }.joined(separator: "; ")
     guard problem.isEmpty, let stuck = reply.stuckWorker else { return }
@@ -86,6 +89,7 @@ struct DaemonReport: Sendable {
     if node.isEmpty { node = entry.node }
     guard channel == nil else { return }
     let verdict = entry.verdict ?? NodeVerdict()
+    unsafeFiles = verdict.unsafeFiles
     if problem.isEmpty, entry.reports { problem = verdict.problem }
     let actions = verdict.alarms.isEmpty && isHolding ? ["loss"] : verdict.alarms
     alarms = actions.map {

@@ -56,6 +56,12 @@ struct SafetyReport {
     if let missing = report.state?.missingKeys, !missing.isEmpty {
       faults.append(missing.missingKeysText)
     }
+    for daemon in report.daemons {
+      guard let refused = daemon.unsafeFiles?.refused, refused > 0 else { continue }
+      faults.append(
+        "the archive has refused \(Units.count(refused, "file")) that \(daemon.name) has"
+          + " acknowledged; 'sfmedir admin pacs status' says why")
+    }
     if report.state == nil, report.daemons.contains(where: { $0.role == .master }) {
       faults.append(
         "no master serves; if the voters cannot be started, see the runbook restore")

@@ -12,8 +12,8 @@ struct StatusCommand: ClusterCommand {
     discussion: """
       The first lines say whether your site can store and find, up to when everything is safe, and \
       when all bytes were read. The cluster is healthy if all registered daemons work, no alarm is \
-      open, and no key and no shadow of any file is known to be missing. The admin of a site sees \
-      its daemons, the slaves and the files.
+      open, no key and no shadow of any file is known to be missing, and no gateway keeps a \
+      refused file. The admin of a site sees its daemons, the slaves and the files.
 
       EXAMPLE
         sfmedir status
@@ -34,6 +34,7 @@ struct StatusCommand: ClusterCommand {
       applied_index, level, upgrade_unfinished, upgrade_awaits, repair \
       {\(RepairStatus.keys)}, missing_keys, journal {\(JournalStatus.keys)}, \
       placement_problem, tolerated_slaves, can_store, can_find, slaves_may_fail, \
+      not_yet_safe_files (only a gateway has them), \
       all_read_milliseconds, delayed_erasures, works (healthy apart from alarms), \
       operator_certificate_expires_milliseconds, healthy. With --workers \
       only a line {"type":"worker"} for each job with node, \(WorkerStatus.keys).

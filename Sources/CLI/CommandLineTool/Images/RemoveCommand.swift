@@ -12,7 +12,9 @@ struct RemoveCommand: ClusterCommand {
       Removed files are hidden at once. They can be restored for 14 days (undo_days of the \
       masters) and are erased then; 'sfmedir ls --removed' lists them. Erasing sooner takes \
       several officers and ends with a signed receipt. An officer who is no uploader must give \
-      whole ids. Slaves destroy the last byte after their own undo_days.
+      whole ids. Slaves destroy the last byte after their own undo_days. Erased files cannot be \
+      stored again. If an id may belong to several people, nothing is removed or erased; give the \
+      ids of one person's studies then.
 
       EXAMPLE
         sfmedir rm ef3a5c81d2e1
@@ -25,8 +27,9 @@ struct RemoveCommand: ClusterCommand {
       series, studies, patients, failed, not_tried, command_id. With --undo: restored instead of \
       removed. With --erase: a line as in 'sfmedir admin erasure' for each 1000 ids.
 
-      Exit codes: 0 all done; 1 some were not found or failed; 66 the only id was not found; 69 or \
-      75 no owner or no leader replied to the first call; 75 signatures are missing.
+      Exit codes: 0 all done; 1 some were not found or failed; 65 an id may belong to several \
+      people; 66 the only id was not found; 69 or 75 no owner or no leader replied to the first \
+      call; 75 signatures are missing.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -107,6 +110,11 @@ struct RemoveCommand: ClusterCommand {
     others.words = []
     for word in targets.words {
       if let id = IDPrefix(word)?.whole, let subject = Subject(id) {
+        // Only an owner can tell whether strangers share a patient's id.
+        if subject.level == .patient {
+          let named = Targets.Named(text: word, target: SubjectTarget(name: .id(id)))
+          _ = try await erasedSubjects(of: named, in: cluster)
+        }
         ids.append(subject)
       } else {
         others.words.append(word)
@@ -116,14 +124,35 @@ struct RemoveCommand: ClusterCommand {
       try cluster.require(.uploader)
       let owner = try cluster.remote(.imageOwner)
       for named in try await others.resolved(by: IDCompletion(owner)) {
-        let request = ListEntriesRequest(target: named.target, onlySubjects: true)
-        let found = try await owner.call(ImageOwnerMethods.listEntries, request).subjectIDs
-          .compactMap { Subject($0) }
+        let found = try await erasedSubjects(of: named, in: cluster)
         if found.isEmpty { throw CommandFailure.unknown(named.text) }
         ids += found
       }
     }
     var seen: Set<Subject> = []
     return ids.filter { seen.insert($0).inserted }
+  }
+
+  /// Returns what an erasure of the target must name. If that may be several people, throws a
+  /// failure that lists them.
+  private func erasedSubjects(of named: Targets.Named, in cluster: ClusterConnection) async throws
+    -> [Subject]
+  {
+    let owner = try cluster.remote(.imageOwner)
+    do {
+      let request = ListEntriesRequest(target: named.target, onlySubjects: true)
+      return try await owner.call(
+        ImageOwnerMethods.listEntries, request, during: printable(named.text), seconds: 600
+      ).subjectIDs.compactMap { Subject($0) }
+    } catch var failure as CommandFailure {
+      guard failure.reason == .severalPatients else { throw failure }
+      failure.advice = "nothing was erased; an uploader who runs this command sees all candidates"
+      if cluster.person.roles.contains(.uploader),
+        let candidates = try? await ErasureCandidates(of: named.target, at: owner)
+      {
+        failure.advice = "nothing was erased; the candidates are \(candidates.text)"
+      }
+      throw failure
+    }
   }
 }

@@ -93,6 +93,12 @@ struct UploadCommand: ClusterCommand {
       output.remark(
         "series that were already stored stay where they are; see 'sfmedir admin collection move'")
     }
+    if report.allStored, report.storedNothing, report.dropped > 0 {
+      throw CommandFailure(
+        .badInput,
+        "nothing was stored: the archive has left out \(Units.count(report.dropped, "file"))",
+        advice: "--json says why each file was skipped")
+    }
     if report.allStored, report.storedNothing {
       throw CommandFailure(
         .badInput,

@@ -159,14 +159,15 @@ struct PacsSyncCommand: ClusterCommand {
     abstract: "Fetch the instances that a PACS has and SFMedIR lacks.",
     discussion: """
       Asks the PACS for each study date. Fetched instances go through the gateway's spool. Files \
-      that were removed here come back if the PACS still has them. Nothing is ever deleted.
+      that were removed here come back if the PACS still has them. Erased ones are counted, and \
+      stay out. Nothing is ever deleted.
 
       EXAMPLE
         sfmedir admin pacs sync --since 2026-03-01
 
       JSON: a line {"type":"study"} for each study that differs with study_uid, study_date, \
-      in_pacs, missing, fetched, problem, and with --compare not_in_pacs (file ids); then one \
-      {"type":"summary"} with in_pacs, missing, fetched, and with --compare not_in_pacs.
+      in_pacs, missing, fetched, erased, problem, and with --compare not_in_pacs (file ids); then \
+      one {"type":"summary"} with in_pacs, missing, fetched, erased, and with --compare not_in_pacs.
 
       Exit codes: 0; 1 differences remain, or the PACS has cut a list.
       """)
@@ -183,6 +184,7 @@ struct PacsSyncCommand: ClusterCommand {
     var inPacs = 0
     var missing = 0
     var fetched = 0
+    var erased = 0
     var problem = ""
     var isCut = false
     var notInPacs: [String] = []
@@ -191,6 +193,7 @@ struct PacsSyncCommand: ClusterCommand {
       inPacs += Int(part.instances)
       missing += Int(part.missing)
       fetched += Int(part.fetched)
+      erased += Int(part.erased)
       isCut = isCut || part.isCut
       if !part.problem.isEmpty { problem = part.problem }
     }
@@ -241,7 +244,7 @@ struct PacsSyncCommand: ClusterCommand {
       }
       total.notInPacs += unseen.values.map(\.id)
       for (uid, study) in studies.sorted(by: { $0.key < $1.key })
-      where study.missing > 0 || study.isCut || !study.notInPacs.isEmpty {
+      where study.missing > 0 || study.erased > 0 || study.isCut || !study.notInPacs.isEmpty {
         var line: JSONObject = [
           "type": "study", "study_uid": .string(uid), "study_date": .string(date),
           "problem": .string(study.problem),
@@ -277,9 +280,11 @@ struct PacsSyncCommand: ClusterCommand {
     line["in_pacs"] = JSONValue(found.inPacs)
     line["missing"] = JSONValue(found.missing)
     line["fetched"] = JSONValue(found.fetched)
+    line["erased"] = JSONValue(found.erased)
     output.emit(line)
     var text = "\(name): \(found.inPacs) in the PACS, \(found.missing) missing here, "
     text += compare ? "\(found.notInPacs.count) only here" : "\(found.fetched) fetched"
+    if found.erased > 0 { text += ", \(found.erased) erased by officers" }
     if found.isCut, found.inPacs == 0 { text = name }
     output.print(printable(found.problem.isEmpty ? text : "\(text); \(found.problem)"))
   }

@@ -135,6 +135,10 @@ extension ClusterStatusReply {
   }
 }
 
+extension UnsafeFiles {
+  package var count: UInt64 { waiting.addingClamped(refused) }
+}
+
 extension SlaveHealth {
   /// The slave's state in one or two words for people, such as "ok" or "read-only".
   package var stateName: String {

@@ -21,6 +21,7 @@ typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
 typedef struct Sfmedir__V1__CompletionRequest Sfmedir__V1__CompletionRequest;
 typedef struct Sfmedir__V1__CompletionReply Sfmedir__V1__CompletionReply;
 typedef struct Sfmedir__V1__SlaveBucket Sfmedir__V1__SlaveBucket;
+typedef struct Sfmedir__V1__UnsafeFiles Sfmedir__V1__UnsafeFiles;
 
 
 /* --- enums --- */
@@ -422,6 +423,26 @@ struct  Sfmedir__V1__SlaveBucket
     , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
+/*
+ * The files that a gateway has acknowledged to their senders, and that the archive does not have.
+ */
+struct  Sfmedir__V1__UnsafeFiles
+{
+  ProtobufCMessage base;
+  /*
+   * The number of files that the gateway is still handing over.
+   */
+  uint64_t waiting;
+  /*
+   * The number of files that the archive has refused. A person must act.
+   */
+  uint64_t refused;
+};
+#define SFMEDIR__V1__UNSAFE_FILES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__unsafe_files__descriptor) \
+    , 0, 0 }
+
+
 /* Sfmedir__V1__Empty methods */
 void   sfmedir__v1__empty__init
                      (Sfmedir__V1__Empty         *message);
@@ -455,6 +476,9 @@ void   sfmedir__v1__completion_reply__init
 /* Sfmedir__V1__SlaveBucket methods */
 void   sfmedir__v1__slave_bucket__init
                      (Sfmedir__V1__SlaveBucket         *message);
+/* Sfmedir__V1__UnsafeFiles methods */
+void   sfmedir__v1__unsafe_files__init
+                     (Sfmedir__V1__UnsafeFiles         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__picture_remark__descriptor;
@@ -470,6 +494,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__unsafe_files__descriptor;
 
 PROTOBUF_C__END_DECLS
 

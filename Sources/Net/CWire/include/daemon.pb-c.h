@@ -142,10 +142,14 @@ struct  Sfmedir__V1__DaemonStatusReply
    * The node name of the daemon.
    */
   char *node;
+  /*
+   * The files that only this daemon has; absent unless it is a gateway.
+   */
+  Sfmedir__V1__UnsafeFiles *unsafe_files;
 };
 #define SFMEDIR__V1__DAEMON_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__daemon_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL }
 
 
 /* Sfmedir__V1__WorkerStatus methods */

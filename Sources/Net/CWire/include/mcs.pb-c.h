@@ -66,11 +66,6 @@ struct  Sfmedir__V1__PutObjectHeader
    */
   Sfmedir__V1__RowCommit *commit;
   /*
-   * Whether a person stores the files, so that an erasure of their instances does not keep them
-   * out.
-   */
-  protobuf_c_boolean overrides_erasure;
-  /*
    * The rows of the objects that this one replaces; empty for a new object. It must have exactly
    * their files that are not gone. `commit` then has only versions of the object's row, oldest
    * first.
@@ -80,7 +75,7 @@ struct  Sfmedir__V1__PutObjectHeader
 };
 #define SFMEDIR__V1__PUT_OBJECT_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_object_header__descriptor) \
-    , NULL, NULL, 0, 0,NULL }
+    , NULL, NULL, 0,NULL }
 
 
 /*
@@ -203,7 +198,7 @@ struct  Sfmedir__V1__NameMatch
    */
   protobuf_c_boolean rejected;
   /*
-   * Whether officers have erased the file with this instance token.
+   * Whether officers have erased the file with this id or instance token.
    */
   protobuf_c_boolean erased;
 };

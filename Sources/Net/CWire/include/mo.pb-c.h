@@ -26,6 +26,7 @@ typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesReq
 typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
 typedef struct Sfmedir__V1__InstanceState Sfmedir__V1__InstanceState;
 typedef struct Sfmedir__V1__SubjectTarget Sfmedir__V1__SubjectTarget;
+typedef struct Sfmedir__V1__PatientDescription Sfmedir__V1__PatientDescription;
 typedef struct Sfmedir__V1__LabelChange Sfmedir__V1__LabelChange;
 typedef struct Sfmedir__V1__LabelRequest Sfmedir__V1__LabelRequest;
 typedef struct Sfmedir__V1__TargetOutcome Sfmedir__V1__TargetOutcome;
@@ -508,10 +509,14 @@ struct  Sfmedir__V1__InstanceState
    * The SOP Class UID; empty if the description cannot be read.
    */
   char *class_uid;
+  /*
+   * Whether officers have erased the instance, so that it is never stored again.
+   */
+  protobuf_c_boolean erased;
 };
 #define SFMEDIR__V1__INSTANCE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__instance_state__descriptor) \
-    , 0, 0, (char *)protobuf_c_empty_string }
+    , 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 typedef enum {
@@ -539,6 +544,10 @@ struct  Sfmedir__V1__SubjectTarget
    */
   size_t n_patient_ids;
   char **patient_ids;
+  /*
+   * What else the caller knows about that patient. A change of labels fails if the files disagree.
+   */
+  Sfmedir__V1__PatientDescription *described;
   Sfmedir__V1__SubjectTarget__NameCase name_case;
   union {
     ProtobufCBinaryData file_digest;
@@ -550,7 +559,33 @@ struct  Sfmedir__V1__SubjectTarget
 };
 #define SFMEDIR__V1__SUBJECT_TARGET__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__subject_target__descriptor) \
-    , SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED, 0,NULL, SFMEDIR__V1__SUBJECT_TARGET__NAME__NOT_SET, {0} }
+    , SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED, 0,NULL, NULL, SFMEDIR__V1__SUBJECT_TARGET__NAME__NOT_SET, {0} }
+
+
+/*
+ * What a report says about its patient, besides the Patient IDs. Unknown values are empty.
+ */
+struct  Sfmedir__V1__PatientDescription
+{
+  ProtobufCMessage base;
+  /*
+   * The family name and the given name, with "^" between them.
+   */
+  char *name;
+  /*
+   * The birth date as YYYYMMDD.
+   */
+  char *birth_date;
+  char *sex;
+  /*
+   * The issuer of each of SubjectTarget.patient_ids.
+   */
+  size_t n_issuers;
+  char **issuers;
+};
+#define SFMEDIR__V1__PATIENT_DESCRIPTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_description__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -906,7 +941,8 @@ struct  Sfmedir__V1__ListEntriesRequest
    */
   protobuf_c_boolean with_stored_labels;
   /*
-   * Whether to return only the ids that an erasure must name.
+   * Whether to return only the ids that an erasure must name. The call fails with SeveralPatients
+   * if they may cover several people. Officers may ask only this, and only about an id.
    */
   protobuf_c_boolean only_subjects;
 };
@@ -1322,6 +1358,9 @@ void   sfmedir__v1__instance_state__init
 /* Sfmedir__V1__SubjectTarget methods */
 void   sfmedir__v1__subject_target__init
                      (Sfmedir__V1__SubjectTarget         *message);
+/* Sfmedir__V1__PatientDescription methods */
+void   sfmedir__v1__patient_description__init
+                     (Sfmedir__V1__PatientDescription         *message);
 /* Sfmedir__V1__LabelChange methods */
 void   sfmedir__v1__label_change__init
                      (Sfmedir__V1__LabelChange         *message);
@@ -1407,6 +1446,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__de
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__patient_description__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor;

@@ -224,10 +224,14 @@ struct  Sfmedir__V1__SyncedInstances
    * whole day.
    */
   protobuf_c_boolean is_cut;
+  /*
+   * The number of listed instances that officers have erased. They do not count as missing.
+   */
+  uint32_t erased;
 };
 #define SFMEDIR__V1__SYNCED_INSTANCES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__synced_instances__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*

@@ -120,8 +120,8 @@ struct  Sfmedir__V1__CommitUpload
    */
   Sfmedir__V1__RowCommit *commit;
   /*
-   * Whether a person stores the files, so that an erasure of their instances does not keep them
-   * out.
+   * Whether the files are stored although their instances were erased. No leader sets it any more,
+   * but logs may have such entries.
    */
   protobuf_c_boolean overrides_erasure;
   /*

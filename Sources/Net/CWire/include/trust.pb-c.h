@@ -813,10 +813,14 @@ struct  Sfmedir__V1__NodeVerdict
    * Whether one of the open alarms means that data may be lost.
    */
   protobuf_c_boolean has_loss;
+  /*
+   * The files that only this daemon has; absent unless it is a gateway.
+   */
+  Sfmedir__V1__UnsafeFiles *unsafe_files;
 };
 #define SFMEDIR__V1__NODE_VERDICT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_verdict__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, 0 }
+    , (char *)protobuf_c_empty_string, 0,NULL, 0, NULL }
 
 
 /*

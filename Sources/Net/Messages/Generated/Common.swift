@@ -309,3 +309,22 @@ public struct SlaveBucket: WireMessage, Equatable {
   }
 }
 
+public struct UnsafeFiles: WireMessage, Equatable {
+  public var waiting: UInt64 = 0
+  public var refused: UInt64 = 0
+
+  public init() {}
+  public init(
+    waiting: UInt64 = 0, refused: UInt64 = 0
+  ) {
+    self.waiting = waiting
+    self.refused = refused
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__UnsafeFiles>) { sfmedir__v1__unsafe_files__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__UnsafeFiles, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&waiting, &c.waiting)
+    try a.copy(&refused, &c.refused)
+  }
+}
+

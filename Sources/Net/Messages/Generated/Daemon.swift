@@ -95,17 +95,19 @@ public struct DaemonStatusReply: WireMessage, Equatable {
   public var alarms: [RaisedAlarm] = []
   public var problem: String = ""
   public var node: String = ""
+  public var unsafeFiles: UnsafeFiles?
 
   public init() {}
   public init(
     version: String = "", workers: [WorkerStatus] = [], alarms: [RaisedAlarm] = [],
-    problem: String = "", node: String = ""
+    problem: String = "", node: String = "", unsafeFiles: UnsafeFiles? = nil
   ) {
     self.version = version
     self.workers = workers
     self.alarms = alarms
     self.problem = problem
     self.node = node
+    self.unsafeFiles = unsafeFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DaemonStatusReply>) { sfmedir__v1__daemon_status_reply__init(c) }
@@ -115,6 +117,7 @@ public struct DaemonStatusReply: WireMessage, Equatable {
     try a.copy(&alarms, &c.alarms, &c.n_alarms)
     try a.copy(&problem, &c.problem)
     try a.copy(&node, &c.node)
+    try a.copy(&unsafeFiles, &c.unsafe_files)
   }
 }
 

@@ -5,17 +5,14 @@ public import CWire
 public struct PutObjectHeader: WireMessage, Equatable {
   public var record: ObjectRecord?
   public var commit: RowCommit?
-  public var overridesErasure: Bool = false
   public var replaces: [RowVersion] = []
 
   public init() {}
   public init(
-    record: ObjectRecord? = nil, commit: RowCommit? = nil, overridesErasure: Bool = false,
-    replaces: [RowVersion] = []
+    record: ObjectRecord? = nil, commit: RowCommit? = nil, replaces: [RowVersion] = []
   ) {
     self.record = record
     self.commit = commit
-    self.overridesErasure = overridesErasure
     self.replaces = replaces
   }
 
@@ -23,7 +20,6 @@ public struct PutObjectHeader: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__PutObjectHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
     try a.copy(&commit, &c.commit)
-    try a.copy(&overridesErasure, &c.overrides_erasure)
     try a.copy(&replaces, &c.replaces, &c.n_replaces)
   }
 }

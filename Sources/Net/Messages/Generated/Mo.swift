@@ -467,14 +467,16 @@ public struct InstanceState: WireMessage, Equatable {
   public var stored: Bool = false
   public var intact: Bool = false
   public var classUid: String = ""
+  public var erased: Bool = false
 
   public init() {}
   public init(
-    stored: Bool = false, intact: Bool = false, classUid: String = ""
+    stored: Bool = false, intact: Bool = false, classUid: String = "", erased: Bool = false
   ) {
     self.stored = stored
     self.intact = intact
     self.classUid = classUid
+    self.erased = erased
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__InstanceState>) { sfmedir__v1__instance_state__init(c) }
@@ -482,6 +484,7 @@ public struct InstanceState: WireMessage, Equatable {
     try a.copy(&stored, &c.stored)
     try a.copy(&intact, &c.intact)
     try a.copy(&classUid, &c.class_uid)
+    try a.copy(&erased, &c.erased)
   }
 }
 
@@ -497,15 +500,17 @@ public struct SubjectTarget: WireMessage, Equatable {
   public var name: Name?
   public var widenedTo: SubjectLevel = SubjectLevel(rawValue: 0)
   public var patientIDs: [String] = []
+  public var described: PatientDescription?
 
   public init() {}
   public init(
     name: Name? = nil, widenedTo: SubjectLevel = SubjectLevel(rawValue: 0),
-    patientIDs: [String] = []
+    patientIDs: [String] = [], described: PatientDescription? = nil
   ) {
     self.name = name
     self.widenedTo = widenedTo
     self.patientIDs = patientIDs
+    self.described = described
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SubjectTarget>) { sfmedir__v1__subject_target__init(c) }
@@ -541,6 +546,32 @@ public struct SubjectTarget: WireMessage, Equatable {
     }
     try a.copy(&widenedTo, &c.widened_to)
     try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
+    try a.copy(&described, &c.described)
+  }
+}
+
+public struct PatientDescription: WireMessage, Equatable {
+  public var name: String = ""
+  public var birthDate: String = ""
+  public var sex: String = ""
+  public var issuers: [String] = []
+
+  public init() {}
+  public init(
+    name: String = "", birthDate: String = "", sex: String = "", issuers: [String] = []
+  ) {
+    self.name = name
+    self.birthDate = birthDate
+    self.sex = sex
+    self.issuers = issuers
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientDescription>) { sfmedir__v1__patient_description__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PatientDescription, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&birthDate, &c.birth_date)
+    try a.copy(&sex, &c.sex)
+    try a.copy(&issuers, &c.issuers, &c.n_issuers)
   }
 }
 

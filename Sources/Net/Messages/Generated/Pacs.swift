@@ -158,11 +158,12 @@ public struct SyncedInstances: WireMessage, Equatable {
   public var instanceUids: [String] = []
   public var problem: String = ""
   public var isCut: Bool = false
+  public var erased: UInt32 = 0
 
   public init() {}
   public init(
     studyUid: String = "", instances: UInt32 = 0, missing: UInt32 = 0, fetched: UInt32 = 0,
-    instanceUids: [String] = [], problem: String = "", isCut: Bool = false
+    instanceUids: [String] = [], problem: String = "", isCut: Bool = false, erased: UInt32 = 0
   ) {
     self.studyUid = studyUid
     self.instances = instances
@@ -171,6 +172,7 @@ public struct SyncedInstances: WireMessage, Equatable {
     self.instanceUids = instanceUids
     self.problem = problem
     self.isCut = isCut
+    self.erased = erased
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SyncedInstances>) { sfmedir__v1__synced_instances__init(c) }
@@ -182,6 +184,7 @@ public struct SyncedInstances: WireMessage, Equatable {
     try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
     try a.copy(&problem, &c.problem)
     try a.copy(&isCut, &c.is_cut)
+    try a.copy(&erased, &c.erased)
   }
 }
 

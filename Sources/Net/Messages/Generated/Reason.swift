@@ -69,7 +69,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case unusableLabels = "UnusableLabels"
   /// a filter is too long, has an empty range, or has a text without words
   case unusableFilter = "UnusableFilter"
-  /// a UID or an accession number belongs to several patients
+  /// an id, a UID or an accession number may belong to several people, or to another one than stated
   case severalPatients = "SeveralPatients"
   /// no stored series has the UID of the query
   case noSuchSeries = "NoSuchSeries"
@@ -143,7 +143,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case instanceConflict = "InstanceConflict"
   /// a rejection note names this instance
   case instanceRejected = "InstanceRejected"
-  /// officers have erased this instance
+  /// officers have erased this file or instance
   case instanceErased = "InstanceErased"
   /// the DICOM object is cut off or cannot be decoded
   case damagedObject = "DamagedObject"

@@ -699,14 +699,17 @@ public struct NodeVerdict: WireMessage, Equatable {
   public var problem: String = ""
   public var alarms: [String] = []
   public var hasLoss: Bool = false
+  public var unsafeFiles: UnsafeFiles?
 
   public init() {}
   public init(
-    problem: String = "", alarms: [String] = [], hasLoss: Bool = false
+    problem: String = "", alarms: [String] = [], hasLoss: Bool = false,
+    unsafeFiles: UnsafeFiles? = nil
   ) {
     self.problem = problem
     self.alarms = alarms
     self.hasLoss = hasLoss
+    self.unsafeFiles = unsafeFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeVerdict>) { sfmedir__v1__node_verdict__init(c) }
@@ -714,6 +717,7 @@ public struct NodeVerdict: WireMessage, Equatable {
     try a.copy(&problem, &c.problem)
     try a.copy(&alarms, &c.alarms, &c.n_alarms)
     try a.copy(&hasLoss, &c.has_loss)
+    try a.copy(&unsafeFiles, &c.unsafe_files)
   }
 }
 

@@ -7,7 +7,7 @@ import SiteLibrary
 
 /// Serves C-FIND, C-MOVE and C-GET for one association (PS3.4, annex C).
 struct QueryProvider: Sendable {
-  let context: GatewayContext
+  let services: Services
   let connections: ReaderConnections
   let negotiation: Negotiation
   let host: String
@@ -22,6 +22,7 @@ struct QueryProvider: Sendable {
     negotiation.options.reduce(into: [:]) { $0[$1.key] = QueryModel($1.key)?.answer(to: $1.value) }
   }
 
+  private var context: GatewayContext { services.context }
   private var peer: String { "\(negotiation.callingTitle) at \(host)" }
 
   func serve(_ command: Command, _ model: QueryModel, over association: Association) async throws {
@@ -85,6 +86,7 @@ struct QueryProvider: Sendable {
       return try await requester.respond(
         .unknownDestination, comment: "the gateway has no [[pacs]] with this title")
     }
+    if let destination { try await admit(destination, for: purpose) }
     let library = connections.library(purpose: purpose)
     let (objects, unreadable) = try await objects(identifier, in: library, for: requester)
     let transfer = Transfer(objects, unreadable: unreadable, from: library, for: requester)
@@ -99,6 +101,20 @@ struct QueryProvider: Sendable {
       "sent objects", "\(transfer.summary): \(purpose)", of: connections.member,
       outcome: transfer.problem.isEmpty ? .ok : .aborted)
     try await transfer.conclude()
+  }
+
+  /// Throws unless a C-MOVE may send cases to this peer.
+  private func admit(_ destination: PACSPeer, for purpose: String) async throws {
+    do {
+      try destination.requireProtectedLink(at: destination.address.host)
+      if let exclusion = await services.rights(of: destination.title).exclusion {
+        throw RPCError(.permissionDenied, exclusion)
+      }
+    } catch {
+      await context.record(
+        "refused destination", purpose, of: connections.member, outcome: .permissionDenied)
+      throw error
+    }
   }
 
   private func objects(_ identifier: Identifier, in library: Library, for requester: Requester)

@@ -3,8 +3,9 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Raises alarms about callers who change many series or files within a day. The masters keep the
-/// sums of each caller's changes, so neither a restart nor a second owner resets them.
+/// Raises alarms about callers who give files another patient, or change many series or files
+/// within a day. The masters keep the sums of each caller's changes, so neither a restart nor a
+/// second owner resets them.
 final class ChangeAlarms: Sendable {
   private struct Raised: Hashable {
     let person: String
@@ -34,6 +35,18 @@ final class ChangeAlarms: Sendable {
       Raised(person: command.person, since: since, step: step), "mass change",
       "\(command.person) has changed \(SubjectCounts(series: sums.series, files: sums.files).text)"
         + " within a day; see 'sfmedir history --person \(command.person)'")
+  }
+
+  /// Raises an alarm if files of these studies have got another patient, however few they are.
+  ///
+  /// It is no alarm about loss: a PACS corrects patients every day, and erasures must not wait.
+  func noteNewPatient(of studies: [StudyID], by command: PlainRow.Command) async throws {
+    guard let first = studies.first?.shortID else { return }
+    let others = studies.count > 1 ? " and of \(studies.count - 1) more" : ""
+    let detail =
+      "\(command.person) has moved files of the study \(first)\(others) to another patient;"
+      + " see 'sfmedir history --person \(command.person)'"
+    try await audit?.record(AuditEvent(action: "patient changed", detail: detail, isAlarm: true))
   }
 
   /// Raises one alarm a day for a caller whose budget is spent.

@@ -95,9 +95,7 @@ struct Committer: Sendable {
         let cipher = PictureCipher(ObjectKeys(own: object.key))
         record.pictures = try ObjectCoder.remasked(record, cipher, keys: keys).pictures
       }
-      let header = PutObjectHeader(
-        record: record, commit: commit, overridesErasure: !context.isFromGateway)
-      let reply = try await put(object, header)
+      let reply = try await put(object, PutObjectHeader(record: record, commit: commit))
       shadowBytes = reply.shadowBytes
       return reply.commit ?? CommitReply()
     }
@@ -130,6 +128,8 @@ struct Committer: Sendable {
         owner.newObjects.signal()
       }
       try await owner.alarms.note(reply, of: command)
+      try await owner.alarms.noteNewPatient(
+        of: draft.studiesChangingPatient(by: rows, storing: record), by: command)
       return reply
     } catch let refusal as RPCError where refusal.reason == .tooManyRemovals {
       let problem =

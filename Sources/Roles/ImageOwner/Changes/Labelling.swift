@@ -33,7 +33,12 @@ struct Labelling {
 
   private func plan(_ changes: [LabelChange]) async throws -> [TargetOutcome] {
     let targets = changes.map { $0.target ?? SubjectTarget() }
-    let resolutions = try await TargetResolver(draft).resolve(targets, .objects)
+    var resolutions = try await TargetResolver(draft).resolve(targets, .objects)
+    // An import restores labels as they were.
+    if !isVerbatim {
+      resolutions = try await PersonCheck(draft: draft, purpose: .change)
+        .confirm(resolutions, of: targets)
+    }
     try await draft.load(zip(changes, resolutions).flatMap(studiesNamed).map(\.bytes), .samples)
     var outcomes = zip(changes, resolutions).map { change, resolution in
       TargetOutcome(resolution) { subjects, outcome in

@@ -24,14 +24,16 @@ struct Removal {
   }
 
   private mutating func plan(_ request: RemoveRequest) async throws -> [TargetOutcome] {
-    let resolutions = try await TargetResolver(draft).resolve(request.targets, .everything)
+    var resolutions = try await TargetResolver(draft).resolve(request.targets, .everything)
     if request.restores {
       let removed = resolutions.flatMap { (try? $0.get()) ?? [] }.flatMap(lastRemoval)
       try await draft.load(removed.map(\.file.instanceToken), .samples)
+    } else {
+      resolutions = try await PersonCheck(draft: draft, purpose: .destruction)
+        .confirm(resolutions, of: request.targets)
     }
     return resolutions.map { resolution in
       TargetOutcome(resolution) { subjects, outcome in
-        if !request.restores { try refuseNamesakes(among: subjects) }
         let files = try request.restores ? restore(subjects, &outcome) : remove(subjects)
         reached += files.map(\.file.fileID)
         outcome.counts = SubjectCounts(of: files)
@@ -39,21 +41,6 @@ struct Removal {
         outcome.changed = !files.isEmpty || subjects.contains(where: isDone)
       }
     }
-  }
-
-  /// Throws `SeveralPatients` if the subjects include several patients with DICOM files. Files with
-  /// one Patient ID and different birth dates may be of different people.
-  private func refuseNamesakes(among subjects: [Subject]) throws(RPCError) {
-    let patients = subjects.filter { subject in
-      subject.level == .patient
-        && draft.visibleFiles(of: subject).contains { $0.object.common.dicom != nil }
-    }
-    guard patients.count > 1 else { return }
-    let ids = patients.prefix(8).map { $0.bytes.hex.prefix(IDPrefix.shownDigits) }.sorted()
-    throw RPCError(
-      .severalPatients,
-      "patients with different birth dates have this Patient ID; name them by their ids: "
-        + ids.joined(separator: " "))
   }
 
   private func isDone(_ subject: Subject) -> Bool {

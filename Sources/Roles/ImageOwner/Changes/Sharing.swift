@@ -44,10 +44,16 @@ struct Sharing {
     -> [TargetOutcome]
   {
     let resolver = TargetResolver(draft)
-    let resolutions = try await resolver.resolve(targets, .descriptions)
+    var resolutions = try await resolver.resolve(targets, .descriptions)
     let subjects = resolutions.flatMap { (try? $0.get()) ?? [] }
     try await draft.load(subjects.compactMap { whole($0)?.bytes }, .everything)
-    let named = Set(subjects.flatMap(draft.visibleFiles).map(\.file.fileID))
+    // Doubt never keeps files in a shared collection.
+    if !collection.isEmpty {
+      resolutions = try await PersonCheck(draft: draft, purpose: .change)
+        .confirm(resolutions, of: targets)
+    }
+    let accepted = resolutions.flatMap { (try? $0.get()) ?? [] }
+    let named = Set(accepted.flatMap(draft.visibleFiles).map(\.file.fileID))
     var results: [SeriesID: Result<Move, RPCError>] = [:]
     return resolutions.map { resolution in
       TargetOutcome(resolution) { subjects, outcome in

@@ -50,9 +50,11 @@ struct TargetResolver {
 
   /// Returns the sorted ids that an erasure of the target names. A Patient ID also stands for a
   /// patient whose studies were all corrected, because their replaced copies still have that ID.
+  /// Throws `SeveralPatients` if the target may cover several people.
   func erasedIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
     var ids: Set<[UInt8]> = []
-    switch try await resolve([target], .samples)[0] {
+    let check = PersonCheck(draft: draft, purpose: .destruction)
+    switch try await check.confirm(resolve([target], .objects), of: [target])[0] {
     case .success(let subjects): ids = Set(subjects.map(\.bytes))
     case .failure(let error): if error.reason != .notStored { throw error }
     }

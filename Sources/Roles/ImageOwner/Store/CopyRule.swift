@@ -21,12 +21,12 @@ struct CopyRule {
     }
     let instance = file.instanceToken?.bytes ?? []
     let match = draft.found.match(instance)
+    if match.erased || draft.found.match(file.id.bytes).erased {
+      throw RPCError(.instanceErased, "officers have erased this file")
+    }
     if match.rejected { throw RPCError(.instanceRejected, "a rejection note names this instance") }
     let copies = draft.found.copies(instance)
     guard let stored = copies.first(where: draft.isVisible) else {
-      if match.erased, draft.context.isFromGateway {
-        throw RPCError(.instanceErased, "officers have erased this instance")
-      }
       // A removed copy counts too. Otherwise a rejection note would make room for forged pixels.
       if draft.context.hasRemovalBudget,
         !copies.contains(where: { $0.file.fileID == file.id.bytes })

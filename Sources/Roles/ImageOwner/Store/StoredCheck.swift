@@ -50,7 +50,7 @@ struct StoredCheck {
       let copy = draft.found.copies(token).first(where: draft.isVisible)
       guard let metadata = copy?.opened?.metadata, let dicom = metadata.dicom,
         dicom.instanceUid == uid
-      else { return InstanceState(stored: copy != nil) }
+      else { return InstanceState(stored: copy != nil, erased: draft.found.match(token).erased) }
       return InstanceState(stored: true, intact: metadata.damage.isEmpty, classUid: dicom.classUid)
     }
     return CheckInstancesReply(instances: states)

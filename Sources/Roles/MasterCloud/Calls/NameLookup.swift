@@ -66,11 +66,9 @@ struct NameLookup: Sendable {
     let objects = try table.matches(of: name, samples: request.samples)
     var match = NameMatch(
       index: UInt32(place), counts: objects.isEmpty ? nil : try table.counts(of: name))
-    if let token = InstanceToken(name) {
-      match.erased = try reader.exclusionTable.isErased(token, at: site)
-      if let study = StudyID(request.studyID) {
-        match.rejected = try reader.exclusionTable.isRejected(token, in: study, at: site)
-      }
+    match.erased = try reader.exclusionTable.isErased(name, at: site)
+    if let token = InstanceToken(name), let study = StudyID(request.studyID) {
+      match.rejected = try reader.exclusionTable.isRejected(token, in: study, at: site)
     }
     var findings = [Finding.name(match)] + objects.map { .object($0, index: match.index) }
     if let row = try reader.row(RowName(.consent, name), at: site) {

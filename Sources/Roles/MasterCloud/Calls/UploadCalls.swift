@@ -92,9 +92,7 @@ struct UploadCalls: Sendable {
     try await log.readBarrier()
     try await RecordRules.check(RecordRules.needs(of: record.pictures), against: queries.keys)
     try await RowRules.checkKeys(of: commit, at: record.site, against: queries.keys)
-    let draft = CommitUpload(
-      record: record, commit: commit, overridesErasure: header.overridesErasure,
-      replaces: header.replaces)
+    let draft = CommitUpload(record: record, commit: commit, replaces: header.replaces)
     if let reply = try await firstReply(to: draft, context) { return reply }
     try await queries.audit(commit, context)
     let sealed = try await ArrivingObject(of: record, from: call, entering: uploadsInMemory)

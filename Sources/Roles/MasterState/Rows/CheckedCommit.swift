@@ -163,7 +163,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
       if try exclusionTable.isRejected(token, in: study, at: site) {
         throw RPCError(.instanceRejected, "a rejection note names this instance")
       }
-      if !overridesErasure, try exclusionTable.isErased(token, at: site) {
+      if !overridesErasure, try exclusionTable.isErased(token.bytes, at: site) {
         throw RPCError(.instanceErased, "officers have erased this instance")
       }
     }

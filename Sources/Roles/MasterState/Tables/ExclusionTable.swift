@@ -1,9 +1,9 @@
 import Base
 import Messages
+import RPC
 import SQLite
 
-/// The table of the DICOM instances that must not be stored again, and of the files that must not
-/// be used for training.
+/// The table of the files and DICOM instances that must not be stored again, or used for training.
 package struct ExclusionTable: StateTable {
   package let database: Database
 
@@ -36,12 +36,19 @@ package struct ExclusionTable: StateTable {
     try noteChange(of: file.fileID, at: site)
   }
 
-  /// Returns whether officers have erased the DICOM instance with this token (the keyed hash of its
-  /// SOP Instance UID), and no person has stored it again.
-  package func isErased(_ token: InstanceToken, at site: String) throws -> Bool {
-    try database.hasRow(
-      "tombstones WHERE site = ? AND name = ? AND is_instance", [.text(site), .blob(token.bytes)])
-      && !fileTable.has(token.bytes, at: site)
+  /// Returns whether officers have erased a file or a DICOM instance, and no copy of it is visible.
+  ///
+  /// - Parameter name: A file id, or the token (keyed hash) of a SOP Instance UID.
+  package func isErased(_ name: [UInt8], at site: String) throws -> Bool {
+    try database.hasRow("tombstones WHERE site = ? AND name = ?", [.text(site), .blob(name)])
+      && !fileTable.has(name, at: site)
+  }
+
+  /// Throws `InstanceErased` if officers have erased one of the record's files.
+  func refuseErasedFiles(of record: ObjectRecord) throws {
+    for file in record.files where try isErased(file.fileID, at: record.site) {
+      throw RPCError(.instanceErased, "officers have erased this file")
+    }
   }
 
   /// Returns whether a file or a patient's data must not be used for training, because officers

@@ -31,7 +31,17 @@ package struct UploadTable: StateTable {
   package func check(_ upload: CommitUpload, at time: Timestamp) throws -> CommitReply? {
     if let reply = try firstReply(to: upload) { return reply }
     _ = try checked(upload, at: time)
+    try refuseErasedFiles(of: upload)
     return nil
+  }
+
+  /// Throws if the upload would bring back an erased file, also one without an instance token. A
+  /// rewrite only keeps files that are stored.
+  private func refuseErasedFiles(of upload: CommitUpload) throws {
+    guard let record = upload.record, upload.replaces.isEmpty, !upload.overridesErasure else {
+      return
+    }
+    try exclusionTable.refuseErasedFiles(of: record)
   }
 
   private func firstReply(to upload: CommitUpload) throws -> CommitReply? {
@@ -95,6 +105,8 @@ package struct UploadTable: StateTable {
     do {
       try keyTable.requireOpen([KeyID(sealing: upload.encryptedThreshold)])
       commit = try checked(upload, at: time)
+      // At the first level, other masters may apply this entry without the rule.
+      if try database.level() > ClusterLevel.first { try refuseErasedFiles(of: upload) }
     } catch let refusal as RPCError {
       // Something changed during the upload, so its shadows are garbage.
       try placementTable.discardPlacements(of: id, epoch: upload.epoch)

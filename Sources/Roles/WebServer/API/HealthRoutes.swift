@@ -25,6 +25,9 @@ struct HealthRoutes {
     func time(_ milliseconds: UInt64) -> JSONValue {
       milliseconds == 0 ? .null : .time(milliseconds)
     }
+    let unsafeFiles = nodes.reduce(UInt64(0)) {
+      $0.addingClamped($1.verdict?.unsafeFiles?.count ?? 0)
+    }
     let backlogs: JSONObject = [
       "shadows_to_repair": JSONValue(state.repair?.pendingShadows ?? 0),
       "shadows_without_slave": JSONValue(state.repair?.waitingShadows ?? 0),
@@ -38,6 +41,7 @@ struct HealthRoutes {
       "find_problem": .string(health.findProblem ?? ""),
       "find_doubt": .string(health.findWarning ?? ""), "slaves_may_fail": JSONValue(health.margin),
       "safe_until": time(state.journal?.safeUntilMilliseconds ?? 0),
+      "not_yet_safe_files": JSONValue(unsafeFiles),
       "all_read_at": time(health.allReadAt?.milliseconds ?? 0),
       "slaves": .list(state.slaves.map(Self.json)), "backlogs": .object(backlogs),
       "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
@@ -68,6 +72,7 @@ struct HealthRoutes {
       "node": .string(node.node), "role": .string(node.role), "reports": .bool(node.reports),
       "problem": .string(node.verdict?.problem ?? ""),
       "alarms": JSONValue(node.verdict?.alarms ?? []),
+      "refused_files": JSONValue(node.verdict?.unsafeFiles?.refused ?? 0),
     ]
   }
 }

@@ -18,6 +18,8 @@ const ADVICE = [
   [/^bucket/, "Check the bucket and its credentials.", "images-endangered"],
   [/^(lost|distrusted|bad shadows)$/, "Check its disk, and watch the repair.", "images-endangered"],
   [/^mass change|removal/, "Ask who has changed so much. A mistake can be undone.", "wrong-change"],
+  [/^patient changed$/, "Check that the files now have the right patient.", "wrong-change"],
+  [/^refused files$/, "'sfmedir admin pacs status' says why, and what to do.", "daemon-down"],
   [/unreadable|missing/, "Run 'sfmedir check' to learn which files are affected.", "audit-alarm"],
   [/^(forbidden|emergency|officer|root)/, "Ask an officer whether this was meant.", "key-stolen"],
   [/^(forged|false|rows)/, "A master may be in wrong hands. Call an operator now.", "voter-stolen"],
@@ -68,6 +70,8 @@ function answers(state) {
   const time = (words, value) => [words, h("time", moment(value))];
   const hasLoss = state.loss_alarms_at.length > 0;
   const safety = margin ? `${counted(margin, "slave")} may fail` : "No slave may fail";
+  const unsafe = state.not_yet_safe_files;
+  const spooled = unsafe > 0 && `not yet safe: ${counted(unsafe, "file")} only at a gateway`;
   return [
     store
       ? answer("Can store", "bad", "No", store)
@@ -76,11 +80,12 @@ function answers(state) {
       ? answer("Can find", "bad", "No", find)
       : answer("Can find", state.find_doubt ? "warning" : "good", "Yes", state.find_doubt),
     state.safe_until
-      ? answer("Safe", margin && !hasLoss ? "good" : "warning", safety, [
+      ? answer("Safe", margin && !hasLoss && !spooled ? "good" : "warning", safety, [
           time("up to ", state.safe_until),
           hasLoss && "; but an alarm about loss is open",
+          spooled && `; ${spooled}`,
         ])
-      : answer("Safe", "warning", "Unknown"),
+      : answer("Safe", "warning", "Unknown", spooled),
     state.all_read_at
       ? answer("All bytes read", "good", "Yes", time("those stored before ", state.all_read_at))
       : answer("All bytes read", "warning", state.slaves.length ? "Not yet" : "Unknown"),
@@ -96,9 +101,10 @@ function problems({ slaves, daemons, loss_alarms_at: holders }) {
   };
   const ill = slaves.filter(({ well }) => !well);
   const isListed = (list, name) => list?.some(({ node }) => node === name);
-  const ofDaemon = ({ node, reports, problem, alarms }) => [
+  const ofDaemon = ({ node, reports, problem, alarms, refused_files: refused }) => [
     !reports && !isListed(ill, node) && line(node, "it does not report", "silent"),
     problem && line(node, problem, "fault"),
+    refused > 0 && line(node, `the archive refuses ${counted(refused, "file")}`, "refused files"),
     alarms.map((alarm) => line(node, `alarm “${alarm}”`, alarm, true)),
   ];
   return [
