@@ -77,6 +77,7 @@ class Tour:
         press(page, "New token")
         page.get_by_label("Name", exact=True).fill("notebook")
         self.shoot("token-form")
+        page.get_by_label("(reader)").check()
         press(page, "Make")
         press(page, "Done")
         self.shoot("tokens")

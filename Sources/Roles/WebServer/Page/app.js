@@ -16,7 +16,7 @@ import {
   state,
 } from "/dom.js";
 import { followDrops } from "/drop.js";
-import { health } from "/health.js";
+import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
 import { forgetPictures } from "/stack.js";
@@ -52,24 +52,28 @@ let shown = new AbortController();
 // Why the reader must log in, or empty.
 let loginProblem = "";
 
-function setPerson(person) {
+function setPerson(person, isNewLogin = false) {
+  const isLogin = isNewLogin || person?.name !== session.person?.name;
   session.person = person;
   useStandIns();
   for (const node of document.querySelectorAll(".logged-in")) node.hidden = !person;
   const onlyResearches = `${person?.roles}` === "researcher";
   $("#to-health").hidden = onlyResearches;
+  if (isLogin) hideAlarms();
+  // The view reports it if the site does not answer.
+  if (isLogin && person && !onlyResearches) announceAlarms().catch(() => {});
   $("#person").textContent = (person?.title ?? "") + (onlyResearches ? " (research)" : "");
   $("#person").title = person ? `${person.name} at the site ${person.site}` : "";
 }
 
 // A link of someone else, also in another tab, replaces the session.
-function followPerson(person) {
+function followPerson(person, isNewLogin = false) {
   if (session.person && session.person.name !== person.name) {
     closeNotice();
     forgetPictures();
     notify(`You are now logged in as ${person.title}, not as ${session.person.title}.`, true);
   }
-  setPerson(person);
+  setPerson(person, isNewLogin);
 }
 
 // `providerLogout` is the address that ends the session at the provider too.
@@ -119,7 +123,7 @@ async function redeem(secret) {
     const { token, view, for_stand_ins } = await request("POST", "session", { token: secret });
     keepToken(token);
     setPerson(before);
-    followPerson(await get("session"));
+    followPerson(await get("session"), true);
     logInAtStandIns(session.person.stand_ins, for_stand_ins);
     if (view) history.replaceState(null, "", `#${view}`);
   } catch (error) {

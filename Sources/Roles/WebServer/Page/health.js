@@ -1,5 +1,6 @@
 // Whether the archive is safe: the answers of 'sfmedir status'. This view changes nothing.
-import { counted, h, moment, table } from "/dom.js";
+import { get, session } from "/api.js";
+import { $, button, counted, fill, h, moment, place, table } from "/dom.js";
 import { sheet } from "/lists.js";
 
 const REFRESH_MILLISECONDS = 5000;
@@ -35,7 +36,29 @@ function size(bytes) {
   return `${(bytes / 1024 ** power).toFixed(power ? 1 : 0)} ${unit}`;
 }
 
+const NAMED_ALARMS = 3;
+
+export const hideAlarms = () => (fill($("#alarms")).hidden = true);
+
+// Shows the open alarms above all views, because few people look into Health by themselves.
+export async function announceAlarms() {
+  const { name } = session.person;
+  const { daemons, loss_alarms_at: holders } = await get("health");
+  const kinds = [...new Set((daemons ?? []).flatMap(({ alarms }) => alarms))];
+  const named = kinds.slice(0, NAMED_ALARMS).map((kind) => `“${kind}”`);
+  if (kinds.length > NAMED_ALARMS) named.push(`${kinds.length - NAMED_ALARMS} more`);
+  if (holders.length) named.push("data may be lost");
+  if (!named.length || session.person?.name !== name || place().view === "health") return;
+  fill(
+    $("#alarms"),
+    h("span", `The archive has open alarms: ${named.join(", ")}.`),
+    h("a", { href: "#health" }, "What to do"),
+    button("×", hideAlarms, { "aria-label": "Hide the alarms" }),
+  ).hidden = false;
+}
+
 export function health({ signal }) {
+  hideAlarms();
   const view = sheet("Health", "health", signal, draw);
   const refresh = () =>
     setTimeout(() => signal.aborted || view.load().then(refresh), REFRESH_MILLISECONDS);

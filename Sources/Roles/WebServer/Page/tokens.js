@@ -44,9 +44,9 @@ function make(reload) {
     uploader: "store, label, remove, and list this site's cases",
   };
   const isAllowed = (role) => (role === "researcher" ? session.opensFiles() : session.has(role));
-  const roles = Object.keys(uses).filter(isAllowed).map((value, at) =>
-    h("input", { type: "checkbox", value, checked: at === 0 }),
-  );
+  const roles = Object.keys(uses)
+    .filter(isAllowed)
+    .map((value) => h("input", { type: "checkbox", value }));
   const fields = [
     field("Name", name),
     field("Days until it ends", days),
