@@ -124,9 +124,25 @@ public struct ServedEncoder: Sendable {
     return (String(match.1), String(match.2))
   }
 
+  /// Whether requests to a URL are encrypted, or stay on this machine.
+  private static func isConfidential(_ url: String) -> Bool {
+    if url.hasPrefix("https://") { return true }
+    guard let host = url.prefixMatch(of: #/http://(\[::1\]|[^:/]+)(?::\d+)?/\w/#)?.1 else {
+      return false
+    }
+    let numbers = host.split(separator: ".", omittingEmptySubsequences: false)
+    let isAddress = numbers.count == 4 && numbers.allSatisfy { UInt8($0)?.description == "\($0)" }
+    return host == "localhost" || host == "[::1]" || isAddress && numbers[0] == "127"
+  }
+
   private static func ask(_ url: String, _ body: [UInt8]?, seconds: Int, _ transport: Transport)
     throws(InferenceError) -> JSONObject
   {
+    // Check this here, so that a daemon with such a file starts, and names the problem.
+    guard isConfidential(url) else {
+      throw .unusable(
+        "its URL must begin with https://, because pictures would cross the network unencrypted")
+    }
     let reply: (status: Int, body: [UInt8])
     do { reply = try transport(url, body, seconds) } catch { throw .unreachable("\(error)") }
     // The text of an error may repeat the pixels, so it is not passed on.

@@ -12,7 +12,7 @@ private final class EchoServer: Sendable {
 
   func encoder(
     input: String = "[-1,1,32,32]", type: String = "UINT8", output: String = "[1,1024]",
-    url: String = "http://gpu:8080/v2/models/echo"
+    url: String = "https://gpu:8080/v2/models/echo"
   ) throws -> ServedEncoder {
     try ServedEncoder(url: url) { [self] _, body, _ in
       guard let body,
@@ -57,6 +57,26 @@ private final class EchoServer: Sendable {
     let encoder = try server.encoder()
     server.spoil.withLock { $0 = { $0.replacing(/"data":\[\d+,/, with: start) } }
     #expect(throws: InferenceError.self) { try encoder.verify(seconds: 1) }
+  }
+
+  @Test(arguments: [
+    ("localhost:8080", true), ("127.0.0.1", true), ("127.1.2.3:80", true), ("[::1]:8080", true),
+    ("gpu:8080", false), ("10.0.0.1", false), ("127.0.0.1.example", false),
+    ("localhost.example", false), ("127.0.0.999", false), ("[::2]", false),
+  ])
+  func plainHTTPReachesOnlyThisMachine(host: String, isLocal: Bool) throws {
+    let url = "http://\(host)/v2/models/echo"
+    #expect(((try? server.encoder(url: url)) != nil) == isLocal)
+    // A file that an earlier version has written still loads, but sends nothing.
+    var file = try #require(JSONObject(parsing: try server.encoder().file))
+    file["url"] = .string(url)
+    let requests = Locked(0)
+    let encoder = try ServedEncoder(file: Array(file.line.utf8)) { _, _, _ in
+      requests.withLock { $0 += 1 }
+      return (503, [])
+    }
+    #expect(throws: InferenceError.self) { try encoder.encode(planes, seconds: 1) }
+    #expect(requests.withLock { $0 } == (isLocal ? 1 : 0))
   }
 
   @Test func theVersionNamesTheModelAndNotItsServer() throws {

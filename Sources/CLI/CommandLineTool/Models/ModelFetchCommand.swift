@@ -16,7 +16,7 @@ struct ModelFetchCommand: ToolCommand {
 
       A URL names a model on your own inference server, such as Triton, KServe or MLServer. The \
       file then has only its address and its fingerprint. That server sees the pixels of all key \
-      slices and queries (docs/use/search.md).
+      slices and queries (docs/use/search.md), so it needs https://, except on this machine.
 
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
       configuration of owners and users (docs/operate/change-the-model.md).
@@ -77,9 +77,6 @@ struct ModelFetchCommand: ToolCommand {
     output.print(
       "\(printable(path)): version \(server.version.prefix(16)); name this file as 'encoder' of"
         + " all owners and users")
-    if !source.hasPrefix("https://") {
-      output.remark("warning: with http://, pictures reach the server unencrypted")
-    }
     return .success
   }
 
