@@ -105,6 +105,14 @@ d /var/lib/sfmedir/$role 0700 sfmedir-$role sfmedir-$role
 END
 }
 
+# install_seal_key ROLE: the unit and the script that encrypt the daemon's seal key.
+install_seal_key() {
+  local name=sfmedir-$1
+  install -D -m 755 "$packaging/seal-key.sh" "debian/$name/usr/libexec/$name/seal-key"
+  sed "s/@ROLE@/$1/g" "$packaging/units/seal-key.service" \
+    >"debian/$name/$units/$name-seal-key.service"
+}
+
 install_files() {
   local role file documents=debian/sfmedir/usr/share/doc/sfmedir
   install_program sfmedir 1
@@ -120,6 +128,7 @@ install_files() {
     install_program "sfmedir-$role" 8
     install_unit "sfmedir-$role" "$role"
   done
+  for role in mcs mo mu; do install_seal_key "$role"; done
   install_program sfmedir-reader 8
   install_unit sfmedir-mcs witness
   cat "$packaging"/units/{sfmedir-scs@.service,common.conf} \

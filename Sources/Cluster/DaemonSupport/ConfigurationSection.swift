@@ -192,15 +192,19 @@ extension ConfigurationSection {
   /// Reads the source of the daemon's seal key, which encrypts its other keys on disk: a program
   /// (`seal_key_command`) or a file (`seal_key_file`).
   ///
-  /// - Parameter stateDirectory: the folder with the file `seal.key`, which is used if neither
-  ///   setting exists. If nil, one of the settings is required.
+  /// Without these settings, the key is the systemd credential `seal-key`. Without systemd, or if
+  /// the file `seal.key` has not become that credential yet, it is that file.
+  ///
+  /// - Parameter stateDirectory: the folder of `seal.key`. If nil, one of the settings is required.
   public func sealKey(defaultIn stateDirectory: String? = nil) throws(ConfigurationError)
     -> SealKeySource
   {
     let file = "seal_key_file"
     let command = "seal_key_command"
     guard has(command) else {
-      let fallback = stateDirectory.map { "\($0)/seal.key" }
+      let fallback = stateDirectory.map { "\($0)/seal.key" }.map { plain in
+        Runtime.disk.exists(plain) ? plain : ServiceCredentials().path(of: "seal-key") ?? plain
+      }
       return .file(try required(file, optionalAbsolutePath(file) ?? fallback))
     }
     guard !has(file) else { throw invalid(command, "contradicts \(file): delete one of them") }
