@@ -17,6 +17,8 @@ struct DevConfigurationText {
   private func planner(preferring index: Int) -> Planner {
     var planner = Planner(cluster: DevPlan.cluster, keyControl: plan.nodes(.keyControl)[0].address)
     planner.isPublic = false
+    // The person of a practice cluster keeps all powers, and decides alone.
+    planner.policy = ["officers_needed = 1"]
     planner.sealKeyFile = folder.sealKeyFile
     planner.model = plan.modelPath
     // Once the encoder is fetched, the changed configuration makes `dev up` restart the daemon.

@@ -15,6 +15,7 @@ package struct ContainerVolumes {
   private var nodes: [PlannedNode] = []
   private var planner: Planner
 
+  /// The volume of the first person.
   private static let person = "operator-1"
 
   package init(in path: String, cluster: String) throws {
@@ -68,8 +69,7 @@ package struct ContainerVolumes {
           .initialize(joins: false)
       }
     }
-    try keyControl.admit(
-      Self.person, as: Role.people.subtracting([.researcher]), by: home + "/join")
+    try keyControl.admit(FirstPerson.name, as: FirstPerson.roles, by: home + "/join")
     let client = planner.client(
       stateDirectory: home + "/state", joinFile: home + "/join", comment: comment)
     try Runtime.disk.write(Array(client.utf8), to: configuration(Self.person))

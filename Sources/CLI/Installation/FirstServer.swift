@@ -20,10 +20,16 @@ package struct FirstServer {
   private var stage: Stage?
   private var services: [Service] = []
   private var planner: Planner
+  /// The buckets whose Object Lock the test of the stores has seen.
+  package private(set) var lockedStores: [Store] = []
 
   private static let progressPath = "/var/lib/sfmedir/installation.json"
-  /// The name of the first person, who has all roles but researcher.
-  private static let person = "admin"
+  package static let keyControlPath = Service("", .keyControl, host: "localhost").configurationPath
+  /// What the first person does after the officers have taken the powers over.
+  package static let maintenanceAdvice =
+    "to maintain the cluster, run on the key server: sfmedir-kce token --config \(keyControlPath)"
+    + " --node \(FirstPerson.name) --role operator,admin --out admin.join"
+    + " && sfmedir login admin.join --no-passphrase"
   package static let master = (node: "mcs-1", stateDirectory: "/var/lib/sfmedir/mcs")
 
   package var isRestored: Bool { stage == .restored }
@@ -60,7 +66,7 @@ package struct FirstServer {
     if stage == nil { try checkIsUnused() }
     plan(avoiding: [])
     for service in services { try service.check() }
-    try Store.test(stores)
+    lockedStores = try Store.test(stores)
   }
 
   private func isOfArchive(_ marker: StoreMarker?) -> Bool {
@@ -159,9 +165,8 @@ package struct FirstServer {
   /// Records that the archive is restored, so that a repeated command does not restore it again.
   package mutating func noteRestored() throws { try advance(to: .restored) }
 
-  /// Enrols and starts the daemons of this machine, and enrols the cluster's first person, who gets
-  /// all roles of people except `researcher`. Writes and returns that person's command-line
-  /// configuration.
+  /// Enrols and starts the daemons of this machine, and enrols the cluster's first person. Writes
+  /// and returns that person's command-line configuration.
   package func start() async throws -> ClientConfiguration {
     try await machine.start(services[0])
     for service in services.dropFirst() {
@@ -175,14 +180,15 @@ package struct FirstServer {
       }
       try await machine.start(service)
     }
-    let state = "\(clientPath.parentFolder)/\(planner.cluster).main.\(Self.person)"
+    let state = "\(clientPath.parentFolder)/\(planner.cluster).main.\(FirstPerson.name)"
     let text = planner.client(
-      stateDirectory: state, joinFile: nil, comment: "The first person, who has all roles.")
+      stateDirectory: state, joinFile: nil, comment: "The person who has installed this server.")
     try Runtime.disk.createDirectories(state)
     try Runtime.disk.write(Array(text.utf8), to: clientPath)
     let client = try ClientConfiguration.load(option: clientPath)
     if !hasIdentity(state) {
-      let file = try admit(Self.person, as: Role.people.subtracting([.researcher]))
+      let roles = try KeyControlConfiguration(path: Self.keyControlPath).rolesOfFirstPerson()
+      let file = try admit(FirstPerson.name, as: roles)
       _ = try await client.enrollment(logger: machine.logger).join(file, from: "the join file")
     }
     return client

@@ -52,7 +52,10 @@ package struct Planner: Sendable {
   package var encoder: String? = "/usr/share/sfmedir/models/encoder.safetensors"
   /// Lines of TOML for the first KCE; a standby inherits them. At first, one person is the only
   /// officer.
-  var policy = ["officers_needed = 1"]
+  package var policy = [
+    "# This counts only until two officers have joined. From then on, two must sign.",
+    "officers_needed = 1",
+  ]
   /// The address at which browsers reach the web server, or nil if there is no web server.
   package var page: Address?
 

@@ -74,15 +74,6 @@ package enum Store: Sendable, CustomStringConvertible {
     if case .folder(let path) = self { "\(path)/\(Self.ownPart)" } else { nil }
   }
 
-  /// What stores can share and lose together: the file system of a folder, or the server of a
-  /// bucket.
-  var carrier: String {
-    guard case .folder(let path) = self else { return String(description.split(separator: "/")[1]) }
-    var status = stat()
-    stat(path, &status)
-    return "\(status.st_dev)"
-  }
-
   /// Reads the marker that says whose store this is, or returns nil if the store is unused. Throws
   /// if the store has an archive without a marker.
   package func marker() throws -> StoreMarker? {
@@ -138,10 +129,13 @@ package enum Store: Sendable, CustomStringConvertible {
 
   /// Checks that each store works, by writing, reading and deleting a small test file. Throws if
   /// that fails, or if two of the stores turn out to be the same folder or bucket.
-  package static func test(_ stores: [Store]) throws {
+  ///
+  /// - Returns: the buckets whose Object Lock has refused to delete the test file.
+  @discardableResult
+  package static func test(_ stores: [Store]) throws -> [Store] {
     let name = "test-" + Runtime.entropy.bytes(8).hex
     var written: [Store] = []
-    defer { for store in written { try? store.remove(name) } }
+    defer { for store in written { _ = try? store.remove(name) } }
     for store in stores {
       if let other = try store.read(name) {
         throw CommandFailure(
@@ -156,7 +150,11 @@ package enum Store: Sendable, CustomStringConvertible {
         throw CommandFailure(.inputOutput, "\(store) does not return what it has stored")
       }
     }
-    while let store = written.popLast() { try store.remove(name) }
+    var locked: [Store] = []
+    while let store = written.popLast() {
+      if try !store.remove(name) { locked.append(store) }
+    }
+    return locked
   }
 
   private func read(_ name: String) throws -> [UInt8]? {
@@ -177,17 +175,22 @@ package enum Store: Sendable, CustomStringConvertible {
     }
   }
 
-  private func remove(_ name: String) throws {
+  /// Deletes a file. Returns false if Object Lock keeps it.
+  private func remove(_ name: String) throws -> Bool {
     try using { path in
       try Runtime.disk.remove("\(path)/\(name)")
       // This succeeds only if the test has made the folder.
       try? Runtime.disk.removeDirectory(path)
+      return true
     } bucket: { bucket in
+      var isDeleted = true
       for version in try bucket.versions() where version.key == name {
         do throws(BucketError) { try bucket.remove(version) } catch {
           guard case .locked = error.kind else { throw error }
+          isDeleted = false
         }
       }
+      return isDeleted
     }
   }
 

@@ -3,7 +3,8 @@
 package struct Survival {
   package let lines: [String]
 
-  package init(_ stores: [Store]) {
+  /// - Parameter locked: the buckets that a test has shown to have Object Lock.
+  package init(_ stores: [Store], locked: [Store]) {
     let folders = stores.filter { $0.folder != nil }
     var lines = ["It survives a power failure, and the loss of any one store."]
     if stores.count == 3 {
@@ -17,15 +18,14 @@ package struct Survival {
     } else {
       lines.append("It does NOT survive a fire or a theft that takes the disks of two folders.")
     }
-    for group in Dictionary(grouping: stores, by: \.carrier).sorted(by: { $0.key < $1.key })
-    where group.value.count > 1 {
-      let names = group.value.map(\.description).joined(separator: ", ")
-      let carrier = group.value[0].folder == nil ? "provider" : "disk"
-      lines.append("It does NOT survive the loss of the one \(carrier) that has \(names).")
-    }
+    lines += SharedCarrier.all(among: stores).map { "It does NOT survive the loss of \($0)." }
+    let buckets = stores.filter { $0.folder == nil }.map(\.description)
+    let open = buckets.filter { !locked.map(\.description).contains($0) }
     lines.append(
-      "An intruder with root on this server can read and destroy everything."
-        + (folders.count <= 1 ? " Object Lock keeps the buckets." : ""))
+      folders.count <= 1 && open.isEmpty
+        ? "An intruder with root on this server can read everything. Object Lock keeps the buckets."
+        : "An intruder with root on this server can read and destroy everything.")
+    lines += open.map { "\($0) has NO Object Lock: its credentials can delete its data." }
     self.lines =
       lines + ["While this server is down, nobody can work. 'sfmedir join' adds machines."]
   }

@@ -24,7 +24,8 @@ struct KeyControlCommand: AsyncParsableCommand {
       """,
     version: Build.version,
     subcommands: [
-      Run.self, Initialize.self, Unseal.self, Reseal.self, Promote.self, Token.self, Keys.self,
+      Run.self, Initialize.self, ConfirmSheet.self, Unseal.self, Reseal.self, Promote.self,
+      Token.self, Keys.self,
     ],
     defaultSubcommand: Run.self)
 }

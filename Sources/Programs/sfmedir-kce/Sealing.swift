@@ -59,7 +59,9 @@ struct SplitOptions: ParsableArguments {
     print("\(what) the key store \(settings.storePath)\(file)")
     guard let shares, let needed else {
       if let sheet {
-        print("the recovery sheet is \(sheet): print it, lock it away, delete the file")
+        let end =
+          sheet == settings.sheetPath ? "run 'sfmedir-kce confirm-sheet'" : "delete the file"
+        print("the recovery sheet is \(sheet): print it, \(end), lock the paper away")
       }
       return
     }
@@ -74,8 +76,9 @@ struct Initialize: ParsableCommand {
     abstract: "Make the seal key, the recovery sheet, the authority and the first keys.",
     discussion: """
       Never overwrites a key store. The recovery sheet restores the archive from the slaves. \
-      Without --sheet it goes to the state folder: print it, and delete it there. If the keys are \
-      split, no single person has them, and the daemon waits for 'sfmedir-kce unseal' at each start.
+      Without --sheet it goes to the state folder: print it, and run 'sfmedir-kce confirm-sheet'. \
+      If the keys are split, no single person has them, and the daemon waits for 'sfmedir-kce \
+      unseal' at each start.
 
       Example:
         sfmedir-kce init --config /etc/sfmedir/kce.toml
@@ -89,6 +92,33 @@ struct Initialize: ParsableCommand {
     let settings = try options.load()
     try reporting { try settings.initialize(split: new.split, sheet: new.sheet) }
     new.report("created", settings, sheet: new.sheet ?? settings.sheetPath)
+  }
+}
+
+struct ConfirmSheet: ParsableCommand {
+  static let configuration = CommandConfiguration(
+    abstract: "Delete the recovery sheet from this server, after you have typed its key.",
+    discussion: """
+      Print the sheet first, and type its six numbered lines from the paper. This proves that \
+      you have a correct copy. The command needs a terminal: use 'ssh -t' or 'exec -it'. The \
+      daemon may run. While the sheet is in the state folder, 'sfmedir status' is not healthy.
+
+      Example: sfmedir-kce confirm-sheet --config /etc/sfmedir/kce.toml
+      """)
+
+  @OptionGroup var options: ConfigurationOption
+
+  func run() throws {
+    let settings = try options.load()
+    try reporting {
+      guard try Runtime.disk.contains(settings.sheetPath) else {
+        return print("no recovery sheet is in \(settings.common.stateDirectory)")
+      }
+      guard TypedSheet.hasTerminal else { throw TypedSheet.Refusal.notTyped }
+      print("take your printed copy of \(settings.sheetPath), and \(TypedSheet.prompt)")
+      try settings.deleteSheet(provenBy: TypedSheet.read())
+      print("your copy is correct; \(settings.sheetPath) is deleted")
+    }
   }
 }
 

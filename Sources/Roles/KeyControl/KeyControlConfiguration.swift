@@ -65,6 +65,7 @@ public struct KeyControlConfiguration: Sendable, Equatable {
     if inherited.contains("officers_needed") {
       own.policy.officersNeeded = Int(state.officersNeeded)
     }
+    own.policy.officersNeeded = state.signaturesNeeded(configured: own.policy.officersNeeded)
     if inherited.contains("code_spaces") { own.codeSpaces = state.codeSpaces }
     return own
   }

@@ -58,11 +58,13 @@ public enum KeyControlDaemon {
       }
       // It fails while keys are missing, so that `status` names them.
       node.workers.start(Worker("key store", every: .seconds(5), severity: .error)) {
+        try service.endFarewells()
         try service.checkNoKeyIsLost()
         return .idle
       }
       return LockedStore(
-        configuration: configuration, store: store, lock: lock, interceptors: [service.standby])
+        configuration: configuration, store: store, lock: lock,
+        interceptors: [service.standby, service.farewells])
     }
   }
 

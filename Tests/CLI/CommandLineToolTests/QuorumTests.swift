@@ -18,4 +18,13 @@ import Testing
     nodes[4].isCurrent = true
     #expect(Quorum.anyDaemon.missing(nodes).isEmpty)
   }
+
+  @Test func onlyAMasterConfirmsThatTheSlavesHaveAChange() {
+    var nodes = [NodeProgress(node: "scs-1", role: "scs", reports: true, isCurrent: true)]
+    #expect(Quorum.durable.missing(nodes) == ["a master"])
+    nodes.append(NodeProgress(node: "mcs-1", role: "mcs"))
+    #expect(Quorum.durable.missing(nodes) == ["mcs-1"])
+    nodes[1].isCurrent = true
+    #expect(Quorum.durable.missing(nodes).isEmpty && Quorum.durable.missing([]).isEmpty)
+  }
 }

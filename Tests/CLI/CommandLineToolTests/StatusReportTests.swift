@@ -46,6 +46,17 @@ import Testing
     #expect(answers.lines[2].contains("3 acknowledged files") && !report.isHealthy)
   }
 
+  @Test mutating func aSheetOnAnyKeyServerIsNotHealthy() {
+    report.daemons += ["kce-2", "kce-1"].map {
+      DaemonReport(role: .keyControl, address: "h:2", node: $0)
+    }
+    #expect(report.isHealthy)
+    report.daemons[2].hasSheet = true
+    #expect(report.works && !report.isHealthy)
+    let lines = SafetyReport(report: report).sheetLines
+    #expect(lines.map { $0.contains("kce-1") && $0.contains("confirm-sheet") } == [true])
+  }
+
   @Test mutating func aSiteStoresWhileOneOwnerAndTheJournalWork() {
     report.daemons[0].problem = "full"
     #expect(answers.health.storeProblem == "mo-1: full" && answers.health.findProblem == nil)

@@ -50,17 +50,22 @@ def test_init_with_folders_refuses_bad_input_and_outlasts_interruptions(lab, pac
         server = clinic.boot("server")
         server.run(f"{INSTALL}; mkdir /mnt/{{a,b,c,new}}; ln -s a /mnt/same")
         refused(server, "init /mnt/a /mnt/b", 64, "3 to 16")
-        refused(server, "init /mnt/a /mnt/b /mnt/same", 64, "the same store")
+        refused(server, "init /mnt/a /mnt/b /mnt/c", 64, "--trial")
+        refused(server, "init /mnt/a /mnt/b /mnt/same --trial", 64, "the same store")
         refused(server, "init /mnt/a /mnt/b /mnt/none", 66, "no folder")
         assert server.run("find /mnt/?/ /etc/sfmedir -mindepth 1").stdout == ""
         guide = script(ROOT / "docs/start/install.md", "# Install it on one server")
         _, init, _, restore = guide.splitlines()
+        init += " --trial"
         for sign in "/mnt/b/sfmedir/label.json", SHEET, "/var/lib/sfmedir/scs-2/identity", \
                 "/etc/sfmedir/mcs.toml", "/var/lib/sfmedir/web/web-key.pem":
             server.run(f"{init} & until [ -e {sign} ]; do kill -0 $!; done; kill -9 $!")
-        refused(server, "init /mnt/a /mnt/b /mnt/new", 64, "was interrupted")
+        refused(server, "init /mnt/a /mnt/b /mnt/new --trial", 64, "was interrupted")
         assert "NOT survive the loss of the one disk" in server.run(init).stdout
-        refused(server, "init /mnt/a /mnt/b /mnt/c", 64, "already")
+        refused(server, "init /mnt/a /mnt/b /mnt/c --trial", 64, "already")
+        assert "confirm-sheet" in server.run("! sfmedir status").stdout
+        server.run("test -z \"$(find /var/lib/sfmedir -name 'seal.key*')\"\n"
+                   "ls /etc/credstore.encrypted/sfmedir-{mcs,mo,mu}.seal-key")
         server.put(noise_png(lab.root / "one.png"))
         server.run(f"sfmedir upload one.png; mv {SHEET} sheet; sfmedir check /mnt/? --key sheet")
         before = contents(server)
@@ -68,7 +73,7 @@ def test_init_with_folders_refuses_bad_input_and_outlasts_interruptions(lab, pac
         server.run("systemctl stop 'sfmedir-*'; rm -r /etc/sfmedir/* /etc/credstore/* .config"
                    " /mnt/c /var/lib/sfmedir/*\n"
                    "systemd-tmpfiles --create --prefix /var/lib/sfmedir")
-        refused(server, "init /mnt/new /mnt/a /mnt/b", 65, "sfmedir restore")
+        refused(server, "init /mnt/new /mnt/a /mnt/b --trial", 65, "sfmedir restore")
         server.run(f"{restore} --rekey new-sheet <sheet")
         assert contents(server) == before
         # The restore does not wait until the lost folder's shadows are rebuilt.
@@ -90,6 +95,8 @@ def test_one_server_with_three_buckets_is_installed_rebooted_and_restored(lab, p
         began = time.monotonic()
         text = server.run(f"sfmedir init {stores}").stdout
         starting = time.monotonic() - began
+        assert text.count("has NO Object Lock") == 3
+        server.run(f"rm {SHEET}; sync")
         with open_page(link_in(text)) as page:
             store_by_page(page, noise_png(lab.root / "first.png"))
             print(f"  packages {installing:.0f} s, init {starting:.0f} s, the first picture after "
@@ -170,6 +177,7 @@ def test_one_server_grows_under_load_and_then_survives_the_loss_of_each_machine(
         for machine in machines:
             machine.run(INSTALL)
         server.run(f"sfmedir init {clinic.options(server, [clinic.bucket() for _ in range(3)])}\n"
+                   f"rm {SHEET}\n"
                    "sfmedir admin member add anna --role reader,uploader,admin,operator,officer"
                    " --out anna")
         desk.put(server.home / "anna")

@@ -27,7 +27,8 @@ package enum Quorum: Sendable {
     }
     let keyControls = having(.keyControl)
     let running = nodes.filter { $0.reports && !keyControls.contains($0) }
-    // A master confirms when the slaves have the change.
+    // A master confirms when the slaves have the change. Nobody else brings it to them.
+    if self != .anyDaemon, having(.master).isEmpty, !having(.slave).isEmpty { return ["a master"] }
     let awaited =
       switch self {
       case .anyDaemon: late(running, needing: 1)

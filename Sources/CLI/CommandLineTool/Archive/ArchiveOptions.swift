@@ -1,7 +1,6 @@
 import ArchiveReader
 import ArgumentParser
 import Base
-import Glibc
 import Installation
 import KeyControl
 import RPC
@@ -59,7 +58,7 @@ struct ArchiveOptions: ParsableArguments, Sendable {
     }
   }
 
-  private static let sheetBytes = 16 << 10
+  private static let sheetBytes = TypedSheet.maximumBytes
 
   private static func sheet(at path: String) throws -> [UInt8] {
     do throws(DiskError) { return try Runtime.disk.read(path, maximumBytes: sheetBytes) } catch {
@@ -70,29 +69,17 @@ struct ArchiveOptions: ParsableArguments, Sendable {
     }
   }
 
-  /// Reads a recovery sheet from standard input. Stops after the key's last line, because another
-  /// sheet may follow.
+  /// Reads a sheet from standard input. If a person has typed it on the server that still has the
+  /// sheet's file, deletes that file.
   private static func typedSheet(_ output: Output) -> [UInt8] {
-    if isatty(STDIN_FILENO) == 1 {
-      output.remark("type the six lines of a sheet, each with its number and colon")
+    if TypedSheet.hasTerminal { output.remark(TypedSheet.prompt) }
+    let typed = TypedSheet.read()
+    if let server = try? KeyControlConfiguration(path: FirstServer.keyControlPath),
+      (try? server.deleteSheet(provenBy: typed)) != nil
+    {
+      output.remark("your copy of the sheet is correct; \(server.sheetPath) is deleted")
     }
-    var text: [UInt8] = []
-    text.reserveCapacity(sheetBytes)
-    var lineStart = 0
-    var byte: UInt8 = 0
-    var input = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
-    while text.count < sheetBytes, !Task.isCancelled {
-      if poll(&input, 1, 200) <= 0 { continue }
-      guard read(STDIN_FILENO, &byte, 1) == 1 else { break }
-      text.append(byte)
-      guard byte == 10 else { continue }
-      if text[lineStart...].drop(while: { $0 <= 32 }).starts(with: "\(RecoveryKey.lineCount):".utf8)
-      {
-        break
-      }
-      lineStart = text.count
-    }
-    return text
+    return typed.text.withBytes { Array($0) }
   }
 
   /// Runs `body`, and converts the errors of the daemons' modules to failures with exit codes.

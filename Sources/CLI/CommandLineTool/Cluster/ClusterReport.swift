@@ -20,8 +20,10 @@ struct ClusterReport: Sendable {
   /// The register of daemons, with their last reports.
   var register: ProgressReply?
 
-  var isHealthy: Bool { works && alarms.isEmpty }
-  /// Whether the cluster is healthy apart from its alarms.
+  var isHealthy: Bool { works && alarms.isEmpty && sheetHolders.isEmpty }
+  /// The key control entities that still have the recovery sheet, which opens all files.
+  var sheetHolders: [String] { daemons.filter(\.hasSheet).map(\.name) }
+  /// Whether the cluster is healthy apart from its alarms and the recovery sheet.
   var works: Bool { isSound && !awaitsAudits }
   var awaitsOnlyAudits: Bool { isSound && awaitsAudits }
 
@@ -277,6 +279,7 @@ struct ClusterReport: Sendable {
     UpgradeReport(report: self).add(to: &line)
     line["delayed_erasures"] = .array(
       SafetyReport(report: self).delayedErasures.map { JSONValue($0) })
+    line["sheet_on"] = JSONValue(sheetHolders)
     line["works"] = .bool(works)
     line["healthy"] = .bool(isHealthy)
     output.emit(line)

@@ -133,9 +133,13 @@ enum ClusterSurvey {
     let listed = cluster.bulletin.daemons(.keyControl)
     async let all = (listed.count > 1 ? listed : []).concurrentMap {
       var daemon = DaemonReport(role: .keyControl, address: "\($0.address)", node: $0.node ?? "")
-      await daemon.inspect(
-        cluster.channel(to: $0.address, role: .keyControl, node: $0.node, limits: .survey),
-        min(timeout, .seconds(3)))
+      let channel = cluster.channel(
+        to: $0.address, role: .keyControl, node: $0.node, limits: .survey)
+      let options = CallOptions(timeout: min(timeout, .seconds(3)))
+      // After a promotion, the sheet is on the standby.
+      async let keys = try? channel.unary(KeyControlMethods.listKeys, Empty(), options)
+      await daemon.inspect(channel, min(timeout, .seconds(3)))
+      daemon.hasSheet = await keys?.hasSheetOnDisk == true
       return daemon
     }
     var (primary, keys) = await primaryKeyControl(cluster, timeout)
@@ -162,6 +166,7 @@ enum ClusterSurvey {
           + " see the runbook kce-sealed"
       } else {
         await daemon.inspect(cluster.keyControl(), timeout)
+        daemon.hasSheet = keys.hasSheetOnDisk
       }
       return (daemon, keys)
     } catch {

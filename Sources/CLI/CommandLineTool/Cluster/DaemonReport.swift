@@ -28,6 +28,8 @@ struct DaemonReport: Sendable {
   var unsafeFiles: UnsafeFiles?
   /// The channel over which the daemon itself has listed its alarms.
   var channel: Channel?
+  /// Whether the daemon is a key control entity with the recovery sheet in its state folder.
+  var hasSheet = false
 
   var leads: Bool { consensus.map { !$0.node.isEmpty && $0.leader == $0.node } ?? false }
   var works: Bool { isReachable && problem.isEmpty }

@@ -2,6 +2,7 @@ import Audit
 import Base
 import ClusterClient
 import ImagePipeline
+import Installation
 import Keys
 import Messages
 import Terminal
@@ -39,10 +40,6 @@ struct SafetyReport {
             + " keep one, and run 'sfmedir admin node drain' for the others")
       }
     }
-    if report.keys?.hasSheetOnDisk == true {
-      warnings.append(
-        "the recovery sheet is still in the key control entity's folder: print it, then delete it")
-    }
     let unasked = report.slaves.filter { daemon in
       daemon.channel == nil && slaves.contains { $0.node == daemon.node && $0.reachable }
     }
@@ -52,7 +49,7 @@ struct SafetyReport {
           + " only the key control entity reports their alarms")
     }
     for line in lines(open: false) { output.print(printable(line)) }
-    var faults = alarmLines
+    var faults = alarmLines + sheetLines
     if let missing = report.state?.missingKeys, !missing.isEmpty {
       faults.append(missing.missingKeysText)
     }
@@ -68,6 +65,17 @@ struct SafetyReport {
     }
     for line in warnings { output.print(output.styled(printable(line), .yellow)) }
     for line in faults { output.print(output.styled(printable(line), .red)) }
+  }
+
+  /// The command that deletes the recovery sheet from the key control entity's machine.
+  static let sheetCommand = "sudo sfmedir-kce confirm-sheet --config \(FirstServer.keyControlPath)"
+
+  var sheetLines: [String] {
+    report.sheetHolders.map {
+      "the recovery sheet is still on the machine of \($0), and opens all files: print"
+        + " recovery-sheet.txt in its state folder, and type the key from the paper there:"
+        + " \(Self.sheetCommand)"
+    }
   }
 
   /// The daemons with an open alarm about loss. Their own answers are newer than their reports.

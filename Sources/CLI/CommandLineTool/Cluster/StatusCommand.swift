@@ -1,6 +1,8 @@
 import ArgumentParser
 import Base
 import ClusterClient
+import Installation
+import KeyControl
 import Messages
 import RPC
 import Terminal
@@ -12,8 +14,9 @@ struct StatusCommand: ClusterCommand {
     discussion: """
       The first lines say whether your site can store and find, up to when everything is safe, and \
       when all bytes were read. The cluster is healthy if all registered daemons work, no alarm is \
-      open, no key and no shadow of any file is known to be missing, and no gateway keeps a \
-      refused file. The admin of a site sees its daemons, the slaves and the files.
+      open, no key and no shadow of any file is known to be missing, no gateway keeps a refused \
+      file, and the recovery sheet has left the server. The admin of a site sees its daemons, the \
+      slaves and the files.
 
       EXAMPLE
         sfmedir status
@@ -35,11 +38,12 @@ struct StatusCommand: ClusterCommand {
       {\(RepairStatus.keys)}, missing_keys, journal {\(JournalStatus.keys)}, \
       placement_problem, tolerated_slaves, can_store, can_find, slaves_may_fail, \
       not_yet_safe_files (only a gateway has them), \
-      all_read_milliseconds, delayed_erasures, works (healthy apart from alarms), \
+      all_read_milliseconds, delayed_erasures, sheet_on (nodes that have the recovery sheet), \
+      works (healthy apart from alarms and the sheet), \
       operator_certificate_expires_milliseconds, healthy. With --workers \
       only a line {"type":"worker"} for each job with node, \(WorkerStatus.keys).
 
-      Exit codes: 0 the cluster is healthy; 1 it is not.
+      Exit codes: 0 the cluster is healthy; 1 it is not; 77 your key was revoked.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -74,6 +78,7 @@ struct StatusCommand: ClusterCommand {
         if cluster.configuration.learnedRoles.isEmpty { open = cluster }
         let report = await ClusterSurvey.gather(
           cluster, timeout: connection.timeouts.small, isHasty: connection.timeout == nil)
+        try Self.checkIsAdmitted(cluster.person, report)
         if report.works, commitIndex == nil { commitIndex = report.newestCommitIndex }
         // Waiting closes no alarm.
         let isSettled = report.works && report.allVotersHave(commitIndex ?? 0)
@@ -97,6 +102,20 @@ struct StatusCommand: ClusterCommand {
       }
       try await Runtime.clock.sleep(for: .seconds(1))
     }
+  }
+
+  /// Throws if the daemons refuse the person's key. The report would call a working cluster dead,
+  /// and advise a restore.
+  private static func checkIsAdmitted(_ person: Identity, _ report: ClusterReport) throws {
+    let refusals = report.daemons.map { RPCError(.revoked, $0.problem) }
+    guard !report.daemons.contains(where: \.isReachable),
+      let refusal = refusals.first(where: \.isCallerRevoked)
+    else { return }
+    guard person.node == FirstPerson.name else { throw CommandFailure(refusal) }
+    throw CommandFailure(
+      .notPermitted,
+      "the key of \(person.node) was revoked, as happens when two officers have joined",
+      advice: FirstServer.maintenanceAdvice)
   }
 
   private func printWorkers(_ report: ClusterReport, _ output: Output) {

@@ -28,10 +28,13 @@ struct Commissioning {
     }
     let cluster = try await waitUntilWorking(configuration)
     try sheet.map(show)
-    let survival = Survival(stores).lines
+    let survival = Survival(stores, locked: server.lockedStores).lines
     output.emit(["type": "survival", "lines": JSONValue(survival)])
     output.print("\nSFMedIR is installed, and starts at each boot.")
     for line in survival { output.print("  " + line) }
+    guard cluster.person.roles.contains(.reader) else {
+      return output.print("\nThe officers keep their powers, so root only maintains the cluster.")
+    }
     output.print("\nThe certificate of the page is self-signed, so the browser warns at first.")
     try await PageLink(cluster).show(on: output)
   }
@@ -44,7 +47,12 @@ struct Commissioning {
     defer { zero(&text) }
     output.print("\n" + String(decoding: text, as: UTF8.self))
     for store in stores { output.print("Store: \(store)") }
-    output.print(output.styled("Print this sheet and lock it away. Then: sudo rm \(path)", .yellow))
+    let steps = [
+      "Print this sheet, whose file is \(path).",
+      "Then type its key from the paper. Until that deletes the file, 'status' is not healthy:",
+      "  " + SafetyReport.sheetCommand,
+    ]
+    for line in steps { output.print(output.styled(line, .yellow)) }
   }
 
   private func waitUntilWorking(_ configuration: ClientConfiguration) async throws
@@ -58,7 +66,7 @@ struct Commissioning {
       let report = await ClusterSurvey.gather(cluster, timeout: .seconds(10))
       if report.works || isRestoredAsFarAsPossible(report), !cluster.bulletin.daemons(.web).isEmpty
       {
-        if !report.isHealthy {
+        if !report.alarms.isEmpty {
           output.remark(
             "read the alarms and problems in 'sfmedir status', and run 'sfmedir admin acknowledge'")
         }

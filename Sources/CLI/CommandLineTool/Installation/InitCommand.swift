@@ -10,8 +10,11 @@ struct InitCommand: ToolCommand {
     abstract: "Install a new archive on this server.",
     discussion: """
       It tests three or more stores, starts all daemons under systemd, and prints the recovery \
-      sheet and a link to the page. Put each store on another disk or at another provider. It \
-      overwrites nothing. After an interruption, run the same command again.
+      sheet and a link to the page. Each store must be on another disk or at another provider. \
+      It says which buckets lack Object Lock. It overwrites nothing. After an interruption, run \
+      the same command again.
+
+      Root gets all powers as the person admin, until two officers have joined.
 
       EXAMPLE
         sudo sfmedir init /mnt/a /mnt/b /mnt/c
@@ -20,8 +23,8 @@ struct InitCommand: ToolCommand {
       JSON: a line {"type":"daemon"} for each daemon with node, role, address, config; one \
       {"type":"sheet"} with path; one {"type":"survival"} with lines; one {"type":"page"} with link.
 
-      Exit codes: 0; 64 it is installed, or a store is named twice; 65 a store has an archive; 69 \
-      a bucket or a daemon fails; 77 you are not root.
+      Exit codes: 0; 64 it is installed, a store is named twice, or stores share a disk or a \
+      provider; 65 a store has an archive; 69 a bucket or a daemon fails; 77 you are not root.
       """)
 
   static let storeCounts = 3...16
@@ -31,6 +34,8 @@ struct InitCommand: ToolCommand {
   @OptionGroup var buckets: StoreOptions
   @OptionGroup var machine: MachineOptions
   @Option(help: "The cluster's name in all certificates.") var name = "hospital"
+  @Flag(help: "Accept stores on one disk or at one provider, which can be lost together.")
+  var trial = false
   @Flag(help: "Install only the key control entity. All other machines join.") var keysOnly = false
   @Option(help: ArgumentHelp("For Compose: prepare these volumes instead.", valueName: "folder"))
   var volumes: String?
@@ -56,6 +61,7 @@ struct InitCommand: ToolCommand {
         return .success
       }
       let stores = try buckets.stores(stores)
+      if !trial { try SharedCarrier.refuse(among: stores) }
       var server = try await FirstServer(on: machine.open(output), stores: stores, cluster: name)
       let keyControl = try await server.begin()
       try keyControl.initializeOnce()

@@ -3,6 +3,8 @@ import Base
 import ClusterClient
 import Enrollment
 import Glibc
+import Installation
+import KeyControl
 import Messages
 import RPC
 import Terminal
@@ -218,6 +220,14 @@ struct MemberAddCommand: ClusterCommand {
         ? "\(identity.name) runs: sfmedir login \(out.lastPathPart)"
         : "on that machine, run as root: sfmedir join \(out.lastPathPart)"
           + (members.contains { $0.role == .slave } ? " --store FOLDER_OR_BUCKET" : ""))
+    let caller = calls.cluster.person
+    if identity.roles.contains(.officer), caller.node == FirstPerson.name,
+      Set(caller.roles) == FirstPerson.roles
+    {
+      output.remark(
+        "when two officers have logged in, they get your powers, and your key ends. Afterwards, "
+          + FirstServer.maintenanceAdvice)
+    }
     return .success
   }
 }
@@ -237,7 +247,8 @@ struct MemberRevokeCommand: ClusterCommand {
       JSON: one line {"type":"member"} with the keys of 'sfmedir admin member list'; then one \
       {"type":"summary"} with daemons, seconds.
 
-      Exit codes: 0, also if the key was revoked already; 66 no such member; 75 too few daemons \
+      Exit codes: 0 the slaves have the revocation, so a restore keeps it, also if the key was \
+      revoked already; 66 no such member; 75 the key is revoked, but no master or too few daemons \
       have confirmed it, so repeat the command.
       """)
 
@@ -255,17 +266,18 @@ struct MemberRevokeCommand: ClusterCommand {
     guard !member.keyDigest.isEmpty else {
       output.print("\(name) has not joined yet; the join file is void")
       // This may repeat the revocation of an earlier key with that name.
-      try await calls.waitForDaemons()
+      try await calls.waitForDaemons(.durable)
       return .success
     }
     output.print("the key \(member.keyDigest.hex.prefix(16)) of \(name) is revoked")
-    if member.name == calls.cluster.person.node { return .success }
-    await calls.cluster.enrollment.refreshBulletin(isUrgent: true)
-    let daemons = try await calls.waitForDaemons()
+    let isOwn = member.name == calls.cluster.person.node
+    if !isOwn { await calls.cluster.enrollment.refreshBulletin(isUrgent: true) }
+    let daemons = try await isOwn ? confirmOwn(name, calls) : calls.waitForDaemons(.durable)
     output.emit([
       "type": "summary", "daemons": JSONValue(daemons), "seconds": JSONValue(began.secondsAgo),
     ])
     output.print("\(daemons) daemons refuse it after \(Units.fixed(began.secondsAgo, digits: 1)) s")
+    if isOwn { return .success }
     let added = try await calls.list(
       TrustMethods.listMembers, MemberRequest(), during: "listing the members"
     )
@@ -289,5 +301,15 @@ struct MemberRevokeCommand: ClusterCommand {
       )
     }
     return .success
+  }
+
+  /// Waits until the slaves have the revocation of the caller's own key. Returns the number of
+  /// daemons that refuse the key.
+  private func confirmOwn(_ name: String, _ calls: TrustCalls) async throws -> Int {
+    do { return try await calls.waitForDaemons(.durable) } catch let failure as CommandFailure {
+      throw CommandFailure(
+        .temporary, "the slaves may lack the revocation: \(failure.message)",
+        advice: "when a master runs, another officer repeats 'sfmedir admin member revoke \(name)'")
+    }
   }
 }

@@ -71,7 +71,9 @@ final class Cluster: @unchecked Sendable {
     configure(primary)
     recoverySheet = await atPrimary("sfmedir-kce init") {
       try $0.initialize()
-      return try Runtime.disk.read($0.sheetPath, maximumBytes: 1 << 16)
+      let sheet = try Runtime.disk.read($0.sheetPath, maximumBytes: 1 << 16)
+      try Runtime.disk.removeDurably($0.sheetPath)
+      return sheet
     }
     primary.start()
     await scheduler.sleep(for: .milliseconds(50))

@@ -27,6 +27,8 @@ package struct RecoveryKey: Sendable {
 
   /// The number of lines in which a recovery sheet prints its key.
   package static let lineCount = 6
+  /// The first line of a printed sheet.
+  static let title = "SFMedIR recovery sheet"
   private static let lineBytes = 6
   private static let byteCount = 32
   /// The size of a sheet's header: the number of needed sheets, the sheet's own number, and two
@@ -106,7 +108,7 @@ package struct RecoveryKey: Sendable {
   private static func heading(_ cluster: String, _ share: String) -> String {
     let day = timeText(Runtime.clock.wallTime()).prefix(10)
     return """
-      SFMedIR recovery sheet
+      \(title)
 
       Cluster '\(cluster)', made on \(day)
       \(share)
@@ -117,8 +119,8 @@ package struct RecoveryKey: Sendable {
   private static let instructions = """
 
     This key and the slaves' folders or buckets restore the whole archive.
-    They also open all files of all sites. Print this sheet twice, lock the
-    copies away in two buildings, and delete the file.
+    They also open all files of all sites. Print this sheet twice, and lock
+    the copies away in two buildings. Leave no copy on a server.
 
     Type the six lines with their numbers into a file, or after '--key -'.
 

@@ -69,7 +69,7 @@ extension KeyStoreContents {
     decision.site =
       [proposal.site, Identity.mainSite].first { site in officers.contains { $0.site == site } }
       ?? ""
-    decision.needed = UInt32(policy.officersNeeded)
+    decision.needed = UInt32(state.signaturesNeeded(configured: policy.officersNeeded))
     // Act on a copy first, so that officers do not sign an action that would fail.
     var changed = self
     let value = try act(&changed, decision)

@@ -80,7 +80,7 @@ extension KeyControlService {
       let key = try CertificateRequest(der: request.certificateRequest, allowing: identity)
         .publicKey
       if !identity.siteKeys.isEmpty { try checkNoKeyIsLost() }
-      let (certificate, alarm) = try await change(context) { [self] contents, now in
+      let (certificate, events) = try await change(context) { [self] contents, now in
         var addedBy = ""
         switch token.origin {
         case .sealKey(let replaces):
@@ -90,20 +90,26 @@ extension KeyControlService {
         case .officer(let digest):
           guard
             let officer = contents.state.members.first(where: {
-              $0.keyDigest == digest && $0.isActive
+              $0.keyDigest == digest && $0.vouchesForJoinFiles
             })
           else { throw JoinTokenError.orphaned }
           addedBy = officer.name
         }
         if identity.role == .keyControl { try prepareForStandby(&contents, at: now) }
         let certificate = try contents.admit(identity, key, addedBy: addedBy, policy, at: now)
+        var events: [AuditEvent] = []
+        if addedBy.isEmpty, let alarm = contents.noteAppointment(of: identity, policy, at: now) {
+          events.append(AuditEvent(alarm))
+        }
+        if try contents.endFirstDay(joiner: identity, policy, at: now) {
+          events.append(Self.endOfFirstDay)
+        }
         // Use the token last, so that a refused request does not waste it.
         try tokens.claim(request.token)
-        let alarm = addedBy.isEmpty ? contents.noteAppointment(of: identity, policy, at: now) : nil
-        return (certificate, alarm)
+        return (certificate, events)
       }
       // The token is spent, and the alarm is open even if the journal fails.
-      if let alarm { try? await audit.record(AuditEvent(alarm)) }
+      for event in events { try? await audit.record(event) }
       return certificate
     }
   }
@@ -204,12 +210,20 @@ extension KeyControlService {
         && Proposal.needsSignatures(
           for: member.roleSet, at: member.site, by: caller, alone: Proposal.revokedAlone)
     )
-    return try await decide(proposal, context) { contents, decision, now in
-      guard contents.member(named: member.name)?.keyDigest == member.keyDigest else {
-        throw RPCError(.aborted, "\(member.name) was changed a moment ago")
+    if member.answers(to: caller.node) { farewells.begin(of: member) }
+    do {
+      return try await decide(proposal, context) { contents, decision, now in
+        guard contents.member(named: member.name)?.keyDigest == member.keyDigest else {
+          throw RPCError(.aborted, "\(member.name) was changed a moment ago")
+        }
+        return try contents.revoke(
+          member.name, by: proposal.needsSignatures ? decision.signers : caller.node, at: now)
       }
-      return try contents.revoke(
-        member.name, by: proposal.needsSignatures ? decision.signers : caller.node, at: now)
+    } catch {
+      if store.contents.member(named: member.name)?.keyDigest == member.keyDigest {
+        farewells.end([member.keyDigest])
+      }
+      throw error
     }
   }
 

@@ -13,6 +13,10 @@ final class KeyControlService: Sendable {
   /// The number of newest revocations in a bulletin. More do not fit a message.
   private static let publishedRevocations = 6000
 
+  static let endOfFirstDay = AuditEvent(
+    action: "revoked the first person",
+    detail: "\(FirstPerson.name), because two officers have joined")
+
   private struct Published {
     var bulletin = Bulletin()
     var keys: [KnownKey] = []
@@ -22,6 +26,7 @@ final class KeyControlService: Sendable {
   let configuration: KeyControlConfiguration
   let store: KeyStore
   let standby: StandbyGate
+  let farewells: Farewells
   let lease: PrimaryLease
   let clock: any Clock
   let limiter: FailureLimiter
@@ -52,6 +57,7 @@ final class KeyControlService: Sendable {
     self.configuration = configuration
     self.store = store
     standby = StandbyGate(store)
+    farewells = Farewells(clock: clock)
     lease = PrimaryLease(of: configuration.common.node, clock: clock)
     self.certificates = certificates
     self.audit = audit
@@ -153,9 +159,17 @@ final class KeyControlService: Sendable {
       }
       guard new != old else { return }
       new.sequence = next(after: old.sequence)
-      try certificates.follow(new)
+      try certificates.follow(farewells.sparing(new))
       published = Published(bulletin: new, keys: state.keys, grants: state.grants)
     }
+  }
+
+  /// Closes the connections of the officers who have revoked their own key some seconds ago.
+  func endFarewells() throws {
+    let overdue = farewells.overdue
+    if overdue.isEmpty { return }
+    try published.withLock { try certificates.follow(farewells.sparing($0.bulletin)) }
+    farewells.end(overdue)
   }
 
   /// Becomes a standby if the promotion proves that another daemon has replaced this one.
@@ -169,15 +183,17 @@ final class KeyControlService: Sendable {
     try await audit.record(AuditEvent(action: "became a standby", detail: "term \(promotion.term)"))
   }
 
-  /// Advances the succession of authorities.
+  /// Advances the succession of authorities, and ends the first day of an upgraded installation.
   func maintain() async throws {
     guard !store.contents.state.isStandby else { return }
     let before = bulletin.authorities
     let date = SteadyDate(folder: configuration.common.stateDirectory)
-    try await change(nil) { [self] contents, now in
+    let endsFirstDay = try await change(nil) { [self] contents, now in
       try contents.maintain(policy, at: now, steady: date.observe(now))
       configuration.record(in: &contents.state)
+      return try contents.endFirstDay(joiner: nil, policy, at: now)
     }
+    if endsFirstDay { try await audit.record(Self.endOfFirstDay) }
     guard bulletin.authorities != before else { return }
     try await audit.record(
       AuditEvent(
