@@ -32,12 +32,18 @@ programs: python
 SIMULATE = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-lab simulate
 sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--from 4711'
 	@cluster/install-dependencies.sh
-	@$(FAULTY_PROGRAMS)
+	@$(PROGRAMS)
 	@$(SIMULATE) --seeds $(or $(SEEDS),2000) $(ARGUMENTS)
 	@$(SIMULATE) --mutants --seeds $(shell echo $$(( $(or $(SEEDS),2000) / 10 > 100 ? $(or $(SEEDS),2000) / 10 : 100 ))) $(ARGUMENTS)
 	@$(SIMULATE) sum --seeds $(or $(SEEDS),10000)
 	@$(SIMULATE) sum --mutants
 	@$(SIMULATE) sum-cost
+	@$(MAKE) check WHAT=sim-planted ARGUMENTS=
+
+sim-planted: export BUILD_OPTIONS := $(BUILD_OPTIONS)
+sim-planted: python ## the last part of 'sim': find the bugs that are planted in a copy of the source
+	@cluster/install-dependencies.sh
+	@$(PYTEST) cluster/lab/sim
 
 simulation: python ## run the whole cluster in simulated time; SEEDS=200 STEPS='promises traces planted'
 	@cluster/install-dependencies.sh

@@ -63,9 +63,6 @@ public struct Simulation {
     random = SplitMix64(seed: seed)
     profile = SimulationProfile(seed: seed, &random)
     raftConfiguration = profile.configuration
-    #if FAULT_INJECTION
-      raftConfiguration.mutant = configuration.mutant?.raftMutant
-    #endif
     network = SimulatedLinks(profile)
   }
 

@@ -2,6 +2,7 @@ import Consensus
 import Raft
 
 /// A bug that the simulation of the consensus can inject, to test that its checks find it.
+/// Bugs that inputs and outputs cannot imitate are patches, in `cluster/lab/sim/planted.py`.
 public enum SimulationMutant: String, CaseIterable, Sendable {
   // Bugs from the literature and from our models.
   case witnessForgetsLog
@@ -11,8 +12,6 @@ public enum SimulationMutant: String, CaseIterable, Sendable {
   case votesWithoutLogCheck
   case comparesTermOnly
   case comparesIndexOnly
-  case commitsEarlierTerms
-  case truncatesOnEveryAppend
   case dataNodeLosesTail
   // Bugs for checks that none of the others triggers.
   case answersReadsWithoutQuorum
@@ -29,25 +28,14 @@ public enum SimulationMutant: String, CaseIterable, Sendable {
     case .forgetsVote: [.twoLeaders]
     case .forgetsTerm: [.twoLeaders, .lostCommit]
     case .acknowledgesWithoutRecording, .dataNodeLosesTail: [.halt]
-    case .witnessForgetsLog, .votesWithoutLogCheck, .comparesTermOnly, .comparesIndexOnly,
-      .commitsEarlierTerms:
+    case .witnessForgetsLog, .votesWithoutLogCheck, .comparesTermOnly, .comparesIndexOnly:
       [.lostCommit]
-    case .truncatesOnEveryAppend: [.lostCommit, .halt]
     case .answersReadsWithoutQuorum: [.history]
     case .trustsHeartbeats: [.staleness]
     case .appendsAnywhere: [.logMatching]
     case .appliesDifferently: [.state]
     case .witnessKeepsLeading: [.recovery]
     case .journalMissesCorruption, .resetsLogBeforeState: [.start]
-    }
-  }
-
-  /// The bug inside the consensus, if changes of its inputs and outputs cannot imitate it.
-  var raftMutant: RaftConfiguration.Mutant? {
-    switch self {
-    case .commitsEarlierTerms: .commitsEarlierTerms
-    case .truncatesOnEveryAppend: .truncatesOnEveryAppend
-    default: nil
     }
   }
 

@@ -16,9 +16,6 @@ struct SeedOptions: ParsableArguments {
   var json = false
 
   func validate() throws {
-    #if !FAULT_INJECTION
-      guard !mutants else { throw ValidationError("--mutants needs 'make build FAULTS=1'") }
-    #endif
     guard seeds >= 1 else { throw ValidationError("--seeds must be at least 1") }
     guard !from.addingReportingOverflow(seeds - 1).overflow else {
       throw ValidationError("--from and --seeds: the last seed is at most \(UInt64.max)")

@@ -32,10 +32,3 @@ public struct Fault: Equatable, Sendable {
   /// coordinator has seen that itself. An accusing participant may lie.
   public var reporter: String?
 }
-
-/// Deliberate bugs that can be switched on in the protocol that sums the participants' training
-/// results, to prove that the simulator finds them. They lie inside the protocol's code, because
-/// the simulator cannot imitate them by changing messages.
-package enum SumMutant: Sendable {
-  case opensAllSeeds, savesWithoutSum, addsRepeatedUpload, acceptsLateUpload, closesWithTooFew
-}

@@ -161,9 +161,7 @@ struct ParticipantTurn {
       try roster.checkAgreement(signature, of: participant, to: counted, context.cryptography)
     }
     // Invariant M3: give only the shares that this counted set needs.
-    let given = roster.pairs.enumerated().filter {
-      counted.needs($0.element) || context.mutant == .opensAllSeeds
-    }
+    let given = roster.pairs.enumerated().filter { counted.needs($0.element) }
     return (next, send(given.flatMap { shares.bytes.part($0.offset, of: SumLength.seed) }))
   }
 }

@@ -98,11 +98,6 @@ public struct Round: Sendable {
   var verdicts: [String: Bool] = [:]
   var state = State.joining([:])
   package var cryptography: any SumCryptography = StandardCryptography()
-  #if FAULT_INJECTION
-    package var mutant: SumMutant?
-  #else
-    var mutant: SumMutant? { nil }
-  #endif
 
   /// Starts a round of training with the `invited` participants, whose public signing keys are
   /// given by name. `order` is the coordinator's message that announces the round. Throws if the
@@ -280,7 +275,7 @@ public struct Round: Sendable {
     _ event: SumCoordinator.Event, to sum: SumCoordinator
   ) throws(FederationError) -> Bool {
     var sum = sum
-    let actions = try sum.step(event, cryptography, mutant: mutant)
+    let actions = try sum.step(event, cryptography)
     state = .summing(sum)
     for action in actions {
       switch action {
@@ -315,7 +310,7 @@ public struct Round: Sendable {
       case .summing(let sum): _ = try forward(.close, to: sum)
       case .collecting(let updates):
         let count = updates.vectors.count
-        try order.checkQuorum(count, of: participants.count, mutant)
+        try order.checkQuorum(count, of: participants.count)
         // A median keeps the one or two values in the middle.
         let trim = if case .trimmed(let trim) = aggregation { trim } else { (count - 1) / 2 }
         state = .ended(.done(try updates.aggregate(trim: trim, order: order)))

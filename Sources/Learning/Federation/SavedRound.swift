@@ -36,7 +36,7 @@ public struct SavedRound: Equatable, Sendable {
     switch round.state {
     case .joining(let joins):
       for index in turns.indices { state.turns[index].join = joins[turns[index].name] ?? [] }
-    case .summing(let sum): sum.save(to: &self, mutant: round.mutant)
+    case .summing(let sum): sum.save(to: &self)
     case .collecting, .ended(.rolledBack): break
     case .ended(.failed(let error)):
       state.failureReason = error.reason.rawValue

@@ -77,15 +77,15 @@ struct SumCoordinator: Sendable {
   }
 
   mutating func step(
-    _ event: Event, _ cryptography: any SumCryptography, mutant: SumMutant?
+    _ event: Event, _ cryptography: any SumCryptography
   ) throws(FederationError) -> [Action] {
-    guard case .message(let name, let message) = event else { return try close(mutant) }
+    guard case .message(let name, let message) = event else { return try close() }
     let participant = try roster.number(of: name)
     switch (message.kind, phase) {
     case (.join, _), (.agree, .opening): return []
     case (.share, _): return try accept(dealing: message, from: participant, cryptography)
     case (.upload, _) where phase != .sharing:
-      return try accept(upload: message, from: participant, mutant)
+      return try accept(upload: message, from: participant)
     case (.refuse, _) where phase != .sharing:
       return try accept(refusal: message, from: participant)
     case (.agree, .agreeing):
@@ -118,7 +118,7 @@ struct SumCoordinator: Sendable {
   }
 
   private mutating func accept(
-    upload message: SumMessage, from participant: Int, _ mutant: SumMutant?
+    upload message: SumMessage, from participant: Int
   ) throws(FederationError) -> [Action] {
     try message.requireBody(of: order.vectorBytes)
     var hasher = SHA256Hasher()
@@ -127,13 +127,11 @@ struct SumCoordinator: Sendable {
     if let first = uploads[participant] {
       // Invariant C2: add a participant's upload only once.
       try require(first == digest, .otherUpload, "another upload arrived before")
-      guard mutant == .addsRepeatedUpload else { return [] }
+      return []
     }
     // Invariant C3: accept no new upload after the counted set is announced.
     try require(
-      phase == .uploading && !dismissed.contains(participant) || mutant == .acceptsLateUpload,
-      .tooLate,
-      "the upload is closed")
+      phase == .uploading && !dismissed.contains(participant), .tooLate, "the upload is closed")
     if sum.isEmpty { sum = Array(message.body) } else { sum.add(words: message.body) }
     uploads[participant] = digest
     return [.save]
@@ -172,7 +170,7 @@ struct SumCoordinator: Sendable {
   }
 
   /// Ends the current phase. Throws the reason if the round has failed.
-  private mutating func close(_ mutant: SumMutant?) throws(FederationError) -> [Action] {
+  private mutating func close() throws(FederationError) -> [Action] {
     let needed = roster.threshold
     switch phase {
     case .sharing:
@@ -181,7 +179,7 @@ struct SumCoordinator: Sendable {
       }
       phase = .uploading
     case .uploading:
-      try order.checkQuorum(uploads.count, of: roster.count, mutant)
+      try order.checkQuorum(uploads.count, of: roster.count)
       phase = .agreeing
     case .agreeing:
       try require(
@@ -223,19 +221,17 @@ struct SumCoordinator: Sendable {
 
 extension Order {
   /// Throws if too few participants have uploaded for the sum to be used (invariant C4).
-  func checkQuorum(_ uploads: Int, of participants: Int, _ mutant: SumMutant?)
-    throws(FederationError)
-  {
-    let needed = quorum(of: participants) - (mutant == .closesWithTooFew ? 1 : 0)
+  func checkQuorum(_ uploads: Int, of participants: Int) throws(FederationError) {
+    let needed = quorum(of: participants)
     try require(
       uploads >= needed, .tooFewParticipants, "\(uploads) participants uploaded, \(needed) needed")
   }
 }
 
 extension SumCoordinator {
-  func save(to saved: inout SavedRound, mutant: SumMutant?) {
+  func save(to saved: inout SavedRound) {
     saved.state.roster = roster.bytes
-    saved.vector = mutant == .savesWithoutSum ? sum.map { _ in 0 } : sum
+    saved.vector = sum
     for (index, var turn) in saved.state.turns.enumerated() {
       guard let participant = try? roster.number(of: turn.name) else { continue }
       turn.dealing = dealings[participant]?.bytes ?? []

@@ -15,11 +15,6 @@ public struct SumParticipant: Sendable {
     public var consent: Consent
     public var entropy: any Entropy
     public var cryptography: any SumCryptography
-    #if FAULT_INJECTION
-      package var mutant: SumMutant?
-    #else
-      var mutant: SumMutant? { nil }
-    #endif
 
     public init(
       name: String, nodeSecret: SecretBytes, consent: Consent, entropy: any Entropy,

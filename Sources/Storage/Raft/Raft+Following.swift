@@ -25,23 +25,20 @@ extension Raft {
     if skipped > 0, let next = entries.first, next.term < log.base.position.term { return }
     var next = previousIndex + 1
     let end = previousIndex + UInt64(entries.count)
-    let isTruncating = configuration.mutant == .truncatesOnEveryAppend
-    while let entry = entries.first, log.term(at: next) == entry.term, !isTruncating {
+    while let entry = entries.first, log.term(at: next) == entry.term {
       entries = entries.dropFirst()
       next += 1
     }
-    if !entries.isEmpty || isTruncating {
+    if !entries.isEmpty {
       if next <= log.lastIndex {
-        guard next > commit || isTruncating else {
+        guard next > commit else {
           halt(
             "the leader \(node) of term \(hardState.term) contradicts entry \(next), which was "
               + "committed"
           )
           return
         }
-        truncate(from: max(next, commit + 1))
-        let missing = Int(log.lastIndex + 1 - next)
-        entries = entries.dropFirst(missing)
+        truncate(from: next)
       }
       self.append(Array(entries))
     }

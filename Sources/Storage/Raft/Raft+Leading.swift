@@ -150,9 +150,7 @@ extension Raft {
     let index = membership.quorumValue { node in
       node == id ? durability.index : leading!.progress[node]?.match ?? 0
     }
-    guard index > commit,
-      log.term(at: index) == hardState.term || configuration.mutant == .commitsEarlierTerms
-    else { return }
+    guard index > commit, log.term(at: index) == hardState.term else { return }
     commit = index
     let change = log.latestMembership.index
     if commit >= change && membership.previous != nil {

@@ -50,12 +50,6 @@ public struct RaftConfiguration: Sendable {
   /// The seed of the random election timeouts, and of the unique numbers in this node's answers to
   /// heartbeats. Each process needs its own, except in tests.
   public var seed: UInt64 = 0
-  #if FAULT_INJECTION
-    /// A bug that the simulator injects; nil in production.
-    package var mutant: Mutant?
-  #else
-    var mutant: Mutant? { nil }
-  #endif
 
   public init() {}
 
@@ -73,13 +67,5 @@ public struct RaftConfiguration: Sendable {
       heartbeatTicks > 0 && electionTicks >= 2 * heartbeatTicks && leasePercent < 100,
       "heartbeat \(heartbeatTicks), election \(electionTicks), lease \(leasePercent) %")
     precondition(maximumInFlight > 0, "maximumInFlight is \(maximumInFlight)")
-  }
-
-  /// A deliberate bug in Raft, which shows that the simulator can find it.
-  package enum Mutant: Sendable {
-    /// A leader commits entries of earlier terms by counting replicas (figure 8 of the Raft paper).
-    case commitsEarlierTerms
-    /// A follower truncates its log after the entries of a repeated append.
-    case truncatesOnEveryAppend
   }
 }

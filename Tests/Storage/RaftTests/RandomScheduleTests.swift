@@ -10,17 +10,9 @@ extension RandomNumbers {
   }
 }
 
-/// Bugs that the checks must find.
+/// Bugs that the checks must find. Those inside Raft are in `cluster/lab/sim/planted.py`.
 enum InjectedBug: String, CaseIterable, Codable {
-  case commitsEarlierTerms, truncatesOnEveryAppend, forgottenVotes, forgottenTerms, lostTails
-
-  var mutant: RaftConfiguration.Mutant? {
-    switch self {
-    case .commitsEarlierTerms: .commitsEarlierTerms
-    case .truncatesOnEveryAppend: .truncatesOnEveryAppend
-    default: nil
-    }
-  }
+  case forgottenVotes, forgottenTerms, lostTails
 }
 
 /// Two data nodes and a witness under random events and faults, derived from a seed.
@@ -40,7 +32,6 @@ struct RandomSchedule {
     random = RandomNumbers(seed: seed &* 0x2545_F491_4F6C_DD1D)
     self.bug = bug
     configuration.seed = seed
-    configuration.mutant = bug?.mutant
     configuration.heartbeatTicks = random.chance(50) ? 20 : 60
     configuration.restsWhenIdle = seed.isMultiple(of: 2)
     configuration.readsUseLease = random.chance(70)

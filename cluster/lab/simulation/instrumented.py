@@ -8,6 +8,8 @@ import re
 import shutil
 import subprocess
 
+from cluster.lab.harness import source_copy
+
 from .planted import FAULTS
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
@@ -20,40 +22,21 @@ for target in package.targets where {json.dumps(ROLES)}.contains(target.name) {{
 """
 COMMAND = pathlib.Path("Sources/Lab/sfmedir-simulator/SimulatorCommand.swift")
 NO_FAULTS = "let plantedFaults: [String] = []"
-SWITCH = """
-import Glibc
-private let plantedFault = getenv("SFMEDIR_PLANTED").map { String(cString: $0) }
-"""
 
 
 def sources():
     """Returns the contents of the copy, by their paths in it."""
-    paths = [ROOT / "Package.swift", *(ROOT / "Sources").rglob("*"), *(ROOT / "Tests").rglob("*")]
-    files = {path.relative_to(ROOT): path.read_bytes() for path in paths if path.is_file()}
+    files = source_copy.planted(FAULTS)
     files[pathlib.Path("Package.swift")] += MANIFEST_ADDITION.encode()
     assert NO_FAULTS.encode() in files[COMMAND], f"{COMMAND.name} has changed"
     names = NO_FAULTS.replace("= []", f"= {json.dumps(list(FAULTS))}")
     files[COMMAND] = files[COMMAND].replace(NO_FAULTS.encode(), names.encode())
-    for fault, changes in FAULTS.items():
-        for name, old, new in changes:
-            found = [path for path in files if path.stem == name and old.encode() in files[path]]
-            assert len(found) == 1, f"{fault}: {name} has changed; adapt planted.py"
-            text = files[found[0]].decode().removesuffix(SWITCH)
-            new = new.replace("PLANTED", f'(plantedFault == "{fault}")')
-            files[found[0]] = (text.replace(old, new, 1) + SWITCH).encode()
     return files
 
 
 def build(folder):
-    """Returns the program. Unchanged files keep their dates, so a second build is short."""
-    files = {folder / path: content for path, content in sources().items()}
-    for path in (folder / "Sources").rglob("*"):
-        if path.is_file() and path not in files:
-            path.unlink()
-    for path, content in files.items():
-        if not path.exists() or path.read_bytes() != content:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(content)
+    """Returns the program."""
+    source_copy.write(sources(), folder)
     command = ["swift", "build", "-c", "release", "--product", "sfmedir-simulator"]
     subprocess.run(command, cwd=folder, check=True)
     return folder / ".build/release/sfmedir-simulator"

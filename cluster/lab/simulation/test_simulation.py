@@ -5,6 +5,8 @@ import subprocess
 
 import pytest
 
+from cluster.lab.sim import planted as protocol_bugs
+
 from . import instrumented
 from .instrumented import run
 from .planted import FAULTS
@@ -23,6 +25,7 @@ def simulator():
 @pytest.mark.short
 def test_each_fault_fits_the_sources():
     instrumented.sources()
+    protocol_bugs.sources()
 
 
 def test_all_promises_hold(simulator, options, tmp_path):

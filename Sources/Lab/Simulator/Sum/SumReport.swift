@@ -1,38 +1,18 @@
-import Federation
-
 extension SumSimulation {
   /// A bug that the simulation of federated training can inject, to test that its checks find it.
   /// Each bug breaks one invariant of the protocol that sums the participants' training results
-  /// (docs/design/federation.md, section 3.6).
+  /// (docs/design/federation.md, section 3.6). Bugs that the simulation cannot imitate from outside
+  /// are patches, in `cluster/lab/sim/planted.py`.
   public enum Mutant: String, CaseIterable, Sendable {
-    case reusesUpdate, signsTwoSets, opensAllSeeds, uploadsBeforeSaving, acceptsSybils
-    case savesWithoutSum, addsRepeatedUpload, acceptsLateUpload, closesWithTooFew
+    case reusesUpdate, signsTwoSets, uploadsBeforeSaving, acceptsSybils
 
     /// The check of the simulation that must find this injected bug.
     public var seenBy: Violation.Kind {
       switch self {
       case .reusesUpdate: .oneUpload
       case .signsTwoSets: .oneSet
-      case .opensAllSeeds: .neededShares
       case .uploadsBeforeSaving: .savedFirst
       case .acceptsSybils: .acceptedOnly
-      case .savesWithoutSum: .exactSum
-      case .addsRepeatedUpload: .addedOnce
-      case .acceptsLateUpload: .noLateUpload
-      case .closesWithTooFew: .quorum
-      }
-    }
-
-    /// The same bug as a switch in the module `Federation`, or nil if the simulation imitates it
-    /// from outside.
-    var inner: SumMutant? {
-      switch self {
-      case .opensAllSeeds: .opensAllSeeds
-      case .savesWithoutSum: .savesWithoutSum
-      case .addsRepeatedUpload: .addsRepeatedUpload
-      case .acceptsLateUpload: .acceptsLateUpload
-      case .closesWithTooFew: .closesWithTooFew
-      default: nil
       }
     }
   }

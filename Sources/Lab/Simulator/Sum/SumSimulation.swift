@@ -78,9 +78,6 @@ public final class SumSimulation {
     sites = federation.contexts.map { _ in Site() }
     round = try federation.round(federation.order(parameters: Self.parameters))
     savedRound = round
-    #if FAULT_INJECTION
-      for site in sites.indices { federation.contexts[site].mutant = mutant?.inner }
-    #endif
   }
 
   func run() throws {
@@ -112,9 +109,6 @@ public final class SumSimulation {
   private func begin(round number: Int) throws {
     let order = try federation.order(round: number, parameters: Self.parameters)
     round = try federation.round(order)
-    #if FAULT_INJECTION
-      round.mutant = mutant?.inner
-    #endif
     savedRound = round
     acknowledged = []
     epoch += 1
@@ -216,9 +210,6 @@ public final class SumSimulation {
     func restart() throws {
       round = try SavedRound(savedRound).restored()
       round.cryptography = savedRound.cryptography
-      #if FAULT_INJECTION
-        round.mutant = savedRound.mutant
-      #endif
       epoch += 1
       if let timer = round.timer { start(timer) }
     }
