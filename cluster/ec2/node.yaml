@@ -27,6 +27,11 @@ Parameters:
     Type: String
     Default: none
     Description: The bucket that an earlier stack of this node has left
+  LockDays:
+    Type: Number
+    Default: 14
+    MinValue: 0
+    Description: How long a new bucket refuses deletions. Use undo_days, or 0 for no Object Lock
   Image:
     Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
     Default: /aws/service/debian/release/12/latest/amd64
@@ -36,6 +41,7 @@ Conditions:
   IsHeavy: !Or [!Equals [!Ref Role, mcs], !Equals [!Ref Role, mo], !Equals [!Ref Role, mu]]
   IsSlave: !Equals [!Ref Role, scs]
   NeedsBucket: !And [{Condition: IsSlave}, !Equals [!Ref KeptBucket, none]]
+  HasLock: !Not [!Equals [!Ref LockDays, "0"]]
   NeedsVolume: !Equals [!Ref KeptVolume, ""]
 
 Resources:
@@ -60,6 +66,15 @@ Resources:
     DeletionPolicy: RetainExceptOnCreate
     UpdateReplacePolicy: Retain
     Properties:
+      # The machine may not bypass this mode. The account's administrators may, and so can end a
+      # retention that a thief has set for years.
+      ObjectLockEnabled: !If [HasLock, true, !Ref AWS::NoValue]
+      ObjectLockConfiguration: !If
+      - HasLock
+      - ObjectLockEnabled: Enabled
+        Rule: {DefaultRetention: {Mode: GOVERNANCE, Days: !Ref LockDays}}
+      - !Ref AWS::NoValue
+      VersioningConfiguration: !If [HasLock, {Status: Enabled}, !Ref AWS::NoValue]
       Tags: [{Key: Name, Value: !Ref Node}]
 
   # The machine may read the packages, read and delete its own join token, and use its own bucket.
@@ -113,7 +128,7 @@ Resources:
       InstanceType: !If
       - HasType
       - !Ref InstanceType
-      - !If [IsHeavy, m7a.large, t3a.small]
+      - !If [IsHeavy, m6i.large, t3.small]
       DisableApiTermination: true
       KeyName: sfmedir
       IamInstanceProfile: !Ref Profile

@@ -1,9 +1,12 @@
 """The templates of cluster/ec2 in a simulated AWS account: `make check WHAT=ec2`."""
 
+import fnmatch
+import json
 import sys
 from pathlib import Path
 
 import boto3
+import cfnlint
 import pytest
 import yaml
 from cfnlint.decode import cfn_yaml
@@ -66,6 +69,34 @@ def test_volume_and_bucket_outlast_their_stack_and_the_volume_is_encrypted():
     assert resources["Volume"]["DeletionPolicy"].startswith("Retain")
     assert resources["Bucket"]["DeletionPolicy"].startswith("Retain")
     assert resources["Volume"]["Properties"]["Encrypted"]
+
+
+def test_a_bucket_is_locked_for_the_undo_days_and_its_slave_cannot_bypass_that():
+    """Moto ignores these properties."""
+    template = cfn_yaml.load(FOLDER / "node.yaml")
+    bucket = template["Resources"]["Bucket"]["Properties"]
+    assert bucket["ObjectLockEnabled"]["Fn::If"][:2] == ["HasLock", True]
+    retention = bucket["ObjectLockConfiguration"]["Fn::If"][1]["Rule"]["DefaultRetention"]
+    assert retention == {"Mode": "GOVERNANCE", "Days": {"Ref": "LockDays"}}
+    assert template["Parameters"]["LockDays"]["Default"] == 14
+    policy = template["Resources"]["Permissions"]["Properties"]["Policies"][0]["PolicyDocument"]
+    actions = policy["Statement"][-1]["Fn::If"][1]["Action"]
+
+    def may(action):
+        return any(fnmatch.fnmatch(f"s3:{action}", allowed) for allowed in actions)
+
+    assert all(map(may, ["GetObjectRetention", "PutObjectRetention", "DeleteObjectVersion"]))
+    assert not may("BypassGovernanceRetention") and not may("PutBucketObjectLockConfiguration")
+
+
+def test_each_region_has_the_default_instance_types():
+    machine = cfn_yaml.load(FOLDER / "node.yaml")["Resources"]["Machine"]["Properties"]
+    wanted = set(machine["InstanceType"]["Fn::If"][2]["Fn::If"][1:])
+    lists = Path(cfnlint.__file__).parent / "data/schemas/extensions/aws_ec2_instance"
+    regions = json.loads((lists / "instancetype_enum.json").read_text())
+    lacking = [name for name, region in regions.items()
+               if "-" in name and not wanted <= set(region["enum"])]
+    assert len(regions) > 10 and not lacking
 
 
 def test_the_voters_are_in_three_zones(account):
