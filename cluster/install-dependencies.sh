@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that SFMedIR needs and those named as arguments, and checks for
-# Swift. Exits with 69 if something is missing and cannot be installed. SFMEDIR_DEPENDENCIES=skip
-# skips the Debian packages, for machines with other sources of libraries.
+# Installs the Debian packages that SFMedIR needs and those named as arguments, and checks the
+# versions of libcurl and Swift. Exits with 69 if something is missing and cannot be installed.
+# SFMEDIR_DEPENDENCIES=skip skips the Debian packages, for machines with other sources of libraries.
 set -euo pipefail
 
 # Use only names that Debian 12, Debian 13 and Ubuntu 24.04 have.
@@ -18,6 +18,7 @@ packages=(
 )
 swift_major=6
 swift_minor=3
+curl_version=7.85.0 # for CURLOPT_PROTOCOLS_STR
 
 say() { printf 'install-dependencies: %s\n' "$*" >&2; }
 
@@ -92,5 +93,16 @@ check_swift() {
   fi
 }
 
+# Without curl-config, the compiler reports a libcurl that is missing or too old.
+check_curl() {
+  local version
+  version=$(curl-config --version 2>/dev/null) || return 0
+  version=${version#libcurl }
+  printf '%s\n' "$curl_version" "$version" | sort --version-sort --check=quiet ||
+    fail "libcurl $curl_version or later is needed, not $version; use Debian 12, Ubuntu 24.04" \
+      "or a later system"
+}
+
 check_packages
+check_curl
 check_swift
