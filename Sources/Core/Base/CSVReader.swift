@@ -14,11 +14,16 @@ public struct CSVReader: Sequence, IteratorProtocol {
   private var rest: ArraySlice<UInt8>
   private let separator: UInt8
   private var line = 1
+  /// Whether the last row has ended inside quotes.
+  private var hasOpenQuote = false
+
+  private static let maximumFields = 1024
 
   /// Creates a reader for the bytes of a CSV file.
   ///
   /// Throws unless the file is in UTF-8, or in UTF-16 with a byte order mark. Nothing in a file
-  /// says which code page it has, and a wrong guess would change its words.
+  /// says which code page it has, and a wrong guess would change its words. Also throws if the
+  /// first row is malformed, because no other row has a meaning without the titles.
   public init(_ file: [UInt8]) throws(TableError) {
     rest = Self.utf8(of: file)[...].trimmingPrefix([0xEF, 0xBB, 0xBF])
     // Excel understands a first line such as "sep=;".
@@ -28,12 +33,25 @@ public struct CSVReader: Sequence, IteratorProtocol {
     } else {
       separator = Self.separator(of: rest.drop(while: Self.endsLine))
     }
-    guard !Self.isText(rest) else { return }
+    guard !Self.isText(rest) else {
+      try checkTitles()
+      return
+    }
     while case let text = rest.prefix(while: { !Self.endsLine($0) }), Self.isText(text) {
       rest = rest.dropFirst(text.count)
       if take() == nil { break }
     }
     throw TableError(line: line, "the character set is unknown; save the table as 'CSV UTF-8'")
+  }
+
+  private func checkTitles() throws(TableError) {
+    var reader = self
+    guard let titles = reader.next(), titles.fields.isEmpty else { return }
+    throw TableError(
+      line: titles.line,
+      reader.hasOpenQuote
+        ? "a quotation mark in the titles is not closed"
+        : "a table may have \(Self.maximumFields) columns, and this one has more")
   }
 
   public mutating func next() -> Row? {
@@ -50,14 +68,15 @@ public struct CSVReader: Sequence, IteratorProtocol {
       } else if byte == quote, isQuoted || field.isEmpty {
         isQuoted.toggle()
       } else if byte == separator, !isQuoted {
-        if fields.count < 1024 { fields.append(Self.text(of: field)) }
+        if fields.count < Self.maximumFields { fields.append(Self.text(of: field)) }
         field = []
       } else {
         field.append(byte)
       }
     }
     fields.append(Self.text(of: field))
-    return Row(line: first, fields: isQuoted || fields.count > 1024 ? [] : fields)
+    hasOpenQuote = isQuoted
+    return Row(line: first, fields: isQuoted || fields.count > Self.maximumFields ? [] : fields)
   }
 
   private static func text(of field: [UInt8]) -> String {

@@ -14,6 +14,14 @@ import Testing
     try LabelFile.rows(of: Array(text.utf8), path: path)
   }
 
+  @Test func malformedTitlesAreRefusedForTheirTrueFault() {
+    let wide = "id" + String(repeating: ",a", count: 100_000)
+    for (titles, fault) in [(wide, "may have 1024 columns"), ("id,\"a", "is not closed")] {
+      let failure = #expect(throws: CommandFailure.self) { try rows(titles + "\n") }
+      #expect(failure?.message.contains(fault) == true)
+    }
+  }
+
   @Test func aSpreadsheetIsRead() throws {
     let text =
       "\u{FEFF}Report;Accession Number;SeriesInstanceUID;Tumour Grade;\r\n"
