@@ -80,6 +80,7 @@ nav:
       - docs/operate/web-server.md
       - docs/operate/pacs.md
       - docs/operate/monitoring.md
+      - docs/operate/upgrade-from-format-0.md
       - Storage and platforms:
           - docs/operate/buckets.md
           - docs/operate/postgresql.md

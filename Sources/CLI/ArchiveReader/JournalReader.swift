@@ -94,7 +94,8 @@ struct JournalReader {
     guard let before, !index.journals.isEmpty else {
       return CommandFailure(
         .notFound, "these sources have no \(what) of an archive",
-        advice: "name the slaves' folders, or their configurations if they have buckets",
+        advice: "name the slaves' folders, or their configurations if they have buckets; an"
+          + " archive of format 0 has none: see docs/operate/upgrade-from-format-0.md",
         code: "NOT_FOUND")
     }
     return CommandFailure(

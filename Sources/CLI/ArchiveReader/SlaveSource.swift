@@ -13,7 +13,12 @@ package struct SlaveSource {
   /// Finds the stores of one slave. `path` is the slave's folder, or its configuration file, which
   /// may name a folder, a bucket or both.
   package static func find(at path: String) throws -> [SlaveSource] {
-    if Runtime.disk.isDirectory(path) { return [SlaveSource(folder: path)] }
+    if Runtime.disk.isDirectory(path) {
+      for folder in [path, path + "/.."] { try refuseFormatZero(in: folder, namedBy: path) }
+      return [SlaveSource(folder: path)]
+    }
+    let named = try? ConfigurationFile(path: path).optionalAbsolutePath("state_directory")
+    if let named { try refuseFormatZero(in: named, namedBy: path) }
     guard Runtime.disk.exists(path) else { throw DiskError.missing(path: path) }
     do throws(ConfigurationError) {
       let file = try ConfigurationFile(path: path)
@@ -31,6 +36,13 @@ package struct SlaveSource {
         .configuration, "\(error)",
         advice: "name a slave's folder, or a configuration with its [bucket]")
     }
+  }
+
+  private static func refuseFormatZero(in folder: String, namedBy path: String) throws {
+    guard FormatZero.hasWritten(stateDirectory: folder) else { return }
+    throw CommandFailure(
+      .badInput, "\(printable(path)) has data of format 0, which no restore can read",
+      advice: FormatZero.advice)
   }
 }
 

@@ -155,6 +155,7 @@ public struct NodeDaemon: Sendable {
   ) async -> ExitStatus {
     do {
       guard let daemon = try await make() else { return .success }
+      try FormatZero.refuse(stateDirectory: daemon.settings.stateDirectory)
       guard check else {
         return await DaemonRunner.run(
           name: ExitStatus.programName, configuration: daemon.settings, start: daemon.start)

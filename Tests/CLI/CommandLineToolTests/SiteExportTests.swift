@@ -32,7 +32,7 @@ import Testing
     let list = CaseList(
       listID: Array(sha256([]).prefix(16)), entries: [CaseListEntry(fileID: [4], note: text)])
     try SiteTables([file], objections: [text], lists: [list]).write(to: scratch.path("out"))
-    return try SiteExport(folder: scratch.path("out"))
+    return try SiteExport(folder: scratch.path("out"), site: "main")
   }
 
   @Test(arguments: [
@@ -118,7 +118,9 @@ import Testing
       manifest.add(file, in: CaseSummary(SeriesEntry(central: file)), path: "f", problem: "")
     }
     try scratch.write("out/manifest.csv", manifest.bytes)
-    #expect(try SiteExport(folder: scratch.path("out")).uncorrected.isEmpty == (id != "NEW"))
+    #expect(
+      try SiteExport(folder: scratch.path("out"), site: "main").uncorrected.isEmpty == (id != "NEW")
+    )
   }
 
   @Test func missingAndChangedFilesAreNoticed() throws {

@@ -7,24 +7,26 @@ import Terminal
 
 /// The folder that `export --all` has written, read and checked for an import.
 package struct SiteExport {
-  package private(set) var items: [UploadItem] = []
+  package internal(set) var items: [UploadItem] = []
   /// The exported files whose DICOM attributes still name a wrong patient, because their study was
   /// later assigned to another one. An import uploads them after the ordinary files (`items`),
   /// because a study gets the patient of its first file.
-  package private(set) var uncorrected: [UploadItem] = []
+  package internal(set) var uncorrected: [UploadItem] = []
   /// The exported DICOM key object selections, which are documents that refer to other files. An
   /// import must upload them after the ordinary files (`items`), because a rejection note among
   /// them prevents the storing of the files that it rejects.
-  package private(set) var notes: [UploadItem] = []
+  package internal(set) var notes: [UploadItem] = []
   /// A failure for each file that the export's list of files (its manifest) names but its folder
   /// lacks, and for each study that cannot be imported.
-  package private(set) var missing: [CommandFailure] = []
-  package private(set) var labels: [LabelAssignment] = []
-  package private(set) var withheldPatients: [String] = []
-  package private(set) var withheldDigests: [[UInt8]] = []
+  package internal(set) var missing: [CommandFailure] = []
+  package internal(set) var labels: [LabelAssignment] = []
+  package internal(set) var withheldPatients: [String] = []
+  package internal(set) var withheldDigests: [[UInt8]] = []
   /// The exported lists of cases. Their entries have the SHA-256 of a file in place of its id.
-  package private(set) var lists: [CaseList] = []
-  private let folder: String
+  package internal(set) var lists: [CaseList] = []
+  /// What the person must know about this export before relying on the import.
+  package internal(set) var remarks: [String] = []
+  let folder: String
   /// The files that name a former patient, by the UIDs of their studies.
   private var filesOfFormerPatients: [String: [UploadItem]] = [:]
   /// The UIDs of the studies that have a file which names their present patient.
@@ -35,8 +37,14 @@ package struct SiteExport {
 
   /// Reads the CSV tables of a site's exported folder (docs/formats/export.md). Throws if a table
   /// is missing or invalid, or if a path in the table of files leads out of the folder.
-  package init(folder: String) throws {
+  ///
+  /// - Parameter site: the site that imports. An export of format 0 can have files of other sites.
+  package init(folder: String, site: String) throws {
     self.folder = try Self.realPath(folder)
+    if try isOfFormatZero {
+      try readFormatZero(for: site)
+      return
+    }
     try read(ExportManifest.fileName, ExportManifest.columns) { try $0.addFile($1) }
     for (study, files) in filesOfFormerPatients.sorted(by: { $0.key < $1.key }) {
       if placedStudies.contains(study) {
@@ -62,7 +70,7 @@ package struct SiteExport {
     try read(SiteTables.listFile, SiteTables.listColumns) { try $0.addListEntry($1) }
   }
 
-  private struct Row {
+  struct Row {
     let origin: String
     let cells: [String: String]
 
@@ -84,18 +92,8 @@ package struct SiteExport {
           .notFound, "\(row.origin): the export lacks this file: \(row["problem"])",
           advice: "run the export again, and then the import"))
     }
-    let leaves = Self.failure(row.origin, "the path '\(path)' leaves the folder")
-    if path.hasPrefix("/") || path.pathParts.contains("..") || path.utf8.contains(0) {
-      throw leaves
-    }
     do {
-      let real = try Self.realPath("\(folder)/\(path)")
-      guard real.pathParts.starts(with: folder.pathParts) else { throw leaves }
-      var status = stat()
-      guard stat(real, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
-        throw DiskError(.read, real, code: EINVAL)
-      }
-      var item = UploadItem(path: real, sizeBytes: UInt64(status.st_size))
+      var item = try item(at: path, namedIn: row.origin)
       item.name = row["file_name"]
       item.expectedDigest = try row.hex("sha256", bytes: 32)
       item.labels = try Self.placingLabels(in: row)
@@ -111,6 +109,21 @@ package struct SiteExport {
     } catch let error as DiskError {
       missing.append(CommandFailure(error, during: row.origin))
     }
+  }
+
+  /// Returns the file at a path below the folder. Throws a `DiskError` if there is none.
+  func item(at path: String, namedIn origin: String) throws -> UploadItem {
+    let leaves = Self.failure(origin, "the path '\(path)' leaves the folder")
+    if path.hasPrefix("/") || path.pathParts.contains("..") || path.utf8.contains(0) {
+      throw leaves
+    }
+    let real = try Self.realPath("\(folder)/\(path)")
+    guard real.pathParts.starts(with: folder.pathParts) else { throw leaves }
+    var status = stat()
+    guard stat(real, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
+      throw DiskError(.read, real, code: EINVAL)
+    }
+    return UploadItem(path: real, sizeBytes: UInt64(status.st_size))
   }
 
   /// Returns the labels that decide which patient and study a file without DICOM attributes joins.
@@ -146,7 +159,7 @@ package struct SiteExport {
         note: row["note"]))
   }
 
-  private mutating func read(
+  mutating func read(
     _ name: String, _ columns: [String], _ take: (inout Self, Row) throws -> Void
   ) throws {
     do {
@@ -167,7 +180,7 @@ package struct SiteExport {
     }
   }
 
-  private func bytes(of name: String) throws -> [UInt8] {
+  func bytes(of name: String) throws -> [UInt8] {
     guard Runtime.disk.exists("\(folder)/\(name)") else {
       throw CommandFailure(
         .badInput, "\(printable(folder)) has no \(name), so it is no export of a whole site",
@@ -183,7 +196,7 @@ package struct SiteExport {
     return String(cString: real)
   }
 
-  private static func failure(_ origin: String, _ rule: String) -> CommandFailure {
+  static func failure(_ origin: String, _ rule: String) -> CommandFailure {
     CommandFailure(
       .badInput, printable("\(origin): \(rule)"), advice: "nothing was imported; correct the file")
   }

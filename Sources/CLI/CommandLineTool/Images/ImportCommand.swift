@@ -17,6 +17,8 @@ struct ImportCommand: ClusterCommand {
       series go to the collection 'default'. After an interruption, run it again. It requires the \
       role uploader, and for lists also admin.
 
+      It also takes an export of archive format 0: see docs/operate/upgrade-from-format-0.md.
+
       EXAMPLE
         sfmedir import archive/
 
@@ -31,8 +33,9 @@ struct ImportCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let export = try SiteExport(folder: folder)
     let cluster = try await connection.connect(output)
+    let export = try SiteExport(folder: folder, site: cluster.person.site)
+    for remark in export.remarks { output.remark(remark) }
     for role in export.lists.isEmpty ? [Role.uploader] : [.uploader, .admin] {
       try cluster.require(role)
     }
