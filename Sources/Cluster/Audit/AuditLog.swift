@@ -98,6 +98,9 @@ public final class AuditLog: AuditTrail {
   /// The reason why audit entries cannot be recorded now, or nil if they can.
   public var problem: String? { journal.status.problem }
 
+  /// Whether the daemon refuses calls while it cannot record them.
+  public var isRequired: Bool { settings.isRequired }
+
   /// Records an event durably. If the event is an alarm, it stays open until a person acknowledges
   /// it.
   public func record(_ event: AuditEvent) async throws {

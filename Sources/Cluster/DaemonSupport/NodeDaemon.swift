@@ -256,7 +256,9 @@ public final class RunningNode: RunningDaemon {
       try admit(context)
       var reply = DaemonStatusReply(node.workers)
       reply.node = node.identity.node
-      reply.problem = await node.selfCheck.problem()
+      let findings = await node.selfCheck.findings()
+      reply.problem = findings.problem
+      reply.stillServes = findings.stillServes
       reply.alarms = node.auditLog.alarms.shown
       reply.unsafeFiles = node.selfCheck.unsafeFiles
       return reply

@@ -8,6 +8,15 @@ import RPC
 public final class SelfCheck: Sendable {
   private typealias Need = (name: String, check: @Sendable () async throws -> Void)
 
+  /// The result of all checks.
+  struct Findings {
+    /// The problems, or an empty text if the daemon has none.
+    var problem = ""
+    /// Whether the daemon answers calls in spite of its problems.
+    var stillServes = false
+  }
+
+  private static let diskNeed = "its disk"
   private static let minimumFreeBytes: UInt64 = 4 << 20
   /// The time limit of one check. It is short, because a person is waiting for the status.
   private static let timeout = Duration.seconds(4)
@@ -15,7 +24,7 @@ public final class SelfCheck: Sendable {
   private let audit: AuditLog
   private let workers: Workers
   private let needs = Locked<[Need]>([])
-  private let lastProblem = Locked("")
+  private let lastFindings = Locked(Findings())
   private let countUnsafeFiles = Locked<@Sendable () -> UnsafeFiles?>({ nil })
   /// Why the last routine call to the masters has failed, or empty.
   let mastersProblem = Locked("")
@@ -23,7 +32,7 @@ public final class SelfCheck: Sendable {
   init(stateDirectory: String, audit: AuditLog, workers: Workers) {
     self.audit = audit
     self.workers = workers
-    need("its disk") {
+    need(Self.diskNeed) {
       let free = try await blocking { try Runtime.disk.freeSpaceBytes(stateDirectory) }
       guard free < Self.minimumFreeBytes else { return }
       throw RPCError(.resourceExhausted, "\(stateDirectory) is full (\(free >> 10) KiB free)")
@@ -53,12 +62,12 @@ public final class SelfCheck: Sendable {
 
   func start() {
     workers.start(Worker("self check", every: .seconds(15), after: .seconds(5))) {
-      await self.problem().isEmpty ? .idle : .after(.seconds(2))
+      await self.findings().problem.isEmpty ? .idle : .after(.seconds(2))
     }
   }
 
-  /// Runs all checks now, and returns their problems. The text is empty if the daemon can work.
-  func problem() async -> String {
+  /// Runs all checks now.
+  func findings() async -> Findings {
     let running = needs.withLock { $0 }.map { need in Task { await failure(of: need) } }
     var problems: [String] = []
     for task in running {
@@ -69,10 +78,17 @@ public final class SelfCheck: Sendable {
       }
       if let failure { problems.append(failure) }
     }
-    if let problem = audit.problem { problems.append("its audit journal: \(problem)") }
-    let text = problems.joined(separator: "; ").shortened(toBytes: 1000)
-    if !Task.isCancelled { lastProblem.withLock { $0 = text } }
-    return text
+    // Calls need the disk only for a required audit.
+    var stillServes = problems.allSatisfy { $0.hasPrefix(Self.diskNeed) }
+    if let problem = audit.problem {
+      problems.append("its audit journal: \(problem)")
+      if audit.isRequired { stillServes = false }
+    }
+    let findings = Findings(
+      problem: problems.joined(separator: "; ").shortened(toBytes: 1000),
+      stillServes: stillServes && !problems.isEmpty)
+    if !Task.isCancelled { lastFindings.withLock { $0 = findings } }
+    return findings
   }
 
   /// Runs one check, and returns its problem or nil. A check may block, so the wait has a timeout.
@@ -96,13 +112,17 @@ public final class SelfCheck: Sendable {
   /// The daemon's report on its own health: the problem that the last checks have found, and the
   /// open alarms.
   public var verdict: NodeVerdict {
+    let findings = lastFindings.withLock { $0 }
+    let ofMasters = mastersProblem.withLock { $0 }
     let problems = [
-      lastProblem.withLock { $0 }, mastersProblem.withLock { $0 },
+      findings.problem, ofMasters,
       DaemonStatusReply(workers).stuckWorker.map { "its job '\($0.name)': \($0.problem)" } ?? "",
     ]
     let open = audit.alarms.open
-    return NodeVerdict(
+    var verdict = NodeVerdict(
       problem: problems.first { !$0.isEmpty } ?? "", alarms: open.map(\.action),
       hasLoss: open.contains(where: \.isLoss), unsafeFiles: unsafeFiles)
+    verdict.stillServes = findings.stillServes && ofMasters.isEmpty
+    return verdict
   }
 }

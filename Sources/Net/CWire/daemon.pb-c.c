@@ -301,7 +301,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__raised_alarms__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__raised_alarms__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_descriptors[7] =
 {
   {
     "version",
@@ -375,19 +375,33 @@ static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "still_serves",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DaemonStatusReply, still_serves),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__daemon_status_reply__field_indices_by_name[] = {
   2,   /* field[2] = alarms */
   4,   /* field[4] = node */
   3,   /* field[3] = problem */
+  6,   /* field[6] = still_serves */
   5,   /* field[5] = unsafe_files */
   0,   /* field[0] = version */
   1,   /* field[1] = workers */
 };
-static const ProtobufCIntRange sfmedir__v1__daemon_status_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__daemon_status_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 12, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__daemon_status_reply__descriptor =
 {
@@ -397,10 +411,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__daemon_status_reply__descriptor =
   "Sfmedir__V1__DaemonStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DaemonStatusReply),
-  6,
+  7,
   sfmedir__v1__daemon_status_reply__field_descriptors,
   sfmedir__v1__daemon_status_reply__field_indices_by_name,
-  1,  sfmedir__v1__daemon_status_reply__number_ranges,
+  2,  sfmedir__v1__daemon_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__daemon_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -2273,7 +2273,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__leader_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descriptors[5] =
 {
   {
     "problem",
@@ -2323,17 +2323,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "still_serves",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeVerdict, still_serves),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_verdict__field_indices_by_name[] = {
   1,   /* field[1] = alarms */
   2,   /* field[2] = has_loss */
   0,   /* field[0] = problem */
+  4,   /* field[4] = still_serves */
   3,   /* field[3] = unsafe_files */
 };
-static const ProtobufCIntRange sfmedir__v1__node_verdict__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_verdict__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 12, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
 {
@@ -2343,10 +2357,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
   "Sfmedir__V1__NodeVerdict",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeVerdict),
-  4,
+  5,
   sfmedir__v1__node_verdict__field_descriptors,
   sfmedir__v1__node_verdict__field_indices_by_name,
-  1,  sfmedir__v1__node_verdict__number_ranges,
+  2,  sfmedir__v1__node_verdict__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_verdict__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -406,7 +406,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__admit_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__admit_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[14] =
 {
   {
     "kind",
@@ -564,11 +564,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "id_token",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebLogin, id_token),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
   5,   /* field[5] = created_at */
   1,   /* field[1] = digest */
   7,   /* field[7] = ends_at */
+  13,   /* field[13] = id_token */
   10,   /* field[10] = is_service */
   12,   /* field[12] = is_shared */
   8,   /* field[8] = key_digest */
@@ -580,10 +593,11 @@ static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
   3,   /* field[3] = title */
   6,   /* field[6] = used_at */
 };
-static const ProtobufCIntRange sfmedir__v1__web_login__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__web_login__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 20, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
 {
@@ -593,10 +607,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
   "Sfmedir__V1__WebLogin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WebLogin),
-  13,
+  14,
   sfmedir__v1__web_login__field_descriptors,
   sfmedir__v1__web_login__field_indices_by_name,
-  1,  sfmedir__v1__web_login__number_ranges,
+  2,  sfmedir__v1__web_login__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__web_login__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

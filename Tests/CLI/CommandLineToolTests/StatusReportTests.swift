@@ -69,6 +69,17 @@ import Testing
     #expect(answers.lines[0].hasSuffix("NO, too few slaves") && !report.isHealthy)
   }
 
+  @Test mutating func aDaemonThatServesWithAFullDiskGetsAWarning() {
+    report.daemons.append(DaemonReport(role: .imageUser, address: "h:2", node: "mu-1"))
+    let full = DaemonStatusReply(problem: "full", stillServes: true)
+    for index in report.daemons.indices { report.daemons[index].add(full) }
+    #expect(answers.lines[0].hasSuffix("yes, but mo-1: full"))
+    #expect(answers.lines[1].hasSuffix("yes, but mu-1: full") && !report.isHealthy)
+    report.daemons[0].problem = "no master answers"
+    report.daemons[0].add(full)
+    #expect(answers.lines[0].hasSuffix("NO, mo-1: full; no master answers"))
+  }
+
   @Test mutating func aSiteAtItsQuotaCannotStoreAlthoughTheClusterWorks() {
     report.state?.ownSite = SiteUsage(files: 5, bytes: 100, maximumBytes: 1 << 40)
     #expect(answers.lines[0].hasSuffix("yes"))

@@ -60,9 +60,19 @@ import Testing
   @Test func theNextPersonAtAComputerDoesNotGetTheFormerLogin() async throws {
     let former: JSONObject = ["auth_time": JSONValue(site.web.logins.now.milliseconds / 1000)]
     let answer = await site.ask("DELETE /api/session", try await site.logIn(by: come(former)))
-    #expect(answer.fields["Location"] == "https://login.example/out?client_id=sfmedir")
+    let hint = site.provider.idToken.withLock { $0 }
+    #expect(
+      answer.fields["Location"]
+        == "https://login.example/out?client_id=sfmedir&id_token_hint=\(hint)")
     site.clock.advance(seconds: 120)
     #expect(try await come(former) == "/#failed/provider")
+    await site.stop()
+  }
+
+  @Test func aHugeIDTokenIsLeftOutOfTheLogout() async throws {
+    let link = try await come(["picture": .string(String(repeating: "x", count: 9000))])
+    let answer = await site.ask("DELETE /api/session", try await site.logIn(by: link))
+    #expect(answer.fields["Location"] == "https://login.example/out?client_id=sfmedir")
     await site.stop()
   }
 

@@ -97,3 +97,32 @@ def test_each_daemon_survives_a_full_disk_without_loss(lab):
         assert work.attempt(f"after-{node}") == []
         print(f"  {node} is full; failed: {', '.join(failed) or 'nothing'}")
     wait_for("all acknowledged files and lists", work.is_stored, pause=2)
+
+
+@pytest.mark.parametrize("requires_audit", [False, True])
+def test_the_status_says_what_works_with_full_disks_at_owner_and_user(lab, requires_audit):
+    setting = f"audit_required = {str(requires_audit).lower()}\n"
+    sites = Sites(lab, mo=setting, mu=setting)
+    cluster = sites.cluster
+    cluster.dev("down")
+    folders = [cluster.folder / "state" / node for node in ("mo-1", "mu-1")]
+    for folder in folders:
+        move_to_own_disk(lab, folder)
+    cluster.up()
+    assert sites.api("GET", "/health")["store_doubt"] == ""
+
+    def have_stopped():
+        picture = noise_png(lab.folder() / "scan.png")
+        return [bool(sites.run("upload", picture)[0]), bool(sites.run("ls")[0])]
+
+    with full(folders[0]), full(folders[1]):
+        # The last page of an audit journal still has room for some entries.
+        wait_for("the answers of upload and ls", lambda: have_stopped() == [requires_audit] * 2)
+        code, lines, _ = sites.run("status")
+        assert code == 1
+        assert [lines[-1]["can_store"], lines[-1]["can_find"]] == [not requires_audit] * 2
+        if not requires_audit:
+            health = wait_for("the page's warnings", lambda: sites.api("GET", "/health"), pause=1,
+                              until=lambda health: health["store_doubt"] and health["find_doubt"])
+            assert "is full" in health["store_doubt"] and not health["store_problem"]
+            assert "is full" in health["find_doubt"] and not health["find_problem"]

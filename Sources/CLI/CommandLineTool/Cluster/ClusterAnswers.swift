@@ -14,7 +14,9 @@ struct ClusterAnswers {
     health = ArchiveHealth(
       state: report.state,
       daemons: report.daemons.filter(report.isAtOwnSite).map {
-        ($0.role, $0.works ? nil : "\($0.name): \($0.problem)")
+        ArchiveHealth.Daemon(
+          $0.role, problem: $0.works ? nil : "\($0.name): \($0.problem)",
+          stillServes: $0.isReachable && $0.stillServes)
       },
       alarms: report.alarms.map(\.alarm.action))
   }

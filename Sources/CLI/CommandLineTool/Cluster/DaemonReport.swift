@@ -15,6 +15,8 @@ struct DaemonReport: Sendable {
   var consensus: ConsensusStatusReply?
   /// The daemon's problem, or an empty string if it has none.
   var problem = ""
+  /// Whether the daemon answers calls in spite of its problem.
+  var stillServes = false
   var isReachable = true
   /// Whether the daemon is in use: false for a registered voter or slave that the masters do not
   /// list.
@@ -80,6 +82,7 @@ struct DaemonReport: Sendable {
     workers = reply.workers
     unsafeFiles = reply.unsafeFiles
     alarms = Array(reply.alarms.prefix(100))
+    stillServes = reply.stillServes && problem.isEmpty
     problem = [reply.problem, problem].filter { !$0.isEmpty }.joined(separator: "; ")
     guard problem.isEmpty, let stuck = reply.stuckWorker else { return }
     problem = "its job '\(stuck.name)' \(stuck.state)"
@@ -92,7 +95,10 @@ struct DaemonReport: Sendable {
     guard channel == nil else { return }
     let verdict = entry.verdict ?? NodeVerdict()
     unsafeFiles = verdict.unsafeFiles
-    if problem.isEmpty, entry.reports { problem = verdict.problem }
+    if problem.isEmpty, entry.reports {
+      problem = verdict.problem
+      stillServes = verdict.stillServes
+    }
     let actions = verdict.alarms.isEmpty && isHolding ? ["loss"] : verdict.alarms
     alarms = actions.map {
       RaisedAlarm(

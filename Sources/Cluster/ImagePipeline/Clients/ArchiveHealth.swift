@@ -5,8 +5,22 @@ import RPC
 /// The assessment of the archive that `sfmedir status` and the web page show: whether files can be
 /// stored and found, and how many slaves may fail.
 package struct ArchiveHealth {
+  /// A daemon of the person's site.
+  package struct Daemon {
+    let role: Role
+    let problem: String?
+    let stillServes: Bool
+
+    /// - Parameter stillServes: whether the daemon answers calls in spite of its problem.
+    package init(_ role: Role, problem: String?, stillServes: Bool = false) {
+      self.role = role
+      self.problem = problem
+      self.stillServes = stillServes
+    }
+  }
+
   private let state: ClusterStatusReply?
-  private let daemons: [(role: Role, problem: String?)]
+  private let daemons: [Daemon]
   private let alarms: [String]
 
   /// Creates the assessment from what the daemons report.
@@ -15,9 +29,7 @@ package struct ArchiveHealth {
   ///   - state: the status of the cluster, or nil if no leader answers.
   ///   - daemons: the daemons of the person's site, each with its problem if it has one.
   ///   - alarms: the names of the open alarms.
-  package init(
-    state: ClusterStatusReply?, daemons: [(role: Role, problem: String?)], alarms: [String]
-  ) {
+  package init(state: ClusterStatusReply?, daemons: [Daemon], alarms: [String]) {
     self.state = state
     self.daemons = daemons
     self.alarms = alarms
@@ -31,9 +43,15 @@ package struct ArchiveHealth {
     return state.storeProblem ?? problem(of: .imageOwner) ?? quotaProblem
   }
 
+  /// A warning that some uploads may fail, or nil if nothing suggests that.
+  package var storeWarning: String? {
+    let warnings = [quotaWarning, warning(of: .imageOwner)].compactMap { $0 }
+    return warnings.isEmpty ? nil : warnings.joined(separator: "; ")
+  }
+
   /// A warning that the quota of the person's site may refuse an upload, or nil if it has room.
   /// The masters refuse a whole object that does not fit, so a site seldom reaches its quota.
-  package var storeWarning: String? {
+  private var quotaWarning: String? {
     if let bytes = bytesLeft, bytes < 256 << 20 {
       return "the site's quota has less than \(bytes / (1 << 20) + 1) MiB left"
     }
@@ -73,21 +91,25 @@ package struct ArchiveHealth {
   }
 
   /// A warning that some files may be unreadable, or nil if nothing suggests that. There is a
-  /// warning if the alarm "files unreadable" is open, or if more slaves fail than the cluster
-  /// tolerates.
+  /// warning if the alarm "files unreadable" is open, if more slaves fail than the cluster
+  /// tolerates, or if a user's daemon serves with a problem.
   package var findWarning: String? {
     if alarms.contains("files unreadable") {
       return "some files did not open; see the alarms"
     }
-    guard let state, absentSlaves > state.toleratedSlaves else { return nil }
+    guard let state, absentSlaves > state.toleratedSlaves else { return warning(of: .imageUser) }
     return "some files may not open, because \(absentSlaves) slaves fail"
   }
 
   /// Returns a problem of the role's daemons, or nil if one of them works: they are
   /// interchangeable.
   private func problem(of role: Role) -> String? {
-    let problems = daemons.filter { $0.role == role }.map(\.problem)
+    let problems = daemons.filter { $0.role == role }.map { $0.stillServes ? nil : $0.problem }
     return problems.contains(nil) ? nil : problems.first ?? nil
+  }
+
+  private func warning(of role: Role) -> String? {
+    daemons.first { $0.role == role && $0.stillServes }?.problem
   }
 
   /// The slaves that still count for the health of the archive. A slave is left out only if it

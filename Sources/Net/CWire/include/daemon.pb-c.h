@@ -139,6 +139,10 @@ struct  Sfmedir__V1__DaemonStatusReply
    */
   char *problem;
   /*
+   * Whether the daemon still answers calls in spite of `problem`, as it does with a full disk.
+   */
+  protobuf_c_boolean still_serves;
+  /*
    * The node name of the daemon.
    */
   char *node;
@@ -149,7 +153,7 @@ struct  Sfmedir__V1__DaemonStatusReply
 };
 #define SFMEDIR__V1__DAEMON_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__daemon_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL }
 
 
 /* Sfmedir__V1__WorkerStatus methods */

@@ -805,6 +805,10 @@ struct  Sfmedir__V1__NodeVerdict
    */
   char *problem;
   /*
+   * Whether the daemon still answers calls in spite of `problem`, as it does with a full disk.
+   */
+  protobuf_c_boolean still_serves;
+  /*
    * The kinds of the daemon's open alarms (RaisedAlarm.action).
    */
   size_t n_alarms;
@@ -820,7 +824,7 @@ struct  Sfmedir__V1__NodeVerdict
 };
 #define SFMEDIR__V1__NODE_VERDICT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_verdict__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, 0, NULL }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0, NULL }
 
 
 /*

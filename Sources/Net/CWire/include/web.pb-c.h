@@ -238,10 +238,14 @@ struct  Sfmedir__V1__WebLogin
    * then ends when these settings no longer have it.
    */
   protobuf_c_boolean is_shared;
+  /*
+   * For the page's link or session: the provider's ID token, which its logout needs. Or empty.
+   */
+  char *id_token;
 };
 #define SFMEDIR__V1__WEB_LOGIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__web_login__descriptor) \
-    , SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0 }
+    , SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string }
 
 
 /*

@@ -96,11 +96,13 @@ public struct DaemonStatusReply: WireMessage, Equatable {
   public var problem: String = ""
   public var node: String = ""
   public var unsafeFiles: UnsafeFiles?
+  public var stillServes: Bool = false
 
   public init() {}
   public init(
     version: String = "", workers: [WorkerStatus] = [], alarms: [RaisedAlarm] = [],
-    problem: String = "", node: String = "", unsafeFiles: UnsafeFiles? = nil
+    problem: String = "", node: String = "", unsafeFiles: UnsafeFiles? = nil,
+    stillServes: Bool = false
   ) {
     self.version = version
     self.workers = workers
@@ -108,6 +110,7 @@ public struct DaemonStatusReply: WireMessage, Equatable {
     self.problem = problem
     self.node = node
     self.unsafeFiles = unsafeFiles
+    self.stillServes = stillServes
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DaemonStatusReply>) { sfmedir__v1__daemon_status_reply__init(c) }
@@ -118,6 +121,7 @@ public struct DaemonStatusReply: WireMessage, Equatable {
     try a.copy(&problem, &c.problem)
     try a.copy(&node, &c.node)
     try a.copy(&unsafeFiles, &c.unsafe_files)
+    try a.copy(&stillServes, &c.still_serves)
   }
 }
 

@@ -700,16 +700,18 @@ public struct NodeVerdict: WireMessage, Equatable {
   public var alarms: [String] = []
   public var hasLoss: Bool = false
   public var unsafeFiles: UnsafeFiles?
+  public var stillServes: Bool = false
 
   public init() {}
   public init(
     problem: String = "", alarms: [String] = [], hasLoss: Bool = false,
-    unsafeFiles: UnsafeFiles? = nil
+    unsafeFiles: UnsafeFiles? = nil, stillServes: Bool = false
   ) {
     self.problem = problem
     self.alarms = alarms
     self.hasLoss = hasLoss
     self.unsafeFiles = unsafeFiles
+    self.stillServes = stillServes
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeVerdict>) { sfmedir__v1__node_verdict__init(c) }
@@ -718,6 +720,7 @@ public struct NodeVerdict: WireMessage, Equatable {
     try a.copy(&alarms, &c.alarms, &c.n_alarms)
     try a.copy(&hasLoss, &c.has_loss)
     try a.copy(&unsafeFiles, &c.unsafe_files)
+    try a.copy(&stillServes, &c.still_serves)
   }
 }
 

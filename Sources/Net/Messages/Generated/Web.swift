@@ -161,13 +161,14 @@ public struct WebLogin: WireMessage, Equatable {
   public var isService: Bool = false
   public var parent: [UInt8] = []
   public var isShared: Bool = false
+  public var idToken: String = ""
 
   public init() {}
   public init(
     kind: LoginKind = LoginKind(rawValue: 0), digest: [UInt8] = [], person: String = "",
     title: String = "", name: String = "", createdAt: UInt64 = 0, usedAt: UInt64 = 0,
     endsAt: UInt64 = 0, keyDigest: [UInt8] = [], purpose: String = "", isService: Bool = false,
-    parent: [UInt8] = [], isShared: Bool = false
+    parent: [UInt8] = [], isShared: Bool = false, idToken: String = ""
   ) {
     self.kind = kind
     self.digest = digest
@@ -182,6 +183,7 @@ public struct WebLogin: WireMessage, Equatable {
     self.isService = isService
     self.parent = parent
     self.isShared = isShared
+    self.idToken = idToken
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WebLogin>) { sfmedir__v1__web_login__init(c) }
@@ -199,6 +201,7 @@ public struct WebLogin: WireMessage, Equatable {
     try a.copy(&isService, &c.is_service)
     try a.copy(&parent, &c.parent)
     try a.copy(&isShared, &c.is_shared)
+    try a.copy(&idToken, &c.id_token)
   }
 }
 

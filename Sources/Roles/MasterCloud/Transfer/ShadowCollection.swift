@@ -84,7 +84,7 @@ struct ShadowCollection: Sendable {
     return RPCError(
       shadowCount - corrupt < sharing.threshold ? .dataLoss : .unavailable,
       "object \(sharing.id) has \(shadows.count) of the \(sharing.threshold) shadows that it needs"
-        + " (\(causes.joined(separator: "; ")))",
+        + (causes.isEmpty ? "" : " (\(causes.joined(separator: "; ")))"),
       reason: .notEnoughShadows)
   }
 }

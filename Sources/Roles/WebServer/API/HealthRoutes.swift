@@ -16,10 +16,7 @@ struct HealthRoutes {
     let user = reply.user ?? NodeStatusReply()
     let health = ArchiveHealth(
       state: reply.cluster,
-      daemons: [
-        (.imageUser, user.problem.isEmpty ? nil : user.problem),
-        (.imageOwner, await ownerProblem(nodes)),
-      ],
+      daemons: users(user, nodes) + (await owners(nodes)),
       alarms: nodes.flatMap { $0.verdict?.alarms ?? [] })
     let state = reply.cluster ?? ClusterStatusReply()
     func time(_ milliseconds: UInt64) -> JSONValue {
@@ -49,14 +46,26 @@ struct HealthRoutes {
     ])
   }
 
-  private func ownerProblem(_ nodes: [NodeProgress]) async -> String? {
+  private func users(_ user: NodeStatusReply, _ nodes: [NodeProgress]) -> [ArchiveHealth.Daemon] {
+    guard user.problem.isEmpty else { return [.init(.imageUser, problem: user.problem)] }
+    // This daemon has just answered, so a problem that it has reported is only a warning.
+    let reported = nodes.first { $0.node == user.node && $0.reports }.flatMap(Self.problem)
+    return [.init(.imageUser, problem: reported, stillServes: true)]
+  }
+
+  private func owners(_ nodes: [NodeProgress]) async -> [ArchiveHealth.Daemon] {
     let answer = try? await context.web.site.own.owner.unary(
       HealthMethods.check, HealthCheckRequest(), CallOptions(timeout: .seconds(2)))
-    guard answer != nil else { return "no image owner answers" }
-    let problems = nodes.filter { $0.role == Role.imageOwner.rawValue && $0.reports }.map {
-      $0.verdict?.problem ?? ""
+    guard answer != nil else { return [.init(.imageOwner, problem: "no image owner answers")] }
+    return nodes.filter { $0.role == Role.imageOwner.rawValue && $0.reports }.map {
+      .init(
+        .imageOwner, problem: Self.problem(of: $0), stillServes: $0.verdict?.stillServes == true)
     }
-    return problems.contains("") ? nil : problems.first
+  }
+
+  private static func problem(of node: NodeProgress) -> String? {
+    guard let problem = node.verdict?.problem, !problem.isEmpty else { return nil }
+    return problem
   }
 
   private static func json(_ slave: SlaveHealth) -> JSONObject {

@@ -7,6 +7,8 @@ import RPC
 /// The verified claims of an ID token (OpenID Connect Core 1.0, 3.1.3.7).
 struct IDToken {
   let subject: String
+  /// The token as the provider has signed it.
+  let text: String
   private let issuer: String
   private var claims: JSONObject
 
@@ -49,6 +51,7 @@ struct IDToken {
     try require(seconds > Self.number(claims["nbf"]) - Self.clockSkewSeconds, "is not valid yet")
     try require(claims.string("nonce") == nonce, "belongs to another login")
     subject = claims.string("sub") ?? ""
+    text = token
     issuer = provider.issuer
     self.claims = claims
     try require(!subject.isEmpty, "has no subject")

@@ -131,7 +131,9 @@ struct LoginRoutes {
     try? await record("logged out", context.login)
     var response = HTTPResponse(status: 204)
     if context.login.isOfProvider {
-      response.fields["Location"] = web.logins.provider.flatMap(web.provider.logoutURL)
+      response.fields["Location"] = web.logins.provider.flatMap {
+        web.provider.logoutURL(at: $0, idToken: context.login.idToken)
+      }
     }
     response.fields["Set-Cookie"] = cookie("session", "", "Strict") + "; Max-Age=0"
     return response
@@ -189,7 +191,8 @@ struct LoginRoutes {
       guard web.logins.provider == provider else { return failure("provider") }
       let link = WebLogin(
         kind: .link, person: person.uri, title: token.title,
-        endsAt: (web.logins.now + Logins.sessionLifetime).milliseconds)
+        endsAt: (web.logins.now + Logins.sessionLifetime).milliseconds,
+        idToken: web.provider.logoutHint(from: token))
       var response = Self.redirect(try await url(of: link))
       response.fields["Set-Cookie"] = cookie("attempt", "", "Lax") + "; Max-Age=0"
       return response

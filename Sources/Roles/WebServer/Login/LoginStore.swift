@@ -18,7 +18,7 @@ final class LoginStore: Sendable {
     self.path = path
     self.clock = clock
     let bytes =
-      try Runtime.disk.contains(path) ? Runtime.disk.readSecret(path, maximumBytes: 64 << 20) : []
+      try Runtime.disk.contains(path) ? Runtime.disk.readSecret(path, maximumBytes: 128 << 20) : []
     guard let state = try? WebState(decoding: bytes) else {
       throw RPCError(.dataLoss, "\(path) is damaged; delete it; people then log in again")
     }

@@ -40,6 +40,8 @@ final class ProviderClient: Sendable {
     name: "logins of one address", places: 2, queueLimit: 128)
 
   static let attemptSeconds: UInt64 = 900
+  /// The hint is in a header field of our answer, and nginx takes 4 KiB of those by default.
+  private static let maximumHintBytes = 3000
 
   init(callbackURL: String, clock: any Clock, fetch: @escaping Fetch) {
     self.callbackURL = callbackURL
@@ -76,11 +78,21 @@ final class ProviderClient: Sendable {
 
   /// Returns the address that ends the session at the provider (RP-Initiated Logout 1.0), if it is
   /// known.
-  func logoutURL(at provider: IdentityProvider) -> String? {
+  ///
+  /// - Parameter idToken: the result of ``logoutHint(from:)`` at the login.
+  func logoutURL(at provider: IdentityProvider, idToken: String) -> String? {
     guard let url = known.withLock({ $0?.issuer == provider.issuer ? $0?.endSession : nil }) else {
       return nil
     }
-    return url + (url.contains("?") ? "&" : "?") + formText([("client_id", provider.clientID)])
+    let hint = idToken.isEmpty ? [] : [("id_token_hint", idToken)]
+    return url + (url.contains("?") ? "&" : "?")
+      + formText([("client_id", provider.clientID)] + hint)
+  }
+
+  /// Returns the ID token if the session must keep it for the provider's logout, or an empty text.
+  func logoutHint(from token: IDToken) -> String {
+    let hasLogout = known.withLock { $0?.endSession != nil }
+    return hasLogout && token.text.utf8.count <= Self.maximumHintBytes ? token.text : ""
   }
 
   func newAttempt() -> String { "\(clock.wallTime())-\(Runtime.entropy.bytes(32).hex)" }

@@ -27,6 +27,7 @@ struct ViewerLogins {
     link.kind = .link
     link.person = person.uri
     link.parent = context.login.digest
+    link.idToken = ""
     let secret = try await web.logins.change { try $0.add(link, at: $1) }
     await web.siteLogins.share()
     let url = "\(viewer)/viewer?StudyInstanceUIDs=\(study.percentEncoded)#login=\(secret)"
