@@ -111,13 +111,13 @@ def test_the_status_says_what_works_with_full_disks_at_owner_and_user(lab, requi
     cluster.up()
     assert sites.api("GET", "/health")["store_doubt"] == ""
 
-    def have_stopped():
-        picture = noise_png(lab.folder() / "scan.png")
-        return [bool(sites.run("upload", picture)[0]), bool(sites.run("ls")[0])]
+    def upload():
+        return sites.run("upload", noise_png(lab.folder() / "scan.png"))[0]
 
     with full(folders[0]), full(folders[1]):
         # The last page of an audit journal still has room for some entries.
-        wait_for("the answers of upload and ls", lambda: have_stopped() == [requires_audit] * 2)
+        wait_for("the answer of ls", lambda: bool(sites.run("ls")[0]) == requires_audit)
+        wait_for("the answer of upload", lambda: bool(upload()) == requires_audit)
         code, lines, _ = sites.run("status")
         assert code == 1
         assert [lines[-1]["can_store"], lines[-1]["can_find"]] == [not requires_audit] * 2
