@@ -185,7 +185,8 @@ import Testing
     #expect(try await harness.shadowsOnSlaves() == 3)
     var copy = object.copy(3)
     copy.record.files[0].instanceToken = []
-    #expect(await rpcError { [copy] in try await harness.store(copy) }?.reason == .instanceErased)
+    let refusal = await rpcError { try await harness.store(copy) }
+    #expect(refusal?.reason == .instanceErased)
     let later = object.sibling(4)
     _ = try await harness.store(later)
     #expect(try await carryOut(order) == expected)
