@@ -217,7 +217,7 @@ package.targets += layer(
 // The roles, which meet only through Protos/.
 package.targets += layer(
   "Roles",
-  .target(name: "KeyControl", dependencies: ["Base", "DaemonSupport", "Enrollment",
+  .target(name: "KeyControl", dependencies: ["Audit", "Base", "DaemonSupport", "Enrollment",
     "Keys", "Messages", "RPC", "Shadows", logging]),
   .target(name: "MasterState", dependencies: ["Base", "Consensus", "Enrollment", "HammingIndex",
     "Keys", "Messages", "RPC", "Raft", "SQLite"]),

@@ -34,6 +34,7 @@ LATER_FORMAT = "the archive has a later format than 1; use a newer version of th
 SHADOW_STRIPE = 256 << 10
 
 # The values of the enums in Protos/.
+AUDIT_FACT = 12
 IMAGE_KEY, THRESHOLD_KEY = 1, 2
 ROW_FACT, OBJECT_FACT, SHARING_FACT, SLAVE_FACT = 1, 2, 3, 9
 CONSENT_ROW, STUDY_ROW, SERIES_ROW, OBJECT_ROW, LABELS_ROW = 1, 2, 3, 4, 5
@@ -207,8 +208,10 @@ class Archive:
                 self.report("the journal has a block of a later format")
             for fact in block.facts:
                 kind = fact.key.kind
-                if not (1 <= fact.key.row_kind <= 7 if kind == ROW_FACT else 2 <= kind <= 11):
+                if not (1 <= fact.key.row_kind <= 7 if kind == ROW_FACT else 2 <= kind <= 12):
                     self.report("the journal has a fact or a row of an unknown kind")
+                if kind == AUDIT_FACT:
+                    continue  # Files need no audit, and it can be large.
                 key = (fact.key.scope, fact.key.row_kind, fact.key.id, fact.key.number)
                 facts[kind].pop(key, None)
                 if field := fact.WhichOneof("value"):

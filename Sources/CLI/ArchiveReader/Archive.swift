@@ -85,7 +85,10 @@ package final class Archive {
       findings.progress.show("building the index: \(built) of \(total) facts")
     }
     findings.progress.show("sorting the ids of all files")
-    try builder.finish(staged, as: origin, keeping: end.objections, keys: keys)
+    let audit = end.audit.filter(keyStore.opens)
+    // The cluster has been upgraded since, and only format 2 can keep its audit.
+    if !audit.isEmpty { origin.format = max(origin.format, 2) }
+    try builder.finish(staged, as: origin, keeping: end.objections, audit: audit, keys: keys)
     if case let count = try builder.unusableFacts(), count > 0 {
       findings.report(
         "left out: \(Units.count(count, "fact")) of the journal, unknown, incomplete or invalid")

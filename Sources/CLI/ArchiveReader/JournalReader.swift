@@ -15,6 +15,8 @@ struct JournalReader {
     var arrival: Timestamp
     /// The patients' objections in the blocks after this end.
     var objections: [Fact]
+    /// The pieces of the audit in the blocks after this end, the newest first.
+    var audit: [AuditPiece]
   }
 
   let index: RecordIndex
@@ -132,6 +134,7 @@ struct JournalReader {
       skipped.highestSequence = max(skipped.highestSequence, name.sequence)
       if !hasArrived {
         skipped.addObjections(in: block, keys: keys)
+        skipped.addAudit(in: block)
         skipped.laterFormat = max(skipped.laterFormat, block.format)
       } else if isDeleted {
         skipped.firstDeleted = (block.previous, dates)
@@ -174,7 +177,7 @@ struct JournalReader {
     origin.format = block.format
     return End(
       origin: origin, arrival: dates.arrival ?? Timestamp(milliseconds: block.atMilliseconds),
-      objections: Array(skipped.objections.values))
+      objections: Array(skipped.objections.values), audit: skipped.audit)
   }
 
   private func reportDeletion(of block: BlockDates) {
@@ -260,6 +263,14 @@ private struct SkippedBlocks {
   var firstDeleted: (previous: [UInt8], dates: BlockDates)?
   /// The latest objection of each patient, by row id and site.
   var objections: [[UInt8]: Fact] = [:]
+  var audit: [AuditPiece] = []
+
+  /// Keeps the new pieces of the audit. A checkpoint's parts only repeat pieces.
+  mutating func addAudit(in block: JournalBlock) {
+    for fact in block.facts where block.kind == .change {
+      if case .audit(let read) = fact.value { audit += read.pieces }
+    }
+  }
 
   /// Keeps the latest objection of each patient that the site has sealed.
   mutating func addObjections(in block: JournalBlock, keys: KeyRing) {

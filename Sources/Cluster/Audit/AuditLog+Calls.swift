@@ -17,14 +17,14 @@ extension AuditLog: CallAuditor {
         afterMilliseconds: 100
       ).asRefusal
     }
-    guard settings.isRequired else { return }
-    guard journal.status.problem == nil else { throw Self.unavailable.asRefusal }
+    guard isRequired(for: context) else { return }
+    guard journal.status.problem == nil else { throw await refusal() }
     // A read's answer can be withheld, but a change cannot be undone. Anonymous callers have no
     // budget of calls, so they must not cause these entries.
     guard context.idempotency != .noSideEffects, context.caller != nil else { return }
     var entry = makeEntry(context, detail: "", error: nil)
     entry.outcome = AuditEntry.begun
-    guard await journal.append(entry, .flushed) else { throw Self.unavailable.asRefusal }
+    guard await journal.append(entry, .flushed) else { throw await refusal() }
   }
 
   /// Writes the audit entry of a finished call. Routine calls (``AuditSettings/exemptMethods``) and
@@ -51,7 +51,18 @@ extension AuditLog: CallAuditor {
     let isRecorded = await append(
       makeEntry(context, detail: detail, error: error), files: files,
       flushes ? .flushed : .written)
-    if settings.isRequired, !isRecorded { throw Self.unavailable }
+    guard isRequired(for: context), !isRecorded else { return }
+    if context.idempotency == .noSideEffects { throw await refusal() }
+    throw Self.unavailable
+  }
+
+  private func refusal() async -> RPCError {
+    do { try await beforeRefusal.withLock { $0 }() } catch { return RPCError(answering: error) }
+    return Self.unavailable.asRefusal
+  }
+
+  private func isRequired(for context: CallContext) -> Bool {
+    settings.isRequired && !AuditPolicy.essential.contains(context.method)
   }
 
   /// Writes the audit entry of a refused call, and raises an alarm if a daemon has called a method

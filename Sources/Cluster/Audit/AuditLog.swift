@@ -12,6 +12,11 @@ public final class AuditLog: AuditTrail {
   let clock: any Clock
   let budgets: Locked<CallerBudgets>
   let callers = CallerNames()
+  /// The end of this daemon's audit on the slaves, if the journal is known to have that entry.
+  let keptEnd = Locked<AuditEnd?>(nil)
+  /// Runs before a call is refused because the journal fails. It may throw a refusal that sends the
+  /// caller to another daemon.
+  public let beforeRefusal = Locked<@Sendable () async throws -> Void>({})
   private let export: SyslogExport?
   private let workers: Workers
   private let exporting: Workers
@@ -67,12 +72,23 @@ public final class AuditLog: AuditTrail {
       try await self.expire()
       return .idle
     }
+    if case let bytes = settings.reserveMebibytes * AuditSegment.reserveStep, bytes > 0 {
+      let folder = journal.folder
+      try? await blocking { try folder.makeReserve(bytes: bytes) }
+      workers.start(Worker("audit reserve", every: .seconds(60), after: .seconds(60))) {
+        try await blocking { try folder.makeReserve(bytes: bytes) }
+        return .idle
+      }
+    }
     guard let export else { return }
     exporting.start(Worker("audit export", every: .seconds(1), after: .seconds(1))) {
       await export.catchUp()
       return .idle
     }
   }
+
+  /// Throws if the journal has a format that this version does not know. Blocks on the disk.
+  public func checkFormat() throws { try journal.folder.checkFormat() }
 
   /// Flushes and closes the audit journal. Call it after the daemon's last call has ended.
   public func stop() async {

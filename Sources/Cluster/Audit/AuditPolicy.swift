@@ -10,6 +10,7 @@ enum AuditPolicy {
     // Each closed alarm is an event.
     DaemonMethods.acknowledgeAlarms.name,
     TrustMethods.report.name,
+    TrustMethods.relayAudit.name,
     TrustMethods.progress.name,
     TrustMethods.listErasures.name,
     ConsensusMethods.exchange.name,
@@ -43,6 +44,24 @@ enum AuditPolicy {
     MasterCloudMethods.completeID.name,
     ImageUserMethods.userStatus.name,
     PacsGatewayMethods.gatewayStatus.name,
+  ]
+
+  /// The methods that `audit_required` never refuses, because people need them to log in, to see
+  /// what fails, and to get a full disk free. Their entries wait in memory.
+  static let essential: Set<String> = [
+    KeyControlMethods.renew.name,
+    KeyControlMethods.listKeys.name,
+    ConsensusMethods.transferLeadership.name,
+    SlaveCloudMethods.deleteShadows.name,
+    SlaveCloudMethods.restoreShadows.name,
+  ]
+
+  /// The actions that daemons record while nobody uses the cluster.
+  static let routine: Set<String> = [
+    KeyControlMethods.fetchKeys.name,
+    KeyControlMethods.renew.name,
+    MasterCloudMethods.sampleObjects.name,
+    SlaveCloudMethods.deleteShadows.name,
   ]
 
   /// The verb that auditors see and the DICOM event of the export, for each action.
@@ -123,5 +142,6 @@ enum AuditPolicy {
     TrustMethods.orderErasure.name: ("ordered erasure", .security),
     AuditJournalMethods.searchAudit.name: ("read audit", .auditUsed),
     AuditJournalMethods.copyAudit.name: ("verified audit", .auditUsed),
+    MasterCloudMethods.readAudit.name: ("read audit", .auditUsed),
   ]
 }

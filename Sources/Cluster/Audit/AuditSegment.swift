@@ -6,6 +6,8 @@ public struct AuditSegment: Sendable {
   /// The size limit of a segment file. No daemon writes a larger one.
   public static let maximumBytes = 16 << 20
   static let maximumRecordBytes = 256 << 10
+  /// The size of the reserve is a multiple of this, so zeros at its end are no torn entry.
+  static let reserveStep = 1 << 20
   private static let headerBytes = 16
   private static let hashBytes = 32
 
@@ -17,6 +19,10 @@ public struct AuditSegment: Sendable {
     let body: ArraySlice<UInt8>
 
     var entry: AuditEntry? { body.withUnsafeBytes { try? AuditEntry(decoding: $0) } }
+
+    func follows(_ earlier: ChainTip) -> Bool {
+      tip.sequence == earlier.sequence &+ 1 && previousHash == earlier.hash[...]
+    }
   }
 
   enum Piece {
@@ -69,6 +75,8 @@ public struct AuditSegment: Sendable {
       if let size, let record = record(offset..<offset + size) {
         pieces.append(.record(record))
         offset += size
+      } else if offset >= written, bytes.count.isMultiple(of: Self.reserveStep) {
+        break
       } else if offset + (size ?? Self.headerBytes) > written {
         return pieces + [.tornTail(offset: offset)]
       } else {
@@ -83,6 +91,9 @@ public struct AuditSegment: Sendable {
   func records() -> [Record] {
     pieces().compactMap { if case .record(let record) = $0 { record } else { nil } }
   }
+
+  /// The record at the very start, or nil if there is none.
+  var firstRecord: Record? { recordSize(at: 0).flatMap { record(0..<$0) } }
 
   /// Identifies the bytes from `offset` on, so that a later entry can vouch for them.
   func describeTail(at offset: Int) -> String {
@@ -114,7 +125,7 @@ public struct AuditSegment: Sendable {
 
 /// The sequence number and the hash of the last entry of an audit journal's hash chain. The hash
 /// covers all earlier entries.
-public struct ChainTip: Sendable, Equatable {
+public struct ChainTip: Sendable, Hashable {
   public let sequence: UInt64
   public let hash: [UInt8]
 
@@ -124,4 +135,7 @@ public struct ChainTip: Sendable, Equatable {
     self.sequence = sequence
     self.hash = hash
   }
+
+  /// Creates the tip at the end of a piece on the slaves.
+  public init(_ end: AuditEnd) { self.init(sequence: end.sequence, hash: end.hash) }
 }

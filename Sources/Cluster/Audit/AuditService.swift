@@ -4,11 +4,22 @@ import RPC
 
 extension AuditLog {
   /// Registers the RPC methods with which auditors search and copy the audit journal.
-  public func register(on router: inout Router) {
-    let service = AuditService(node: node, journal: journal)
+  ///
+  /// - Parameter keeper: Opens the pieces that an auditor has read from the slaves, if this daemon
+  ///   can.
+  public func register(on router: inout Router, keeper: (any AuditKeeper)? = nil) {
+    let service = AuditService(node: node, journal: journal, keptEnd: keptEnd, keeper: keeper)
     router.streaming(AuditJournalMethods.searchAudit) { try await service.search($0) }
     router.streaming(AuditJournalMethods.copyAudit) { try await service.copy($0) }
   }
+}
+
+/// The part of the key control entity that seals the audit on the slaves.
+public protocol AuditKeeper: Sendable {
+  /// Returns the records of a piece, or nil if it was altered or has an unknown key.
+  func open(_ piece: AuditPiece) -> [UInt8]?
+  /// Takes this daemon's own entries, as ``AuditSender/Relay`` describes.
+  func relay(own request: RelayAuditRequest) async throws -> RelayAuditReply?
 }
 
 /// Reads the journal for auditors.
@@ -19,12 +30,14 @@ private struct AuditService: Sendable {
 
   let node: Identity
   let journal: AuditJournal
+  let keptEnd: Locked<AuditEnd?>
+  let keeper: (any AuditKeeper)?
   let reading = BlockingQueue()
   let running = Locked<[Identity: Int]>([:])
 
-  /// Returns the site to whose entries an auditor is limited because this journal covers other
-  /// sites too, or nil if the auditor may read all entries.
-  private func limit(of auditor: Identity) -> String? {
+  /// Returns the site to whose entries an auditor is limited because the journal of `node`
+  /// covers other sites too, or nil if the auditor may read all entries.
+  private func limit(of auditor: Identity, at node: Identity) -> String? {
     node.role.servesOneSite || auditor.site == Identity.mainSite ? nil : auditor.site
   }
 
@@ -44,17 +57,47 @@ private struct AuditService: Sendable {
         .filter { !$0.isEmpty }.joined(separator: " "))
     // Ids cannot be guessed, and a site must see who else has opened its files.
     let namesFile = 2 * first.count >= IDPrefix.shownDigits
-    let site = namesFile ? nil : limit(of: call.context.identity)
-    try await forEachSegment(call.context, newestFirst: true) { segment in
+    let auditor = call.context.identity
+    func send(_ segment: AuditSegment, of node: Identity) async throws {
+      let site = namesFile ? nil : limit(of: auditor, at: node)
       for reply in await reading.run({ Self.matches(filter, of: site, in: segment) }) {
         try await call.send(reply)
       }
     }
+    guard filter.pieces.isEmpty else {
+      let (writer, segment, isWhole) = try await open(filter.pieces, for: auditor)
+      if !isWhole { try await call.send(AuditMatches(damaged: true)) }
+      return try await send(segment, of: writer)
+    }
+    if let end = keptEnd.withLock({ $0 }),
+      let first = try await reading.run({ try journal.folder.firstSequence() })
+    {
+      try await call.send(
+        AuditMatches(held: AuditSpan(node: node.uri, end: end, firstSequence: first)))
+    }
+    try await forEachSegment(call.context, newestFirst: true) { try await send($0, of: node) }
+  }
+
+  /// Returns the records of those pieces that open. All pieces must be of one daemon.
+  private func open(_ pieces: [AuditPiece], for auditor: Identity) async throws -> (
+    writer: Identity, records: AuditSegment, isWhole: Bool
+  ) {
+    let nodes = Set(pieces.map { $0.statedSpan?.node ?? "" })
+    guard let keeper, nodes.count == 1, let writer = nodes.first.flatMap({ Identity(uri: $0) })
+    else {
+      throw RPCError(.invalidArgument, "the key control entity opens pieces, of one daemon a call")
+    }
+    guard !writer.role.servesOneSite || writer.site == auditor.site else {
+      throw RPCError(.otherSite, "auditors of that daemon's site read its audit")
+    }
+    let opened = await reading.run { pieces.compactMap(keeper.open) }
+    let records = AuditSegment(number: 0, bytes: opened.reduce(into: []) { $0 += $1 })
+    return (writer, records, opened.count == pieces.count)
   }
 
   func copy(_ call: ServerCall<Empty, AuditSegmentHeader>) async throws {
     _ = try await call.receiveMessage()
-    guard limit(of: call.context.identity) == nil else {
+    guard limit(of: call.context.identity, at: node) == nil else {
       throw RPCError(.otherSite, "this journal covers all sites; auditors of 'main' verify it")
     }
     try await forEachSegment(call.context, newestFirst: false) { segment in

@@ -5,7 +5,7 @@ public struct AuditSettings: Sendable, Equatable {
   /// Whether calls are recorded in the audit journal. Events are always recorded.
   public var isEnabled = true
   /// Whether calls are refused if the audit journal cannot record them.
-  public var isRequired = false
+  public var isRequired = true
   /// The names of routine methods. Their calls are recorded only if they are refused, or if the
   /// handler adds files or a detail to the audit entry.
   public var exemptMethods = AuditPolicy.exempt
@@ -21,6 +21,8 @@ public struct AuditSettings: Sendable, Equatable {
   /// The path of the stream socket of this machine's syslog daemon, to which audit entries are
   /// exported. Nil turns the export off.
   public var syslogSocket: String?
+  /// The room in MiB that is kept for entries while the disk is full. The role chooses it.
+  public var reserveMebibytes = 0
 
   public init() {}
 }

@@ -45,22 +45,49 @@ final class AuditWriter: @unchecked Sendable {
   }
 
   private func recover(_ segment: AuditSegment) -> [AuditEntry] {
-    if segment.number == end.segment { end.offset = UInt64(segment.bytes.count) }
     var notes: [AuditEntry] = []
+    var used = 0
     for piece in segment.pieces() {
       switch piece {
-      case .record(let record): tip = record.tip
+      case .record(let record):
+        tip = record.tip
+        used = record.range.upperBound
       case .tornTail(let offset): notes.append(AuditEntry(.torn, segment.describeTail(at: offset)))
       case .damage(let offset):
         if notes.isEmpty { notes.append(AuditEntry(.damaged, segment.describeTail(at: offset))) }
       }
+    }
+    // A former reserve ends with zeros, which the next entries overwrite.
+    if segment.number == end.segment {
+      end.offset = UInt64(notes.isEmpty ? used : segment.bytes.count)
     }
     return notes
   }
 
   /// Appends an entry without flushing it. After a failure, the same entry must be appended next;
   /// it then overwrites its incomplete copy.
+  ///
+  /// If the disk is full, it continues in the reserve. That flushes.
   func append(_ entry: AuditEntry) throws(DiskError) {
+    do { try write(entry) } catch {
+      let isFull = [ENOSPC, EDQUOT].contains(error.code)
+      guard isFull, folder.disk.exists(folder.reservePath) else { throw error }
+      try beginSegmentInReserve()
+      try write(entry)
+    }
+  }
+
+  /// Makes the reserve the next segment. Entries overwrite it in place, because another program
+  /// could take any space that this one frees.
+  private func beginSegmentInReserve() throws(DiskError) {
+    try file?.truncate(toSizeBytes: end.offset)
+    try file?.synchronizeData()
+    let new = try folder.disk.open(folder.reservePath, mode: .readWrite)
+    try folder.disk.rename(folder.reservePath, to: folder.path(of: end.segment + 1))
+    try begin(new)
+  }
+
+  private func write(_ entry: AuditEntry) throws(DiskError) {
     if !hasRoom { try beginSegment() }
     var next = tip
     let record = AuditSegment.encode(entry, after: &next)
@@ -71,7 +98,10 @@ final class AuditWriter: @unchecked Sendable {
 
   private func beginSegment() throws(DiskError) {
     try file?.synchronizeData()
-    let new = try folder.disk.open(folder.path(of: end.segment + 1), mode: .createNew)
+    try begin(folder.disk.open(folder.path(of: end.segment + 1), mode: .createNew))
+  }
+
+  private func begin(_ new: any DiskFile) throws(DiskError) {
     file = nil
     end = JournalPosition(segment: end.segment + 1)
     try folder.disk.synchronizeDirectory(folder.path)

@@ -31,6 +31,8 @@ public struct ChainVerifier: Sendable {
   public private(set) var since: Timestamp?
   /// The tip of the last verification, or nil once the chain has reached that tip.
   private var remembered: ChainTip?
+  /// Those of the entries that were sought which the journal lacks so far.
+  public private(set) var unseen: Set<ChainTip>
   private var found: [Finding] = []
   /// Torn tails for which no entry has vouched yet, by their description.
   private var tails: [String: Finding] = [:]
@@ -43,9 +45,13 @@ public struct ChainVerifier: Sendable {
   /// Creates a verifier of an audit journal's hash chain. It has seen none of the journal's files
   /// yet.
   ///
-  /// - Parameter remembered: the journal's last entry at the previous verification, if there was
-  ///   one.
-  public init(remembered: ChainTip? = nil) { self.remembered = remembered }
+  /// - Parameters:
+  ///   - remembered: the journal's last entry at the previous verification, if there was one.
+  ///   - sought: entries that this journal or another one may have; see ``unseen``.
+  public init(remembered: ChainTip? = nil, seeking sought: Set<ChainTip> = []) {
+    self.remembered = remembered
+    unseen = sought
+  }
 
   /// The faults that were found in the audit journal. Read this only after ``add(_:)`` has got all
   /// of the journal's files; before that, it may report entries as missing.
@@ -95,6 +101,7 @@ public struct ChainVerifier: Sendable {
     }
     if let entry { acceptExplanation(entry) }
     if entries == 0 { since = Timestamp(nonzero: entry?.timeMilliseconds ?? 0) }
+    unseen.remove(record.tip)
     tip = record.tip
     entries += 1
     place.offset = record.range.upperBound

@@ -12,7 +12,6 @@ final class SyslogExport: Sendable {
     let end: JournalPosition
   }
 
-  private static let windowBytes = 2 << 20
   /// The size of a batch. It should fit into the socket's buffer, so that a slow receiver gets no
   /// half message.
   private static let batchBytes = 64 << 10
@@ -58,26 +57,12 @@ final class SyslogExport: Sendable {
   private func sendBatch(before end: JournalPosition) throws {
     if let delivery = unconfirmed.withLock({ $0.take() }) { return try confirm(delivery) }
     let known = position.withLock { $0 } ?? storedCursor(before: end)
-    let number = try journal.folder.numbers().first { $0 >= known.segment } ?? end.segment
-    var next = max(known, JournalPosition(segment: number))
-    var window = try journal.folder.read(from: next, before: end, maximumBytes: Self.batchBytes)
-    // Only a long record or damage needs the large window.
-    if window.records().isEmpty {
-      window = try journal.folder.read(from: next, before: end, maximumBytes: Self.windowBytes)
-    }
+    let window = try journal.folder.window(from: known, before: end, bytes: Self.batchBytes)
+    var next = window.following
     var batch = [UInt8]()
-    var used = 0
-    for record in window.records() where batch.count < Self.batchBytes {
+    for record in window.records where batch.count < Self.batchBytes {
       if let entry = record.entry { batch += DicomMessage(entry, hash: record.tip.hash).frames }
-      used = record.range.upperBound
-    }
-    if used > 0 {
-      next.offset += UInt64(used)
-    } else if window.bytes.count == Self.windowBytes {
-      // Skip damage. A record may begin near the end of the window.
-      next.offset += UInt64(Self.windowBytes - AuditSegment.maximumRecordBytes)
-    } else {
-      next = min(end, JournalPosition(segment: number + 1))
+      next = window.position(after: record)
     }
     guard !batch.isEmpty else { return try advance(to: next) }
     let delivery = try Delivery(idle: connect(), socket: connect(), end: next)

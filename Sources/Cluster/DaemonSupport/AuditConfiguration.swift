@@ -3,9 +3,9 @@ import Audit
 extension AuditSettings {
   init(_ file: ConfigurationFile) throws(ConfigurationError) {
     self.init()
-    isRequired = try file.boolean("audit_required", default: isRequired)
     let table = try file.table("audit")
     isEnabled = try table.boolean("enabled", default: isEnabled)
+    isRequired = try file.boolean("audit_required", default: isEnabled)
     guard isEnabled || !isRequired else {
       throw table.invalid("enabled", "is false, but audit_required is true")
     }

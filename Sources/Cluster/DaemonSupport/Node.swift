@@ -86,6 +86,12 @@ public final class Node: Sendable {
       milliseconds: certificates.identity.expiresAt.milliseconds)
   }
 
+  /// Runs `body` before each call that this node refuses because its audit journal fails. `body`
+  /// may throw a refusal that sends the caller to another daemon.
+  public func beforeAuditRefusal(_ body: @escaping @Sendable () async throws -> Void) {
+    auditLog.beforeRefusal.withLock { $0 = body }
+  }
+
   /// Shuts the daemon down because of an error; see ``DaemonContext/fail(_:)``.
   public func fail(_ error: any Error) { context.fail(error) }
 

@@ -1,3 +1,4 @@
+import Audit
 import Base
 import Enrollment
 import Glibc
@@ -16,6 +17,8 @@ public protocol NodeService: Sendable {
   var facts: Logger.Metadata { get }
   /// The origin at which browsers reach this daemon, or an empty text if it serves no browsers.
   var url: String { get }
+  /// What seals and opens the audit on the slaves. Only the key control entity has one.
+  var auditKeeper: (any AuditKeeper)? { get }
   /// Starts the role's workers. The daemon calls it before its server accepts calls.
   func start() async
   /// Lets the role react to a SIGHUP. The daemon calls it before it reloads its certificates.
@@ -59,6 +62,7 @@ extension NodeService {
   public var interceptors: [any ServerInterceptor] { [] }
   public var facts: Logger.Metadata { [:] }
   public var url: String { "" }
+  public var auditKeeper: (any AuditKeeper)? { nil }
   public func start() async {}
   public func reload() async {}
   public func handOver() async {}
@@ -196,6 +200,7 @@ public final class RunningNode: RunningDaemon {
   private let server: Server
   private let health: HealthService
   private let metrics: HTTPServer?
+  private let upkeep: AuditUpkeep
 
   private init(
     _ node: Node, _ service: any NodeService, _ server: Server, _ health: HealthService,
@@ -206,6 +211,7 @@ public final class RunningNode: RunningDaemon {
     self.service = service
     self.server = server
     self.health = health
+    upkeep = AuditUpkeep(node, keeper: service.auditKeeper)
   }
 
   /// Sets up the role's service, and starts the node's audit log, RPC server, metrics and workers.
@@ -215,9 +221,10 @@ public final class RunningNode: RunningDaemon {
   public static func start(
     _ node: Node, allowsAnonymousClients: Bool = false, _ setUp: NodeDaemon.SetUp
   ) async throws -> RunningNode {
+    try await blocking { try node.auditLog.checkFormat() }
     var router = Router()
     let service = try await setUp(node, &router)
-    node.auditLog.register(on: &router)
+    node.auditLog.register(on: &router, keeper: service.auditKeeper)
     registerStatus(of: node, on: &router)
     let health = router.addHealth()
     let settings = node.settings
@@ -244,7 +251,9 @@ public final class RunningNode: RunningDaemon {
     node.logger.notice(
       "serving", metadata: service.facts.merging(["address": "\(address)"]) { $1 })
     watch?.start(at: settings.announcedAddress(port: server.port))
-    return RunningNode(node, service, server, health, metrics)
+    let running = RunningNode(node, service, server, health, metrics)
+    running.upkeep.start()
+    return running
   }
 
   private static func registerStatus(of node: Node, on router: inout Router) {
@@ -307,11 +316,13 @@ public final class RunningNode: RunningDaemon {
   public func shutdown(grace: Duration) async {
     metrics?.close()
     health.shutDown()
+    await upkeep.beforeHandOver()
     await service.handOver()
     await server.shutdown(graceMilliseconds: grace.wholeMilliseconds)
     await node.workers.stop()
     await service.stop()
     await node.auditLog.stop()
+    await upkeep.afterStop()
     node.close()
   }
 }

@@ -30,6 +30,7 @@ extension PermissionTable {
 
       TrustMethods.report.name: Set(Role.allCases),
       TrustMethods.progress.name: [.master, .imageUser, .admin, .operator, .officer, .auditor],
+      TrustMethods.relayAudit.name: Set(Role.daemons),
       TrustMethods.createToken.name: [.officer],
       TrustMethods.listMembers.name: [.officer, .auditor],
       TrustMethods.revokeMember.name: [.officer],
@@ -102,6 +103,7 @@ extension PermissionTable {
       MasterCloudMethods.clusterStatus.name: [
         .imageOwner, .imageUser, .admin, .operator, .auditor,
       ],
+      MasterCloudMethods.readAudit.name: [.auditor],
       MasterCloudMethods.explainObject.name: [.operator],
       MasterCloudMethods.listEndangered.name: [.operator],
       MasterCloudMethods.changeSlave.name: [.operator],

@@ -183,6 +183,7 @@ extension KeyKind {
     case .index: "index"
     case .identity: "identity"
     case .authority: "authority"
+    case .audit: "audit"
     default: "kind-\(rawValue)"
     }
   }

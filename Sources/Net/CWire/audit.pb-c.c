@@ -31,6 +31,54 @@ void   sfmedir__v1__audit_segment_header__init
   static const Sfmedir__V1__AuditSegmentHeader init_value = SFMEDIR__V1__AUDIT_SEGMENT_HEADER__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__audit_end__init
+                     (Sfmedir__V1__AuditEnd         *message)
+{
+  static const Sfmedir__V1__AuditEnd init_value = SFMEDIR__V1__AUDIT_END__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__audit_span__init
+                     (Sfmedir__V1__AuditSpan         *message)
+{
+  static const Sfmedir__V1__AuditSpan init_value = SFMEDIR__V1__AUDIT_SPAN__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__audit_piece__init
+                     (Sfmedir__V1__AuditPiece         *message)
+{
+  static const Sfmedir__V1__AuditPiece init_value = SFMEDIR__V1__AUDIT_PIECE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__audit_pieces__init
+                     (Sfmedir__V1__AuditPieces         *message)
+{
+  static const Sfmedir__V1__AuditPieces init_value = SFMEDIR__V1__AUDIT_PIECES__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__relay_audit_request__init
+                     (Sfmedir__V1__RelayAuditRequest         *message)
+{
+  static const Sfmedir__V1__RelayAuditRequest init_value = SFMEDIR__V1__RELAY_AUDIT_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__relay_audit_reply__init
+                     (Sfmedir__V1__RelayAuditReply         *message)
+{
+  static const Sfmedir__V1__RelayAuditReply init_value = SFMEDIR__V1__RELAY_AUDIT_REPLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__read_audit_request__init
+                     (Sfmedir__V1__ReadAuditRequest         *message)
+{
+  static const Sfmedir__V1__ReadAuditRequest init_value = SFMEDIR__V1__READ_AUDIT_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__read_audit_reply__init
+                     (Sfmedir__V1__ReadAuditReply         *message)
+{
+  static const Sfmedir__V1__ReadAuditReply init_value = SFMEDIR__V1__READ_AUDIT_REPLY__INIT;
+  *message = init_value;
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__audit_entry__field_descriptors[14] =
 {
   {
@@ -238,7 +286,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__audit_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__audit_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__audit_filter__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__audit_filter__field_descriptors[5] =
 {
   {
     "file_ids",
@@ -288,17 +336,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__audit_filter__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pieces",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__AuditFilter, n_pieces),
+    offsetof(Sfmedir__V1__AuditFilter, pieces),
+    &sfmedir__v1__audit_piece__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__audit_filter__field_indices_by_name[] = {
   0,   /* field[0] = file_ids */
   3,   /* field[3] = only_alarms */
   1,   /* field[1] = person */
+  4,   /* field[4] = pieces */
   2,   /* field[2] = since_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__audit_filter__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__audit_filter__descriptor =
 {
@@ -308,14 +369,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__audit_filter__descriptor =
   "Sfmedir__V1__AuditFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__AuditFilter),
-  4,
+  5,
   sfmedir__v1__audit_filter__field_descriptors,
   sfmedir__v1__audit_filter__field_indices_by_name,
   1,  sfmedir__v1__audit_filter__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__audit_filter__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__audit_matches__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__audit_matches__field_descriptors[3] =
 {
   {
     "entries",
@@ -341,15 +402,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__audit_matches__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "held",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditMatches, held),
+    &sfmedir__v1__audit_span__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__audit_matches__field_indices_by_name[] = {
   1,   /* field[1] = damaged */
   0,   /* field[0] = entries */
+  2,   /* field[2] = held */
 };
 static const ProtobufCIntRange sfmedir__v1__audit_matches__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__audit_matches__descriptor =
 {
@@ -359,7 +433,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__audit_matches__descriptor =
   "Sfmedir__V1__AuditMatches",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__AuditMatches),
-  2,
+  3,
   sfmedir__v1__audit_matches__field_descriptors,
   sfmedir__v1__audit_matches__field_indices_by_name,
   1,  sfmedir__v1__audit_matches__number_ranges,
@@ -415,6 +489,609 @@ const ProtobufCMessageDescriptor sfmedir__v1__audit_segment_header__descriptor =
   sfmedir__v1__audit_segment_header__field_indices_by_name,
   1,  sfmedir__v1__audit_segment_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__audit_segment_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__audit_end__field_descriptors[4] =
+{
+  {
+    "piece",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditEnd, piece),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sequence",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditEnd, sequence),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "hash",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditEnd, hash),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "expires_at_milliseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditEnd, expires_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__audit_end__field_indices_by_name[] = {
+  3,   /* field[3] = expires_at_milliseconds */
+  2,   /* field[2] = hash */
+  0,   /* field[0] = piece */
+  1,   /* field[1] = sequence */
+};
+static const ProtobufCIntRange sfmedir__v1__audit_end__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__audit_end__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AuditEnd",
+  "AuditEnd",
+  "Sfmedir__V1__AuditEnd",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AuditEnd),
+  4,
+  sfmedir__v1__audit_end__field_descriptors,
+  sfmedir__v1__audit_end__field_indices_by_name,
+  1,  sfmedir__v1__audit_end__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__audit_end__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__audit_span__field_descriptors[8] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "after",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, after),
+    &sfmedir__v1__audit_end__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "end",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, end),
+    &sfmedir__v1__audit_end__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "first_sequence",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, first_sequence),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "continues",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, continues),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "since_milliseconds",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, since_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "until_milliseconds",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, until_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_stopped",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, has_stopped),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__audit_span__field_indices_by_name[] = {
+  1,   /* field[1] = after */
+  4,   /* field[4] = continues */
+  2,   /* field[2] = end */
+  3,   /* field[3] = first_sequence */
+  7,   /* field[7] = has_stopped */
+  0,   /* field[0] = node */
+  5,   /* field[5] = since_milliseconds */
+  6,   /* field[6] = until_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__audit_span__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__audit_span__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AuditSpan",
+  "AuditSpan",
+  "Sfmedir__V1__AuditSpan",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AuditSpan),
+  8,
+  sfmedir__v1__audit_span__field_descriptors,
+  sfmedir__v1__audit_span__field_indices_by_name,
+  1,  sfmedir__v1__audit_span__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__audit_span__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__audit_piece__field_descriptors[4] =
+{
+  {
+    "span",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditPiece, span),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "key_version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditPiece, key_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "salt",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditPiece, salt),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sealed",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditPiece, sealed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__audit_piece__field_indices_by_name[] = {
+  1,   /* field[1] = key_version */
+  2,   /* field[2] = salt */
+  3,   /* field[3] = sealed */
+  0,   /* field[0] = span */
+};
+static const ProtobufCIntRange sfmedir__v1__audit_piece__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__audit_piece__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AuditPiece",
+  "AuditPiece",
+  "Sfmedir__V1__AuditPiece",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AuditPiece),
+  4,
+  sfmedir__v1__audit_piece__field_descriptors,
+  sfmedir__v1__audit_piece__field_indices_by_name,
+  1,  sfmedir__v1__audit_piece__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__audit_piece__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__audit_pieces__field_descriptors[1] =
+{
+  {
+    "pieces",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__AuditPieces, n_pieces),
+    offsetof(Sfmedir__V1__AuditPieces, pieces),
+    &sfmedir__v1__audit_piece__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__audit_pieces__field_indices_by_name[] = {
+  0,   /* field[0] = pieces */
+};
+static const ProtobufCIntRange sfmedir__v1__audit_pieces__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__audit_pieces__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AuditPieces",
+  "AuditPieces",
+  "Sfmedir__V1__AuditPieces",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AuditPieces),
+  1,
+  sfmedir__v1__audit_pieces__field_descriptors,
+  sfmedir__v1__audit_pieces__field_indices_by_name,
+  1,  sfmedir__v1__audit_pieces__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__audit_pieces__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__relay_audit_request__field_descriptors[5] =
+{
+  {
+    "after",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RelayAuditRequest, after),
+    &sfmedir__v1__audit_end__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "records",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RelayAuditRequest, records),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "retention_days",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RelayAuditRequest, retention_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "collects",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RelayAuditRequest, collects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "answers",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RelayAuditRequest, n_answers),
+    offsetof(Sfmedir__V1__RelayAuditRequest, answers),
+    &sfmedir__v1__audit_span__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__relay_audit_request__field_indices_by_name[] = {
+  0,   /* field[0] = after */
+  4,   /* field[4] = answers */
+  3,   /* field[3] = collects */
+  1,   /* field[1] = records */
+  2,   /* field[2] = retention_days */
+};
+static const ProtobufCIntRange sfmedir__v1__relay_audit_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__relay_audit_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RelayAuditRequest",
+  "RelayAuditRequest",
+  "Sfmedir__V1__RelayAuditRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RelayAuditRequest),
+  5,
+  sfmedir__v1__relay_audit_request__field_descriptors,
+  sfmedir__v1__relay_audit_request__field_indices_by_name,
+  1,  sfmedir__v1__relay_audit_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__relay_audit_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__relay_audit_reply__field_descriptors[3] =
+{
+  {
+    "end",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RelayAuditReply, end),
+    &sfmedir__v1__audit_end__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pieces",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RelayAuditReply, n_pieces),
+    offsetof(Sfmedir__V1__RelayAuditReply, pieces),
+    &sfmedir__v1__audit_piece__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "root_serial",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RelayAuditReply, root_serial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__relay_audit_reply__field_indices_by_name[] = {
+  0,   /* field[0] = end */
+  1,   /* field[1] = pieces */
+  2,   /* field[2] = root_serial */
+};
+static const ProtobufCIntRange sfmedir__v1__relay_audit_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__relay_audit_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RelayAuditReply",
+  "RelayAuditReply",
+  "Sfmedir__V1__RelayAuditReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RelayAuditReply),
+  3,
+  sfmedir__v1__relay_audit_reply__field_descriptors,
+  sfmedir__v1__relay_audit_reply__field_indices_by_name,
+  1,  sfmedir__v1__relay_audit_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__relay_audit_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__read_audit_request__field_descriptors[3] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadAuditRequest, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "through_piece",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadAuditRequest, through_piece),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "since_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadAuditRequest, since_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__read_audit_request__field_indices_by_name[] = {
+  0,   /* field[0] = node */
+  2,   /* field[2] = since_milliseconds */
+  1,   /* field[1] = through_piece */
+};
+static const ProtobufCIntRange sfmedir__v1__read_audit_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__read_audit_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReadAuditRequest",
+  "ReadAuditRequest",
+  "Sfmedir__V1__ReadAuditRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReadAuditRequest),
+  3,
+  sfmedir__v1__read_audit_request__field_descriptors,
+  sfmedir__v1__read_audit_request__field_indices_by_name,
+  1,  sfmedir__v1__read_audit_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__read_audit_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__read_audit_reply__field_descriptors[3] =
+{
+  {
+    "spans",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ReadAuditReply, n_spans),
+    offsetof(Sfmedir__V1__ReadAuditReply, spans),
+    &sfmedir__v1__audit_span__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pieces",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ReadAuditReply, n_pieces),
+    offsetof(Sfmedir__V1__ReadAuditReply, pieces),
+    &sfmedir__v1__audit_piece__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_lost",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadAuditReply, has_lost),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__read_audit_reply__field_indices_by_name[] = {
+  2,   /* field[2] = has_lost */
+  1,   /* field[1] = pieces */
+  0,   /* field[0] = spans */
+};
+static const ProtobufCIntRange sfmedir__v1__read_audit_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__read_audit_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReadAuditReply",
+  "ReadAuditReply",
+  "Sfmedir__V1__ReadAuditReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReadAuditReply),
+  3,
+  sfmedir__v1__read_audit_reply__field_descriptors,
+  sfmedir__v1__read_audit_reply__field_indices_by_name,
+  1,  sfmedir__v1__read_audit_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__read_audit_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCMethodDescriptor sfmedir__v1__audit_journal__method_descriptors[2] =

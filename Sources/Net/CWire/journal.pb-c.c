@@ -780,7 +780,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__quota_fact__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__quota_fact__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fact__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fact__field_descriptors[14] =
 {
   {
     "key",
@@ -938,8 +938,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fact__field_descriptors[13] =
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "audit",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Fact, value_case),
+    offsetof(Sfmedir__V1__Fact, audit),
+    &sfmedir__v1__audit_pieces__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__fact__field_indices_by_name[] = {
+  13,   /* field[13] = audit */
   8,   /* field[8] = erased */
   12,   /* field[12] = features */
   9,   /* field[9] = garbage */
@@ -957,7 +970,7 @@ static const unsigned sfmedir__v1__fact__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__fact__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__fact__descriptor =
 {
@@ -967,7 +980,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__fact__descriptor =
   "Sfmedir__V1__Fact",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Fact),
-  13,
+  14,
   sfmedir__v1__fact__field_descriptors,
   sfmedir__v1__fact__field_indices_by_name,
   1,  sfmedir__v1__fact__number_ranges,
@@ -1270,7 +1283,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__journal_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__journal_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__fact_kind__enum_values_by_number[12] =
+static const ProtobufCEnumValue sfmedir__v1__fact_kind__enum_values_by_number[13] =
 {
   { "FACT_KIND_UNSPECIFIED", "SFMEDIR__V1__FACT_KIND__FACT_KIND_UNSPECIFIED", 0 },
   { "FACT_KIND_ROW", "SFMEDIR__V1__FACT_KIND__FACT_KIND_ROW", 1 },
@@ -1284,12 +1297,14 @@ static const ProtobufCEnumValue sfmedir__v1__fact_kind__enum_values_by_number[12
   { "FACT_KIND_SLAVE", "SFMEDIR__V1__FACT_KIND__FACT_KIND_SLAVE", 9 },
   { "FACT_KIND_QUOTA", "SFMEDIR__V1__FACT_KIND__FACT_KIND_QUOTA", 10 },
   { "FACT_KIND_FEATURES", "SFMEDIR__V1__FACT_KIND__FACT_KIND_FEATURES", 11 },
+  { "FACT_KIND_AUDIT", "SFMEDIR__V1__FACT_KIND__FACT_KIND_AUDIT", 12 },
 };
 static const ProtobufCIntRange sfmedir__v1__fact_kind__value_ranges[] = {
-{0, 0},{0, 12}
+{0, 0},{0, 13}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__fact_kind__enum_values_by_name[12] =
+static const ProtobufCEnumValueIndex sfmedir__v1__fact_kind__enum_values_by_name[13] =
 {
+  { "FACT_KIND_AUDIT", 12 },
   { "FACT_KIND_ERASED", 7 },
   { "FACT_KIND_FEATURES", 11 },
   { "FACT_KIND_GARBAGE", 8 },
@@ -1310,9 +1325,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__fact_kind__descriptor =
   "FactKind",
   "Sfmedir__V1__FactKind",
   "sfmedir.v1",
-  12,
+  13,
   sfmedir__v1__fact_kind__enum_values_by_number,
-  12,
+  13,
   sfmedir__v1__fact_kind__enum_values_by_name,
   1,
   sfmedir__v1__fact_kind__value_ranges,

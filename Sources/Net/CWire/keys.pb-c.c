@@ -435,7 +435,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_usage__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__key_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__key_kind__enum_values_by_number[7] =
+static const ProtobufCEnumValue sfmedir__v1__key_kind__enum_values_by_number[8] =
 {
   { "KEY_KIND_UNSPECIFIED", "SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED", 0 },
   { "KEY_KIND_IMAGE", "SFMEDIR__V1__KEY_KIND__KEY_KIND_IMAGE", 1 },
@@ -444,12 +444,14 @@ static const ProtobufCEnumValue sfmedir__v1__key_kind__enum_values_by_number[7] 
   { "KEY_KIND_IDENTITY", "SFMEDIR__V1__KEY_KIND__KEY_KIND_IDENTITY", 4 },
   { "KEY_KIND_AUTHORITY", "SFMEDIR__V1__KEY_KIND__KEY_KIND_AUTHORITY", 5 },
   { "KEY_KIND_ROOT", "SFMEDIR__V1__KEY_KIND__KEY_KIND_ROOT", 6 },
+  { "KEY_KIND_AUDIT", "SFMEDIR__V1__KEY_KIND__KEY_KIND_AUDIT", 7 },
 };
 static const ProtobufCIntRange sfmedir__v1__key_kind__value_ranges[] = {
-{0, 0},{0, 7}
+{0, 0},{0, 8}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__key_kind__enum_values_by_name[7] =
+static const ProtobufCEnumValueIndex sfmedir__v1__key_kind__enum_values_by_name[8] =
 {
+  { "KEY_KIND_AUDIT", 7 },
   { "KEY_KIND_AUTHORITY", 5 },
   { "KEY_KIND_IDENTITY", 4 },
   { "KEY_KIND_IMAGE", 1 },
@@ -465,9 +467,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__key_kind__descriptor =
   "KeyKind",
   "Sfmedir__V1__KeyKind",
   "sfmedir.v1",
-  7,
+  8,
   sfmedir__v1__key_kind__enum_values_by_number,
-  7,
+  8,
   sfmedir__v1__key_kind__enum_values_by_name,
   1,
   sfmedir__v1__key_kind__value_ranges,

@@ -2466,7 +2466,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_files_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[26] =
+static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[27] =
 {
   { "PutObject", &sfmedir__v1__put_object_header__descriptor, &sfmedir__v1__put_object_reply__descriptor },
   { "HasFiles", &sfmedir__v1__has_files_request__descriptor, &sfmedir__v1__has_files_reply__descriptor },
@@ -2493,6 +2493,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "SetQuota", &sfmedir__v1__set_quota_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListMasters", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_masters_reply__descriptor },
   { "UpgradeCluster", &sfmedir__v1__empty__descriptor, &sfmedir__v1__upgrade_cluster_reply__descriptor },
+  { "ReadAudit", &sfmedir__v1__read_audit_request__descriptor, &sfmedir__v1__read_audit_reply__descriptor },
   { "ListSites", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_sites_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
@@ -2511,9 +2512,10 @@ const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
   23,        /* ListMasters */
   11,        /* ListRecords */
   12,        /* ListRewrites */
-  25,        /* ListSites */
+  26,        /* ListSites */
   9,        /* Lookup */
   0,        /* PutObject */
+  25,        /* ReadAudit */
   10,        /* ReadRows */
   7,        /* ReportResults */
   4,        /* SampleObjects */
@@ -2530,7 +2532,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   "MasterCloud",
   "Sfmedir__V1__MasterCloud",
   "sfmedir.v1",
-  26,
+  27,
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };

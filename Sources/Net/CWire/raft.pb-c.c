@@ -127,6 +127,12 @@ void   sfmedir__v1__tick__init
   static const Sfmedir__V1__Tick init_value = SFMEDIR__V1__TICK__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__keep_audit__init
+                     (Sfmedir__V1__KeepAudit         *message)
+{
+  static const Sfmedir__V1__KeepAudit init_value = SFMEDIR__V1__KEEP_AUDIT__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__log_command__init
                      (Sfmedir__V1__LogCommand         *message)
 {
@@ -1561,7 +1567,71 @@ const ProtobufCMessageDescriptor sfmedir__v1__tick__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__tick__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[24] =
+static const ProtobufCFieldDescriptor sfmedir__v1__keep_audit__field_descriptors[3] =
+{
+  {
+    "pieces",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeepAudit, n_pieces),
+    offsetof(Sfmedir__V1__KeepAudit, pieces),
+    &sfmedir__v1__audit_piece__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "copied",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeepAudit, n_copied),
+    offsetof(Sfmedir__V1__KeepAudit, copied),
+    &sfmedir__v1__fact__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "expired_before_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeepAudit, expired_before_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__keep_audit__field_indices_by_name[] = {
+  1,   /* field[1] = copied */
+  2,   /* field[2] = expired_before_milliseconds */
+  0,   /* field[0] = pieces */
+};
+static const ProtobufCIntRange sfmedir__v1__keep_audit__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__keep_audit__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeepAudit",
+  "KeepAudit",
+  "Sfmedir__V1__KeepAudit",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeepAudit),
+  3,
+  sfmedir__v1__keep_audit__field_descriptors,
+  sfmedir__v1__keep_audit__field_indices_by_name,
+  1,  sfmedir__v1__keep_audit__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__keep_audit__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[25] =
 {
   {
     "begin_upload",
@@ -1851,6 +1921,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "keep_audit",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, keep_audit),
+    &sfmedir__v1__keep_audit__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   8,   /* field[8] = abort_move */
@@ -1866,6 +1948,7 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   23,   /* field[23] = copies */
   18,   /* field[18] = erase_files */
   20,   /* field[20] = forget_history */
+  24,   /* field[24] = keep_audit */
   14,   /* field[14] = keep_inventory */
   5,   /* field[5] = proposed_at_milliseconds */
   17,   /* field[17] = raise_level */
@@ -1878,13 +1961,14 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   4,   /* field[4] = shadows_collected */
   22,   /* field[22] = tick */
 };
-static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[4 + 1] =
+static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 20, 18 },
   { 22, 19 },
   { 24, 20 },
-  { 0, 24 }
+  { 40, 24 },
+  { 0, 25 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -1894,10 +1978,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  24,
+  25,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
-  4,  sfmedir__v1__log_command__number_ranges,
+  5,  sfmedir__v1__log_command__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__log_command__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -308,6 +308,7 @@ static const sfm_registered_message messages[] = {
   {"raft", &sfmedir__v1__keep_inventory__descriptor},
   {"raft", &sfmedir__v1__continue_checkpoint__descriptor},
   {"raft", &sfmedir__v1__tick__descriptor},
+  {"raft", &sfmedir__v1__keep_audit__descriptor},
   {"raft", &sfmedir__v1__log_command__descriptor},
   {"raft", &sfmedir__v1__log_outcome__descriptor},
   {"raft", &sfmedir__v1__raft_request_vote__descriptor},
@@ -333,6 +334,14 @@ static const sfm_registered_message messages[] = {
   {"audit", &sfmedir__v1__audit_filter__descriptor},
   {"audit", &sfmedir__v1__audit_matches__descriptor},
   {"audit", &sfmedir__v1__audit_segment_header__descriptor},
+  {"audit", &sfmedir__v1__audit_end__descriptor},
+  {"audit", &sfmedir__v1__audit_span__descriptor},
+  {"audit", &sfmedir__v1__audit_piece__descriptor},
+  {"audit", &sfmedir__v1__audit_pieces__descriptor},
+  {"audit", &sfmedir__v1__relay_audit_request__descriptor},
+  {"audit", &sfmedir__v1__relay_audit_reply__descriptor},
+  {"audit", &sfmedir__v1__read_audit_request__descriptor},
+  {"audit", &sfmedir__v1__read_audit_reply__descriptor},
 };
 const size_t sfm_registered_message_count = sizeof messages / sizeof *messages;
 const sfm_registered_message *sfm_registered_message_at(size_t index) {
@@ -370,6 +379,7 @@ static const sfm_registered_method methods[] = {
   {"daemon", &sfmedir__v1__daemon__descriptor, "DaemonStatus", 0, 0, 1},
   {"daemon", &sfmedir__v1__daemon__descriptor, "AcknowledgeAlarms", 0, 0, 2},
   {"trust", &sfmedir__v1__trust__descriptor, "Report", 0, 0, 2},
+  {"trust", &sfmedir__v1__trust__descriptor, "RelayAudit", 0, 0, 2},
   {"trust", &sfmedir__v1__trust__descriptor, "Progress", 0, 0, 1},
   {"trust", &sfmedir__v1__trust__descriptor, "CreateToken", 0, 0, 0},
   {"trust", &sfmedir__v1__trust__descriptor, "ListMembers", 0, 1, 1},
@@ -429,6 +439,7 @@ static const sfm_registered_method methods[] = {
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "SetQuota", 0, 0, 2},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ListMasters", 0, 0, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "UpgradeCluster", 0, 0, 2},
+  {"mcs", &sfmedir__v1__master_cloud__descriptor, "ReadAudit", 0, 1, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ListSites", 0, 0, 1},
   {"mo", &sfmedir__v1__image_owner__descriptor, "Store", 1, 1, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "CheckFiles", 0, 0, 1},

@@ -1276,7 +1276,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__purge_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[17] =
 {
   {
     "sequence",
@@ -1470,6 +1470,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[1
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "keeps_audit",
+    30,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Bulletin, keeps_audit),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   4,   /* field[4] = alarms */
@@ -1478,6 +1490,7 @@ static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   9,   /* field[9] = directory */
   13,   /* field[13] = holds_expiry */
   11,   /* field[11] = is_of_standby */
+  16,   /* field[16] = keeps_audit */
   1,   /* field[1] = keys_sequence */
   12,   /* field[12] = keys_serial */
   15,   /* field[15] = participants */
@@ -1489,12 +1502,13 @@ static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   0,   /* field[0] = sequence */
   5,   /* field[5] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 15, 13 },
   { 20, 14 },
-  { 0, 16 }
+  { 30, 16 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
 {
@@ -1504,10 +1518,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
   "Sfmedir__V1__Bulletin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Bulletin),
-  16,
+  17,
   sfmedir__v1__bulletin__field_descriptors,
   sfmedir__v1__bulletin__field_indices_by_name,
-  3,  sfmedir__v1__bulletin__number_ranges,
+  4,  sfmedir__v1__bulletin__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__bulletin__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2920,9 +2934,10 @@ const ProtobufCEnumDescriptor sfmedir__v1__erasure_stage__descriptor =
   sfmedir__v1__erasure_stage__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[11] =
+static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[12] =
 {
   { "Report", &sfmedir__v1__node_report__descriptor, &sfmedir__v1__report_reply__descriptor },
+  { "RelayAudit", &sfmedir__v1__relay_audit_request__descriptor, &sfmedir__v1__relay_audit_reply__descriptor },
   { "Progress", &sfmedir__v1__empty__descriptor, &sfmedir__v1__progress_reply__descriptor },
   { "CreateToken", &sfmedir__v1__create_token_request__descriptor, &sfmedir__v1__create_token_reply__descriptor },
   { "ListMembers", &sfmedir__v1__member_request__descriptor, &sfmedir__v1__member_record__descriptor },
@@ -2935,17 +2950,18 @@ static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[11
   { "ListErasures", &sfmedir__v1__list_erasures_request__descriptor, &sfmedir__v1__erasure__descriptor },
 };
 const unsigned sfmedir__v1__trust__method_indices_by_name[] = {
-  2,        /* CreateToken */
-  6,        /* ListDecisions */
-  10,        /* ListErasures */
-  3,        /* ListMembers */
-  9,        /* OrderErasure */
-  1,        /* Progress */
-  5,        /* ReleaseNode */
+  3,        /* CreateToken */
+  7,        /* ListDecisions */
+  11,        /* ListErasures */
+  4,        /* ListMembers */
+  10,        /* OrderErasure */
+  2,        /* Progress */
+  1,        /* RelayAudit */
+  6,        /* ReleaseNode */
   0,        /* Report */
-  4,        /* RevokeMember */
-  7,        /* SignDecision */
-  8         /* TakeEmergencyAccess */
+  5,        /* RevokeMember */
+  8,        /* SignDecision */
+  9         /* TakeEmergencyAccess */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__trust__descriptor =
 {
@@ -2954,7 +2970,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__trust__descriptor =
   "Trust",
   "Sfmedir__V1__Trust",
   "sfmedir.v1",
-  11,
+  12,
   sfmedir__v1__trust__method_descriptors,
   sfmedir__v1__trust__method_indices_by_name
 };

@@ -69,13 +69,15 @@ public final class ImageUser: Sendable {
 
   /// Creates the main view of a user's daemon.
   ///
-  /// - Parameter indexPath: the folder that keeps the sealed index over restarts. If it is nil, the
-  ///   index is only in memory.
+  /// - Parameters:
+  ///   - unreportedPath: the file that keeps the reads which the masters' audit lacks so far.
+  ///   - indexPath: the folder that keeps the sealed index over restarts. If it is nil, the index
+  ///     is only in memory.
   init(
     identity: Identity, certificateExpiresAt: @escaping @Sendable () -> Timestamp,
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil, queries: KeptQueries, cache folder: CacheFolder,
-    limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
+    unreportedPath: String, limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     database: IndexDatabase? = nil, wordLists: WordLists = .builtIn,
     summaryLabels: Set<String> = [], pageURL: String? = nil,
     keyControl: Channel? = nil, audit: (any AuditTrail)? = nil, logger: Logger
@@ -88,7 +90,7 @@ public final class ImageUser: Sendable {
     self.keyControl = keyControl
     mainIndex = nil
     link = MasterLink()
-    accessReporter = CacheAccessReporter()
+    accessReporter = CacheAccessReporter(path: unreportedPath)
     framesInMemory = AdmissionGate(
       name: "frames in memory", places: 256, bytes: 512 << 20, queueLimit: 256)
     conversions = AdmissionGate(name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)

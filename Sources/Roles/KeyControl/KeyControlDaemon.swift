@@ -1,8 +1,10 @@
+import Audit
 import Base
 import DaemonSupport
 import Enrollment
 import Glibc
 import Logging
+import Messages
 import RPC
 
 /// The daemon of the key control entity.
@@ -14,7 +16,9 @@ public enum KeyControlDaemon {
   public static func start(
     _ configuration: KeyControlConfiguration, _ context: DaemonContext
   ) async throws -> RunningNode {
-    let common = configuration.common
+    var common = configuration.common
+    // Room for about 15,000 entries, because nobody can log in without this daemon.
+    common.audit.reserveMebibytes = 4
     let clock = context.workers.clock
     if common.keyControl != nil { try Runtime.disk.createDirectories(common.stateDirectory) }
     let lock = try configuration.lockState()
@@ -59,12 +63,14 @@ public enum KeyControlDaemon {
       // It fails while keys are missing, so that `status` names them.
       node.workers.start(Worker("key store", every: .seconds(5), severity: .error)) {
         try service.endFarewells()
+        try await store.catchUp()
         try service.checkNoKeyIsLost()
         return .idle
       }
       return LockedStore(
         configuration: configuration, store: store, lock: lock,
-        interceptors: [service.standby, service.farewells])
+        interceptors: [service.standby, service.farewells],
+        auditKeeper: OwnAudit(service: service, peers: peers, identity: node.identity))
     }
   }
 
@@ -99,6 +105,7 @@ private struct LockedStore: NodeService {
   let store: KeyStore
   let lock: any DiskLock
   let interceptors: [any ServerInterceptor]
+  let auditKeeper: (any AuditKeeper)?
 
   var facts: Logger.Metadata {
     let contents = store.contents
@@ -112,6 +119,24 @@ private struct LockedStore: NodeService {
 
   func stop() async { lock.release() }
 
+}
+
+/// Opens the audit on the slaves, and takes this daemon's own entries to where the leader asks.
+private struct OwnAudit: AuditKeeper {
+  let service: KeyControlService
+  let peers: Peers
+  let identity: Identity
+
+  func open(_ piece: AuditPiece) -> [UInt8]? { service.store.contents.open(piece) }
+
+  func relay(own request: RelayAuditRequest) async throws -> RelayAuditReply? {
+    guard service.bulletin.keepsAudit else { return nil }
+    guard let primary = await peers.primary else {
+      return try await service.auditRelay.relay(request, from: identity)
+    }
+    return try await primary.unary(
+      TrustMethods.relayAudit, request, CallOptions(timeout: .seconds(10)))
+  }
 }
 
 /// The KCE's own certificate, issued by its own authority.

@@ -12,6 +12,7 @@ extension LogCommand {
       .keepInventory, .continueCheckpoint, .raiseLevel, .eraseFiles,
       .resealThreshold, .forgetHistory, .setCodes, .tick:
       1
+    case .keepAudit: 2
     }
   }
 }

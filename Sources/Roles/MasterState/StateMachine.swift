@@ -193,6 +193,7 @@ package struct StateMachine: StateTable {
         .apply()
     case .eraseFiles(let erase): return try erasureTable.apply(erase)
     case .tick(let tick): try advanceRunningTime(tick)
+    case .keepAudit(let keep): try auditTable.apply(keep, of: command)
     case .setCodes(let set): return try pictureTable.apply(set)
     case .forgetHistory(let forget): try rowHistory.apply(forget)
     case .resealThreshold(let reseal): try objectTable.apply(reseal)

@@ -125,8 +125,11 @@ import Testing
     if readsFirst { #expect(await channel.ask(read)?.reason == .auditUnavailable) }
     #expect(await channel.ask(change)?.reason == .auditUnavailable)
     #expect(server.removals.withLock { $0 } == 0)
+    #expect(await channel.ask(KeyControlMethods.renew) == nil)
     server.disk.isFull = false
     await server.work { server.log.journal.status.problem == nil }
+    #expect(await channel.ask(read) == nil)
+    #expect(try server.entries().contains { $0.action == KeyControlMethods.renew.name })
     #expect(await channel.ask(change) == nil)
     #expect(try server.log.journal.folder.verified().findings == [])
   }

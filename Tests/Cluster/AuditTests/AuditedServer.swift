@@ -51,6 +51,8 @@ final class AuditedServer: Sendable {
 
   init(_ change: (inout AuditSettings) -> Void = { _ in }) async throws {
     var settings = AuditSettings()
+    // Most tests count entries, and a required audit has two for each change.
+    settings.isRequired = false
     change(&settings)
     directory = try TemporaryDirectory()
     let node = identity(.master, "mcs-1")
@@ -59,6 +61,7 @@ final class AuditedServer: Sendable {
       AuditFolder(directory.path, disk: disk), node: node, settings: settings, workers: workers)
     var router = Router()
     router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }
+    router.unary(KeyControlMethods.renew) { _, _ in JoinReply() }
     router.unary(MasterCloudMethods.hasFiles) { _, _ in HasFilesReply() }
     router.unary(MasterCloudMethods.upgradeCluster) { _, _ in throw RPCError.notLeader() }
     router.unary(MasterCloudMethods.commit) { [removals] _, context in

@@ -75,7 +75,8 @@ import Testing
     officer: RevokeMember SignDecision TakeEmergencyAccess OrderErasure
     mcs mu admin operator officer auditor: Progress
     officer auditor: ListMembers ListDecisions ListErasures
-    auditor: SearchAudit CopyAudit
+    auditor: SearchAudit CopyAudit ReadAudit
+    kce mo mcs witness scs mu gateway web coordinator participant: RelayAudit
     """
 
   @Test func everyRoleMayCallExactlyItsMethods() throws {

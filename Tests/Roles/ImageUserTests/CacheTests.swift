@@ -187,7 +187,11 @@ extension UserFixture {
     let fixture = try await UserFixture.caching(site: "north", network: network)
     let id = try await fixture.store(scan(1, patient: 1), into: "research")
     for _ in 0..<3 { _ = try await fixture.frame(.id(id.bytes)) }
-    try await fixture.user.accessReporter.send(to: fixture.user.master)
+    // A daemon that starts after a crash has only the file, which ends with a torn record.
+    let path = fixture.folder.path + "/unreported"
+    try Runtime.disk.write(Runtime.disk.read(path, maximumBytes: 1000) + [0, 0, 0, 9, 1], to: path)
+    #expect(try await CacheAccessReporter(path: path).send(to: fixture.user.master))
+    #expect(try await !CacheAccessReporter(path: path).send(to: fixture.user.master))
     #expect(
       fixture.master.requests(MasterCloudMethods.reportResults) == [
         .init(fileIDs: [id.bytes], fromCache: true)

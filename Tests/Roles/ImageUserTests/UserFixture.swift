@@ -59,7 +59,7 @@ final class UserFixture: Sendable {
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
       queries: try KeptQueries(stateDirectory: self.folder.path, keys: source),
       cache: CacheFolder(path: self.folder.path + "/cache", capacityBytes: limits.cacheBytes),
-      limits: limits, indexPath: indexPath,
+      unreportedPath: self.folder.path + "/unreported", limits: limits, indexPath: indexPath,
       database: indexPath == nil ? Self.database(site: self.folder.path) : nil,
       pageURL: "https://cases.example",
       audit: self.network.audit,

@@ -127,7 +127,7 @@ private struct GoldenEntropy: Entropy {
     let store = try create(at: path)
     try await store.rotate(.index)
     let secrets = Array(store.contents.secrets.values) + [sealKey.secret]
-    #expect(secrets.count == 6)
+    #expect(secrets.count == 7)
     for name in ["key-store", "key-store.previous"] {
       let bytes = Data(try folder.read(name))
       for secret in secrets {

@@ -5,6 +5,7 @@ import Glibc
 public final class FillableDisk: Disk, @unchecked Sendable {
   private let real = SystemDisk()
   private let full = Locked(false)
+  private let fixed = Locked(false)
   private let free = Locked<UInt64>(1 << 40)
   private let synchronizesFolders: Bool
   /// The paths of the folders whose entries were flushed.
@@ -28,6 +29,12 @@ public final class FillableDisk: Disk, @unchecked Sendable {
     set { full.withLock { $0 = newValue } }
   }
 
+  /// If true, only writes that make a file longer fail with ENOSPC.
+  public var stopsGrowth: Bool {
+    get { fixed.withLock { $0 } }
+    set { fixed.withLock { $0 = newValue } }
+  }
+
   private final class File: DiskFile {
     let real: any DiskFile
     let disk: FillableDisk
@@ -41,7 +48,10 @@ public final class FillableDisk: Disk, @unchecked Sendable {
       into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64
     ) throws(DiskError) -> Int { try real.read(into: buffer, at: offset) }
     func write(_ buffer: UnsafeRawBufferPointer, at offset: UInt64) throws(DiskError) {
-      if disk.isFull { throw DiskError(operation: .write, path: "segment", code: ENOSPC) }
+      let lacksRoom = disk.stopsGrowth ? try offset + UInt64(buffer.count) > sizeBytes() : false
+      if disk.isFull || lacksRoom {
+        throw DiskError(operation: .write, path: "segment", code: ENOSPC)
+      }
       try real.write(buffer, at: offset)
     }
     func synchronizeData() throws(DiskError) { try real.synchronizeData() }

@@ -2,20 +2,9 @@
 
 import shutil
 
-import pytest
-
 from cluster.lab.dicom.objects import encoded, tiny_series
 from cluster.lab.dicom.sites import Sites
-from cluster.lab.harness import ROOT, kill, run
-
-
-@pytest.fixture
-def set_date(lab, monkeypatch):
-    """A function that shifts the date of all programs that start afterwards."""
-    library = lab.root / "clock.so"
-    run("cc", "-shared", "-fPIC", "-o", library, ROOT / "cluster/lab/alerts/past_clock.c")
-    monkeypatch.setenv("LD_PRELOAD", str(library))
-    return lambda years: monkeypatch.setenv("PAST_CLOCK_DAYS", str(-int(years * 365)))
+from cluster.lab.harness import kill
 
 
 def test_the_authority_is_renewed_although_the_kce_once_ran_in_2069(lab, set_date):

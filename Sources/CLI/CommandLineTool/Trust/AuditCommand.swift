@@ -40,6 +40,8 @@ struct AuditShowCommand: ClusterCommand {
     commandName: "show",
     abstract: "Show the audit entries of all daemons, oldest first.",
     discussion: """
+      Entries that a daemon has lost, and those of former daemons, come from the slaves.
+
       EXAMPLE
         sfmedir admin audit --person alice --since 2026-03-01
 
@@ -66,9 +68,6 @@ struct AuditShowCommand: ClusterCommand {
       valueName: "date"))
   var since: String?
   @Flag(help: "Only alarms.") var alarms = false
-
-  /// Bounds the memory that one daemon's answer takes.
-  private static let maximumAnswerBytes = 128 << 20
 
   func validate() throws { _ = try filter() }
 
@@ -118,15 +117,26 @@ struct AuditShowCommand: ClusterCommand {
     await AuditCommand.remarkOnGaps(cluster, output)
     let (daemons, unlisted) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
     let answers = await daemons.concurrentMap { [filter] in await search($0, filter, cluster) }
-    let entries = answers.flatMap(\.entries).sorted {
-      ($0.timeMilliseconds, $0.node, $0.sequence) < ($1.timeMilliseconds, $1.node, $1.sequence)
+    let kept = await KeptAudit(cluster, connection)
+    var others: [AuditAnswer] = []
+    for (node, spans) in kept.daemons {
+      let own = answers.first { $0.held?.node == node.uri && $0.failure == nil }
+      let last = KeptChain.lastPiece(of: spans, missingIn: own?.held)
+      if last > 0 { others.append(await search(node, through: last, filter, kept)) }
     }
-    let failures = unlisted + answers.compactMap(\.failure)
+    let entries = AuditEntry.inOrder((answers + others).flatMap(\.entries))
+    let failures =
+      unlisted + (answers + others).compactMap(\.failure) + [kept.failure].compactMap { $0 }
     for entry in entries { output.emit(Self.line(of: entry)) }
     if !entries.isEmpty, !output.json { output.print(Self.table(entries)) }
     output.print(
       "\(Units.count(entries.count, "entry", "entries")); "
         + "\(answers.count { $0.failure == nil }) of \(daemons.count) daemons answered in full")
+    if !others.isEmpty {
+      output.remark(
+        "the slaves were asked for \(Units.count(others.count, "journal"));"
+          + " 'sfmedir admin audit verify' names any gaps")
+    }
     AuditCommand.report(failures, to: output)
     output.emit([
       "type": "summary", "entries": JSONValue(entries.count), "daemons": JSONValue(daemons.count),
@@ -137,39 +147,33 @@ struct AuditShowCommand: ClusterCommand {
 
   private func search(
     _ daemon: AuditedDaemon, _ filter: AuditFilter, _ cluster: ClusterConnection
-  ) async -> (entries: [AuditEntry], failure: CommandFailure?) {
-    var entries = [AuditEntry]()
-    var bytes = 0
-    var failure: CommandFailure?
-    func addProblem(_ problem: String, advice: String = "run 'sfmedir admin audit verify'") {
-      failure = CommandFailure(.someFailed, "\(daemon.name): \(problem)", advice: advice)
-    }
+  ) async -> AuditAnswer {
+    var answer = AuditAnswer(name: daemon.name, role: daemon.role, node: daemon.node)
     do {
       let call = try await AuditCommand.open(
         AuditJournalMethods.searchAudit, filter, at: daemon, cluster, connection)
       defer { call.cancel() }
-      while let reply = try await call.receiveMessage() {
-        // A daemon must not be able to speak for another one.
-        let own = Set(reply.entries.map(\.node)).filter { uri in
-          guard let writer = Identity(uri: uri) else { return false }
-          return writer.role == daemon.role && writer.node == daemon.node ?? writer.node
-        }
-        let accepted = reply.entries.filter { own.contains($0.node) }
-        if accepted.count < reply.entries.count {
-          addProblem("entries of another node were left out")
-        }
-        if reply.damaged { addProblem("the journal is damaged") }
-        entries += accepted
-        bytes += reply.encodedByteCount + accepted.reduce(0) { $0 + 300 + 64 * $1.files.count }
-        guard bytes < Self.maximumAnswerBytes else {
-          addProblem("too many entries; older ones are missing", advice: "use --id or --person")
-          break
-        }
-      }
+      while let reply = try await call.receiveMessage(), answer.add(reply) {}
     } catch {
-      failure = CommandFailure(error, during: "reading the audit of \(daemon.name)")
+      answer.failure = CommandFailure(error, during: "reading the audit of \(daemon.name)")
     }
-    return (entries, failure)
+    return answer
+  }
+
+  private func search(
+    _ node: Identity, through last: UInt64, _ filter: AuditFilter, _ kept: KeptAudit
+  ) async -> AuditAnswer {
+    var answer = AuditAnswer(name: "\(node.node) on the slaves", role: node.role, node: node.node)
+    do {
+      let since = filter.sinceMilliseconds
+      let isWhole = try await kept.search(node, through: last, filter, since: since) {
+        answer.add($1)
+      }
+      if !isWhole { answer.addProblem("some entries are lost") }
+    } catch {
+      answer.failure = CommandFailure(error, during: "reading the audit of \(answer.name)")
+    }
+    return answer
   }
 
   static func line(of entry: AuditEntry) -> JSONObject {
@@ -220,7 +224,8 @@ extension AuditCommand {
       }
     }
     remark(
-      "not asked, because they are revoked", Set(nodes.map(\.name)).subtracting(active.map(\.name)))
+      "revoked, so only the slaves can have their entries",
+      Set(nodes.map(\.name)).subtracting(active.map(\.name)))
     remark(
       "not asked, because they serve other sites (the masters record their people too)",
       active.filter {

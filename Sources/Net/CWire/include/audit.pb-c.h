@@ -15,6 +15,14 @@ typedef struct Sfmedir__V1__AuditEntry Sfmedir__V1__AuditEntry;
 typedef struct Sfmedir__V1__AuditFilter Sfmedir__V1__AuditFilter;
 typedef struct Sfmedir__V1__AuditMatches Sfmedir__V1__AuditMatches;
 typedef struct Sfmedir__V1__AuditSegmentHeader Sfmedir__V1__AuditSegmentHeader;
+typedef struct Sfmedir__V1__AuditEnd Sfmedir__V1__AuditEnd;
+typedef struct Sfmedir__V1__AuditSpan Sfmedir__V1__AuditSpan;
+typedef struct Sfmedir__V1__AuditPiece Sfmedir__V1__AuditPiece;
+typedef struct Sfmedir__V1__AuditPieces Sfmedir__V1__AuditPieces;
+typedef struct Sfmedir__V1__RelayAuditRequest Sfmedir__V1__RelayAuditRequest;
+typedef struct Sfmedir__V1__RelayAuditReply Sfmedir__V1__RelayAuditReply;
+typedef struct Sfmedir__V1__ReadAuditRequest Sfmedir__V1__ReadAuditRequest;
+typedef struct Sfmedir__V1__ReadAuditReply Sfmedir__V1__ReadAuditReply;
 
 
 /* --- enums --- */
@@ -113,10 +121,15 @@ struct  Sfmedir__V1__AuditFilter
    */
   uint64_t since_milliseconds;
   protobuf_c_boolean only_alarms;
+  /*
+   * Pieces from the slaves, which the key control entity searches in place of its own journal.
+   */
+  size_t n_pieces;
+  Sfmedir__V1__AuditPiece **pieces;
 };
 #define SFMEDIR__V1__AUDIT_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__audit_filter__descriptor) \
-    , 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
+    , 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0,NULL }
 
 
 /*
@@ -128,13 +141,18 @@ struct  Sfmedir__V1__AuditMatches
   size_t n_entries;
   Sfmedir__V1__AuditEntry **entries;
   /*
-   * Whether a segment has damaged entries, which could not be searched.
+   * Whether a segment has damaged entries, or a piece does not open. They could not be searched.
    */
   protobuf_c_boolean damaged;
+  /*
+   * Which entries on the slaves the daemon's journal has too: those from `first_sequence` on that
+   * lead to `end`. Only the first batch has it, and only if the daemon knows that.
+   */
+  Sfmedir__V1__AuditSpan *held;
 };
 #define SFMEDIR__V1__AUDIT_MATCHES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__audit_matches__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, NULL }
 
 
 /*
@@ -151,6 +169,210 @@ struct  Sfmedir__V1__AuditSegmentHeader
     , 0, 0 }
 
 
+/*
+ * The end of a piece of one daemon's audit on the slaves. All fields are empty before the first.
+ */
+struct  Sfmedir__V1__AuditEnd
+{
+  ProtobufCMessage base;
+  /*
+   * The number of the piece, counted from 1 for each daemon.
+   */
+  uint64_t piece;
+  /*
+   * The number of the piece's last entry.
+   */
+  uint64_t sequence;
+  /*
+   * The hash of that entry's record.
+   */
+  ProtobufCBinaryData hash;
+  /*
+   * The time from which masters may drop the piece, in milliseconds since 1970.
+   */
+  uint64_t expires_at_milliseconds;
+};
+#define SFMEDIR__V1__AUDIT_END__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__audit_end__descriptor) \
+    , 0, 0, {0,NULL}, 0 }
+
+
+/*
+ * What masters can read of one piece of a daemon's audit, or of several consecutive pieces.
+ */
+struct  Sfmedir__V1__AuditSpan
+{
+  ProtobufCMessage base;
+  /*
+   * The URI of the daemon.
+   */
+  char *node;
+  /*
+   * The end of the previous piece.
+   */
+  Sfmedir__V1__AuditEnd *after;
+  Sfmedir__V1__AuditEnd *end;
+  /*
+   * The number of the first entry.
+   */
+  uint64_t first_sequence;
+  /*
+   * Whether the first entry follows `after` in the hash chain.
+   */
+  protobuf_c_boolean continues;
+  /*
+   * The earliest and the latest time of an entry, in milliseconds since 1970.
+   */
+  uint64_t since_milliseconds;
+  uint64_t until_milliseconds;
+  /*
+   * Whether the last entry says that the daemon has stopped.
+   */
+  protobuf_c_boolean has_stopped;
+};
+#define SFMEDIR__V1__AUDIT_SPAN__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__audit_span__descriptor) \
+    , (char *)protobuf_c_empty_string, NULL, NULL, 0, 0, 0, 0, 0 }
+
+
+/*
+ * Consecutive records of one audit journal, which the key control entity has sealed.
+ */
+struct  Sfmedir__V1__AuditPiece
+{
+  ProtobufCMessage base;
+  /*
+   * An encoded AuditSpan. The seal authenticates these bytes.
+   */
+  ProtobufCBinaryData span;
+  /*
+   * The version of the audit key.
+   */
+  uint32_t key_version;
+  ProtobufCBinaryData salt;
+  ProtobufCBinaryData sealed;
+};
+#define SFMEDIR__V1__AUDIT_PIECE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__audit_piece__descriptor) \
+    , {0,NULL}, 0, {0,NULL}, {0,NULL} }
+
+
+/*
+ * Consecutive pieces of one daemon's audit.
+ */
+struct  Sfmedir__V1__AuditPieces
+{
+  ProtobufCMessage base;
+  size_t n_pieces;
+  Sfmedir__V1__AuditPiece **pieces;
+};
+#define SFMEDIR__V1__AUDIT_PIECES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__audit_pieces__descriptor) \
+    , 0,NULL }
+
+
+/*
+ * What a daemon gives to the key control entity for the audit on the slaves.
+ */
+struct  Sfmedir__V1__RelayAuditRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The end that the caller has last got as an answer. Absent: the caller asks for the end.
+   */
+  Sfmedir__V1__AuditEnd *after;
+  /*
+   * With `after`: the next records of the caller's journal; at most 256 KiB.
+   */
+  ProtobufCBinaryData records;
+  /*
+   * With `after`: the caller's setting retention_days.
+   */
+  uint32_t retention_days;
+  /*
+   * Whether the caller is the leading master, and takes what the daemons have left.
+   */
+  protobuf_c_boolean collects;
+  /*
+   * With `collects`: the `node` and the present `end` for each daemon that the last reply named.
+   */
+  size_t n_answers;
+  Sfmedir__V1__AuditSpan **answers;
+};
+#define SFMEDIR__V1__RELAY_AUDIT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__relay_audit_request__descriptor) \
+    , NULL, {0,NULL}, 0, 0, 0,NULL }
+
+
+/*
+ * What waits at the key control entity for a daemon, or for the leading master.
+ */
+struct  Sfmedir__V1__RelayAuditReply
+{
+  ProtobufCMessage base;
+  /*
+   * The end of the caller's audit on the slaves. Absent until the leader has answered.
+   */
+  Sfmedir__V1__AuditEnd *end;
+  /*
+   * For the leader: the pieces to keep. One without `sealed` only asks for its daemon's end.
+   */
+  size_t n_pieces;
+  Sfmedir__V1__AuditPiece **pieces;
+  /*
+   * For the leader: the serial number of a root that has the key of these pieces.
+   */
+  uint64_t root_serial;
+};
+#define SFMEDIR__V1__RELAY_AUDIT_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__relay_audit_reply__descriptor) \
+    , NULL, 0,NULL, 0 }
+
+
+/*
+ * A selection of the audit on the slaves.
+ */
+struct  Sfmedir__V1__ReadAuditRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The URI of the daemon whose pieces to return. Empty: the spans of all daemons, and no pieces.
+   */
+  char *node;
+  /*
+   * The number of the last piece that is needed.
+   */
+  uint64_t through_piece;
+  /*
+   * Pieces whose entries are all earlier may be left out; in milliseconds since 1970.
+   */
+  uint64_t since_milliseconds;
+};
+#define SFMEDIR__V1__READ_AUDIT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_audit_request__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0 }
+
+
+/*
+ * One part of the selected audit, in the order of daemons and pieces.
+ */
+struct  Sfmedir__V1__ReadAuditReply
+{
+  ProtobufCMessage base;
+  size_t n_spans;
+  Sfmedir__V1__AuditSpan **spans;
+  size_t n_pieces;
+  Sfmedir__V1__AuditPiece **pieces;
+  /*
+   * Whether no slave has some of the selected pieces.
+   */
+  protobuf_c_boolean has_lost;
+};
+#define SFMEDIR__V1__READ_AUDIT_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_audit_reply__descriptor) \
+    , 0,NULL, 0,NULL, 0 }
+
+
 /* Sfmedir__V1__AuditEntry methods */
 void   sfmedir__v1__audit_entry__init
                      (Sfmedir__V1__AuditEntry         *message);
@@ -163,12 +385,44 @@ void   sfmedir__v1__audit_matches__init
 /* Sfmedir__V1__AuditSegmentHeader methods */
 void   sfmedir__v1__audit_segment_header__init
                      (Sfmedir__V1__AuditSegmentHeader         *message);
+/* Sfmedir__V1__AuditEnd methods */
+void   sfmedir__v1__audit_end__init
+                     (Sfmedir__V1__AuditEnd         *message);
+/* Sfmedir__V1__AuditSpan methods */
+void   sfmedir__v1__audit_span__init
+                     (Sfmedir__V1__AuditSpan         *message);
+/* Sfmedir__V1__AuditPiece methods */
+void   sfmedir__v1__audit_piece__init
+                     (Sfmedir__V1__AuditPiece         *message);
+/* Sfmedir__V1__AuditPieces methods */
+void   sfmedir__v1__audit_pieces__init
+                     (Sfmedir__V1__AuditPieces         *message);
+/* Sfmedir__V1__RelayAuditRequest methods */
+void   sfmedir__v1__relay_audit_request__init
+                     (Sfmedir__V1__RelayAuditRequest         *message);
+/* Sfmedir__V1__RelayAuditReply methods */
+void   sfmedir__v1__relay_audit_reply__init
+                     (Sfmedir__V1__RelayAuditReply         *message);
+/* Sfmedir__V1__ReadAuditRequest methods */
+void   sfmedir__v1__read_audit_request__init
+                     (Sfmedir__V1__ReadAuditRequest         *message);
+/* Sfmedir__V1__ReadAuditReply methods */
+void   sfmedir__v1__read_audit_reply__init
+                     (Sfmedir__V1__ReadAuditReply         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__audit_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__audit_filter__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__audit_matches__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__audit_segment_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__audit_end__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__audit_span__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__audit_piece__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__audit_pieces__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__relay_audit_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__relay_audit_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__read_audit_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__read_audit_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__audit_journal__descriptor;
 
 PROTOBUF_C__END_DECLS

@@ -10,6 +10,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 #include "archive.pb-c.h"
+#include "audit.pb-c.h"
 #include "common.pb-c.h"
 #include "trust.pb-c.h"
 
@@ -84,7 +85,12 @@ typedef enum _Sfmedir__V1__FactKind {
   /*
    * The descriptors, embeddings and regions of an object. Key: `id` is the object's id.
    */
-  SFMEDIR__V1__FACT_KIND__FACT_KIND_FEATURES = 11
+  SFMEDIR__V1__FACT_KIND__FACT_KIND_FEATURES = 11,
+  /*
+   * Sealed entries of a daemon's audit, from format 2 on. Key: `scope` is the daemon's URI, and
+   * `number` that of the first piece.
+   */
+  SFMEDIR__V1__FACT_KIND__FACT_KIND_AUDIT = 12
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FACT_KIND)
 } Sfmedir__V1__FactKind;
 /*
@@ -350,7 +356,8 @@ typedef enum {
   SFMEDIR__V1__FACT__VALUE_GARBAGE = 10,
   SFMEDIR__V1__FACT__VALUE_SLAVE = 11,
   SFMEDIR__V1__FACT__VALUE_QUOTA = 12,
-  SFMEDIR__V1__FACT__VALUE_FEATURES = 13
+  SFMEDIR__V1__FACT__VALUE_FEATURES = 13,
+  SFMEDIR__V1__FACT__VALUE_AUDIT = 14
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FACT__VALUE__CASE)
 } Sfmedir__V1__Fact__ValueCase;
 
@@ -368,6 +375,7 @@ struct  Sfmedir__V1__Fact
   uint64_t position;
   Sfmedir__V1__Fact__ValueCase value_case;
   union {
+    Sfmedir__V1__AuditPieces *audit;
     Sfmedir__V1__ErasedFact *erased;
     Sfmedir__V1__ErasureOrder *order;
     Sfmedir__V1__FeaturesFact *features;

@@ -52,7 +52,12 @@ typedef enum _Sfmedir__V1__KeyKind {
    * The root key, which seals the root. It is derived from the recovery key, and never leaves the
    * key control entity.
    */
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_ROOT = 6
+  SFMEDIR__V1__KEY_KIND__KEY_KIND_ROOT = 6,
+  /*
+   * The audit key, which seals the audit on the slaves. It never leaves the key control entity, and
+   * is never retired.
+   */
+  SFMEDIR__V1__KEY_KIND__KEY_KIND_AUDIT = 7
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__KEY_KIND)
 } Sfmedir__V1__KeyKind;
 /*

@@ -10,6 +10,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 #include "archive.pb-c.h"
+#include "audit.pb-c.h"
 #include "common.pb-c.h"
 #include "operations.pb-c.h"
 

@@ -10,6 +10,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 #include "archive.pb-c.h"
+#include "audit.pb-c.h"
 #include "common.pb-c.h"
 #include "journal.pb-c.h"
 #include "keys.pb-c.h"
@@ -35,6 +36,7 @@ typedef struct Sfmedir__V1__SetQuota Sfmedir__V1__SetQuota;
 typedef struct Sfmedir__V1__KeepInventory Sfmedir__V1__KeepInventory;
 typedef struct Sfmedir__V1__ContinueCheckpoint Sfmedir__V1__ContinueCheckpoint;
 typedef struct Sfmedir__V1__Tick Sfmedir__V1__Tick;
+typedef struct Sfmedir__V1__KeepAudit Sfmedir__V1__KeepAudit;
 typedef struct Sfmedir__V1__LogCommand Sfmedir__V1__LogCommand;
 typedef struct Sfmedir__V1__LogOutcome Sfmedir__V1__LogOutcome;
 typedef struct Sfmedir__V1__RaftRequestVote Sfmedir__V1__RaftRequestVote;
@@ -474,6 +476,33 @@ struct  Sfmedir__V1__Tick
     , 0 }
 
 
+/*
+ * A log command of level 2 that changes the audit on the slaves (docs/formats/kept-audit.md).
+ */
+struct  Sfmedir__V1__KeepAudit
+{
+  ProtobufCMessage base;
+  /*
+   * New pieces. One that does not follow the end of its daemon's audit is left out.
+   */
+  size_t n_pieces;
+  Sfmedir__V1__AuditPiece **pieces;
+  /*
+   * Facts that the running checkpoint must copy, as the leader has read them from the slaves.
+   * `position` is the sequence number of the block. A fact without a value is lost.
+   */
+  size_t n_copied;
+  Sfmedir__V1__Fact **copied;
+  /*
+   * Pieces that have expired before this time are dropped; in milliseconds since 1970.
+   */
+  uint64_t expired_before_milliseconds;
+};
+#define SFMEDIR__V1__KEEP_AUDIT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__keep_audit__descriptor) \
+    , 0,NULL, 0,NULL, 0 }
+
+
 typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND__NOT_SET = 0,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_BEGIN_UPLOAD = 1,
@@ -495,7 +524,8 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_THRESHOLD = 22,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_HISTORY = 24,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_CODES = 25,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_TICK = 26
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_TICK = 26,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_KEEP_AUDIT = 40
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
 } Sfmedir__V1__LogCommand__CommandCase;
 
@@ -536,6 +566,7 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__ContinueCheckpoint *continue_checkpoint;
     Sfmedir__V1__EraseFiles *erase_files;
     Sfmedir__V1__ForgetHistory *forget_history;
+    Sfmedir__V1__KeepAudit *keep_audit;
     Sfmedir__V1__KeepInventory *keep_inventory;
     Sfmedir__V1__RaiseLevel *raise_level;
     Sfmedir__V1__RemoveSlave *remove_slave;
@@ -1112,6 +1143,9 @@ void   sfmedir__v1__continue_checkpoint__init
 /* Sfmedir__V1__Tick methods */
 void   sfmedir__v1__tick__init
                      (Sfmedir__V1__Tick         *message);
+/* Sfmedir__V1__KeepAudit methods */
+void   sfmedir__v1__keep_audit__init
+                     (Sfmedir__V1__KeepAudit         *message);
 /* Sfmedir__V1__LogCommand methods */
 void   sfmedir__v1__log_command__init
                      (Sfmedir__V1__LogCommand         *message);
@@ -1197,6 +1231,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__set_quota__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__keep_inventory__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__continue_checkpoint__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__tick__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__keep_audit__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__log_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__raft_request_vote__descriptor;

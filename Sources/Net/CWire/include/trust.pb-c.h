@@ -9,6 +9,7 @@
 PROTOBUF_C__BEGIN_DECLS
 
 
+#include "audit.pb-c.h"
 #include "common.pb-c.h"
 #include "keys.pb-c.h"
 
@@ -529,10 +530,14 @@ struct  Sfmedir__V1__Bulletin
    */
   size_t n_participants;
   Sfmedir__V1__ParticipantKey **participants;
+  /*
+   * Whether the key control entity has an audit key, so that daemons send it their audit.
+   */
+  protobuf_c_boolean keeps_audit;
 };
 #define SFMEDIR__V1__BULLETIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__bulletin__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0,NULL, NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0,NULL, NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0 }
 
 
 /*

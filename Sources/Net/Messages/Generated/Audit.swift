@@ -65,16 +65,18 @@ public struct AuditFilter: WireMessage, Equatable {
   public var person: String = ""
   public var sinceMilliseconds: UInt64 = 0
   public var onlyAlarms: Bool = false
+  public var pieces: [AuditPiece] = []
 
   public init() {}
   public init(
     fileIDs: [[UInt8]] = [], person: String = "", sinceMilliseconds: UInt64 = 0,
-    onlyAlarms: Bool = false
+    onlyAlarms: Bool = false, pieces: [AuditPiece] = []
   ) {
     self.fileIDs = fileIDs
     self.person = person
     self.sinceMilliseconds = sinceMilliseconds
     self.onlyAlarms = onlyAlarms
+    self.pieces = pieces
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditFilter>) { sfmedir__v1__audit_filter__init(c) }
@@ -83,25 +85,29 @@ public struct AuditFilter: WireMessage, Equatable {
     try a.copy(&person, &c.person)
     try a.copy(&sinceMilliseconds, &c.since_milliseconds)
     try a.copy(&onlyAlarms, &c.only_alarms)
+    try a.copy(&pieces, &c.pieces, &c.n_pieces)
   }
 }
 
 public struct AuditMatches: WireMessage, Equatable {
   public var entries: [AuditEntry] = []
   public var damaged: Bool = false
+  public var held: AuditSpan?
 
   public init() {}
   public init(
-    entries: [AuditEntry] = [], damaged: Bool = false
+    entries: [AuditEntry] = [], damaged: Bool = false, held: AuditSpan? = nil
   ) {
     self.entries = entries
     self.damaged = damaged
+    self.held = held
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditMatches>) { sfmedir__v1__audit_matches__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__AuditMatches, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&entries, &c.entries, &c.n_entries)
     try a.copy(&damaged, &c.damaged)
+    try a.copy(&held, &c.held)
   }
 }
 
@@ -121,6 +127,206 @@ public struct AuditSegmentHeader: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__AuditSegmentHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&number, &c.number)
     try a.copy(&sizeBytes, &c.size_bytes)
+  }
+}
+
+public struct AuditEnd: WireMessage, Equatable {
+  public var piece: UInt64 = 0
+  public var sequence: UInt64 = 0
+  public var hash: [UInt8] = []
+  public var expiresAtMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    piece: UInt64 = 0, sequence: UInt64 = 0, hash: [UInt8] = [], expiresAtMilliseconds: UInt64 = 0
+  ) {
+    self.piece = piece
+    self.sequence = sequence
+    self.hash = hash
+    self.expiresAtMilliseconds = expiresAtMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditEnd>) { sfmedir__v1__audit_end__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AuditEnd, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&piece, &c.piece)
+    try a.copy(&sequence, &c.sequence)
+    try a.copy(&hash, &c.hash)
+    try a.copy(&expiresAtMilliseconds, &c.expires_at_milliseconds)
+  }
+}
+
+public struct AuditSpan: WireMessage, Equatable {
+  public var node: String = ""
+  public var after: AuditEnd?
+  public var end: AuditEnd?
+  public var firstSequence: UInt64 = 0
+  public var continues: Bool = false
+  public var sinceMilliseconds: UInt64 = 0
+  public var untilMilliseconds: UInt64 = 0
+  public var hasStopped: Bool = false
+
+  public init() {}
+  public init(
+    node: String = "", after: AuditEnd? = nil, end: AuditEnd? = nil, firstSequence: UInt64 = 0,
+    continues: Bool = false, sinceMilliseconds: UInt64 = 0, untilMilliseconds: UInt64 = 0,
+    hasStopped: Bool = false
+  ) {
+    self.node = node
+    self.after = after
+    self.end = end
+    self.firstSequence = firstSequence
+    self.continues = continues
+    self.sinceMilliseconds = sinceMilliseconds
+    self.untilMilliseconds = untilMilliseconds
+    self.hasStopped = hasStopped
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditSpan>) { sfmedir__v1__audit_span__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AuditSpan, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&node, &c.node)
+    try a.copy(&after, &c.after)
+    try a.copy(&end, &c.end)
+    try a.copy(&firstSequence, &c.first_sequence)
+    try a.copy(&continues, &c.continues)
+    try a.copy(&sinceMilliseconds, &c.since_milliseconds)
+    try a.copy(&untilMilliseconds, &c.until_milliseconds)
+    try a.copy(&hasStopped, &c.has_stopped)
+  }
+}
+
+public struct AuditPiece: WireMessage, Equatable {
+  public var span: [UInt8] = []
+  public var keyVersion: UInt32 = 0
+  public var salt: [UInt8] = []
+  public var sealed: [UInt8] = []
+
+  public init() {}
+  public init(
+    span: [UInt8] = [], keyVersion: UInt32 = 0, salt: [UInt8] = [], sealed: [UInt8] = []
+  ) {
+    self.span = span
+    self.keyVersion = keyVersion
+    self.salt = salt
+    self.sealed = sealed
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditPiece>) { sfmedir__v1__audit_piece__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AuditPiece, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&span, &c.span)
+    try a.copy(&keyVersion, &c.key_version)
+    try a.copy(&salt, &c.salt)
+    try a.copy(&sealed, &c.sealed)
+  }
+}
+
+public struct AuditPieces: WireMessage, Equatable {
+  public var pieces: [AuditPiece] = []
+
+  public init() {}
+  public init(
+    pieces: [AuditPiece] = []
+  ) {
+    self.pieces = pieces
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditPieces>) { sfmedir__v1__audit_pieces__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AuditPieces, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&pieces, &c.pieces, &c.n_pieces)
+  }
+}
+
+public struct RelayAuditRequest: WireMessage, Equatable {
+  public var after: AuditEnd?
+  public var records: [UInt8] = []
+  public var retentionDays: UInt32 = 0
+  public var collects: Bool = false
+  public var answers: [AuditSpan] = []
+
+  public init() {}
+  public init(
+    after: AuditEnd? = nil, records: [UInt8] = [], retentionDays: UInt32 = 0,
+    collects: Bool = false, answers: [AuditSpan] = []
+  ) {
+    self.after = after
+    self.records = records
+    self.retentionDays = retentionDays
+    self.collects = collects
+    self.answers = answers
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RelayAuditRequest>) { sfmedir__v1__relay_audit_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RelayAuditRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&after, &c.after)
+    try a.copy(&records, &c.records)
+    try a.copy(&retentionDays, &c.retention_days)
+    try a.copy(&collects, &c.collects)
+    try a.copy(&answers, &c.answers, &c.n_answers)
+  }
+}
+
+public struct RelayAuditReply: WireMessage, Equatable {
+  public var end: AuditEnd?
+  public var pieces: [AuditPiece] = []
+  public var rootSerial: UInt64 = 0
+
+  public init() {}
+  public init(
+    end: AuditEnd? = nil, pieces: [AuditPiece] = [], rootSerial: UInt64 = 0
+  ) {
+    self.end = end
+    self.pieces = pieces
+    self.rootSerial = rootSerial
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RelayAuditReply>) { sfmedir__v1__relay_audit_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RelayAuditReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&end, &c.end)
+    try a.copy(&pieces, &c.pieces, &c.n_pieces)
+    try a.copy(&rootSerial, &c.root_serial)
+  }
+}
+
+public struct ReadAuditRequest: WireMessage, Equatable {
+  public var node: String = ""
+  public var throughPiece: UInt64 = 0
+  public var sinceMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    node: String = "", throughPiece: UInt64 = 0, sinceMilliseconds: UInt64 = 0
+  ) {
+    self.node = node
+    self.throughPiece = throughPiece
+    self.sinceMilliseconds = sinceMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadAuditRequest>) { sfmedir__v1__read_audit_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReadAuditRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&node, &c.node)
+    try a.copy(&throughPiece, &c.through_piece)
+    try a.copy(&sinceMilliseconds, &c.since_milliseconds)
+  }
+}
+
+public struct ReadAuditReply: WireMessage, Equatable {
+  public var spans: [AuditSpan] = []
+  public var pieces: [AuditPiece] = []
+  public var hasLost: Bool = false
+
+  public init() {}
+  public init(
+    spans: [AuditSpan] = [], pieces: [AuditPiece] = [], hasLost: Bool = false
+  ) {
+    self.spans = spans
+    self.pieces = pieces
+    self.hasLost = hasLost
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadAuditReply>) { sfmedir__v1__read_audit_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReadAuditReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&spans, &c.spans, &c.n_spans)
+    try a.copy(&pieces, &c.pieces, &c.n_pieces)
+    try a.copy(&hasLost, &c.has_lost)
   }
 }
 

@@ -18,6 +18,7 @@ public struct FactKind: WireEnum {
   public static let slave = FactKind(rawValue: 9)
   public static let quota = FactKind(rawValue: 10)
   public static let features = FactKind(rawValue: 11)
+  public static let audit = FactKind(rawValue: 12)
 }
 
 public struct FactKey: WireMessage, Equatable {
@@ -288,6 +289,7 @@ public struct Fact: WireMessage, Equatable {
     case slave(SlaveFact)
     case quota(QuotaFact)
     case features(FeaturesFact)
+    case audit(AuditPieces)
   }
 
   public var key: FactKey?
@@ -342,6 +344,9 @@ public struct Fact: WireMessage, Equatable {
       case .features(let v):
         c.value_case.rawValue = 13
         c.features = v.wire(in: a)
+      case .audit(let v):
+        c.value_case.rawValue = 14
+        c.audit = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -357,6 +362,7 @@ public struct Fact: WireMessage, Equatable {
       case 11: value = .slave(try .init(wire: c.slave, in: a))
       case 12: value = .quota(try .init(wire: c.quota, in: a))
       case 13: value = .features(try .init(wire: c.features, in: a))
+      case 14: value = .audit(try .init(wire: c.audit, in: a))
       default: break
       }
     }

@@ -13,6 +13,7 @@ public struct KeyKind: WireEnum {
   public static let identity = KeyKind(rawValue: 4)
   public static let authority = KeyKind(rawValue: 5)
   public static let root = KeyKind(rawValue: 6)
+  public static let audit = KeyKind(rawValue: 7)
 }
 
 public struct KeyState: WireEnum {

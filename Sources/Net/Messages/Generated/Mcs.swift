@@ -873,6 +873,8 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/ListMasters", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let upgradeCluster = Method<Empty, UpgradeClusterReply>(
     "sfmedir.v1.MasterCloud/UpgradeCluster", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let readAudit = Method<ReadAuditRequest, ReadAuditReply>(
+    "sfmedir.v1.MasterCloud/ReadAudit", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listSites = Method<Empty, ListSitesReply>(
     "sfmedir.v1.MasterCloud/ListSites", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

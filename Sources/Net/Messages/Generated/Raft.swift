@@ -454,6 +454,28 @@ public struct Tick: WireMessage, Equatable {
   }
 }
 
+public struct KeepAudit: WireMessage, Equatable {
+  public var pieces: [AuditPiece] = []
+  public var copied: [Fact] = []
+  public var expiredBeforeMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    pieces: [AuditPiece] = [], copied: [Fact] = [], expiredBeforeMilliseconds: UInt64 = 0
+  ) {
+    self.pieces = pieces
+    self.copied = copied
+    self.expiredBeforeMilliseconds = expiredBeforeMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeepAudit>) { sfmedir__v1__keep_audit__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeepAudit, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&pieces, &c.pieces, &c.n_pieces)
+    try a.copy(&copied, &c.copied, &c.n_copied)
+    try a.copy(&expiredBeforeMilliseconds, &c.expired_before_milliseconds)
+  }
+}
+
 public struct LogCommand: WireMessage, Equatable {
   public enum Command: Equatable, Sendable {
     case beginUpload(BeginUpload)
@@ -476,6 +498,7 @@ public struct LogCommand: WireMessage, Equatable {
     case forgetHistory(ForgetHistory)
     case setCodes(SetCodes)
     case tick(Tick)
+    case keepAudit(KeepAudit)
   }
 
   public var command: Command?
@@ -560,6 +583,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .tick(let v):
         c.command_case.rawValue = 26
         c.tick = v.wire(in: a)
+      case .keepAudit(let v):
+        c.command_case.rawValue = 40
+        c.keep_audit = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -584,6 +610,7 @@ public struct LogCommand: WireMessage, Equatable {
       case 24: command = .forgetHistory(try .init(wire: c.forget_history, in: a))
       case 25: command = .setCodes(try .init(wire: c.set_codes, in: a))
       case 26: command = .tick(try .init(wire: c.tick, in: a))
+      case 40: command = .keepAudit(try .init(wire: c.keep_audit, in: a))
       default: break
       }
     }

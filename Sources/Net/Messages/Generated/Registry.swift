@@ -288,6 +288,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   KeepInventory.self,
   ContinueCheckpoint.self,
   Tick.self,
+  KeepAudit.self,
   LogCommand.self,
   LogOutcome.self,
   RaftRequestVote.self,
@@ -313,6 +314,14 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   AuditFilter.self,
   AuditMatches.self,
   AuditSegmentHeader.self,
+  AuditEnd.self,
+  AuditSpan.self,
+  AuditPiece.self,
+  AuditPieces.self,
+  RelayAuditRequest.self,
+  RelayAuditReply.self,
+  ReadAuditRequest.self,
+  ReadAuditReply.self,
 ]
 
 /// All methods of the schemas.
@@ -321,6 +330,7 @@ public let registeredMethods: [any AnyMethod] = [
   DaemonMethods.daemonStatus,
   DaemonMethods.acknowledgeAlarms,
   TrustMethods.report,
+  TrustMethods.relayAudit,
   TrustMethods.progress,
   TrustMethods.createToken,
   TrustMethods.listMembers,
@@ -380,6 +390,7 @@ public let registeredMethods: [any AnyMethod] = [
   MasterCloudMethods.setQuota,
   MasterCloudMethods.listMasters,
   MasterCloudMethods.upgradeCluster,
+  MasterCloudMethods.readAudit,
   MasterCloudMethods.listSites,
   ImageOwnerMethods.store,
   ImageOwnerMethods.checkFiles,

@@ -392,6 +392,7 @@ public struct Bulletin: WireMessage, Equatable {
   public var holdsExpiry: Bool = false
   public var coordinator: String = ""
   public var participants: [ParticipantKey] = []
+  public var keepsAudit: Bool = false
 
   public init() {}
   public init(
@@ -400,7 +401,7 @@ public struct Bulletin: WireMessage, Equatable {
     purge: PurgeRound? = nil, released: [String] = [], rootSerial: UInt64 = 0,
     directory: [NodeAddress] = [], promotion: Promotion? = nil, isOfStandby: Bool = false,
     keysSerial: UInt64 = 0, holdsExpiry: Bool = false, coordinator: String = "",
-    participants: [ParticipantKey] = []
+    participants: [ParticipantKey] = [], keepsAudit: Bool = false
   ) {
     self.sequence = sequence
     self.keysSequence = keysSequence
@@ -418,6 +419,7 @@ public struct Bulletin: WireMessage, Equatable {
     self.holdsExpiry = holdsExpiry
     self.coordinator = coordinator
     self.participants = participants
+    self.keepsAudit = keepsAudit
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Bulletin>) { sfmedir__v1__bulletin__init(c) }
@@ -438,6 +440,7 @@ public struct Bulletin: WireMessage, Equatable {
     try a.copy(&holdsExpiry, &c.holds_expiry)
     try a.copy(&coordinator, &c.coordinator)
     try a.copy(&participants, &c.participants, &c.n_participants)
+    try a.copy(&keepsAudit, &c.keeps_audit)
   }
 }
 
@@ -883,6 +886,8 @@ public struct ProgressReply: WireMessage, Equatable {
 public enum TrustMethods {
   public static let report = Method<NodeReport, ReportReply>(
     "sfmedir.v1.Trust/Report", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let relayAudit = Method<RelayAuditRequest, RelayAuditReply>(
+    "sfmedir.v1.Trust/RelayAudit", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let progress = Method<Empty, ProgressReply>(
     "sfmedir.v1.Trust/Progress", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let createToken = Method<CreateTokenRequest, CreateTokenReply>(

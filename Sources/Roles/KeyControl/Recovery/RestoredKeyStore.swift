@@ -33,13 +33,16 @@ package struct RestoredKeyStore: Sendable {
   /// stands for version 1.
   package var format: UInt32 { contents.state.format }
 
-  /// The keys of the restored key store, except the keys of the certificate authorities and the key
-  /// that seals the root.
+  /// The keys of the restored key store, except those of the certificate authorities, the root and
+  /// the audit.
   package var ring: KeyRing {
     KeyRing(
-      keys: contents.secrets.filter { ![.authority, .root].contains($0.key.name) },
+      keys: contents.secrets.filter { ![.authority, .root, .audit].contains($0.key.name.kind) },
       known: contents.state.keys)
   }
+
+  /// Whether a key control entity has sealed this piece of the audit.
+  package func opens(_ piece: AuditPiece) -> Bool { contents.open(piece) != nil }
 
   /// Merges another version of the root, the sealed key store on the slaves, into this key store.
   /// Pass the roots in the order of their serial numbers.
@@ -54,6 +57,7 @@ package struct RestoredKeyStore: Sendable {
     for key in theirs.state.keys where key.version < 1 << 30 && key.revivals < 1 << 30 {
       take(key, of: theirs, isLater: isLater)
     }
+    contents.takeAuditKeys(of: theirs)
     // A thief must not be able to use up the serial numbers.
     if other.serial < BlockName.sequenceLimit / 2 {
       contents.state.rootSerial = max(contents.state.rootSerial, other.serial)
@@ -140,6 +144,7 @@ package struct RestoredKeyStore: Sendable {
     for name in contents.currentKeys.keys where name.kind != .identity {
       try contents.addKey(name, isUrgent: true, at: now)
     }
+    contents.addAuditKey(at: now)
     let key = RecoveryKey()
     try key.write(to: [sheet], cluster: cluster)
     contents.use(key, at: now)

@@ -21,6 +21,7 @@ extension KeyStoreContents {
     follow(level: ClusterLevel.highest)
     try addAuthority(usedFrom: .earliest, at: now)
     for name in [KeyName.threshold, .index] { try addKey(name, at: now) }
+    addAuditKey(at: now)
   }
 }
 

@@ -34,7 +34,7 @@ extension KeyStoreContents {
   private static let keptSerials = 16
   private static let keptAlarms = 256
   /// How long a revocation is still published after the key's last certificate has expired.
-  private static let revocationMargin = Duration.days(30)
+  static let revocationMargin = Duration.days(30)
 
   func member(named name: String) -> MemberRecord? { state.members.first { $0.answers(to: name) } }
 

@@ -139,7 +139,12 @@ extension KeyControlService {
         }
         limiter.recordFailure(from: digest.hex)
       }
-      return try await change(context) { [policy] in try $0.renew(key, policy, at: $1) }
+      // A full disk must lock nobody out. If a crash loses the renewal, a later revocation still
+      // outlasts the certificate.
+      let lifetime = policy.lifetime(of: member?.roleSet.first ?? .keyControl)
+      return try await change(context, mayWait: lifetime <= KeyStoreContents.revocationMargin) {
+        [policy] in try $0.renew(key, policy, at: $1)
+      }
     }
   }
 

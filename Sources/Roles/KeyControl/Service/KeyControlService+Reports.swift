@@ -156,6 +156,7 @@ extension KeyControlService {
     let (revoked, finished) = try await change(context) { [reports] contents, now in
       let revoked = try contents.revokeFormerVoters(of: leader, at: now)
       contents.follow(level: leader.level)
+      if contents.auditKeyVersion == nil { contents.addAuditKey(at: now) }
       contents.follow(leader, at: now)
       return (revoked, try contents.signReceipts(reports, at: now))
     }

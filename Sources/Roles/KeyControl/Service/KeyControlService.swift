@@ -27,6 +27,7 @@ final class KeyControlService: Sendable {
   let store: KeyStore
   let standby: StandbyGate
   let farewells: Farewells
+  let auditRelay: AuditRelay
   let lease: PrimaryLease
   let clock: any Clock
   let limiter: FailureLimiter
@@ -58,6 +59,7 @@ final class KeyControlService: Sendable {
     self.store = store
     standby = StandbyGate(store)
     farewells = Farewells(clock: clock)
+    auditRelay = AuditRelay(store)
     lease = PrimaryLease(of: configuration.common.node, clock: clock)
     self.certificates = certificates
     self.audit = audit
@@ -73,6 +75,9 @@ final class KeyControlService: Sendable {
     registerMemberMethods(on: &router)
     registerKeyMethods(on: &router)
     registerReportMethods(on: &router)
+    router.unary(TrustMethods.relayAudit) { [auditRelay] request, context in
+      try await auditRelay.relay(request, from: context.identity)
+    }
   }
 
   var now: Timestamp { clock.wallTime() }
@@ -88,9 +93,10 @@ final class KeyControlService: Sendable {
     }
   }
 
-  /// Changes the store durably and publishes the result.
+  /// Changes the store durably and publishes the result. ``KeyStore/change(for:mayWait:_:)``
+  /// explains `mayWait`.
   func change<Value: Sendable>(
-    _ context: CallContext?,
+    _ context: CallContext?, mayWait: Bool = false,
     _ body: @escaping @Sendable (inout KeyStoreContents, _ now: Timestamp) throws -> Value
   ) async throws -> Value {
     // A delayed request must not undo the later changes of the same person.
@@ -99,7 +105,9 @@ final class KeyControlService: Sendable {
     }
     let value: Value
     do {
-      value = try await store.change(for: context?.caller) { [self] in try body(&$0, now) }
+      value = try await store.change(for: context?.caller, mayWait: mayWait) { [self] in
+        try body(&$0, now)
+      }
     } catch KeyStoreError.file(let error) {
       throw RPCError(.unavailable, "the key control entity \(error)")
     }
@@ -144,6 +152,7 @@ final class KeyControlService: Sendable {
       new.directory = contents.directory
       new.keysSerial = state.keysSerial
       new.promotion = state.promotion
+      new.keepsAudit = contents.auditKeyVersion != nil
       new.isOfStandby = state.isStandby
       new.coordinator = reports.coordinatorAddress(contents)
       new.participants = contents.participantKeys(reusing: old.participants)

@@ -13,6 +13,8 @@ actor Peers {
   private var channels: [ServiceClient.Endpoint: Channel] = [:]
   /// The last bulletin of each peer that this daemon has acted on.
   private var bulletins: [ServiceClient.Endpoint: Bulletin] = [:]
+  /// The channel to the primary while this standby follows one, otherwise nil.
+  private(set) var primary: Channel?
 
   private var contents: KeyStoreContents { service.store.contents }
 
@@ -44,10 +46,15 @@ actor Peers {
     channels = channels.filter { peers.contains($0.key) }
     var problem = "all others are standbys"
     for peer in peers {
-      do { if try await follow(peer) { return nil } } catch {
+      do {
+        guard try await follow(peer) else { continue }
+        primary = channels[peer]
+        return nil
+      } catch {
         problem = RPCError(answering: error).message
       }
     }
+    primary = nil
     return problem
   }
 

@@ -14,6 +14,7 @@ final class StandbyGate: ServerInterceptor {
     KeyControlMethods.renew.name, KeyControlMethods.fetchKeys.name, KeyControlMethods.listKeys.name,
     KeyControlMethods.fetchRoot.name, KeyControlMethods.listGrants.name, TrustMethods.report.name,
     TrustMethods.progress.name, TrustMethods.listMembers.name, TrustMethods.listErasures.name,
+    TrustMethods.relayAudit.name,
   ]
 
   static let refusal = RPCError(

@@ -1,14 +1,17 @@
 import Base
+import Glibc
 import Messages
 import RPC
 
 /// The KCE's keys and its register of members, in memory and in a sealed file.
 ///
-/// Readers see a change only after it is durable.
+/// Readers see a change only after it is durable, unless it may wait for room on a full disk.
 final class KeyStore: Sendable {
   let path: String
   private let sealKey: SealKey
   private let current: Locked<KeyStoreContents>
+  /// Whether the contents have a change that waits for room on the disk.
+  private let isAhead = Locked(false)
   /// Lets one change run at a time. Readers do not wait.
   private let changes = AdmissionGate(
     name: "changes of the key store", places: 1, bytes: 1, queueLimit: 4096)
@@ -50,16 +53,30 @@ final class KeyStore: Sendable {
 
   /// Changes a copy of the contents, writes it, and only then shows it to readers. If `body`
   /// throws, nothing changes.
+  ///
+  /// - Parameter mayWait: Whether the change may stay in memory while the disk is full.
   func change<Value: Sendable>(
-    for caller: Identity? = nil,
+    for caller: Identity? = nil, mayWait: Bool = false,
     _ body: @escaping @Sendable (inout KeyStoreContents) throws -> Value
   ) async throws -> Value {
-    try await changes.run(for: caller) { try await blocking { [self] in try changeAlone(body) } }
+    try await changes.run(for: caller) {
+      try await blocking { [self] in try changeAlone(mayWait: mayWait, body) }
+    }
   }
 
-  /// Makes a change like ``change(for:_:)``, but blocks. The caller ensures that no other change
-  /// runs.
-  func changeAlone<Value>(_ body: (inout KeyStoreContents) throws -> Value) throws -> Value {
+  /// Writes the changes that have waited for room on the disk, if there are any.
+  func catchUp() async throws {
+    guard isAhead.withLock({ $0 }) else { return }
+    try await changes.run(for: nil) {
+      try await blocking { [self] in try write(contents, sealKey, keepsPrevious: true) }
+    }
+  }
+
+  /// Makes a change like ``change(for:mayWait:_:)``, but blocks. The caller ensures that no other
+  /// change runs.
+  func changeAlone<Value>(
+    mayWait: Bool = false, _ body: (inout KeyStoreContents) throws -> Value
+  ) throws -> Value {
     let before = contents
     var changed = before
     let value = try body(&changed)
@@ -71,9 +88,13 @@ final class KeyStore: Sendable {
       }
     }
     // A destroyed key must not live on in the previous file.
-    try write(
-      changed, sealKey, keepsPrevious: before.secrets.keys.allSatisfy { changed.secrets[$0] != nil }
-    )
+    let keepsPrevious = before.secrets.keys.allSatisfy { changed.secrets[$0] != nil }
+    do throws(KeyStoreError) { try write(changed, sealKey, keepsPrevious: keepsPrevious) } catch {
+      guard mayWait, case .file(let cause) = error, [ENOSPC, EDQUOT].contains(cause.code) else {
+        throw error
+      }
+      isAhead.withLock { $0 = true }
+    }
     current.withLock { [changed] in $0 = changed }
     return value
   }
@@ -100,5 +121,6 @@ final class KeyStore: Sendable {
       if !keepsPrevious, Runtime.disk.exists(previous) { try Runtime.disk.removeDurably(previous) }
       try Runtime.disk.write(bytes, to: path, keepingPrevious: keepsPrevious ? previous : nil)
     } catch { throw .file(error) }
+    isAhead.withLock { $0 = false }
   }
 }

@@ -30,6 +30,11 @@ extension MasterSettings {
     }
     let master = try await makeMaster(node)
     master.register(on: &router)
+    // A leader that refuses all calls would never notice that its log cannot be written either.
+    node.beforeAuditRefusal { [weak master] in
+      await master?.transferLeadership()
+      try await master?.log.readBarrier()
+    }
     return master
   }
 

@@ -36,6 +36,7 @@ final class BlockSender: Sendable {
   }
 
   var features: FeatureReader { FeatureReader(slaves: slaves, keys: keys) }
+  var audit: AuditReader { AuditReader(sender: self, keys: keys) }
 
   /// The number of slaves that must have a block.
   var copies: Int { (placement.minimumTolerance ?? 1) + 1 }

@@ -107,9 +107,15 @@ struct JournalKeeper: Sendable {
     // Parts must not pile up in the state while the slaves fail.
     try await sender.flush()
     let places = try await state.read { try $0.checkpoints.nextFeatures() }
-    // Features pass through the log, which the witness keeps for a master that is behind.
-    if !places.isEmpty, await !mastersFollow() {
+    let audit = try await state.read { try $0.auditTable.nextToCopy() }
+    // Both pass through the log, which the witness keeps for a master that is behind.
+    if !places.isEmpty || !audit.isEmpty, await !mastersFollow() {
       throw RPCError(.unavailable, "the checkpoint waits for the other master")
+    }
+    guard audit.isEmpty else {
+      let copied = try await sender.audit.read(audit)
+      try await log.propose(.keepAudit(KeepAudit(copied: copied))).check()
+      return
     }
     let features = zip(places, try await sender.features.read(places)).map { $0.fact(with: $1) }
     try await log.propose(.continueCheckpoint(ContinueCheckpoint(features: features))).check()

@@ -43,6 +43,19 @@ struct Expiry: Sendable {
     }
   }
 
+  /// Drops the expired audit from the journal, once the date has been steady for a week.
+  ///
+  /// - Parameter date: Observes this master's date. Call this each hour.
+  func dropAudit(by date: SteadyDate, at now: Timestamp) async throws {
+    guard await blocking({ date.observe(now) }) >= Duration.days(7) else { return }
+    // The other masters check the limit against their own clocks.
+    let limit = now - Duration.days(1)
+    while !isHeld, try await !state.read({ try $0.auditTable.expired(before: limit).isEmpty }) {
+      let keep = KeepAudit(expiredBeforeMilliseconds: limit.milliseconds)
+      try await log.propose(.keepAudit(keep)).check()
+    }
+  }
+
   func eraseFiles() async throws {
     let until = try await limit()
     while !isHeld {

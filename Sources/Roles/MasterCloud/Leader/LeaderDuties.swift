@@ -24,6 +24,9 @@ struct LeaderDuties: Sendable {
   let erasures: OrderedErasure
   let journal: JournalKeeper
   let newcomers: Newcomers
+  let auditCollector: AuditCollector
+  /// Observes the date, by which the audit expires.
+  let date: SteadyDate
   /// The group of the leader's workers. Only this type starts and stops it.
   let workers: Workers
   /// The end of the log when this master first saw each closed threshold key.
@@ -73,6 +76,12 @@ struct LeaderDuties: Sendable {
       try await recordConfiguredSlaves() ? .done : .idle
     }
     expiry.startTicking(on: workers) { restores.isSound }
+    auditCollector.start(on: workers) { restores.isSound }
+    let hour = Duration.hours(1)
+    workers.start(Worker("expiry of kept audit", every: hour, after: hour)) {
+      if restores.isSound { try await expiry.dropAudit(by: date, at: workers.clock.wallTime()) }
+      return .idle
+    }
     startStoringInventory()
     toleranceSurvey.start(on: workers)
     await repair.start(on: workers)

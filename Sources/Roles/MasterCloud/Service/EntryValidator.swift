@@ -166,6 +166,10 @@ final class EntryValidator: Sendable {
       return try await hasExpired(RunningTime(milliseconds: forget.replacedUntilMilliseconds))
         ? nil : "deletes history before this master's undo_days have passed"
     }
+    if case .keepAudit(let keep) = command.command {
+      return keep.expiredBeforeMilliseconds <= clock.wallMilliseconds()
+        ? nil : "drops audit entries before they have expired"
+    }
     guard case .eraseFiles(let erase) = command.command else { return nil }
     if let order = erase.order {
       return bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true

@@ -172,8 +172,15 @@ public final class MasterService: Sendable {
       keys: keys, comparison: comparison, sweeper: sweeper, repair: repair, upkeep: upkeep,
       toleranceSurvey: toleranceSurvey, expiry: expiry,
       erasures: erasures, journal: journal,
-      newcomers: Newcomers(roster: rosterCalls, voters: voterCalls), workers: leaderWorkers,
+      newcomers: Newcomers(roster: rosterCalls, voters: voterCalls),
+      auditCollector: auditCollector, date: SteadyDate(folder: directory), workers: leaderWorkers,
       closedAt: closedAt)
+  }
+
+  private var auditCollector: AuditCollector {
+    AuditCollector(
+      keyControl: keyControl, bulletin: bulletin, state: state, log: log,
+      rootSender: journal.rootSender, mastersFollow: voter.mastersFollow)
   }
 
   private static func lock(_ directory: String) throws -> any DiskLock {
@@ -354,7 +361,13 @@ public final class MasterService: Sendable {
   public func handOver() async {
     // The calls that wait for changes would delay the stop.
     defer { state.news.signal() }
+    if leadership.period != nil, restores.isSound { await auditCollector.collectLast() }
     await poller.sendMark()
+    await transferLeadership()
+  }
+
+  /// Lets another master lead, if this one leads and is not alone.
+  func transferLeadership() async {
     guard await !voter.isAlone else { return }
     let driver = voter.driver
     guard await driver.status().leadership.role == .leader else { return }
@@ -395,6 +408,7 @@ public final class MasterService: Sendable {
       foreground: foreground
     ).register(on: &router)
     RowCalls(expiry: expiry, log: log, queries: queries).register(on: &router)
+    AuditCalls(log: log, state: state, reader: journal.sender.audit).register(on: &router)
     CodeCalls(log: log, queries: queries).register(on: &router)
     OperatorCalls(
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,

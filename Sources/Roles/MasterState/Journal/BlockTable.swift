@@ -229,7 +229,8 @@ struct BlockWriter: StateTable {
       generation: UInt32(clamping: try database.meta("generation")), sequence: sequence,
       digest: BlockName.digest(of: text))
     // A checkpoint's block that is not full stays loose, so that the next checkpoint merges it.
-    let stage: BlockTable.Stage = block.kind == .part && isFull ? .settled : .loose
+    let isSettled = block.kind == .part && isFull || block.isFullOfAudit
+    let stage: BlockTable.Stage = isSettled ? .settled : .loose
     try database.query(
       "INSERT INTO blocks VALUES (?, ?, ?, ?, ?)",
       [

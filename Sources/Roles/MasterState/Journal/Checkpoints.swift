@@ -88,7 +88,10 @@ package struct Checkpoints: StateTable {
     while !part.isFull, let key = try nextFact(), key.kind != .features {
       try part.add(FactSource(database: database).fact(key))
     }
-    let isComplete = try !part.isFull && nextFact() == nil
+    // The command KeepAudit copies the audit.
+    let isComplete =
+      try !part.isFull && nextFact() == nil
+      && leaving(Int64(FactKind.audit.rawValue), limit: 1).isEmpty
     try part.finish()
     if isComplete { try end(command) }
     return lost
@@ -113,7 +116,7 @@ package struct Checkpoints: StateTable {
     return lost
   }
 
-  private func leaving(_ kind: Int64, limit: Int) throws -> [(key: [UInt8], block: Int64)] {
+  func leaving(_ kind: Int64, limit: Int) throws -> [(key: [UInt8], block: Int64)] {
     try database.all(
       """
       SELECT key, sequence FROM blocks CROSS JOIN facts INDEXED BY facts_by_block

@@ -46,13 +46,15 @@ package struct StagedFacts {
     }
     var outline = block
     outline.facts = []
-    let isFull = block.kind == .part && sealed.bytes.count >= BlockWriter.fullBytes
+    let isFull =
+      block.kind == .part && sealed.bytes.count >= BlockWriter.fullBytes || block.isFullOfAudit
+    let held = block.facts.count { $0.value != nil }
     try database.query(
       "INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?)",
       [
         .number(sealed.name.sequence), .blob(sealed.key),
         .number(BlockCipher.keyVersion(of: sealed)),
-        .number(sealed.bytes.count), .number(isFull ? block.facts.count : -1),
+        .number(sealed.bytes.count), .number(isFull ? held : -1),
         .blob(outline.encoded()),
       ])
     try database.commit()

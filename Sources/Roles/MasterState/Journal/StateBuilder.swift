@@ -105,9 +105,11 @@ package struct StateBuilder: StateTable {
   ///   - origin: Says where the restored journal ends, and so where the masters continue it.
   ///   - later: Rows from after the restored time that the state must keep: those in which patients
   ///     withhold their consent.
+  ///   - audit: Pieces of the audit from after the restored time, which the state keeps too.
   ///   - keys: The cluster's keys. They give the version of the key that seals new blocks.
   package func finish(
-    _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], keys: KeyRing
+    _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], audit: [AuditPiece] = [],
+    keys: KeyRing
   ) throws {
     guard try appliedIndex() == 0 else { return }
     try indexFiles()
@@ -131,6 +133,7 @@ package struct StateBuilder: StateTable {
       try objectTable.refresh(Set(nameTable(of: key.scope).objects(below: key.id).map(\.objectID)))
     }
     try blockTable.recordChanges(of: command)
+    try auditTable.append(audit, of: command)
 
     // No reader has this history, so all start again.
     let history = Runtime.entropy.bytes(32)
@@ -206,6 +209,7 @@ package struct StateBuilder: StateTable {
       else { return false }
       try featureTable.insert(features, at: fact.position, of: entry)
       try objectTable.refresh([entry.id])
+    case (.audit, .audit(let pieces)): return try auditTable.insert(pieces, as: key)
     case (.tombstone, .tombstone(let tombstone)):
       try database.query(
         "INSERT OR IGNORE INTO tombstones (site, name, is_instance) VALUES (?, ?, ?)",
@@ -291,9 +295,9 @@ package struct StateBuilder: StateTable {
 }
 
 extension FactKey {
-  /// Whether archive format 1 has this kind of fact and, for a row, this kind of row.
+  /// Whether this version knows this kind of fact and, for a row, this kind of row.
   fileprivate var hasKnownKind: Bool {
-    let facts = FactKind.row.rawValue...FactKind.features.rawValue
+    let facts = FactKind.row.rawValue...FactKind.audit.rawValue
     let rows = RowKind.consent.rawValue...RowKind.setting.rawValue
     return facts.contains(kind.rawValue) && (kind != .row || rows.contains(rowKind.rawValue))
   }

@@ -23,6 +23,7 @@ extension StateTable {
   package var slaveTable: SlaveTable { SlaveTable(database: database) }
   package var rowHistory: RowHistory { RowHistory(database: database) }
   package var exclusionTable: ExclusionTable { ExclusionTable(database: database) }
+  package var auditTable: AuditTable { AuditTable(database: database) }
   package var blockTable: BlockTable { BlockTable(database: database) }
   package var checkpoints: Checkpoints { Checkpoints(database: database) }
   package var rewrites: RewriteCandidates { RewriteCandidates(database: database) }
