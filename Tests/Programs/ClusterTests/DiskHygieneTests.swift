@@ -138,7 +138,7 @@ import Testing
     _ store: KeyStore, _ cluster: TestCluster, _ curious: [Haystack]
   ) throws {
     let secrets = store.contents.secrets
-    #expect(secrets.count == 6)
+    #expect(secrets.count == 7)
     for key in secrets.values {
       key.withBytes { bytes in
         for haystack in curious {
