@@ -315,8 +315,8 @@ package.targets += layer(
   .testTarget(name: "ClusterTests", dependencies: ["ArchiveReader", "Base", "ClusterClient",
     "Consensus", "DevCluster", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder",
     "ImagePipeline", "ImageTestSupport", "Imaging", "KeyControl", "Keys", "LearningMessages",
-    "LearningPolicy", "Messages", "RPC", "Raft", "SQLite", "SegmentStore", "Similarity",
-    "Terminal", "TestScheduling", "TestSupport", logging], exclude: ["hub.py"]))
+    "LearningPolicy", "MasterState", "Messages", "RPC", "Raft", "SQLite", "SegmentStore",
+    "Similarity", "Terminal", "TestScheduling", "TestSupport", logging], exclude: ["hub.py"]))
 
 // Training and federation, with their own programs. No program of the archive links them.
 package.targets += layer(

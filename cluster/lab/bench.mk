@@ -56,5 +56,10 @@ restart: build ## measure a master's start with a million files; ARGUMENTS='--re
 	@cluster/install-dependencies.sh python3
 	@python3 -m cluster.lab.bench.masters.restart $(ARGUMENTS)
 
+costs: ## measure erasure, history and check in a small and a large archive; ARGUMENTS='--series 300 3000'
+	@cluster/python-environment.sh .build-lab/python cluster/lab/requirements.txt
+	@$(PROGRAMS)
+	@.build-lab/python/bin/python -m cluster.lab.bench.costs $(ARGUMENTS)
+
 eval: build ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=folder
 	@cluster/lab/eval/run.sh '$(DATA)' $(OUT)

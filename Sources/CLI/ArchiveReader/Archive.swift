@@ -64,11 +64,14 @@ package final class Archive {
 
   /// Rebuilds the masters' state (records, rows and placements) from the slaves' journal, stores it
   /// at ``statePath``, and returns it. Reads no shadows.
-  package func buildState() throws -> StateMachine {
+  ///
+  /// - Parameter part: if given, the state has only the objects of this part, and serves only to
+  ///   read them.
+  package func buildState(of part: ArchivePart? = nil) throws -> StateMachine {
     let end = try index.explainingAbsence { try reader.end(keys: keys) }
     endsAt = Timestamp(nonzero: end.arrival.milliseconds)
     try prepareFolder(for: end)
-    let staged = try StagedFacts(path: stateFolder + "/facts.sqlite")
+    let staged = try StagedFacts(path: stateFolder + "/facts.sqlite", part: part)
     defer { staged.close() }
     var origin = end.origin
     try reader.read(from: origin.last, keys: keys, into: staged) { [stateFolder] gap in
@@ -76,6 +79,7 @@ package final class Archive {
       if origin.gaps.isEmpty { try Runtime.disk.removeDurably(stateFolder + "/plan") }
       origin.gaps.append(gap)
     }
+    try staged.finish()
 
     let builder = try StateBuilder(path: statePath)
     let total = try staged.count()
@@ -84,11 +88,16 @@ package final class Archive {
       let built = try builder.builtFacts()
       findings.progress.show("building the index: \(built) of \(total) facts")
     }
+    if part == nil, !origin.gaps.isEmpty {
+      try GapSurvey(builder: builder, staged: staged, keys: keys, findings: findings).run()
+    }
     findings.progress.show("sorting the ids of all files")
     let audit = end.audit.filter(keyStore.opens)
     // The cluster has been upgraded since, and only format 2 can keep its audit.
     if !audit.isEmpty { origin.format = max(origin.format, 2) }
-    try builder.finish(staged, as: origin, keeping: end.objections, audit: audit, keys: keys)
+    try part == nil
+      ? builder.finish(staged, as: origin, keeping: end.objections, audit: audit, keys: keys)
+      : builder.indexFiles()
     if case let count = try builder.unusableFacts(), count > 0 {
       findings.report(
         "left out: \(Units.count(count, "fact")) of the journal, unknown, incomplete or invalid")

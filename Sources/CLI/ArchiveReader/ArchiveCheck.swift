@@ -7,26 +7,8 @@ import Terminal
 
 /// Verifies an archive, or a part of it: reads all stored bytes and decrypts the files.
 package struct ArchiveCheck {
-  /// One of several parts into which the check of an archive is divided, so that each run reads
-  /// less. Together, the parts cover all patients and all segments, the files in which slaves keep
-  /// their data.
-  package struct Part: Sendable {
-    package let number: UInt64
-    package let count: UInt64
-
-    /// Parses a text such as "3/12", which means the third of twelve parts.
-    package init?(_ text: String) {
-      let numbers = text.split(separator: "/", omittingEmptySubsequences: false).map {
-        UInt64($0) ?? 0
-      }
-      guard numbers.count == 2, numbers[0] >= 1, numbers[0] <= numbers[1] else { return nil }
-      number = numbers[0]
-      count = numbers[1]
-    }
-  }
-
   private let walk: FileWalk
-  private let part: Part?
+  private let part: ArchivePart?
   /// The segments and patients that an interrupted run has found sound.
   private let passed: Database
   private var findings: Findings { walk.archive.findings }
@@ -35,7 +17,8 @@ package struct ArchiveCheck {
   /// been damaged since.
   private static let validMilliseconds: Int64 = 30 * 86_400_000
 
-  package init(_ archive: Archive, _ state: StateMachine, part: Part?) throws {
+  /// Prepares the check of `part`, or of all if it is nil. `state` was built for the same part.
+  package init(_ archive: Archive, _ state: StateMachine, part: ArchivePart?) throws {
     walk = try FileWalk(archive, state, isCheck: true)
     self.part = part
     passed = try Database(path: archive.workFolder + "/passed.sqlite")
@@ -57,10 +40,6 @@ package struct ArchiveCheck {
 
   private static var now: DatabaseValue { .integer(Int64(Runtime.clock.wallMilliseconds())) }
 
-  private func covers(_ value: UInt64) -> Bool {
-    part.map { value % $0.count == $0.number - 1 } ?? true
-  }
-
   /// Runs the check: verifies the slaves' segment files, and then decrypts each patient's files.
   /// Damage is reported to the archive's ``Findings``.
   package func run() async throws {
@@ -73,7 +52,8 @@ package struct ArchiveCheck {
         ["source": .string(store.origin.name)])
     }
     for store in walk.archive.index.stores {
-      for (place, file) in store.files.enumerated() where covers(file.identifier) {
+      for (place, file) in store.files.enumerated()
+      where part?.covers(store.identity, offset: file.identifier) ?? true {
         findings.progress.show(
           "reading \(printable(store.origin.name)): segment \(place + 1) of \(store.files.count)")
         try await once("\(store.identity.hex) \(store.origin.name)/\(file.name) \(file.sizeBytes)")
@@ -85,7 +65,6 @@ package struct ArchiveCheck {
         try walk.forEachRow(kind, at: site) { _ in }
       }
       try await walk.forEachPatient(of: site) { patient in
-        guard covers(UInt64(bigEndian: patient?.bytes ?? [], at: 8) ?? 0) else { return }
         let objects = try walk.state.nameTable(of: site).objects(of: patient).flatMap(\.bytes)
         try await once(sha256(objects).hex) {
           try await walk.forEachFile(of: patient, at: site) { try await $0.read { _ in } }

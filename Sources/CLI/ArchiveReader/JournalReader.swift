@@ -131,8 +131,10 @@ struct JournalReader {
         continue
       }
       skipped.generations.insert(name.generation)
+      skipped.predecessors.insert(block.previous)
       skipped.highestSequence = max(skipped.highestSequence, name.sequence)
       if !hasArrived {
+        skipped.kept.formUnion(block.manifest)
         skipped.addObjections(in: block, keys: keys)
         skipped.addAudit(in: block)
         skipped.laterFormat = max(skipped.laterFormat, block.format)
@@ -157,6 +159,12 @@ struct JournalReader {
         "the journal ends with \(Units.count(skipped.unopened, "block")) that cannot be opened;"
           + " the last changes may be missing"
       )
+    }
+    // A checkpoint can keep a block for longer than the blocks that followed it.
+    if skipped.kept.contains(last.bytes), !skipped.predecessors.contains(last.bytes) {
+      findings.report(
+        "the slaves have destroyed blocks from about that time, so changes before it may be"
+          + " missing; choose a time within their undo_days")
     }
     if let deleted = skipped.firstDeleted, deleted.previous == last.bytes {
       reportDeletion(of: deleted.dates)
@@ -258,6 +266,10 @@ private struct SkippedBlocks {
   var unopened = 0
   var generations: Set<UInt32> = []
   var highestSequence: UInt64 = 0
+  /// The names in the blocks' field `previous`.
+  var predecessors: Set<[UInt8]> = []
+  /// The names in the manifests that arrived after the time limit.
+  var kept: Set<[UInt8]> = []
   /// The highest format among the blocks that arrived after the time limit.
   var laterFormat: UInt32 = 0
   var firstDeleted: (previous: [UInt8], dates: BlockDates)?

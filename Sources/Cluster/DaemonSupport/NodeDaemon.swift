@@ -56,6 +56,9 @@ public protocol NodeService: Sendable {
   /// - Parameter logIndex: the last entry of the masters' log that a voter purges. With 0, it
   ///   purges all committed entries.
   func purge(through logIndex: UInt64) async throws -> [String]
+  /// Does the same after erasures of these sites. A node may keep its caches, but must remove all
+  /// deleted data from them, because this also counts as a regular purge.
+  func purge(erasuresOf sites: Set<String>, through logIndex: UInt64) async throws -> [String]
 }
 
 extension NodeService {
@@ -72,6 +75,11 @@ extension NodeService {
   public func confirms(_ bulletin: Bulletin) async -> Bool { true }
   public func leaderReport(erasure: Erasure?) async -> LeaderReport? { nil }
   public func purge(through logIndex: UInt64) async throws -> [String] { [] }
+  public func purge(erasuresOf sites: Set<String>, through logIndex: UInt64) async throws
+    -> [String]
+  {
+    try await purge(through: logIndex)
+  }
   public func collect(into page: inout MetricsPage) async {}
   public func obstacle() async -> String? { nil }
 }

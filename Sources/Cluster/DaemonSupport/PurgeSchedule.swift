@@ -5,7 +5,8 @@ import RPC
 
 /// Removes deleted bytes from a node's files: when officers ask for it, and every four weeks.
 actor PurgeSchedule {
-  typealias Purge = @Sendable (_ logIndex: UInt64) async throws -> [String]
+  /// Purges the erasures of these sites, or everything if the set is empty.
+  typealias Purge = @Sendable (_ logIndex: UInt64, _ sites: Set<String>) async throws -> [String]
 
   /// The time between purges. It leaves two days for the work, so that no deleted byte stays for
   /// more than 30 days.
@@ -52,7 +53,10 @@ actor PurgeSchedule {
     let age = now.distance(to: Timestamp(milliseconds: result.atMilliseconds))
     guard isRequested || age >= Self.interval else { return }
     do {
-      let remarks = try await purge(isRequested ? round.logIndex : 0)
+      let erased = round.sites.filter {
+        $0.round > result.round && round.wholeRound <= result.round
+      }
+      let remarks = try await purge(isRequested ? round.logIndex : 0, Set(erased.map(\.site)))
       let done = PurgeResult(
         round: max(round.number, result.round), atMilliseconds: now.milliseconds, remarks: remarks)
       try await blocking { [path] in try Runtime.disk.write(done.encoded(), to: path) }

@@ -46,7 +46,11 @@ actor TrustWatch {
     lastAlarm = stored.alarms.last?.atMilliseconds ?? 0
     purges = PurgeSchedule(
       stateDirectory: settings.stateDirectory, clock: node.workers.clock, logger: node.logger,
-      purge: service.purge(through:))
+      purge: { logIndex, sites in
+        sites.isEmpty
+          ? try await service.purge(through: logIndex)
+          : try await service.purge(erasuresOf: sites, through: logIndex)
+      })
     node.auditLog.alarms.follow(stored)
     service.follow(stored)
   }

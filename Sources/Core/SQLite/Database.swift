@@ -50,6 +50,15 @@ package final class Database {
     return database
   }
 
+  /// Adds a second database in memory to a connection from ``inMemory()``.
+  package func attachInMemory(as name: String) throws(DatabaseError) {
+    try execute(
+      """
+      ATTACH ':memory:' AS \(name); PRAGMA \(name).page_size = \(Self.memoryPageBytes);
+      PRAGMA \(name).journal_mode = OFF; PRAGMA \(name).secure_delete = ON
+      """)
+  }
+
   /// The page size, in bytes, of an SQLite database in memory. On average, the space of half a
   /// table row stays unused in each page, so large pages waste less.
   package static let memoryPageBytes = 32 << 10

@@ -1,12 +1,5 @@
 import CSQLite
 
-/// Storage for the pages of an SQLite database. Pages have ``Database/memoryPageBytes`` bytes, and
-/// are numbered from 0.
-package protocol PageStore {
-  func read(page number: Int) throws -> [UInt8]
-  func write(_ bytes: [UInt8], page number: Int) throws
-}
-
 /// Copies an in-memory SQLite database to or from a ``PageStore``, with SQLite's backup API. The
 /// stored pages contain no bytes of deleted rows.
 ///
@@ -14,32 +7,28 @@ package protocol PageStore {
 /// open transaction, and may only be read.
 package final class DatabaseCopy {
   private let memory: Database
-  private let store: any PageStore
-  private var stored: Database?
+  private var stored: PagedDatabase?
   private var backup: OpaquePointer?
-  private var failure: (any Error)?
 
   private static let pagesInStep: Int32 = 256
 
   /// Begins to save the database `memory` to `store`, or to load it from there.
   ///
-  /// - Parameter loadedPages: the ``pageCount`` of the saved copy to load, or nil to save one.
-  package init(of memory: Database, in store: any PageStore, loadedPages: Int? = nil) throws {
+  /// - Parameters:
+  ///   - name: the name of the database in the connection `memory`.
+  ///   - loadedPages: the ``pageCount`` of the saved copy to load, or nil to save one.
+  package init(
+    of memory: Database, named name: String = "main", in store: any PageStore,
+    loadedPages: Int? = nil
+  ) throws {
     self.memory = memory
-    self.store = store
-    let pages = sfm_sqlite_pages(
-      context: Unmanaged.passUnretained(self).toOpaque(),
-      transfer: { context, writes, bytes, count, offset in
-        Unmanaged<DatabaseCopy>.fromOpaque(context).takeUnretainedValue().transfer(
-          UnsafeMutableRawBufferPointer(start: bytes, count: Int(count)), at: Int(offset),
-          writes: writes != 0)
-      }, size: Int64((loadedPages ?? 0) * Database.memoryPageBytes))
-    let stored = try Database(name: "/pages", vfs: sfm_sqlite_pages_vfs(pages))
+    let stored = try PagedDatabase(in: store, pages: loadedPages ?? 0)
     self.stored = stored
-    if loadedPages == nil { try stored.execute(Database.memorySettings) }
-    let source = loadedPages == nil ? memory : stored
-    let target = loadedPages == nil ? stored : memory
-    backup = sqlite3_backup_init(target.connection, "main", source.connection, "main")
+    let target = loadedPages == nil ? stored.database : memory
+    backup =
+      loadedPages == nil
+      ? sqlite3_backup_init(target.connection, "main", memory.connection, name)
+      : sqlite3_backup_init(target.connection, name, stored.database.connection, "main")
     if backup == nil { throw target.failure("copy") }
   }
 
@@ -54,6 +43,7 @@ package final class DatabaseCopy {
     let code = sqlite3_backup_step(backup, Self.pagesInStep)
     pageCount = Int(sqlite3_backup_pagecount(backup))
     if code == SQLITE_OK { return true }
+    let failure = stored?.failure
     close()
     if code == SQLITE_DONE { return false }
     throw failure
@@ -64,27 +54,5 @@ package final class DatabaseCopy {
   private func close() {
     sqlite3_backup_finish(backup.take())
     stored = nil
-  }
-
-  private func transfer(_ bytes: UnsafeMutableRawBufferPointer, at offset: Int, writes: Bool)
-    -> Int32
-  {
-    let (number, start) = offset.quotientAndRemainder(dividingBy: Database.memoryPageBytes)
-    do {
-      var page = writes ? Array(bytes) : try store.read(page: number)
-      guard page.count == Database.memoryPageBytes, start + bytes.count <= page.count else {
-        return SQLITE_IOERR
-      }
-      if writes {
-        sfm_sqlite_wipe_page(&page, Int32(page.count))
-        try store.write(page, page: number)
-      } else {
-        page[start..<start + bytes.count].withUnsafeBytes { bytes.copyMemory(from: $0) }
-      }
-      return SQLITE_OK
-    } catch {
-      failure = error
-      return SQLITE_IOERR
-    }
   }
 }

@@ -673,7 +673,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__lookup_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[10] =
 {
   {
     "kind",
@@ -759,20 +759,59 @@ static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "latest_commands",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsRequest, latest_commands),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "first_rows",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsRequest, first_rows),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "command_since_milliseconds",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsRequest, command_since_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__read_rows_request__field_indices_by_name[] = {
   6,   /* field[6] = after_kind */
   3,   /* field[3] = command_digits */
+  9,   /* field[9] = command_since_milliseconds */
+  8,   /* field[8] = first_rows */
   2,   /* field[2] = history_of */
   5,   /* field[5] = id */
   0,   /* field[0] = kind */
+  7,   /* field[7] = latest_commands */
   1,   /* field[1] = outdated */
   4,   /* field[4] = since_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__read_rows_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
 {
@@ -782,14 +821,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
   "Sfmedir__V1__ReadRowsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReadRowsRequest),
-  7,
+  10,
   sfmedir__v1__read_rows_request__field_descriptors,
   sfmedir__v1__read_rows_request__field_indices_by_name,
   1,  sfmedir__v1__read_rows_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__read_rows_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descriptors[4] =
 {
   {
     "rows",
@@ -815,15 +854,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "commands",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ReadRowsReply, n_commands),
+    offsetof(Sfmedir__V1__ReadRowsReply, commands),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_cut",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsReply, is_cut),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__read_rows_reply__field_indices_by_name[] = {
+  2,   /* field[2] = commands */
+  3,   /* field[3] = is_cut */
   0,   /* field[0] = rows */
   1,   /* field[1] = undo_days */
 };
 static const ProtobufCIntRange sfmedir__v1__read_rows_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor =
 {
@@ -833,7 +898,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor =
   "Sfmedir__V1__ReadRowsReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReadRowsReply),
-  2,
+  4,
   sfmedir__v1__read_rows_reply__field_descriptors,
   sfmedir__v1__read_rows_reply__field_indices_by_name,
   1,  sfmedir__v1__read_rows_reply__number_ranges,

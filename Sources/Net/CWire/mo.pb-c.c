@@ -2517,7 +2517,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__objections__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__change_selection__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_selection__field_descriptors[5] =
 {
   {
     "target",
@@ -2567,9 +2567,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_selection__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "latest_commands",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeSelection, latest_commands),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__change_selection__field_indices_by_name[] = {
   1,   /* field[1] = command_digits */
+  4,   /* field[4] = latest_commands */
   3,   /* field[3] = person */
   2,   /* field[2] = since_milliseconds */
   0,   /* field[0] = target */
@@ -2577,7 +2590,7 @@ static const unsigned sfmedir__v1__change_selection__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__change_selection__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor =
 {
@@ -2587,7 +2600,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor =
   "Sfmedir__V1__ChangeSelection",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ChangeSelection),
-  4,
+  5,
   sfmedir__v1__change_selection__field_descriptors,
   sfmedir__v1__change_selection__field_indices_by_name,
   1,  sfmedir__v1__change_selection__number_ranges,
@@ -2762,7 +2775,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__history_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__history_reply__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__history_reply__field_descriptors[6] =
 {
   {
     "entries",
@@ -2812,17 +2825,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__history_reply__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "cut_commands",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__HistoryReply, n_cut_commands),
+    offsetof(Sfmedir__V1__HistoryReply, cut_commands),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "omits_commands",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryReply, omits_commands),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__history_reply__field_indices_by_name[] = {
   3,   /* field[3] = command */
+  4,   /* field[4] = cut_commands */
   0,   /* field[0] = entries */
+  5,   /* field[5] = omits_commands */
   2,   /* field[2] = plan */
   1,   /* field[1] = undo_days */
 };
 static const ProtobufCIntRange sfmedir__v1__history_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__history_reply__descriptor =
 {
@@ -2832,7 +2871,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__history_reply__descriptor =
   "Sfmedir__V1__HistoryReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HistoryReply),
-  4,
+  6,
   sfmedir__v1__history_reply__field_descriptors,
   sfmedir__v1__history_reply__field_indices_by_name,
   1,  sfmedir__v1__history_reply__number_ranges,

@@ -1478,7 +1478,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__keep_inventory__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__keep_inventory__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__continue_checkpoint__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__continue_checkpoint__field_descriptors[3] =
 {
   {
     "lost",
@@ -1504,15 +1504,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__continue_checkpoint__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "only_outdated",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ContinueCheckpoint, only_outdated),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__continue_checkpoint__field_indices_by_name[] = {
   1,   /* field[1] = features */
   0,   /* field[0] = lost */
+  2,   /* field[2] = only_outdated */
 };
 static const ProtobufCIntRange sfmedir__v1__continue_checkpoint__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__continue_checkpoint__descriptor =
 {
@@ -1522,7 +1535,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__continue_checkpoint__descriptor =
   "Sfmedir__V1__ContinueCheckpoint",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ContinueCheckpoint),
-  2,
+  3,
   sfmedir__v1__continue_checkpoint__field_descriptors,
   sfmedir__v1__continue_checkpoint__field_indices_by_name,
   1,  sfmedir__v1__continue_checkpoint__number_ranges,

@@ -81,6 +81,7 @@ static const sfm_registered_message messages[] = {
   {"trust", &sfmedir__v1__revocation__descriptor},
   {"trust", &sfmedir__v1__alarm__descriptor},
   {"trust", &sfmedir__v1__purge_round__descriptor},
+  {"trust", &sfmedir__v1__site_purge__descriptor},
   {"trust", &sfmedir__v1__release__descriptor},
   {"trust", &sfmedir__v1__purge_result__descriptor},
   {"trust", &sfmedir__v1__bulletin__descriptor},

@@ -91,6 +91,12 @@ void   sfmedir__v1__purge_round__init
   static const Sfmedir__V1__PurgeRound init_value = SFMEDIR__V1__PURGE_ROUND__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__site_purge__init
+                     (Sfmedir__V1__SitePurge         *message)
+{
+  static const Sfmedir__V1__SitePurge init_value = SFMEDIR__V1__SITE_PURGE__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__release__init
                      (Sfmedir__V1__Release         *message)
 {
@@ -1110,7 +1116,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__alarm__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__alarm__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__purge_round__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__purge_round__field_descriptors[4] =
 {
   {
     "number",
@@ -1136,15 +1142,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__purge_round__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "sites",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PurgeRound, n_sites),
+    offsetof(Sfmedir__V1__PurgeRound, sites),
+    &sfmedir__v1__site_purge__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "whole_round",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PurgeRound, whole_round),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__purge_round__field_indices_by_name[] = {
   1,   /* field[1] = log_index */
   0,   /* field[0] = number */
+  2,   /* field[2] = sites */
+  3,   /* field[3] = whole_round */
 };
 static const ProtobufCIntRange sfmedir__v1__purge_round__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor =
 {
@@ -1154,11 +1186,62 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor =
   "Sfmedir__V1__PurgeRound",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PurgeRound),
-  2,
+  4,
   sfmedir__v1__purge_round__field_descriptors,
   sfmedir__v1__purge_round__field_indices_by_name,
   1,  sfmedir__v1__purge_round__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__purge_round__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__site_purge__field_descriptors[2] =
+{
+  {
+    "site",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SitePurge, site),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "round",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SitePurge, round),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__site_purge__field_indices_by_name[] = {
+  1,   /* field[1] = round */
+  0,   /* field[0] = site */
+};
+static const ProtobufCIntRange sfmedir__v1__site_purge__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__site_purge__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SitePurge",
+  "SitePurge",
+  "Sfmedir__V1__SitePurge",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SitePurge),
+  2,
+  sfmedir__v1__site_purge__field_descriptors,
+  sfmedir__v1__site_purge__field_indices_by_name,
+  1,  sfmedir__v1__site_purge__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__site_purge__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__release__field_descriptors[2] =

@@ -26,6 +26,13 @@ package actor CatalogueIndex {
   private let queue = BlockingQueue()
   private var opened: SQLCatalogue?
   private var progress = IndexProgress()
+  /// Whether a change since the checkpoint was refused or did not open. The index then knows more
+  /// about an object than its last change says.
+  private var hasDistrustedChange = false
+  /// Whether the text index has terms of erased series, which must not reach the disk again.
+  private var hasErasedTerms = false
+  /// Whether ``load(keys:)`` had to build the text index, which a new checkpoint would spare.
+  package private(set) var hasRebuiltTexts = false
   /// The most unreadable records in the index. This limits the memory, because a malicious master
   /// could send any number of records.
   private static let maximumUnreadable = 1_000_000
@@ -140,20 +147,20 @@ package actor CatalogueIndex {
       let row = try opened?.view?.replayedRow(since: ObjectRecord(decoding: former))
     {
       watch.report(row, binding == nil)
-      if binding != nil { return }
+      if binding != nil {
+        hasDistrustedChange = true
+        return
+      }
     }
     try engine.removePictures(of: id, isKnown: old != nil)
     if old != nil || record == nil { (engine as? PostgreSQLEngine)?.noteRemoval(of: id) }
-    if let old {
-      old.add(to: &progress.counts, -1)
-      try engine.run("DELETE FROM records WHERE id = ?", [key])
-      try catalogue.remove(id)
-    }
+    if let old { try catalogue.remove(id, old, from: &progress.counts) }
     var labels: [UInt16: [Label]] = [:]
     if let opened, var entry = try insert(opened, digest: digest ?? 0, labels: &labels) {
       // A damaged record must neither raise the known versions nor make the index forget them.
       if entry.flags.contains(.unopened) || entry.versions.isEmpty {
         entry.versions = binding ?? []
+        if !entry.versions.isEmpty { hasDistrustedChange = true }
       }
       entry.add(to: &progress.counts, 1)
       try engine.insert(entry, of: id)
@@ -226,6 +233,14 @@ package actor CatalogueIndex {
     }
   }
 
+  /// Returns whether the index has each row of these records of one object, in the same version.
+  package func hasRows(of records: [ObjectRecord], of id: ObjectID) throws -> Bool {
+    guard let entry = try engine.entry(of: id) else { return false }
+    let known = try ObjectRecord(decoding: entry.versions).rows.map { ($0.name, $0.version) }
+    let versions = Dictionary(known) { $1 }
+    return records.flatMap(\.rows).allSatisfy { versions[$0.name] == $0.version }
+  }
+
   private func committed() throws -> SQLCatalogue {
     let catalogue = try catalogue
     if try catalogue.summariseChanges() { try (catalogue.engine as? EmbeddedEngine)?.commit() }
@@ -251,8 +266,14 @@ package actor CatalogueIndex {
       throw RPCError(.failedPrecondition, "a grant has ended")
     }
     let mark = try ObjectChanges(decoding: saved.0.mark)
-    opened = SQLCatalogue(
-      try EmbeddedEngine(lists, PictureStore(in: folder, damage: damage), from: saved))
+    let engine = try EmbeddedEngine(lists, PictureStore(in: folder, damage: damage), from: saved)
+    let loaded = SQLCatalogue(engine)
+    if saved.0.texts == nil {
+      try loaded.indexAll()
+      try engine.commit()
+      hasRebuiltTexts = true
+    }
+    opened = loaded
     progress = saved.0.progress
     return (progress, mark)
   }
@@ -267,18 +288,36 @@ package actor CatalogueIndex {
   ///     words of deleted series and reports.
   package func save(at mark: ObjectChanges, keys: KeyRing, purges: Bool = false) async throws {
     guard let folder, let engine = try committed().engine as? EmbeddedEngine else { return }
-    if purges { try engine.texts.forgetDeletedTerms() }
+    if purges || hasErasedTerms { try engine.texts.forgetDeletedTerms() }
     var (manifest, files) = try await engine.save(in: folder, on: self)
     manifest.progress = progress
     manifest.mark = mark.encoded()
     try folder.write(manifest, with: files, schema: IndexSchema.name(coding, lists), keys: keys)
+    hasDistrustedChange = false
+    hasErasedTerms = false
+    hasRebuiltTexts = false
+  }
+
+  /// Removes the objects that have changed since the checkpoint from its files, and writes nothing
+  /// else. The caller keeps their last changes, which a start then applies as new objects.
+  ///
+  /// - Returns: false if only a new checkpoint can do that.
+  package func removeFromCheckpoint(_ changed: Set<ObjectID>, keys: KeyRing) throws -> Bool {
+    guard let folder, !hasDistrustedChange, let engine = try engine as? EmbeddedEngine else {
+      return false
+    }
+    hasErasedTerms = true
+    return try folder.remove(
+      changed, using: engine, schema: IndexSchema.name(coding, lists), keys: keys)
   }
 
   /// Rewrites the index's files of pictures (segments) that still hold removed pictures. Other
   /// calls can run between two segments. Does nothing if the index is in PostgreSQL.
-  package func compact() async throws {
+  ///
+  /// - Parameter onlyLost: whether to leave the segments whose removed pictures are stored again.
+  package func compact(onlyLost: Bool) async throws {
     guard let store = try (engine as? EmbeddedEngine)?.store else { return }
-    for number in store.segmentsWithRemovals {
+    for number in onlyLost ? store.segmentsWithLostPictures : store.segmentsWithRemovals {
       try Task.checkCancellation()
       try store.compact(number)
       await Task.yield()

@@ -125,8 +125,11 @@ final class SQLCatalogue {
     values.map { _ in place }.joined(separator: ", ")
   }
 
-  /// Removes an object, if it is in the catalogue.
-  func remove(_ id: ObjectID) throws {
+  /// Removes a record, and its object if that is in the catalogue.
+  func remove(_ id: ObjectID, _ entry: RecordEntry, from counts: inout IndexProgress.Counts) throws
+  {
+    entry.add(to: &counts, -1)
+    try engine.run("DELETE FROM records WHERE id = ?", [.blob(id.bytes)])
     let found = try engine.first(
       "SELECT series, report, rowid FROM objects WHERE id = ?", [.blob(id.bytes)]
     ) { (series: $0.integer(0), report: $0.integer(1), row: $0.integer(2)) }
@@ -175,6 +178,19 @@ final class SQLCatalogue {
     changed = []
     changedStudies = []
     return true
+  }
+
+  /// Adds all series to an empty text index.
+  func indexAll() throws {
+    let positions = try engine.all("SELECT position FROM series WHERE position > 0 ORDER BY 1", [])
+    {
+      $0.integer(0)
+    }
+    for (number, position) in positions.enumerated() {
+      try engine.index(position) { try texts(at: position) }
+      if number.isMultiple(of: 1000) { engine.words.forgetTexts() }
+    }
+    engine.words.forgetTexts()
   }
 
   private func seriesSharingReports(in study: Int64) throws -> [Int64] {

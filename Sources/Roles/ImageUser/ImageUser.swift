@@ -288,32 +288,6 @@ public final class ImageUser: Sendable {
     try await alarms.raise(unopened: index.unopenedText(of: site)) { await index.awaitsKeys() }
   }
 
-  /// Removes the traces of erased files and retired keys from this daemon: from its index, its
-  /// cache, and people's saved lists of cases. After an erasure it also deletes all query files
-  /// that it has kept from earlier searches.
-  ///
-  /// - Parameter logIndex: the position of an erasure in the masters' log, or 0 for a purge without
-  ///   an erasure.
-  /// - Returns: remarks for the operator about bytes that may be left.
-  /// - Throws: `CatalogueBehind` if the index is not up to date.
-  public func purge(through logIndex: UInt64) async throws -> [String] {
-    try await research?.purge(isErasure: logIndex > 0)
-    let remarks = try await index.purge(isErasure: logIndex > 0)
-    let snapshot = await index.snapshot
-    _ = await heads(of: snapshot)
-    try await cache.removeAll()
-    openFrames.removeAll()
-    readAhead.removeAll()
-    guard snapshot.isComplete else {
-      throw RPCError(.catalogueBehind, "the catalogue is being filled")
-    }
-    // Any kept query may be an erased picture.
-    if logIndex > 0 { try await queries.removeAll() }
-    let access = CaseAccess(user: self, context: .background(seconds: 600), showsWithheld: true)
-    try await lists.purge(keeping: CatalogueView(index: snapshot.index, access: access))
-    return remarks.map { "\(identity.node): \($0)" }
-  }
-
   /// Returns the heads and their statuses from the ``HeadKeeper``. During the initial fill there
   /// are none.
   func heads(of snapshot: IndexSnapshot, waits: Bool = false) async

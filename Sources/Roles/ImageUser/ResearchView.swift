@@ -47,13 +47,13 @@ final class ResearchView: Sendable {
 
   /// Purges the researchers' index, or deletes its folder if it is not in use. Call this before the
   /// purge of the main index, which drops an unused schema and ends the database's log.
-  func purge(isErasure: Bool) async throws {
+  func purge(_ kind: PurgeKind) async throws {
     let user = active
     if let folder, user == nil || database != nil {
       try await blocking { try Runtime.disk.removeTree(folder) }
     }
     guard let user else { return }
-    _ = try await user.index.purge(isErasure: isErasure)
+    _ = try await user.index.purge(kind)
     _ = await user.heads(of: user.index.snapshot)
     user.openFrames.removeAll()
   }

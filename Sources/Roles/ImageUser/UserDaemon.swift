@@ -109,6 +109,10 @@ private struct UserService: NodeService {
   func purge(through logIndex: UInt64) async throws -> [String] {
     try await user.purge(through: logIndex)
   }
+
+  func purge(erasuresOf sites: Set<String>, through logIndex: UInt64) async throws -> [String] {
+    try await user.purge(erasuresOf: sites)
+  }
 }
 
 extension ImageUserLimits {

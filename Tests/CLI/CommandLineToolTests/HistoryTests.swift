@@ -35,6 +35,10 @@ import Testing
     #expect(rows[5].last == "(34 more; see --all)")
     #expect(changes.table(isWhole: true).rows.count == 40)
     #expect(changes.summary == "40 changes of 2 commands")
+    let short = ChangeTable(entries, cut: [[0xA1]], omitsCommands: true)
+    let remarks = short.table(isWhole: false).rows.compactMap(\.last).filter { $0.hasPrefix("(") }
+    #expect(remarks == ["(for earlier commands, see --all)", "(for the rest, see --all)"])
+    #expect(short.summary == "at least 40 changes of the latest 2 commands")
   }
 
   @Test(arguments: [true, false]) func onlyAnObstacleThatIsNoRuleFailsAnUndo(isKept: Bool) {

@@ -12,12 +12,14 @@ import Testing
   private let clock = ManualClock()
   /// The log index of each purge.
   private let purges = Locked<[UInt64]>([])
+  private let sites = Locked<[Set<String>]>([])
 
   init() throws { folder = try TemporaryDirectory() }
 
   private func start(failures: Int = 0) -> PurgeSchedule {
     PurgeSchedule(stateDirectory: folder.path, clock: clock, logger: CapturedLog().logger) {
-      index in
+      index, erased in
+      sites.withLock { $0.append(erased) }
       purges.withLock { $0.append(index) }
       if purges.withLock({ $0.count }) <= failures { throw RPCError(.unavailable, "disk is full") }
       return []
@@ -30,6 +32,22 @@ import Testing
       #expect(purges.withLock { $0.count } == day / 28)
       clock.advance(seconds: 86_400)
     }
+  }
+
+  @Test func aRoundCoversOnlyTheErasuresSinceTheLastOneUnlessAWholeRoundWasMissed() async throws {
+    let schedule = start()
+    let north = SitePurge(site: "north", round: 5)
+    let rounds = [
+      PurgeRound(number: 5, sites: [north]),
+      PurgeRound(number: 6, sites: [north, SitePurge(site: "main", round: 6)]),
+      PurgeRound(number: 8, sites: [SitePurge(site: "main", round: 8)], wholeRound: 7),
+      PurgeRound(number: 9, sites: [SitePurge(site: "main", round: 9)], wholeRound: 7),
+    ]
+    for round in rounds {
+      await schedule.request(round)
+      try await schedule.purgeIfDue()
+    }
+    #expect(sites.withLock { $0 } == [["north"], ["main"], [], ["main"]])
   }
 
   @Test func aRoundIsConfirmedOnlyAfterItSucceeded() async throws {

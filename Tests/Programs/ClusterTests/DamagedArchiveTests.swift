@@ -25,6 +25,7 @@ import Testing
       try await archive.oneSlaveCannotBackdateABlock()
       try await archive.rottenShadowsAreNamedByPatientAndSeries()
       try await archive.aGapIsReportedAndCostsOnlyItsOwnFiles()
+      try await archive.thePartsOfACheckCoverEachFileAndEachDamage()
       try await archive.aCompactionOfTheJournalMakesNoGap()
       try await archive.eachOfAHundredChangedBytesIsFound()
       try await archive.killedRestoresContinue()
@@ -194,6 +195,21 @@ private struct StoppedArchive {
         #expect(
           try restoredFiles() == 6 - lost && (lost == 0 || outcome.status == 1), outcome.comment)
       }
+    }
+  }
+
+  func thePartsOfACheckCoverEachFileAndEachDamage() async throws {
+    try await damaging(ofSecondPatient(in: slaves.prefix(1))) {
+      let whole = try await cluster.readArchive("check")
+      var files = 0.0
+      var problems: [String] = []
+      for part in 1...3 {
+        let check = try await cluster.readArchive("check", ["--part", "\(part)/3"])
+        files += check.summary["files"]?.number ?? 0
+        problems += check.problems.compactMap { $0["problem"]?.text }
+      }
+      #expect(files == 6 && !problems.isEmpty)
+      #expect(problems.sorted() == whole.problems.compactMap { $0["problem"]?.text }.sorted())
     }
   }
 

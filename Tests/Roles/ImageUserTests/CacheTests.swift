@@ -103,6 +103,30 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func anErasureCostsTheCacheOnlyWhatIsGoneOrOutdated() async throws {
+    let fixture = try await UserFixture.caching()
+    var ids: [FileID] = []
+    var objects: [ObjectID] = []
+    for number in 1...3 {
+      ids.append(try await fixture.store(scan(number, patient: number), labels: ["note": "old"]))
+      objects.append(try await fixture.site.view(of: ids[number - 1]).id)
+    }
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    for id in ids { _ = try await fixture.frame(.id(id.bytes)) }
+    let before = try fixture.cachedFiles
+    try await fixture.network.erase([ids[0].bytes])
+    let labels = try await fixture.site.view(of: ids[1]).record.rows.filter { $0.kind == .labels }
+    try await fixture.site.label(
+      #require(Subject(labels.first?.id ?? [])), [Label(key: "note", value: "new")])
+    _ = try await fixture.user.purge(erasuresOf: ["main"])
+    let kept = before.filter { $0.contains(objects[2].description) }
+    #expect(try !kept.isEmpty && kept.count < before.count && Set(fixture.cachedFiles) == Set(kept))
+    let fetches = fixture.fetches
+    _ = try await fixture.frame(.id(ids[2].bytes))
+    #expect(fixture.fetches == fetches)
+    await fixture.stop()
+  }
+
   @Test func anAnswerThatAChangeHasOvertakenIsNotKept() async throws {
     let fixture = try await UserFixture.caching()
     let id = try await fixture.store(scan(1, patient: 1))

@@ -17,7 +17,7 @@ import Testing
     }
   }
 
-  @Test func aKeptQueryIsSealedOutlastsARestartAndEndsWithAnErasure() async throws {
+  @Test func aKeptQueryIsSealedOutlastsARestartAndEndsWithAnErasureOfItsSite() async throws {
     let (first, ids) = try await UserFixture.storing(2)
     let file = TestImages.png(1)
     let call = try await first.client.open(ImageUserMethods.keepQuery, first.options)
@@ -28,10 +28,11 @@ import Testing
     #expect(try contents(first.folder, "queries").map { $0.contains(file.suffix(64)) } == [false])
     let second = try UserFixture(network: first.network, node: "mu-2", folder: first.folder)
     _ = try await second.user.purge(through: 0)
+    _ = try await second.user.purge(erasuresOf: ["north"])
     #expect(
       try await second.search([]) { $0.stored = .queryID(kept) }.results.first?.fileID
         == ids[1].bytes)
-    _ = try await second.user.purge(through: 9)
+    _ = try await second.user.purge(erasuresOf: ["north", "main"])
     #expect(await refusalOf { _ = try await second.frame(.queryID(kept)) }?.reason == .noSuchQuery)
     #expect(try contents(first.folder, "queries").isEmpty)
     await first.network.stop([first.server, second.server])

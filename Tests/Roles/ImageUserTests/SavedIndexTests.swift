@@ -84,16 +84,21 @@ import Testing
     let (manifest, files) = try #require(
       try IndexFolder(path: folder.path("index"), site: "main").read(
         schema: schema, keys: TestImages.keys()))
+    let words = try (0..<(manifest.texts?.pages ?? 0)).flatMap {
+      try files[files.count - 1].open().read(page: $0)
+    }
     return try (
-      (0..<manifest.cataloguePages).flatMap(files[0].open().read(page:)),
+      (0..<manifest.cataloguePages).flatMap(files[0].open().read(page:)) + words,
       zip(manifest.segments, files.dropFirst()).flatMap {
         try StoredSegment($0, in: $1).segment.runs.map(\.object)
       }
     )
   }
 
-  @Test func anErasureLeavesNothingAndNeitherItNorARestartFetchesTheIndex() async throws {
+  @Test(arguments: [true, false])
+  func anErasureLeavesNothingAndNeitherItNorARestartFetchesTheIndex(isWhole: Bool) async throws {
     try await fillSegment()
+    let segment = try files(".segment")[0]
     let object = try await first.site.view(of: ids[0]).id
     // FTS5 omits the letters that a term shares with the one before. The rest must be long,
     // because the catalogue has thousands of random letters.
@@ -103,16 +108,56 @@ import Testing
     #expect(traces.allSatisfy { before.catalogue.contains($0) } && before.objects.contains(object))
     for trace in traces[..<2] { #expect(try folder.files(containing: trace) == []) }
     try await first.network.erase([ids[0].bytes])
-    _ = try await first.user.purge(through: 1)
+    let catalogue = try files(".catalogue")
+    _ = try await isWhole ? first.user.purge(through: 1) : first.user.purge(erasuresOf: ["main"])
+    #expect(try (files(".catalogue") == catalogue) != isWhole)
+    for trace in traces[..<2] { #expect(try folder.files(containing: trace) == []) }
     let after = try opened()
     for (name, trace) in zip(["file id", "object id", "word"], traces) {
       let offset = after.catalogue.firstRange(of: trace)?.lowerBound
       #expect(offset == nil, "the \(name) is in the catalogue at byte \(offset ?? 0)")
     }
     #expect(!after.objects.contains(object))
-    #expect(try files().count == 5)
-    try await expectSecondPicture(at: restarted())
-    #expect(listings == 1)
+    #expect(try files().count == 6 && !files().contains(segment))
+    #expect(try files(".words").count == (isWhole ? 1 : 0))
+    let second = try restarted()
+    try await expectSecondPicture(at: second)
+    #expect(try await second.series().count == 66 && listings == 1)
+    await second.user.index.saving?.value
+  }
+
+  @Test func anErasureWritesOnlyThePagesAndRecordsThatHadThePatient() async throws {
+    _ = try await first.user.purge(through: 0)
+    let late = try await first.store(TestImages.png(2), labels: ["report": "An axolotl."])
+    _ = try await first.series()
+    try await first.store(TestImages.png(3), labels: ["report": "A numbat."])
+    try await first.site.label(.file(ids[1]), [Label(key: "grade", value: "high")])
+    _ = try await first.series()
+    let object = try await first.site.view(of: late).id
+    #expect(try folder.files(containing: object.bytes).count == 1)
+    try await first.network.erase([late.bytes])
+    _ = try await first.user.purge(erasuresOf: ["main"])
+    for trace in [late.bytes, object.bytes] { #expect(try folder.files(containing: trace) == []) }
+    let before = try files(".catalogue").map(folder.read)
+    _ = try await first.user.purge(erasuresOf: ["north"])
+    #expect(try files(".catalogue").map(folder.read) == before)
+    let second = try restarted()
+    try await expectSecondPicture(at: second)
+    for (word, count) in [("axolotl", 0), ("numbat", 1), ("high", 1), ("quetzalcoatl", 1)] {
+      #expect(try await second.series(SeriesFilter(text: word)).count == count, "\(word)")
+    }
+    #expect(try await second.series().count == 3 && listings == 1)
+    await second.user.index.saving?.value
+  }
+
+  @Test func theWordsOfAnErasedPatientDoNotReturnWithTheNextCheckpoint() async throws {
+    _ = try await first.user.purge(through: 0)
+    try await first.network.erase([ids[0].bytes])
+    _ = try await first.user.purge(erasuresOf: ["main"])
+    await first.user.index.saving?.value
+    try await first.user.index.snapshot.index.save(at: ObjectChanges(), keys: TestImages.keys())
+    let saved = try opened().catalogue
+    #expect(try files(".words").count == 1 && !saved.contains(Array("etzalcoat".utf8)))
   }
 
   @Test func aRemovalOutlastsARestartBeforeAndAfterTheNextCheckpoint() async throws {
@@ -145,7 +190,7 @@ import Testing
     #expect([granted, KeyRing(keys: [:])].map(saved.hasOpenedMore) == [false, true])
   }
 
-  @Test(arguments: ["manifest", ".catalogue", ".segment"])
+  @Test(arguments: ["manifest", ".catalogue", ".segment", ".words"])
   func aDamagedCheckpointIsFetchedAgain(file: String) async throws {
     _ = try await first.user.purge(through: 0)
     let name = try #require(try files(file).first)

@@ -66,6 +66,18 @@ import Testing
     return receipt.text
   }
 
+  @Test func aPurgeRoundNamesTheErasingSitesAndTheLastWholeRound() throws {
+    rules.contents.startPurge(through: 3, at: rules.now)
+    let whole = try #require(rules.contents.state.purge)
+    let site = try order(0xCC).site
+    report()
+    let first = try #require(rules.contents.state.purge)
+    #expect(whole.sites.isEmpty && first.sites == [SitePurge(site: site, round: first.number)])
+    rules.contents.startPurge(through: 10, for: "north", at: rules.now)
+    let second = try #require(rules.contents.state.purge)
+    #expect(second.sites.map(\.site) == [site, "north"] && second.wholeRound == whole.number)
+  }
+
   @Test func aReceiptNamesTheDayAndIsCompletedAfterTheSlavesHavePurged() throws {
     try rules.revoke("stolen")
     let id = try order(0xCC).subjectIDs[0]

@@ -314,6 +314,11 @@ import Testing
     try await slaves[slave].list(after: []).keys
   }
 
+  /// Begins a regular checkpoint. That of an erasure would leave the object's block in place.
+  private func beginCheckpoint() async throws {
+    try await harness.master.log.propose(.continueCheckpoint(ContinueCheckpoint())).check()
+  }
+
   private func restart(_ slave: Int) async throws {
     try harness.slaves[slave].restart()
     var options = CallOptions(timeout: .seconds(60))
@@ -358,7 +363,9 @@ import Testing
     #expect(stored?.pictures.map { $0.encodedByteCount < 60 } == [true])
     #expect(try await pictures() == object.record.pictures)
     let old = try await keys(0)
-    #expect(try await keeper.slaves(havingForgotten: keeper.position()).count == 3)
+    let position = try await keeper.position()
+    try await beginCheckpoint()
+    #expect(try await keeper.slaves(havingForgotten: position).count == 3)
     for slave in harness.slaves { try await slave.destroy(blocks: old) }
     await harness.slaves[0].kill()
     try await harness.slaves[1].destroy(blocks: keys(1))
@@ -368,6 +375,7 @@ import Testing
   @Test func featuresAreLostOnlyIfNoSlaveCanHaveThem() async throws {
     let old = try await keys(0)
     let position = try await keeper.position()
+    try await beginCheckpoint()
     for slave in harness.slaves { try await slave.destroy(blocks: old) }
     await harness.slaves[2].kill()
     await #expect(throws: RPCError.self) { try await pictures() }
@@ -402,6 +410,7 @@ import Testing
   @Test func aSlaveThatIsAwayHasNotForgotten() async throws {
     let old = Set(try await keys(0))
     let position = try await keeper.position()
+    try await beginCheckpoint()
     await harness.slaves[2].kill()
     #expect(try await keeper.slaves(havingForgotten: position) == ["scs-1", "scs-2"])
     try await restart(2)

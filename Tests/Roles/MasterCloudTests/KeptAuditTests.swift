@@ -37,7 +37,10 @@ import Testing
 
   private func checkpoint() async throws {
     let journal = harness.master.journal
-    _ = try await journal.slaves(havingForgotten: journal.position())
+    let position = try await journal.position()
+    // The checkpoint of an erasure would leave the blocks of the audit in place.
+    try await harness.master.log.propose(.continueCheckpoint(ContinueCheckpoint())).check()
+    _ = try await journal.slaves(havingForgotten: position)
   }
 
   private func read(_ node: String = "") async throws -> ReadAuditReply {

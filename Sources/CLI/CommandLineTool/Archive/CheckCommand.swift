@@ -2,6 +2,7 @@ import ArchiveReader
 import ArgumentParser
 import Base
 import Glibc
+import MasterState
 import Terminal
 
 struct CheckCommand: ToolCommand {
@@ -35,7 +36,7 @@ struct CheckCommand: ToolCommand {
   var waitsForEvents: Bool { true }
 
   func validate() throws {
-    if let part, ArchiveCheck.Part(part) == nil {
+    if let part, ArchivePart(part) == nil {
       throw ValidationError("--part must be like 3/12, not '\(part)'")
     }
   }
@@ -58,9 +59,8 @@ struct CheckCommand: ToolCommand {
         options.sources(buckets), key: options.recoveryKey(output), before: nil,
         workFolder: workFolder,
         findings: findings)
-      try await ArchiveCheck(
-        archive, archive.buildState(), part: part.flatMap { ArchiveCheck.Part($0) }
-      ).run()
+      let chosen = part.flatMap { ArchivePart($0) }
+      try await ArchiveCheck(archive, archive.buildState(of: chosen), part: chosen).run()
       let text =
         "read \(Units.bytes(archive.readBytes)), and opened \(Units.count(findings.files, "file"))"
       return try archive.finish(saying: [

@@ -7,18 +7,24 @@ import Terminal
 /// Shows changes grouped by their command, the oldest first.
 struct ChangeTable {
   private let commands: [[HistoryEntry]]
+  /// The commands of which only the first changes were read.
+  private let cut: Set<[UInt8]>
+  private let omitsCommands: Bool
 
-  private static let shownCommands = 30
+  static let shownCommands = 30
   private static let shownChanges = 5
 
-  init(_ entries: [HistoryEntry]) {
+  init(_ entries: [HistoryEntry], cut: Set<[UInt8]> = [], omitsCommands: Bool = false) {
+    self.cut = cut
+    self.omitsCommands = omitsCommands
     commands = Dictionary(grouping: entries.indices) { entries[$0].command }.values
       .sorted { $0[0] < $1[0] }.map { $0.map { entries[$0] } }
   }
 
   /// The counts as text, such as "12 changes of 2 commands".
   var summary: String {
-    "\(Units.count(commands.joined().count, "change")) of \(Units.count(commands.count, "command"))"
+    (cut.isEmpty ? "" : "at least ") + Units.count(commands.joined().count, "change") + " of "
+      + (omitsCommands ? "the latest " : "") + Units.count(commands.count, "command")
   }
 
   /// Returns the table of changes. Unless `isWhole`, it has only the first changes of the latest
@@ -26,7 +32,9 @@ struct ChangeTable {
   func table(isWhole: Bool) -> Table {
     var table = Table([.init("time"), .init("command"), .init("by"), .init("of"), .init("change")])
     let shown = commands.suffix(isWhole ? .max : Self.shownCommands)
-    if shown.count < commands.count {
+    if omitsCommands {
+      table.add(["", "", "", "", "(for earlier commands, see --all)"])
+    } else if shown.count < commands.count {
       table.add([
         "", "", "", "",
         "(\(Units.count(commands.count - shown.count, "earlier command")); see --all)",
@@ -49,7 +57,9 @@ struct ChangeTable {
           ])
         start = ["", "", ""]
       }
-      if count < entries.count {
+      if cut.contains(first.command) {
+        table.add(start + ["", "(for the rest, see --all)"])
+      } else if count < entries.count {
         table.add(start + ["", "(\(entries.count - count) more; see --all)"])
       }
     }

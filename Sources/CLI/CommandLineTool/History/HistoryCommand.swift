@@ -11,7 +11,8 @@ struct HistoryCommand: ClusterCommand {
     discussion: """
       Lists the uploads, labels, removals, moves and objections of your site that 'sfmedir undo' \
       can still reach: those of 14 days (undo_days of the masters). An id also shows the changes \
-      of the levels above and below it. The id of a command shows what that command did.
+      of the levels above and below it. The id of a command shows what that command did. \
+      The table has the first changes of the latest 30 commands; --all and --json read all changes.
 
       EXAMPLE
         sfmedir history --since 2h
@@ -44,6 +45,7 @@ struct HistoryCommand: ClusterCommand {
     } else {
       selection.target = try await targets.resolved(by: IDCompletion(owner)).first?.target
     }
+    if !all, !output.json { selection.latestCommands = UInt32(ChangeTable.shownCommands) }
     let reply = try await owner.changes(
       ImageOwnerMethods.history, selection, during: "reading the history")
     for entry in reply.entries { output.emit(entry.line) }
@@ -56,7 +58,8 @@ struct HistoryCommand: ClusterCommand {
       output.print("no such change in the last \(days)")
       return .success
     }
-    let changes = ChangeTable(reply.entries)
+    let changes = ChangeTable(
+      reply.entries, cut: Set(reply.cutCommands), omitsCommands: reply.omitsCommands)
     output.print(changes.table(isWhole: all))
     output.print("\(changes.summary); 'sfmedir undo COMMAND' takes one back within \(days)")
     return .success

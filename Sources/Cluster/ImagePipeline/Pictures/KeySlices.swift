@@ -16,6 +16,22 @@ public enum KeySlices {
     SeriesGeometry(places).keySlices(leastDescribed...maximum).map(UInt32.init)
   }
 
+  /// Returns as many slices as the object's upload has described, for a record that has lost its
+  /// pictures. The frames of a sole file are spread evenly.
+  public static func uploaded(in object: CaseView) -> [PictureIndex] {
+    let count = object.summary.pictureCount
+    guard object.record.fileCount == 1 || count == 0 else {
+      return described(at: object.summary.filePlaces).sorted().map {
+        PictureIndex(file: $0, frame: 0)
+      }
+    }
+    let frames = UInt64(max(1, object.summary.common?.frames ?? 1))
+    let wanted = min(UInt64(count), frames)
+    return (0..<wanted).map {
+      PictureIndex(file: 0, frame: UInt32((2 * $0 + 1) * frames / (2 * wanted)))
+    }
+  }
+
   /// Returns the slices of an object on which a person has drawn a box, in order; at most the first
   /// 16.
   public static func marked(in object: CaseView) -> [PictureIndex] {

@@ -19,7 +19,8 @@ public struct SiteRows: Sendable {
   }
 
   /// Reads rows from the leader. Returns them encrypted, with a cipher that has the keys that they
-  /// need, and the number of days for which changes can be undone.
+  /// need, the number of days for which changes can be undone, and whether the request's
+  /// `firstRows` has left out rows.
   ///
   /// - Parameter isWanted: a filter that gets the versions of one row, and saves memory by dropping
   ///   unwanted rows as they arrive. The first and the last row of each reply message are always
@@ -29,7 +30,7 @@ public struct SiteRows: Sendable {
     _ request: ReadRowsRequest, _ context: CallContext,
     wanting isWanted: (@Sendable ([SealedRow], RowCipher) -> Bool)? = nil
   ) async throws
-    -> (rows: [SealedRow], cipher: RowCipher, undoDays: UInt32)
+    -> (rows: [SealedRow], cipher: RowCipher, undoDays: UInt32, isCut: Bool)
   {
     let replies = try await collect(MasterCloudMethods.readRows, request, context) { reply in
       guard let isWanted else { return }
@@ -44,7 +45,7 @@ public struct SiteRows: Sendable {
     }
     let rows = replies.flatMap(\.rows)
     let cipher = RowCipher(site: site, keys: await keys.ring(opening: rows, at: site))
-    return (rows, cipher, replies.last?.undoDays ?? 0)
+    return (rows, cipher, replies.last?.undoDays ?? 0, replies.contains(where: \.isCut))
   }
 
   /// Calls a streaming method of the leader, and returns all its replies. Starts again after a

@@ -257,6 +257,20 @@ struct  Sfmedir__V1__ReadRowsRequest
    * With `outdated`, the kind of the last row seen.
    */
   Sfmedir__V1__RowKind after_kind;
+  /*
+   * With `since_milliseconds`: if not 0, the reply has no rows, but the ids of up to so many
+   * commands. At most 1000.
+   */
+  uint32_t latest_commands;
+  /*
+   * With `command_digits`: if not 0, selects only so many of the command's first rows, and its rows
+   * of other objects in the same series.
+   */
+  uint32_t first_rows;
+  /*
+   * With `command_digits`: selects only rows that were written since this time.
+   */
+  uint64_t command_since_milliseconds;
   Sfmedir__V1__ReadRowsRequest__SelectionCase selection_case;
   union {
     ProtobufCBinaryData history_of;
@@ -268,7 +282,7 @@ struct  Sfmedir__V1__ReadRowsRequest
 };
 #define SFMEDIR__V1__READ_ROWS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_rows_request__descriptor) \
-    , {0,NULL}, SFMEDIR__V1__ROW_KIND__ROW_KIND_UNSPECIFIED, SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__NOT_SET, {0} }
+    , {0,NULL}, SFMEDIR__V1__ROW_KIND__ROW_KIND_UNSPECIFIED, 0, 0, 0, SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__NOT_SET, {0} }
 
 
 /*
@@ -283,10 +297,19 @@ struct  Sfmedir__V1__ReadRowsReply
    * The days for which masters keep former versions.
    */
   uint32_t undo_days;
+  /*
+   * For `latest_commands`: the one that wrote last comes first.
+   */
+  size_t n_commands;
+  ProtobufCBinaryData *commands;
+  /*
+   * Whether `first_rows` has left out a row.
+   */
+  protobuf_c_boolean is_cut;
 };
 #define SFMEDIR__V1__READ_ROWS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_rows_reply__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, 0,NULL, 0 }
 
 
 /*

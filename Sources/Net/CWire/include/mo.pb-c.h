@@ -810,10 +810,15 @@ struct  Sfmedir__V1__ChangeSelection
    * The person or gateway, as the history shows the name.
    */
   char *person;
+  /*
+   * If not 0, History may leave out all but so many of the latest commands, and all but the first
+   * changes of each. Undo refuses it.
+   */
+  uint32_t latest_commands;
 };
 #define SFMEDIR__V1__CHANGE_SELECTION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_selection__descriptor) \
-    , NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
+    , NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -883,10 +888,19 @@ struct  Sfmedir__V1__HistoryReply
    * The id of the undo's own command, if Undo was carried out.
    */
   ProtobufCBinaryData command;
+  /*
+   * The commands of which History has read only a part.
+   */
+  size_t n_cut_commands;
+  ProtobufCBinaryData *cut_commands;
+  /*
+   * Whether History has left earlier commands unread.
+   */
+  protobuf_c_boolean omits_commands;
 };
 #define SFMEDIR__V1__HISTORY_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__history_reply__descriptor) \
-    , 0,NULL, 0, {0,NULL}, {0,NULL} }
+    , 0,NULL, 0, {0,NULL}, {0,NULL}, 0,NULL, 0 }
 
 
 /*

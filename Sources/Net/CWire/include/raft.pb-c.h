@@ -453,10 +453,15 @@ struct  Sfmedir__V1__ContinueCheckpoint
    */
   size_t n_features;
   Sfmedir__V1__Fact **features;
+  /*
+   * Whether a checkpoint that this command begins leaves the blocks whose facts all still hold,
+   * however small they are. It needs level 2.
+   */
+  protobuf_c_boolean only_outdated;
 };
 #define SFMEDIR__V1__CONTINUE_CHECKPOINT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__continue_checkpoint__descriptor) \
-    , 0,NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0 }
 
 
 /*

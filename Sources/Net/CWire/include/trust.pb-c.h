@@ -27,6 +27,7 @@ typedef struct Sfmedir__V1__EmergencyReply Sfmedir__V1__EmergencyReply;
 typedef struct Sfmedir__V1__Revocation Sfmedir__V1__Revocation;
 typedef struct Sfmedir__V1__Alarm Sfmedir__V1__Alarm;
 typedef struct Sfmedir__V1__PurgeRound Sfmedir__V1__PurgeRound;
+typedef struct Sfmedir__V1__SitePurge Sfmedir__V1__SitePurge;
 typedef struct Sfmedir__V1__Release Sfmedir__V1__Release;
 typedef struct Sfmedir__V1__PurgeResult Sfmedir__V1__PurgeResult;
 typedef struct Sfmedir__V1__Bulletin Sfmedir__V1__Bulletin;
@@ -415,10 +416,36 @@ struct  Sfmedir__V1__PurgeRound
    * The index of the entry up to which voters purge their log.
    */
   uint64_t log_index;
+  /*
+   * The sites whose erasures wait for a purge. Empty if this round must purge everything.
+   */
+  size_t n_sites;
+  Sfmedir__V1__SitePurge **sites;
+  /*
+   * The number of the last earlier round that had to purge everything, as after a retired key.
+   */
+  uint64_t whole_round;
 };
 #define SFMEDIR__V1__PURGE_ROUND__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__purge_round__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0,NULL, 0 }
+
+
+/*
+ * The latest PurgeRound that an erasure of one site has started.
+ */
+struct  Sfmedir__V1__SitePurge
+{
+  ProtobufCMessage base;
+  char *site;
+  /*
+   * The number of the round.
+   */
+  uint64_t round;
+};
+#define SFMEDIR__V1__SITE_PURGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__site_purge__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -1046,6 +1073,9 @@ void   sfmedir__v1__alarm__init
 /* Sfmedir__V1__PurgeRound methods */
 void   sfmedir__v1__purge_round__init
                      (Sfmedir__V1__PurgeRound         *message);
+/* Sfmedir__V1__SitePurge methods */
+void   sfmedir__v1__site_purge__init
+                     (Sfmedir__V1__SitePurge         *message);
 /* Sfmedir__V1__Release methods */
 void   sfmedir__v1__release__init
                      (Sfmedir__V1__Release         *message);
@@ -1111,6 +1141,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__emergency_reply__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__revocation__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__alarm__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__site_purge__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__release__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor;

@@ -173,14 +173,21 @@ public struct ReadRowsRequest: WireMessage, Equatable {
   public var selection: Selection?
   public var id: [UInt8] = []
   public var afterKind: RowKind = RowKind(rawValue: 0)
+  public var latestCommands: UInt32 = 0
+  public var firstRows: UInt32 = 0
+  public var commandSinceMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    selection: Selection? = nil, id: [UInt8] = [], afterKind: RowKind = RowKind(rawValue: 0)
+    selection: Selection? = nil, id: [UInt8] = [], afterKind: RowKind = RowKind(rawValue: 0),
+    latestCommands: UInt32 = 0, firstRows: UInt32 = 0, commandSinceMilliseconds: UInt64 = 0
   ) {
     self.selection = selection
     self.id = id
     self.afterKind = afterKind
+    self.latestCommands = latestCommands
+    self.firstRows = firstRows
+    self.commandSinceMilliseconds = commandSinceMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadRowsRequest>) { sfmedir__v1__read_rows_request__init(c) }
@@ -216,25 +223,34 @@ public struct ReadRowsRequest: WireMessage, Equatable {
     }
     try a.copy(&id, &c.id)
     try a.copy(&afterKind, &c.after_kind)
+    try a.copy(&latestCommands, &c.latest_commands)
+    try a.copy(&firstRows, &c.first_rows)
+    try a.copy(&commandSinceMilliseconds, &c.command_since_milliseconds)
   }
 }
 
 public struct ReadRowsReply: WireMessage, Equatable {
   public var rows: [SealedRow] = []
   public var undoDays: UInt32 = 0
+  public var commands: [[UInt8]] = []
+  public var isCut: Bool = false
 
   public init() {}
   public init(
-    rows: [SealedRow] = [], undoDays: UInt32 = 0
+    rows: [SealedRow] = [], undoDays: UInt32 = 0, commands: [[UInt8]] = [], isCut: Bool = false
   ) {
     self.rows = rows
     self.undoDays = undoDays
+    self.commands = commands
+    self.isCut = isCut
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadRowsReply>) { sfmedir__v1__read_rows_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ReadRowsReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&rows, &c.rows, &c.n_rows)
     try a.copy(&undoDays, &c.undo_days)
+    try a.copy(&commands, &c.commands, &c.n_commands)
+    try a.copy(&isCut, &c.is_cut)
   }
 }
 

@@ -757,16 +757,18 @@ public struct ChangeSelection: WireMessage, Equatable {
   public var commandDigits: String = ""
   public var sinceMilliseconds: UInt64 = 0
   public var person: String = ""
+  public var latestCommands: UInt32 = 0
 
   public init() {}
   public init(
     target: SubjectTarget? = nil, commandDigits: String = "", sinceMilliseconds: UInt64 = 0,
-    person: String = ""
+    person: String = "", latestCommands: UInt32 = 0
   ) {
     self.target = target
     self.commandDigits = commandDigits
     self.sinceMilliseconds = sinceMilliseconds
     self.person = person
+    self.latestCommands = latestCommands
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeSelection>) { sfmedir__v1__change_selection__init(c) }
@@ -775,6 +777,7 @@ public struct ChangeSelection: WireMessage, Equatable {
     try a.copy(&commandDigits, &c.command_digits)
     try a.copy(&sinceMilliseconds, &c.since_milliseconds)
     try a.copy(&person, &c.person)
+    try a.copy(&latestCommands, &c.latest_commands)
   }
 }
 
@@ -832,15 +835,20 @@ public struct HistoryReply: WireMessage, Equatable {
   public var undoDays: UInt32 = 0
   public var plan: [UInt8] = []
   public var command: [UInt8] = []
+  public var cutCommands: [[UInt8]] = []
+  public var omitsCommands: Bool = false
 
   public init() {}
   public init(
-    entries: [HistoryEntry] = [], undoDays: UInt32 = 0, plan: [UInt8] = [], command: [UInt8] = []
+    entries: [HistoryEntry] = [], undoDays: UInt32 = 0, plan: [UInt8] = [], command: [UInt8] = [],
+    cutCommands: [[UInt8]] = [], omitsCommands: Bool = false
   ) {
     self.entries = entries
     self.undoDays = undoDays
     self.plan = plan
     self.command = command
+    self.cutCommands = cutCommands
+    self.omitsCommands = omitsCommands
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HistoryReply>) { sfmedir__v1__history_reply__init(c) }
@@ -849,6 +857,8 @@ public struct HistoryReply: WireMessage, Equatable {
     try a.copy(&undoDays, &c.undo_days)
     try a.copy(&plan, &c.plan)
     try a.copy(&command, &c.command)
+    try a.copy(&cutCommands, &c.cut_commands, &c.n_cut_commands)
+    try a.copy(&omitsCommands, &c.omits_commands)
   }
 }
 

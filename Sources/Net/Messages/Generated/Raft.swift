@@ -422,19 +422,22 @@ public struct KeepInventory: WireMessage, Equatable {
 public struct ContinueCheckpoint: WireMessage, Equatable {
   public var lost: [UInt64] = []
   public var features: [Fact] = []
+  public var onlyOutdated: Bool = false
 
   public init() {}
   public init(
-    lost: [UInt64] = [], features: [Fact] = []
+    lost: [UInt64] = [], features: [Fact] = [], onlyOutdated: Bool = false
   ) {
     self.lost = lost
     self.features = features
+    self.onlyOutdated = onlyOutdated
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ContinueCheckpoint>) { sfmedir__v1__continue_checkpoint__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ContinueCheckpoint, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&lost, &c.lost, &c.n_lost)
     try a.copy(&features, &c.features, &c.n_features)
+    try a.copy(&onlyOutdated, &c.only_outdated)
   }
 }
 

@@ -61,6 +61,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   Revocation.self,
   Alarm.self,
   PurgeRound.self,
+  SitePurge.self,
   Release.self,
   PurgeResult.self,
   Bulletin.self,

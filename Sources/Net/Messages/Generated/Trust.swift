@@ -318,19 +318,44 @@ public struct Alarm: WireMessage, Equatable {
 public struct PurgeRound: WireMessage, Equatable {
   public var number: UInt64 = 0
   public var logIndex: UInt64 = 0
+  public var sites: [SitePurge] = []
+  public var wholeRound: UInt64 = 0
 
   public init() {}
   public init(
-    number: UInt64 = 0, logIndex: UInt64 = 0
+    number: UInt64 = 0, logIndex: UInt64 = 0, sites: [SitePurge] = [], wholeRound: UInt64 = 0
   ) {
     self.number = number
     self.logIndex = logIndex
+    self.sites = sites
+    self.wholeRound = wholeRound
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PurgeRound>) { sfmedir__v1__purge_round__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__PurgeRound, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&number, &c.number)
     try a.copy(&logIndex, &c.log_index)
+    try a.copy(&sites, &c.sites, &c.n_sites)
+    try a.copy(&wholeRound, &c.whole_round)
+  }
+}
+
+public struct SitePurge: WireMessage, Equatable {
+  public var site: String = ""
+  public var round: UInt64 = 0
+
+  public init() {}
+  public init(
+    site: String = "", round: UInt64 = 0
+  ) {
+    self.site = site
+    self.round = round
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SitePurge>) { sfmedir__v1__site_purge__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SitePurge, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&site, &c.site)
+    try a.copy(&round, &c.round)
   }
 }
 

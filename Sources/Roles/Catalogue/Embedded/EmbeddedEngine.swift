@@ -14,7 +14,8 @@ final class EmbeddedEngine: IndexEngine {
   let words: WordReader
   let seed: [UInt8]
 
-  /// Creates an empty engine, or loads a checkpoint.
+  /// Creates an empty engine, or loads a checkpoint. If that has no text index, the caller must
+  /// index all series.
   ///
   /// - Parameter saved: a checkpoint with its files, or nil for an empty index.
   init(
@@ -25,6 +26,7 @@ final class EmbeddedEngine: IndexEngine {
     words = WordReader(lists)
     seed = saved?.0.seed ?? Runtime.entropy.bytes(16)
     database = try Database.inMemory()
+    try database.attachInMemory(as: TextIndex.databaseName)
     if let (manifest, files) = saved {
       let copy = try DatabaseCopy(
         of: database, in: files[0].open(), loadedPages: manifest.cataloguePages)
@@ -32,13 +34,24 @@ final class EmbeddedEngine: IndexEngine {
       for (segment, file) in zip(manifest.segments, files.dropFirst()) {
         try store.load(segment, from: file)
       }
+      for table in ["series_terms", "report_terms", "shared_reports"] where manifest.layout == nil {
+        try database.execute("DROP TABLE main.\(table)")
+      }
     } else {
       try database.execute(
         IndexSchema.text(replacing: [
           "OBJECT_ROW": "rowid INTEGER PRIMARY KEY", "NO_ROW": "WITHOUT ROWID",
-        ]) + TextIndex.schema)
+        ]))
+    }
+    if let pages = saved?.0.texts?.pages, let file = saved?.1.last {
+      let copy = try DatabaseCopy(
+        of: database, named: TextIndex.databaseName, in: file.open(), loadedPages: pages)
+      while try copy.step() {}
+    } else {
+      try database.execute(TextIndex.schema)
     }
     texts = try TextIndex(in: database, words: words)
+    texts.hasDeletedTerms = saved?.0.texts?.hasDeletedTerms ?? false
     // Changes share one transaction, because a commit in memory visits every page.
     try database.begin()
   }
@@ -47,18 +60,29 @@ final class EmbeddedEngine: IndexEngine {
   func save(in folder: IndexFolder, on actor: isolated any Actor) async throws -> (
     IndexFolder.Manifest, [SealedFile]
   ) {
-    var manifest = IndexFolder.Manifest(seed: seed)
-    let file = SealedFile(kind: "catalogue", in: folder)
-    let pages = try database.first("PRAGMA page_count", []) { Int($0.integer(0)) } ?? 0
-    let access = try file.create(expectingBytes: pages * Database.memoryPageBytes)
+    var manifest = IndexFolder.Manifest(seed: seed, layout: 2)
     let segments = try store.save(in: folder, to: &manifest)
     try database.commit()
     defer { try? database.begin() }
-    let copy = try DatabaseCopy(of: database, in: access)
+    let catalogue = SealedFile(kind: "catalogue", in: folder)
+    manifest.cataloguePages = try await copy("main", to: catalogue, on: actor)
+    let terms = SealedFile(kind: "words", in: folder)
+    manifest.texts = .init(
+      pages: try await copy(TextIndex.databaseName, to: terms, on: actor),
+      hasDeletedTerms: texts.hasDeletedTerms)
+    return (manifest, [catalogue] + segments + [terms])
+  }
+
+  /// Writes one of the two databases to a new file, and returns the number of its pages.
+  private func copy(_ name: String, to file: SealedFile, on actor: isolated any Actor) async throws
+    -> Int
+  {
+    let pages = try database.first("PRAGMA \(name).page_count", []) { Int($0.integer(0)) } ?? 0
+    let access = try file.create(expectingBytes: pages * Database.memoryPageBytes)
+    let copy = try DatabaseCopy(of: database, named: name, in: access)
     while try copy.step() { await Task.yield() }
-    manifest.cataloguePages = copy.pageCount
     try await blocking { try access.file.synchronizeData() }
-    return (manifest, [file] + segments)
+    return copy.pageCount
   }
 
   /// Commits the running transaction, so that FTS5 merges its changes, and begins the next one.

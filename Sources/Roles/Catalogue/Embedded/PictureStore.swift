@@ -53,6 +53,23 @@ final class PictureStore {
     segments.indices.filter { segments[$0]?.segment.removedPictures ?? 0 > 0 }
   }
 
+  /// The segments whose files have a picture that the index has lost. A changed label also marks
+  /// pictures as removed, but they are stored again.
+  var segmentsWithLostPictures: [Int] {
+    segmentsWithRemovals.filter { number in
+      guard let stored = segments[number] else { return false }
+      return stored.segment.runs.contains { run in
+        guard run.isRemoved else { return false }
+        let present = pictures(of: run.object)
+        return stored.picturesWithoutEmbeddings(at: run.slots).contains { old in
+          !present.contains {
+            ($0.file, $0.frame, $0.patient) == (old.file, old.frame, old.patient)
+          }
+        }
+      }
+    }
+  }
+
   /// Moves the remaining pictures of a segment to the recent ones.
   func compact(_ number: Int) throws {
     guard let stored = segments[number] else { return }
@@ -118,6 +135,25 @@ final class PictureStore {
     manifest.segments =
       full.map { $0.saved(isRecent: false) } + last.map { $0.saved(isRecent: true) }
     return (full + last).map(\.file)
+  }
+
+  /// Returns a segment of the checkpoint without the pictures of `changed`, or nil if no others are
+  /// left. Call it after compacting the ``segmentsWithLostPictures``.
+  ///
+  /// - Parameter changed: all objects that have changed since the checkpoint.
+  func purged(
+    _ saved: IndexFolder.Manifest.Segment, in file: SealedFile, of changed: Set<ObjectID>,
+    in folder: IndexFolder
+  ) throws -> (IndexFolder.Manifest.Segment, SealedFile)? {
+    if let used = segments.lazy.compactMap({ $0 }).first(where: { $0.file.name == file.name }) {
+      return (used.saved(isRecent: false), file)
+    }
+    let stored = try StoredSegment(saved, in: file)
+    let kept = stored.segment.runs.filter { !$0.isRemoved && !changed.contains($0.object) }
+    if kept.count == stored.segment.runs.count { return (saved, file) }
+    if kept.isEmpty { return nil }
+    let new = try StoredSegment(kept.map { try stored.pictures(at: $0.slots) }, in: folder)
+    return (new.saved(isRecent: saved.isRecent), new.file)
   }
 
   func load(_ saved: IndexFolder.Manifest.Segment, from file: SealedFile) throws {

@@ -22,13 +22,21 @@ final class TextIndex {
 
   private static let columns = "terms, content = '', columnsize = 0, tokenize = 'ascii'"
 
+  /// The attached database with these indexes. It is saved as a file of its own, because FTS5
+  /// cannot remove the terms of one series without rewriting everything.
+  static let databaseName = "text_index"
+
   static let schema = """
-    CREATE VIRTUAL TABLE series_terms USING fts5 (\(columns));
-    CREATE VIRTUAL TABLE report_terms USING fts5 (\(columns));
-    CREATE TABLE shared_reports (number INTEGER PRIMARY KEY, name TEXT UNIQUE, series INTEGER);
+    CREATE VIRTUAL TABLE \(databaseName).series_terms USING fts5 (\(columns));
+    CREATE VIRTUAL TABLE \(databaseName).report_terms USING fts5 (\(columns));
+    CREATE TABLE \(databaseName).shared_reports (
+      number INTEGER PRIMARY KEY, name TEXT UNIQUE, series INTEGER);
     """
 
-  /// Opens the indexes of a database, in which all series must be indexed already.
+  /// Whether the indexes may have terms of removed series.
+  var hasDeletedTerms = false
+
+  /// Opens the indexes of a database, in which either all series are indexed or none.
   init(in database: Database, words: WordReader) throws {
     self.database = database
     self.words = words
@@ -62,11 +70,12 @@ final class TextIndex {
     for table in ["series_terms", "report_terms"] {
       try database.execute("INSERT INTO \(table) (\(table)) VALUES ('optimize')")
     }
+    hasDeletedTerms = false
   }
 
   /// Removes a series. An FTS5 index without content needs the same texts that have added the row.
   func remove(_ texts: SeriesTexts, at position: Int64) throws {
-
+    hasDeletedTerms = true
     let number = Int(SeriesPosition.number(at: position))
     positions[number] = 0
     if let reports = try change(texts, at: position, by: -1) {

@@ -22,7 +22,12 @@ package final class IndexFolder: Sendable {
       let isRecent: Bool
     }
 
-    /// The names of the catalogue's file, and then of the segments' files.
+    struct Texts: Codable {
+      let pages: Int
+      let hasDeletedTerms: Bool
+    }
+
+    /// The names of the files: the catalogue, the segments, and the text index if there is one.
     var files: [String] = []
     var cataloguePages = 0
     var segments: [Segment] = []
@@ -30,10 +35,15 @@ package final class IndexFolder: Sendable {
     var progress = IndexProgress()
     /// The position in the masters' changes, as an encoded `ObjectChanges` without changes.
     var mark: [UInt8] = []
+    /// 2, or nil if the first release has written the text index into the catalogue's file.
+    var layout: Int?
+    /// The saved text index, or nil if it must be built from the catalogue.
+    var texts: Texts?
   }
 
   private struct State {
-    var held: Set<String> = []
+    /// The number of ``SealedFile`` values with each name.
+    var held: [String: Int] = [:]
     /// The files of the manifest.
     var saved: [String] = []
     var mayHaveUnused = true
@@ -44,8 +54,8 @@ package final class IndexFolder: Sendable {
   private let state = Locked(State())
 
   private static let manifestName = "manifest"
-  /// The purpose for which the manifest's key is derived. Its number changes with the layout of the
-  /// files.
+  /// The purpose for which the manifest's key is derived. Its number changes if former files can
+  /// no longer be read.
   private static let keyUse = "SFMedIR/index/1"
   /// The space that the index leaves free, because the audit journal may share the disk.
   private static let reservedBytes = 64 << 20
@@ -88,11 +98,11 @@ package final class IndexFolder: Sendable {
     }
   }
 
-  func hold(_ name: String) { state.withLock { _ = $0.held.insert(name) } }
+  func hold(_ name: String) { state.withLock { $0.held[name, default: 0] += 1 } }
 
   func release(_ name: String) {
     state.withLock {
-      $0.held.remove(name)
+      $0.held[name] = $0.held[name].flatMap { $0 > 1 ? $0 - 1 : nil }
       $0.mayHaveUnused = true
     }
   }
@@ -104,7 +114,7 @@ package final class IndexFolder: Sendable {
     else { return }
     let names = try Runtime.disk.listDirectory(path)
     let kept = state.withLock {
-      $0.held.union($0.saved + ($0.saved.isEmpty ? [] : [Self.manifestName]))
+      Set($0.held.keys).union($0.saved + ($0.saved.isEmpty ? [] : [Self.manifestName]))
     }
     let unused = names.filter { !kept.contains($0) && $0 != "lost+found" }.map { "\(path)/\($0)" }
       .filter { $0 != changesPath }
@@ -117,6 +127,10 @@ package final class IndexFolder: Sendable {
     adopt([])
     try sweep()
   }
+
+  /// Durably deletes the manifest while a file is changed in place, so that no start loads a
+  /// half-written checkpoint.
+  func withdrawManifest() throws { try Runtime.disk.removeDurably(manifestPath) }
 
   private func adopt(_ files: [String]) {
     state.withLock {

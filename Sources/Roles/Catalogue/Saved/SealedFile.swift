@@ -71,8 +71,8 @@ final class SealedFile: Sendable {
 
   deinit { folder.release(name) }
 
-  func open() throws -> Access {
-    Access(file: try Runtime.disk.open(path, mode: .readOnly), key: key)
+  func open(writes: Bool = false) throws -> Access {
+    Access(file: try Runtime.disk.open(path, mode: writes ? .readWrite : .readOnly), key: key)
   }
 
   func create(expectingBytes count: Int) throws -> Access {

@@ -25,8 +25,10 @@ struct HistoryReport {
     let obstacle: Obstacle
   }
 
-  private var single: [HistoryEntry] = []
+  private var single: [HistoryEntry]
   private var groups: [Group: (entry: HistoryEntry, files: Int, first: FileID?)] = [:]
+
+  init(single: [HistoryEntry] = []) { self.single = single }
 
   /// Answers `History`.
   static func answer(_ call: ServerCall<ChangeSelection, HistoryReply>, at owner: ImageOwner)
@@ -39,8 +41,29 @@ struct HistoryReport {
       subjects = try await TargetResolver(draft).resolve([target], .samples)[0].get()
     }
     call.context.audit(files: subjects.map(\.bytes))
+    var reply: HistoryReply
+    if selection.latestCommands > 0, selection.target == nil,
+      let latest = try await LatestChanges(owner: owner, context: call.context).read(selection)
+    {
+      reply = latest
+    } else {
+      reply = try await read(selection, of: subjects, into: draft)
+    }
+    try await HistoryReport(single: exchange(&reply.entries, with: [])).send(reply) {
+      try await call.send($0)
+    }
+  }
+
+  /// Returns the selected changes in one reply of any size.
+  ///
+  /// - Parameter firstRows: if not 0, reads only the first changes of the selected command.
+  static func read(
+    _ selection: ChangeSelection, of subjects: [Subject] = [], firstRows: UInt32 = 0,
+    into draft: Draft
+  ) async throws -> HistoryReply {
     let named = Set(subjects.filter { $0.level == .file }.map(\.bytes))
-    let (histories, undoDays) = try await RowHistory.read(selection, of: subjects, into: draft)
+    let (histories, undoDays, isCut) = try await RowHistory.read(
+      selection, of: subjects, firstRows: firstRows, into: draft)
     var report = HistoryReport()
     for step in histories.flatMap(\.steps) where selection.includes(step) {
       if step.isDamaged { report.add(damaged: step) }
@@ -60,7 +83,14 @@ struct HistoryReport {
         report.add(change, files: shown.count, first: first, of: step)
       }
     }
-    try await report.send(HistoryReply(undoDays: undoDays)) { try await call.send($0) }
+    var reply = HistoryReply(entries: report.entries, undoDays: undoDays)
+    if isCut {
+      let commands = Set(reply.entries.map(\.command))
+      // The first rows may have no selected change, while later ones do.
+      if commands.isEmpty { return try await read(selection, of: subjects, into: draft) }
+      reply.cutCommands = Array(commands)
+    }
+    return reply
   }
 
   mutating func add(_ field: RowField, of step: RowHistory.Step, _ obstacle: Obstacle = Obstacle())

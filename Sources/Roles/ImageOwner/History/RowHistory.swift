@@ -45,10 +45,14 @@ struct RowHistory: Sendable {
 
   /// Reads the histories of the rows with selected steps, and loads their objects into the draft.
   ///
-  /// - Parameter subjects: the subjects of the selection's target.
-  static func read(_ selection: ChangeSelection, of subjects: [Subject] = [], into draft: Draft)
-    async throws -> (histories: [RowHistory], undoDays: UInt32)
-  {
+  /// - Parameters:
+  ///   - subjects: the subjects of the selection's target.
+  ///   - firstRows: if not 0, reads only about so many rows of the selected command. `isCut` says
+  ///     whether it has more.
+  static func read(
+    _ selection: ChangeSelection, of subjects: [Subject] = [], firstRows: UInt32 = 0,
+    into draft: Draft
+  ) async throws -> (histories: [RowHistory], undoDays: UInt32, isCut: Bool) {
     var questions: [ReadRowsRequest.Selection] = subjects.map { .historyOf($0.bytes) }
     if !selection.commandDigits.isEmpty {
       guard let prefix = IDPrefix(selection.commandDigits) else {
@@ -59,24 +63,29 @@ struct RowHistory: Sendable {
     if questions.isEmpty { questions = [.sinceMilliseconds(max(1, selection.sinceMilliseconds))] }
     var histories: [RowName: RowHistory] = [:]
     var undoDays: UInt32 = 0
+    var isCut = false
     // Masters cannot filter by person, because the name is sealed.
     let isSelected: @Sendable ([SealedRow], RowCipher) -> Bool = {
       RowHistory($0, $1).steps.contains(where: selection.includes)
     }
     for question in questions {
+      let request = ReadRowsRequest(
+        selection: question, firstRows: firstRows,
+        commandSinceMilliseconds: firstRows > 0 ? selection.sinceMilliseconds : 0)
       let found = try await draft.owner.rows.read(
-        ReadRowsRequest(selection: question), draft.context,
-        wanting: selection.person.isEmpty ? nil : isSelected)
+        request, draft.context, wanting: selection.person.isEmpty ? nil : isSelected)
       // Settings are left out, because an undo must not bring back a revoked access token.
       let rows = Dictionary(grouping: found.rows.filter { $0.kind != .setting }, by: \.name)
       histories.merge(try await compute { rows.mapValues { RowHistory($0, found.cipher) } }) { $1 }
       undoDays = found.undoDays
+      isCut = found.isCut
     }
     let selected = histories.values.filter { $0.steps.contains(where: selection.includes) }
     try draft.add(selected.map(\.present), keys: draft.owner.keys.ring)
     try await draft.load(
       selected.map(\.present).filter { $0.kind == .object }.map(\.id), .everything)
-    return (selected.sorted { $0.present.id.lexicographicallyPrecedes($1.present.id) }, undoDays)
+    let sorted = selected.sorted { $0.present.id.lexicographicallyPrecedes($1.present.id) }
+    return (sorted, undoDays, isCut)
   }
 }
 

@@ -28,7 +28,8 @@ struct UndoPlan {
     async throws
   {
     let request = try await call.receiveMessage()
-    guard let selection = request.selection, selection != ChangeSelection(), selection.target == nil
+    guard let selection = request.selection, selection != ChangeSelection(),
+      selection.target == nil, selection.latestCommands == 0
     else { throw RPCError(.invalidArgument, "an undo needs a command, a time or a person") }
     let committer = Committer(.undo, at: owner, call.context)
     var reply = HistoryReply()
@@ -63,7 +64,7 @@ struct UndoPlan {
 
   /// Puts the former values into the draft. Returns `undo_days`.
   private mutating func prepare() async throws -> UInt32 {
-    let (histories, undoDays) = try await RowHistory.read(selection, into: draft)
+    let (histories, undoDays, _) = try await RowHistory.read(selection, into: draft)
     let oldest = Runtime.clock.wallTime() - Duration.days(Int(undoDays))
     let versions =
       confirmed ?? Dictionary(histories.map { ($0.present.name, $0.present.version) }) { $1 }

@@ -52,7 +52,7 @@ actor IndexKeeper {
   /// Whether the next update from the leader must start a new listing.
   private var mustListAgain = false
   /// Calls that wait for a checkpoint without deleted bytes, which must lie between two updates.
-  private var purges: [CheckedContinuation<Void, any Error>] = []
+  private var purges: [(isWhole: Bool, call: CheckedContinuation<Void, any Error>)] = []
   /// The task that writes a checkpoint, if one runs. Only updates that have changes wait for it.
   private(set) var saving: Task<Void, Never>?
   /// Whether another daemon has changed the database during this update.
@@ -198,11 +198,11 @@ actor IndexKeeper {
   /// Removes from the folder or the database everything that was deleted before this call.
   ///
   /// - Returns: sentences about what may be left.
-  func purge(isErasure: Bool) async throws -> [String] {
+  func purge(_ kind: PurgeKind) async throws -> [String] {
     var snapshot = await current(timeout: Self.roundTimeout)
     // A master may have omitted the erasure, or may have the missing pictures by now.
     if database == nil, snapshot.problem.isEmpty,
-      isIncomplete || !isErasure && snapshot.unreadablePictures > 0
+      isIncomplete || kind == .regular && snapshot.unreadablePictures > 0
     {
       mustListAgain = true
       snapshot = await current(timeout: Self.roundTimeout)
@@ -211,9 +211,9 @@ actor IndexKeeper {
       throw RPCError(.catalogueBehind, "the index is not up to date: \(snapshot.problem)")
     }
     if let tables = snapshot.index.tables { return try await tables.purge() }
-    try await snapshot.index.compact()
+    try await snapshot.index.compact(onlyLost: kind == .erasure)
     try await withCheckedThrowingContinuation {
-      purges.append($0)
+      purges.append((kind != .erasure, $0))
       if !isCatchingUp { startCatchingUp() }
     }
     return []
@@ -241,10 +241,12 @@ actor IndexKeeper {
 
   private func maintainFiles() async {
     let mark = ObjectChanges(position: position, files: storedFiles)
-    for call in exchange(&purges, with: []) {
+    for (isWhole, call) in exchange(&purges, with: []) {
       do {
         await saving?.value
-        try await saved?.purge(latest.index, at: mark, keys: keys.ring)
+        try await isWhole
+          ? saved?.purge(latest.index, at: mark, keys: keys.ring)
+          : saved?.purgeChanged(latest.index, at: mark, keys: keys.ring)
         call.resume()
       } catch { call.resume(throwing: error) }
     }

@@ -62,7 +62,10 @@ actor SavedIndex {
 
   /// Writes a checkpoint if one is due, and removes unused files.
   func maintain(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing) async {
-    if pace.isDue(changes: changesInFile, isBroken: file == nil || !folder.isIntact, at: .now) {
+    let isSlow = await index.hasRebuiltTexts
+    if pace.isDue(
+      changes: changesInFile, isBroken: file == nil || isSlow || !folder.isIntact, at: .now)
+    {
       _ = await save(index, at: mark, keys: keys, purges: false)
     }
     do { try folder.sweep() } catch { report(error) }
@@ -72,6 +75,24 @@ actor SavedIndex {
   /// checkpoint fails, the saved index is deleted.
   func purge(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing) async throws {
     try await save(index, at: mark, keys: keys, purges: true) ? folder.sweep() : clear()
+  }
+
+  /// Removes deleted and replaced records from the saved files, and leaves the rest in place. If
+  /// that fails, all files are replaced.
+  func purgeChanged(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing) async throws {
+    do {
+      // The checkpoint comes first, because it must not keep an object whose removal is gone.
+      if mark.position?.index ?? 0 > 0, folder.isIntact, let file,
+        let counts = try file.changeCounts(),
+        try await index.removeFromCheckpoint(Set(counts.keys), keys: keys),
+        try file.keepOnlyLastChanges(counts)
+      {
+        return try folder.sweep()
+      }
+    } catch {
+      logger.warning("the saved index is replaced for a purge", metadata: ["reason": "\(error)"])
+    }
+    try await purge(index, at: mark, keys: keys)
   }
 
   private func save(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing, purges: Bool)

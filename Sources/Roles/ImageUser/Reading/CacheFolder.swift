@@ -126,7 +126,13 @@ final class CacheFolder: Sendable {
   /// now.
   func object(of file: FileID) -> ObjectID? { state.withLock { $0.objects[file] } }
 
-  func read(_ name: Name, key: SecretBytes) async -> [UInt8]? {
+  /// Returns the names of each object's entries, after the writes that have begun.
+  func entries() async -> [ObjectID: [Name]] {
+    await writer.run { self.state.withLock { $0.folders.mapValues { Array($0.sizes.keys) } } }
+  }
+
+  /// Opens an entry. Unless `isUse`, that neither counts as a hit nor delays its eviction.
+  func read(_ name: Name, key: SecretBytes, isUse: Bool = true) async -> [UInt8]? {
     guard let size = state.withLock({ $0.folders[name.object]?.sizes[name] }) else { return nil }
     var bytes: [UInt8]?
     do {
@@ -145,6 +151,7 @@ final class CacheFolder: Sendable {
       await remove(name.object)
       return nil
     }
+    guard isUse else { return bytes }
     state.withLock {
       $0.usage.hits += 1
       $0.use(name.object)
@@ -236,13 +243,14 @@ final class CacheFolder: Sendable {
 
   func remove(_ object: ObjectID) async { await writer.run { self.drop(object) } }
 
-  /// Removes all entries, and returns when the removal is durable.
-  func removeAll() async throws {
+  /// Removes everything but these objects, and returns when the removal is durable.
+  func removeAll(except kept: Set<ObjectID>) async throws {
     try await writer.run { [self] in
-      objects.forEach(drop)
+      Set(objects).subtracting(kept).forEach(drop)
+      let left = Set(objects.map(\.description))
       // The folder itself may be a mount point.
       guard Runtime.disk.exists(path) else { return }
-      for name in try Runtime.disk.names(in: path) {
+      for name in try Runtime.disk.names(in: path) where !left.contains(name) {
         try Runtime.disk.removeTree("\(path)/\(name)")
       }
       try Runtime.disk.synchronizeDirectory(path)

@@ -22,6 +22,7 @@ final class ObjectCache: Sendable {
   private static let blockBytes = 512 << 10
   private static let keyUse = "SFMedIR/cache/1"
   private static let keyVersions = 4
+  private static let recordPart = "record"
 
   init(_ folder: CacheFolder, site: String, keys: KeySource) {
     self.folder = folder
@@ -53,12 +54,13 @@ final class ObjectCache: Sendable {
   /// - Parameter index: has all changes up to the revision.
   func review(by index: CatalogueIndex, through revision: UInt64) async throws {
     for (id, changedAt) in pendingReview.withLock({ $0 }) where changedAt <= revision {
-      let object = try await index.objects([id])[0]
-      if object?.common.withheld != false || object?.hasAllFiles == false {
-        await folder.remove(id)
-      }
+      if try await !Self.isWhole(id, in: index) { await folder.remove(id) }
       pendingReview.withLock { if $0[id] == changedAt { $0[id] = nil } }
     }
+  }
+
+  private static func isWhole(_ id: ObjectID, in index: CatalogueIndex) async throws -> Bool {
+    try await index.objects([id])[0].map { !$0.common.withheld && $0.hasAllFiles } ?? false
   }
 
   /// Removes an object from memory and from the folder. Call it if a part of the object does not
@@ -68,9 +70,42 @@ final class ObjectCache: Sendable {
     await folder.remove(id)
   }
 
-  func removeAll() async throws {
+  /// Durably removes all objects except those that the index has with all their files, and with the
+  /// rows that the folder has. A former row can name an erased patient.
+  ///
+  /// - Parameter index: nil to keep nothing.
+  func purge(keepingCurrentIn index: CatalogueIndex?) async throws {
+    // This also refuses the writes of answers that are on their way.
     known.withLock { $0.forget(nil) }
-    try await folder.removeAll()
+    var kept: Set<ObjectID> = []
+    if let index {
+      for (id, names) in await folder.entries() {
+        guard try await Self.isWhole(id, in: index), let records = await records(among: names),
+          try await index.hasRows(of: records, of: id)
+        else { continue }
+        kept.insert(id)
+      }
+    }
+    try await folder.removeAll(except: kept)
+  }
+
+  /// Returns the records in these entries, or nil if one does not open.
+  private func records(among names: [CacheFolder.Name]) async -> [ObjectRecord]? {
+    let keys = recordKeys
+    var records: [ObjectRecord] = []
+    for name in names where name.part.hasPrefix(Self.recordPart) {
+      guard let key = keys.first(where: { $0.part == name.part })?.key,
+        let bytes = await folder.read(name, key: key.derived(for: Self.keyUse), isUse: false),
+        let saved = Self.records(in: bytes)
+      else { return nil }
+      records += saved
+    }
+    return records
+  }
+
+  private static func records(in bytes: [UInt8]) -> [ObjectRecord]? {
+    try? ListFilesReply(decoding: bytes, memoryLimitBytes: 2 * FileListing.maximumObjectBytes)
+      .records
   }
 
   /// Writes the entries of objects that have not changed since a revision.
@@ -92,7 +127,7 @@ final class ObjectCache: Sendable {
     let name = KeyName.image(CollectionName(site: site))
     return (0...(ring.current(name)?.version ?? 0)).reversed().prefix(Self.keyVersions).compactMap {
       version in
-      ring.key(name, version: version).map { ("record\(version)", $0) }
+      ring.key(name, version: version).map { ("\(Self.recordPart)\(version)", $0) }
     }
   }
 
@@ -164,9 +199,7 @@ final class ObjectCache: Sendable {
       let (name, key) = savedName(of: object, file: file),
       let bytes = await folder.read(name, key: key.derived(for: Self.keyUse))
     else { return [] }
-    return
-      (try? ListFilesReply(decoding: bytes, memoryLimitBytes: 2 * FileListing.maximumObjectBytes))?
-      .records ?? []
+    return Self.records(in: bytes) ?? []
   }
 
   // MARK: Contents

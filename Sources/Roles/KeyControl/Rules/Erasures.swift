@@ -55,9 +55,21 @@ extension KeyStoreContents {
     return order
   }
 
-  mutating func startPurge(through logIndex: UInt64, at now: Timestamp) {
-    state.purge = PurgeRound(
-      number: max(now.milliseconds, (state.purge?.number ?? 0) + 1), logIndex: logIndex)
+  /// Asks all nodes for a purge.
+  ///
+  /// - Parameter site: the site whose erasure needs it, or nil if nodes must purge everything.
+  mutating func startPurge(through logIndex: UInt64, for site: String? = nil, at now: Timestamp) {
+    let last = state.purge ?? PurgeRound()
+    var round = PurgeRound(number: max(now.milliseconds, last.number + 1), logIndex: logIndex)
+    if let site {
+      // A node sees only the latest round, which must therefore cover those that it has missed.
+      round.wholeRound = last.sites.isEmpty ? last.number : last.wholeRound
+      let waiting = Set(state.erasures.filter(\.awaitsPurge).compactMap(\.order?.site))
+      round.sites =
+        last.sites.filter { $0.site != site && waiting.contains($0.site) }
+        + [SitePurge(site: site, round: round.number)]
+    }
+    state.purge = round
   }
 
   /// Takes the progress of an erasure from the leader.
@@ -94,7 +106,7 @@ extension KeyStoreContents {
     }
     erasure.stage.rawValue += 1
     if erasure.awaitsPurge {
-      startPurge(through: leader.appliedIndex, at: now)
+      startPurge(through: leader.appliedIndex, for: erasure.order?.site, at: now)
       erasure.purgeRound = state.purge?.number ?? 0
     }
     state.erasures[place] = erasure

@@ -15,6 +15,7 @@ struct RowCalls: Sendable {
 
   private typealias Call = ServerCall<ReadRowsRequest, ReadRowsReply>
   private static let maximumOutdated = 1000
+  private static let maximumCommands = 1000
 
   func register(on router: inout Router) {
     router.unary(MasterCloudMethods.commit) { try await commit($0, $1) }
@@ -62,15 +63,20 @@ struct RowCalls: Sendable {
     // Round up, except for the hour in which a version awaits its expiry.
     let period = now.duration(since: dates.lowerBound) + Duration.hours(23)
     let days = UInt32(period.components.seconds / 86_400)
+    if case .sinceMilliseconds(let time) = request.selection, request.latestCommands > 0 {
+      let since = min(max(Timestamp(milliseconds: time), dates.lowerBound), dates.upperBound)
+      let commands = try await latestCommands(
+        Int(request.latestCommands), in: since...dates.upperBound, context)
+      return try await call.send(ReadRowsReply(undoDays: days, commands: commands))
+    }
+    let (selected, isCut) = try await selection(for: request, in: dates, context)
     var hasSent = false
     func send(_ rows: [SealedRow]) async throws {
       hasSent = true
-      try await call.send(ReadRowsReply(rows: rows, undoDays: days))
+      try await call.send(ReadRowsReply(rows: rows, undoDays: days, isCut: isCut))
     }
     var seen: Set<RowName> = []
-    let names = try await names(for: request, in: dates, context).filter {
-      permits($0.kind, context) && seen.insert($0).inserted
-    }
+    let names = selected.filter { permits($0.kind, context) && seen.insert($0).inserted }
     switch request.selection {
     case .kind, .outdated:
       try await queries.stream(names, context, { try $0.row($1, at: site) }, send: send)
@@ -81,6 +87,62 @@ struct RowCalls: Sendable {
       try await queries.stream(versions, context, { try $0.row($1, at: site) }, send: send)
     }
     if !hasSent { try await send([]) }
+  }
+
+  private func latestCommands(
+    _ count: Int, in dates: ClosedRange<Timestamp>, _ context: CallContext
+  ) async throws -> [[UInt8]] {
+    guard context.identity.role == .imageOwner else {
+      throw RPCError(.permissionDenied, "a user's daemon reads only lists and settings")
+    }
+    let count = min(count, Self.maximumCommands)
+    var commands: [[UInt8]] = []
+    var seen: Set<[UInt8]> = []
+    var next: RowHistory.Write?
+    repeat {
+      let page = try await queries.read(context) { [next] in
+        try $0.rowHistory.latestCommands(at: context.identity.site, in: dates, from: next)
+      }
+      commands += page.ids.filter { seen.insert($0).inserted }
+      next = page.next
+    } while next != nil && commands.count < count
+    return Array(commands.prefix(count))
+  }
+
+  /// Returns the names of the selected rows, and whether `firstRows` has left out some.
+  private func selection(
+    for request: ReadRowsRequest, in dates: ClosedRange<Timestamp>, _ context: CallContext
+  ) async throws -> (names: [RowName], isCut: Bool) {
+    guard case .commandDigits(let digits) = request.selection, request.firstRows > 0 else {
+      return (try await names(for: request, in: dates, context), false)
+    }
+    let site = context.identity.site
+    let limit = min(Int(request.firstRows), StateQueries.itemsAtOnce)
+    let since = max(Timestamp(milliseconds: request.commandSinceMilliseconds), dates.lowerBound)
+    var found: [RowName] = []
+    var isCut = false
+    for command in try await commands(startingWith: digits, context) {
+      let first = try await queries.read(context) {
+        try $0.rowHistory.writes(
+          by: command, at: site, since: since, until: dates.upperBound, after: nil, limit: limit + 1
+        ).map(\.name)
+      }
+      isCut = isCut || first.count > limit
+      // A history counts the files of a series together.
+      found += try await queries.flatMap(Array(first.prefix(limit)), context) {
+        try [$1] + $0.rowHistory.objects(besides: $1, by: command, at: site)
+      }
+    }
+    return (found, isCut)
+  }
+
+  private func commands(startingWith digits: String, _ context: CallContext) async throws
+    -> [CommandID]
+  {
+    let prefix = try CallLimits.prefix(digits)
+    return try await queries.read(context) {
+      try $0.rowHistory.commands(startingWith: prefix, at: context.identity.site)
+    }
   }
 
   /// Returns the names of the rows that the request selects. Names may repeat, and their rows need
@@ -105,11 +167,9 @@ struct RowCalls: Sendable {
       // A study or a patient may be left without objects, and a consent may have none yet.
       return names + [RowKind.study, .labels, .consent].map { RowName($0, id) }
     case .commandDigits(let digits):
-      let prefix = try CallLimits.prefix(digits)
-      let commands = try await queries.read(context) {
-        try $0.rowHistory.commands(startingWith: prefix, at: site)
-      }
-      return try await written(by: commands, since: .earliest, in: dates, context)
+      let since = Timestamp(milliseconds: request.commandSinceMilliseconds)
+      let found = try await commands(startingWith: digits, context)
+      return try await written(by: found, since: since, in: dates, context)
     case .sinceMilliseconds(let time):
       return try await written(by: [nil], since: Timestamp(milliseconds: time), in: dates, context)
     case nil: throw RPCError(.invalidArgument, "the request selects no rows")

@@ -102,7 +102,7 @@ struct JournalKeeper: Sendable {
     }
   }
 
-  private func continueCheckpoint() async throws {
+  private func continueCheckpoint(onlyOutdated: Bool = false) async throws {
     try Task.checkCancellation()
     // Parts must not pile up in the state while the slaves fail.
     try await sender.flush()
@@ -118,7 +118,8 @@ struct JournalKeeper: Sendable {
       return
     }
     let features = zip(places, try await sender.features.read(places)).map { $0.fact(with: $1) }
-    try await log.propose(.continueCheckpoint(ContinueCheckpoint(features: features))).check()
+    let step = ContinueCheckpoint(features: features, onlyOutdated: onlyOutdated)
+    try await log.propose(.continueCheckpoint(step)).check()
   }
 
   /// The sequence number of the last block.
@@ -130,7 +131,7 @@ struct JournalKeeper: Sendable {
   /// number `position`. Returns the slaves that have done so. Only the leader can call this.
   func slaves(havingForgotten position: UInt64) async throws -> Set<String> {
     while try await state.read({ try $0.blockTable.position().forgottenThrough }) < position {
-      try await continueCheckpoint()
+      try await continueCheckpoint(onlyOutdated: state.level() >= Checkpoints.levelOfSmallParts)
     }
     try? await compare()
     return Set(

@@ -303,6 +303,7 @@ public final class MasterService: Sendable {
     duties.follow(leadership, on: workers)
     FollowerChecks(reconciler: erasures.reconciler, leadership: leadership).start(
       on: workers)
+    state.checkpointWhenQuiet(on: workers)
     // This runs on followers too, because the leader may be stolen.
     workers.start(Worker("removals", every: .seconds(10), priority: .utility)) { [self] in
       let counts = try await state.counts()

@@ -10,6 +10,9 @@ package struct BlockTable: StateTable {
 
   /// What checkpoints do with a block. It is stored in the column `stage`.
   enum Stage: Int64 {
+    /// From level 2: a change or a small part whose facts all still hold. A regular checkpoint
+    /// merges it with others, and the checkpoint of an erasure leaves it in place.
+    case unmerged = -1
     /// A full block from a checkpoint whose facts all still hold. Checkpoints leave it in place.
     case settled
     /// A block whose facts the next checkpoint copies, so that the block can be deleted.
@@ -172,20 +175,31 @@ package struct BlockTable: StateTable {
 struct BlockWriter: StateTable {
   let database: Database
   private var block: JournalBlock
-  private var sizeBytes = 0
+  private(set) var sizeBytes = 0
+  /// Whether the cluster's level has the stage `unmerged` and small parts.
+  private let keepsUnmerged: Bool
+  private var hasBulk = false
 
   /// The size in bytes at which a block is full, and the next one begins.
   static let fullBytes = 512 << 10
+  /// From level 2, the size at which a part without features or audit is full. An erasure copies
+  /// the other facts of such a part, and each of them changes a page of the state.
+  static let smallPartBytes = 32 << 10
 
   init(_ kind: BlockKind, for command: LogCommand, in database: Database) throws {
     self.database = database
+    keepsUnmerged = try database.level() >= Checkpoints.levelOfSmallParts
     block = JournalBlock(
       kind: kind, atMilliseconds: command.proposedAtMilliseconds, copies: command.copies)
     block.previous = try blockTable.lastName()
     block.format = ClusterLevel.statedFormat(at: try database.level())
   }
 
-  var isFull: Bool { sizeBytes >= Self.fullBytes }
+  var isFull: Bool {
+    let isSmall = keepsUnmerged && block.kind == .part && !hasBulk
+    return sizeBytes >= (isSmall ? Self.smallPartBytes : Self.fullBytes)
+  }
+
   var isEmpty: Bool { sizeBytes == 0 }
   private var sequence: UInt64 { (BlockName(block.previous)?.sequence ?? 0) + 1 }
 
@@ -204,6 +218,7 @@ struct BlockWriter: StateTable {
         [name, .number(key.kind.rawValue), .number(sequence)])
     }
     block.facts.append(fact)
+    if key.isOfBulk { hasBulk = true }
     sizeBytes += fact.encodedByteCount
   }
 
@@ -222,15 +237,20 @@ struct BlockWriter: StateTable {
 
   mutating func finish() throws { if !isEmpty { try write(continues: false) } }
 
+  /// The stage in which the present block begins.
+  private var stage: BlockTable.Stage {
+    if block.kind == .part && isFull || block.isFullOfAudit { return .settled }
+    // A deletion names what it has deleted, so it goes with the next checkpoint of any kind.
+    let holds = !block.facts.isEmpty && block.facts.allSatisfy { $0.value != nil }
+    return keepsUnmerged && holds ? .unmerged : .loose
+  }
+
   private mutating func write(continues: Bool) throws {
     block.continues = continues
     let text = block.encoded()
     let name = BlockName(
       generation: UInt32(clamping: try database.meta("generation")), sequence: sequence,
       digest: BlockName.digest(of: text))
-    // A checkpoint's block that is not full stays loose, so that the next checkpoint merges it.
-    let isSettled = block.kind == .part && isFull || block.isFullOfAudit
-    let stage: BlockTable.Stage = isSettled ? .settled : .loose
     try database.query(
       "INSERT INTO blocks VALUES (?, ?, ?, ?, ?)",
       [
@@ -247,6 +267,12 @@ struct BlockWriter: StateTable {
     block.blocksBefore += 1
     block.facts = []
     block.manifest = []
+    hasBulk = false
     sizeBytes = 0
   }
+}
+
+extension FactKey {
+  /// Whether only the journal has such facts, which are large and get parts of the full size.
+  var isOfBulk: Bool { kind == .features || kind == .audit }
 }

@@ -14,7 +14,8 @@ package struct Checkpoints: StateTable {
   package let database: Database
 
   private typealias Stage = BlockTable.Stage
-  private static let maximumChanges: Int64 = 20_000
+  /// The level from which parts are small, and an erasure copies only outdated blocks.
+  package static let levelOfSmallParts: UInt32 = 2
   private static let week = Duration.days(7)
 
   /// Returns whether a checkpoint of the journal is running or should begin.
@@ -24,9 +25,13 @@ package struct Checkpoints: StateTable {
     let since = Timestamp(milliseconds: UInt64(try database.meta("unchecked_since")))
     // A time in the future comes from a wrong clock, and must not delay the checkpoint.
     let isOld = now.distance(to: since) >= Self.week
-    if changes >= Self.maximumChanges || changes > 0 && isOld { return true }
+    // Each unmerged block lengthens the manifest that an erasure writes.
+    let maximum: Int64 = try hasSmallParts() ? 2000 : 20_000
+    if changes >= maximum || changes > 0 && isOld { return true }
     return try rewrappedKeys().contains { try blockTable.count(underKey: $0) > 0 }
   }
+
+  private func hasSmallParts() throws -> Bool { try database.level() >= Self.levelOfSmallParts }
 
   /// The closed versions of K_rEK that no object needs.
   private func rewrappedKeys() throws -> [UInt32] {
@@ -71,8 +76,8 @@ package struct Checkpoints: StateTable {
   /// The bytes that a fact of features needs at least in addition to its content.
   private static let leastFactBytes = 28
 
-  /// Applies one step of a checkpoint, which writes at most one new part. Returns the ids of the
-  /// objects whose features are lost.
+  /// Applies one step of a checkpoint, which writes about as much as one full block has. Returns
+  /// the ids of the objects whose features are lost.
   func apply(_ step: ContinueCheckpoint, of command: LogCommand) throws -> Set<ObjectID> {
     for sequence in step.lost.prefix(1000) { try loosen(sequence) }
     let kind = try database.meta("checkpoint_kind")
@@ -82,15 +87,23 @@ package struct Checkpoints: StateTable {
       && step.lost.prefix(1000).contains {
         try database.hasRow("facts WHERE block = ? AND kind < ?", [.number($0), .integer(kind)])
       }
-    if kind == 0 || isUrgent { try begin() }
+    if kind == 0 || isUrgent { try begin(merges: !(step.onlyOutdated && hasSmallParts())) }
     var part = try BlockWriter(.part, for: command, in: database)
     let lost = try copy(step.features, to: &part)
-    while !part.isFull, let key = try nextFact(), key.kind != .features {
+    var written = 0
+    while written + part.sizeBytes < BlockWriter.fullBytes, let key = try nextFact(),
+      key.kind != .features
+    {
+      if part.isFull {
+        written += part.sizeBytes
+        try part.finish()
+        part = try BlockWriter(.part, for: command, in: database)
+      }
       try part.add(FactSource(database: database).fact(key))
     }
     // The command KeepAudit copies the audit.
     let isComplete =
-      try !part.isFull && nextFact() == nil
+      try written + part.sizeBytes < BlockWriter.fullBytes && nextFact() == nil
       && leaving(Int64(FactKind.audit.rawValue), limit: 1).isEmpty
     try part.finish()
     if isComplete { try end(command) }
@@ -116,23 +129,29 @@ package struct Checkpoints: StateTable {
     return lost
   }
 
-  func leaving(_ kind: Int64, limit: Int) throws -> [(key: [UInt8], block: Int64)] {
+  func leaving(_ kind: Int64, through last: Int64? = nil, limit: Int) throws
+    -> [(key: [UInt8], block: Int64)]
+  {
     try database.all(
       """
       SELECT key, sequence FROM blocks CROSS JOIN facts INDEXED BY facts_by_block
-      ON block = sequence AND kind = ? WHERE stage = ? AND sequence >= ?
-      ORDER BY sequence, key LIMIT ?
+      ON block = sequence AND kind BETWEEN ? AND ? WHERE stage = ? AND sequence >= ?
+      ORDER BY sequence, kind, key LIMIT ?
       """,
       [
-        .integer(kind), Stage.leaving.value, .integer(database.meta("checkpoint_block")),
-        .number(limit),
+        .integer(kind), .integer(last ?? kind), Stage.leaving.value,
+        .integer(database.meta("checkpoint_block")), .number(limit),
       ]
     ) { ($0.blob(0), $0.integer(1)) }
   }
 
-  private func begin() throws {
+  /// Begins a checkpoint.
+  ///
+  /// - Parameter merges: false to leave the blocks whose facts all still hold.
+  private func begin(merges: Bool) throws {
     try database.query(
-      "UPDATE blocks SET stage = ? WHERE stage = ?", [Stage.leaving.value, Stage.loose.value])
+      "UPDATE blocks SET stage = ? WHERE stage IN (?, ?)",
+      [Stage.leaving.value, Stage.loose.value, (merges ? Stage.unmerged : .loose).value])
     for version in try rewrappedKeys() {
       try database.query(
         "UPDATE blocks SET stage = ? WHERE key_version = ?",
@@ -141,17 +160,22 @@ package struct Checkpoints: StateTable {
     try database.setMeta("checkpoint_begun", Int64(blockTable.position().last))
     try database.setMeta("checkpoint_kind", Int64(FactKind.row.rawValue))
     try database.setMeta("checkpoint_block", 0)
-    try database.setMeta("unchecked_blocks", 0)
+    if merges { try database.setMeta("unchecked_blocks", 0) }
   }
 
-  /// Returns the key of the next fact to copy, or nil if none is left. Facts are copied kind by
-  /// kind, so that a later label or repair does not outdate a part with large features.
+  /// Returns the key of the next fact to copy, or nil if none is left.
+  ///
+  /// Features come last, so that a later label or repair does not outdate a part with large
+  /// features. Level 1 copies the other facts kind by kind. Later levels copy them block by block,
+  /// which keeps those of one upload in one part.
   private func nextFact() throws -> FactKey? {
-    while case let kind = try database.meta("checkpoint_kind"), kind <= FactKind.features.rawValue {
-      let found = try leaving(kind, limit: 1).first
+    let features = Int64(FactKind.features.rawValue)
+    while case let kind = try database.meta("checkpoint_kind"), kind <= features {
+      let last = try kind < features && hasSmallParts() ? features - 1 : kind
+      let found = try leaving(kind, through: last, limit: 1).first
       try database.setMeta("checkpoint_block", found?.block ?? 0)
       if let found { return try FactKey(decoding: found.key) }
-      try database.setMeta("checkpoint_kind", kind + 1)
+      try database.setMeta("checkpoint_kind", last + 1)
     }
     return nil
   }

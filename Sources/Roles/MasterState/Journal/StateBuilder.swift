@@ -147,7 +147,7 @@ package struct StateBuilder: StateTable {
 
   /// Builds the index of files through a second connection, which sorts in a temporary file. The
   /// state machine's own connection would sort in memory.
-  private func indexFiles() throws {
+  package func indexFiles() throws {
     let sorter = try Database(path: path)
     defer { sorter.close() }
     try sorter.execute("PRAGMA temp_store = FILE; PRAGMA wal_checkpoint(TRUNCATE)")

@@ -47,8 +47,10 @@ package struct RowHistory: StateTable {
   /// - Parameters:
   ///   - command: The id of the command whose writes are wanted, or nil for all writes.
   ///   - last: The last write of the previous page, or nil for the first page.
+  ///   - limit: A lower limit for the number of writes.
   package func writes(
-    by command: CommandID?, at site: String, since: Timestamp, until: Timestamp, after last: Write?
+    by command: CommandID?, at site: String, since: Timestamp, until: Timestamp, after last: Write?,
+    limit: Int = .max
   )
     throws -> [Write]
   {
@@ -57,11 +59,57 @@ package struct RowHistory: StateTable {
       SELECT kind, id, written_at, number FROM rows
       WHERE site = ? AND (written_at, number) > (?, ?) AND written_at <= ?
         \(command == nil ? "" : "AND command = ?")
-      ORDER BY written_at, number LIMIT \(Self.versionsAtOnce)
+      ORDER BY written_at, number LIMIT ?
       """,
       [.text(site), .time(last?.time ?? since), .integer(last?.number ?? 0), .time(until)]
-        + (command.map { [.id($0)] } ?? [])
+        + (command.map { [DatabaseValue.id($0)] } ?? []) + [
+          .number(min(limit, Self.versionsAtOnce))
+        ]
     ) { Write(name: RowName($0), time: $0.time(2), number: $0.integer(3)) }
+  }
+
+  /// Returns the commands of up to 1,000 writes of the site, the latest first. Settings do not
+  /// count, because no history shows them.
+  ///
+  /// - Parameter next: The write with which this page begins, or nil for the first page.
+  /// - Returns: The ids, and the write with which the next page begins, if there is one.
+  package func latestCommands(at site: String, in dates: ClosedRange<Timestamp>, from next: Write?)
+    throws -> (ids: [[UInt8]], next: Write?)
+  {
+    let page = """
+      FROM rows INDEXED BY rows_by_time
+      WHERE site = ? AND written_at >= ? AND (written_at, number) <= (?, ?)
+      ORDER BY written_at DESC, number DESC
+      """
+    let values: [DatabaseValue] = [
+      .text(site), .time(dates.lowerBound), .time(next?.time ?? dates.upperBound),
+      .integer(next?.number ?? .max),
+    ]
+    let ids = try database.all(
+      """
+      SELECT command FROM (
+        SELECT command, kind, written_at, number \(page) LIMIT \(Self.versionsAtOnce))
+      WHERE kind != \(RowKind.setting.rawValue)
+      GROUP BY command ORDER BY max(written_at) DESC, max(number) DESC
+      """, values
+    ) { $0.blob(0) }
+    let following = try database.first(
+      "SELECT kind, id, written_at, number \(page) LIMIT 1 OFFSET \(Self.versionsAtOnce)", values
+    ) { Write(name: RowName($0), time: $0.time(2), number: $0.integer(3)) }
+    return (ids, following)
+  }
+
+  /// Returns the rows of objects that a command has written in the series of the object `name`.
+  package func objects(besides name: RowName, by command: CommandID, at site: String) throws
+    -> [RowName]
+  {
+    guard name.kind == .object else { return [] }
+    let series = try rowTable(of: site).facts(.object, name.id).parent
+    return try database.all(
+      """
+      SELECT kind, id FROM rows INDEXED BY rows_by_parent
+      WHERE site = ? AND kind = ? AND parent = ? AND parent != x'' AND command = ?
+      """, [.text(site), .number(name.kind.rawValue), .blob(series), .id(command)], RowName.init)
   }
 
   private struct Former {

@@ -1,0 +1,124 @@
+"""Measures whether an erasure, `history` and `check --part` cost more in a larger archive.
+
+For each size, fills a new cluster with so many patients of one small series, and erases the one in
+the middle. The slaves have no undo days, so the erasure runs through all its stages. The last line
+of standard output is a JSON object with the figures of each size, and `ratio`: what the erasure
+writes in the largest archive, divided by that in the smallest. The ratio leaves out the segments
+that the slaves have rewritten. The exit code is 1 if it is above 2."""
+
+import argparse
+import collections
+import json
+import resource
+import shutil
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from cluster.lab.dicom.objects import encoded, tiny_series
+from cluster.lab.erasures import NO_DELAY, erase_fully, rewritten_bytes, segments, written_bytes
+from cluster.lab.harness import COMMAND_SECONDS, DevCluster, Lab, run, wait_for
+
+GOAL = 2.0
+SERIES_IN_UPLOAD = 500
+PARTS = 10
+
+
+def fill(cluster: DevCluster, folder: Path, count: int) -> str:
+    """Uploads the series, and returns the id of the patient in the middle."""
+    patients: list[str] = []
+    for start in range(0, count, SERIES_IN_UPLOAD):
+        folder.mkdir()
+        for number in range(start, min(count, start + SERIES_IN_UPLOAD)):
+            for place, one in enumerate(tiny_series(2)):
+                (folder / f"{number:06}-{place}.dcm").write_bytes(encoded(one))
+            patients.append(one.PatientID)
+        cluster.command("upload", folder)
+        shutil.rmtree(folder)
+        print(f"bench-costs: {len(patients)} of {count} series", file=sys.stderr)
+    return str(cluster.command("ls", "--patient", patients[count // 2])[0]["patient_id"])
+
+
+def wait_until_quiet(cluster: DevCluster) -> None:
+    """Waits for the checkpoints that the uploads have made due."""
+
+    def is_quiet() -> bool:
+        before = sum(written_bytes(cluster).values())
+        time.sleep(12)
+        return bool(sum(written_bytes(cluster).values()) - before < 200_000)
+
+    wait_for("daemons that write little", is_quiet, seconds=900)
+
+
+def processor_seconds(cluster: DevCluster, *words: object) -> float:
+    """Runs a command, and returns the time that it and all daemons have computed meanwhile."""
+
+    def total() -> float:
+        children = resource.getrusage(resource.RUSAGE_CHILDREN)
+        nanoseconds = sum(
+            int(thread.read_text().split()[0])
+            for file in cluster.folder.glob("run/*-*.json")
+            if words[0] != "check"
+            for thread in Path(f"/proc/{cluster.pid(file.stem)}/task").glob("*/schedstat")
+        )
+        return children.ru_utime + children.ru_stime + nanoseconds / 1e9
+
+    before = total()
+    run(cluster.programs / "sfmedir", *words, seconds=COMMAND_SECONDS)
+    return round(total() - before, 2)
+
+
+def erasure(cluster: DevCluster, patient: str) -> dict[str, object]:
+    files = segments(cluster)
+    before = written_bytes(cluster)
+    erase_fully(cluster, patient)
+    roles: collections.Counter[str] = collections.Counter()
+    for node, count in written_bytes(cluster).items():
+        roles[node.rsplit("-", 1)[0]] += count - before[node]
+    rewritten = rewritten_bytes(files, segments(cluster))
+    return {
+        "written_bytes": dict(roles),
+        "rewritten_segment_bytes": rewritten,
+        "other_bytes": sum(roles.values()) - rewritten,
+    }
+
+
+def measure(root: Path, count: int, options: list[str]) -> dict[str, object]:
+    with Lab(root) as lab:
+        cluster = lab.cluster("--no-web", *options, scs=NO_DELAY)
+        patient = fill(cluster, lab.folder() / "series", count)
+        wait_until_quiet(cluster)
+        slaves = sorted(cluster.folder.glob("state/scs-*"))
+        check = ["check", *slaves, "--key", cluster.sheet, "--work", lab.folder()]
+        figures: dict[str, object] = {
+            "series": count,
+            "history_s": processor_seconds(cluster, "history", "--config", cluster.config),
+            "check_s": processor_seconds(cluster, *check),
+            "check_part_s": processor_seconds(cluster, *check, "--part", f"1/{PARTS}"),
+        }
+        return figures | erasure(cluster, patient)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--series", type=int, nargs="+", default=[3000, 30000], metavar="COUNT")
+    parser.add_argument("--slaves", default="5")
+    parser.add_argument("--masters", default="2")
+    parser.add_argument("--dir", help="a folder on a real disk; tmpfs counts no writes")
+    arguments = parser.parse_args()
+    options = ["--slaves", arguments.slaves, "--masters", arguments.masters]
+    sizes = []
+    for count in sorted(arguments.series):
+        with tempfile.TemporaryDirectory(prefix="sfmedir-costs-", dir=arguments.dir) as root:
+            sizes.append(measure(Path(root), count, options))
+        print(f"bench-costs: {json.dumps(sizes[-1])}", file=sys.stderr)
+    smallest, largest = (float(str(size["other_bytes"])) for size in (sizes[0], sizes[-1]))
+    if smallest <= 0:
+        parser.error("this file system counts no writes; name another one with --dir")
+    print(json.dumps({"sizes": sizes, "ratio": round(largest / smallest, 2)}))
+    return int(largest / smallest > GOAL)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
