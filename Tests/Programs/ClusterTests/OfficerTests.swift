@@ -109,14 +109,17 @@ import Testing
       #expect(try await admin.ids("ls") == kept)
 
       // An order must spare a file that another patient has now.
-      let pictures = try cluster.files(in: await cluster.phantoms(2, seed: 2))
+      let pictures = [cluster.directory.path("a.png"), cluster.directory.path("b.png")]
+      for (number, path) in pictures.enumerated() {
+        try Data(TestImages.png(number)).write(to: URL(fileURLWithPath: path))
+      }
       try await admin.lines("upload", pictures[0], pictures[1], "--label", "patient=wrong")
       let misfiled = try await admin.ids("upload", pictures[0], "--label", "patient=wrong")
       let id = try #require(misfiled.first)
       try await admin.lines("rm", id)
       try await admin.lines("upload", pictures[0], "--label", "patient=right")
       let ofPatient = try await admin.lines("rm", "--erase", "--wait", "--patient", "wrong").last
-      #expect(ofPatient?["erased"]?.number == 1)
+      #expect(ofPatient?["erased"]?.number == 2, "one file, and the removed copy of the other")
       #expect(try await cluster.get(id, like: pictures[0]).isIdentical)
     }
   }
