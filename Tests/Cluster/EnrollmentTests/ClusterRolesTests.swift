@@ -108,7 +108,7 @@ import Testing
       try mayCall($0).contains(.coordinator)
     }
     let names = allowed.compactMap { $0.split(separator: "/").last }.sorted()
-    #expect(names == ["Check", "Join", "Renew", "Report"])
+    #expect(names == ["Check", "Join", "RelayAudit", "Renew", "Report"])
     #expect(Role.coordinator.profile.keys.isEmpty && Role.participant.profile.keys.isEmpty)
   }
 

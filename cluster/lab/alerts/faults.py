@@ -11,7 +11,7 @@ from cluster.chaos.cluster import VOTERS
 from cluster.chaos.isolation import shell
 from cluster.chaos.network import EVERYTHING
 from cluster.lab.alerts.monitored import WAIT_SECONDS
-from cluster.lab.harness import is_empty, listens, wait_for
+from cluster.lab.harness import Failure, is_empty, listens, wait_for
 
 
 @dataclasses.dataclass
@@ -223,7 +223,9 @@ def fill_audit_disk(cluster):
     disk.fill()
     # The entries must exceed the last page of the journal's file. Only --removed asks the owner.
     for _ in range(16):
-        cluster.call("ls", "--removed", "--purpose", "x" * 200)
+        # The owner refuses the calls that it cannot record.
+        with contextlib.suppress(Failure):
+            cluster.call("ls", "--removed", "--purpose", "x" * 200)
 
 
 @fault("export the audit to a missing socket", "SfmedirAuditFails mu-1")
