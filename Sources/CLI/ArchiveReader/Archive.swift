@@ -34,7 +34,7 @@ package final class Archive {
   /// data that masters may know. Problems in the archive are reported to `findings`.
   package init(
     _ sources: [SlaveSource], key: RecoveryKey, before: Timestamp?, workFolder: String,
-    findings: Findings
+    findings: Findings, isCheck: Bool = false
   ) throws {
     let isNew = !Runtime.disk.exists(workFolder)
     try Runtime.disk.createDirectories(workFolder)
@@ -47,6 +47,7 @@ package final class Archive {
     self.workFolder = workFolder
     self.findings = findings
     index = try RecordIndex(path: workFolder + "/records.sqlite", findings: findings)
+    index.reportsGaps = !isCheck
     reader = JournalReader(index: index, before: before, findings: findings)
     do {
       for source in sources { try index.add(source.journal) }

@@ -8,6 +8,7 @@ import Terminal
 /// Verifies an archive, or a part of it: reads all stored bytes and decrypts the files.
 package struct ArchiveCheck {
   private let walk: FileWalk
+  private let used: UsedBytes
   private let part: ArchivePart?
   /// The segments and patients that an interrupted run has found sound.
   private let passed: Database
@@ -20,6 +21,7 @@ package struct ArchiveCheck {
   /// Prepares the check of `part`, or of all if it is nil. `state` was built for the same part.
   package init(_ archive: Archive, _ state: StateMachine, part: ArchivePart?) throws {
     walk = try FileWalk(archive, state, isCheck: true)
+    used = UsedBytes(archive, part == nil ? state : nil)
     self.part = part
     passed = try Database(path: archive.workFolder + "/passed.sqlite")
     try passed.execute(
@@ -52,12 +54,13 @@ package struct ArchiveCheck {
         ["source": .string(store.origin.name)])
     }
     for store in walk.archive.index.stores {
+      if store.hasGaps { reportGaps(in: store) }
       for (place, file) in store.files.enumerated()
       where part?.covers(store.identity, offset: file.identifier) ?? true {
         findings.progress.show(
           "reading \(printable(store.origin.name)): segment \(place + 1) of \(store.files.count)")
         try await once("\(store.identity.hex) \(store.origin.name)/\(file.name) \(file.sizeBytes)")
-        { verify(file, in: store) }
+        { try verify(file, in: store) }
       }
     }
     for site in try walk.state.sitesWithRows() {
@@ -91,7 +94,16 @@ package struct ArchiveCheck {
       [.text(name), .integer(Int64(findings.files - files)), Self.now])
   }
 
-  private func verify(_ file: StoreCopy.File, in store: StoreCopy) {
+  private func reportGaps(in store: StoreCopy) {
+    let source = store.origin.name
+    if used.mayLackRecords(store) {
+      findings.report("\(source) lacks segments", ["source": .string(source)])
+    } else {
+      findings.remark("\(source) lacks segments", ["source": .string(source)])
+    }
+  }
+
+  private func verify(_ file: StoreCopy.File, in store: StoreCopy) throws {
     let source = store.origin.name
     let result = Result { try store.damage(in: file) }
     // A replaced segment needs no check, because a compaction verifies all that it copies.
@@ -102,15 +114,21 @@ package struct ArchiveCheck {
     case .failure(let error):
       findings.report("\(error)", ["source": .string(source), "file": .string(file.name)])
     case .success(let found):
+      let records = (try? store.records(of: file)) ?? []
       for damage in found {
-        findings.report(
+        let text =
           "\(source)/\(damage.file): damage in the \(damage.bytes.count) bytes"
-            + " at \(damage.bytes.lowerBound)",
-          [
-            "source": .string(source), "file": .string(damage.file),
-            "offset": JSONValue(damage.bytes.lowerBound),
-            "size_bytes": JSONValue(damage.bytes.count),
-          ])
+          + " at \(damage.bytes.lowerBound)"
+        let facts: KeyValuePairs<String, JSONValue> = [
+          "source": .string(source), "file": .string(damage.file),
+          "offset": JSONValue(damage.bytes.lowerBound),
+          "size_bytes": JSONValue(damage.bytes.count),
+        ]
+        if try used.isInUse(damage, among: records, of: file, in: store) {
+          findings.report(text, facts)
+        } else {
+          findings.remark(text + "; no record there is in use", facts)
+        }
       }
     }
   }

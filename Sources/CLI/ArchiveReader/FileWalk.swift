@@ -88,7 +88,7 @@ struct FileWalk {
         try await read(files, of: entry, &outcome, body)
       }
       let failed = files.filter { !outcome.done.contains($0.file.number) }
-      report(outcome, lost: failed.count, of: entry, patient: patient)
+      report(outcome, failed: failed.map(\.file), of: entry, patient: patient)
       lost += failed.map {
         var file = FileEntry(of: $0.file, in: object.record, problem: outcome.failure)
         file.seriesID = entry.series?.bytes ?? []
@@ -162,12 +162,25 @@ struct FileWalk {
     (error as? RPCError)?.message ?? "\(error)"
   }
 
-  private func report(_ outcome: Outcome, lost: Int, of entry: ObjectEntry, patient: PatientID?) {
+  private func report(
+    _ outcome: Outcome, failed: [ObjectFile], of entry: ObjectEntry, patient: PatientID?
+  ) {
+    let name = outcome.patient.isEmpty ? patient?.shortID ?? "unknown" : outcome.patient
+    let title = "site \(entry.site), patient \(name), series \(entry.series?.shortID ?? "unknown")"
+    // A copy that is removed or replaced is no loss.
+    let ids = failed.filter(\.isVisible).map(\.fileID)
+    let lost = ids.count
+    if lost < failed.count {
+      let count = Units.count(failed.count - lost, "removed or replaced file")
+      findings.remark("\(title): \(count) cannot be opened")
+    }
+    let names = lost < entry.visibleFiles ? " (\(ids.map(\.shortID).joined(separator: " ")))" : ""
     let isUnproven = archive.index.reportFailedReads()
-    let fate = isUnproven ? "cannot be read now" : "lost"
+    let fate = (isUnproven ? "cannot be read now" : "lost") + names
     var faults = lost > 0 ? ["\(Units.count(lost, "file")) \(fate): \(outcome.failure)"] : []
     if let flaw = outcome.flaw { faults.append("its labels are lost: \(flaw)") }
-    if let damaged = outcome.shadows?.damaged.withLock({ $0.sorted() }), !damaged.isEmpty {
+    let sources = lost > 0 ? outcome.shadows?.damaged : outcome.shadows?.mendable
+    if let damaged = sources?.withLock({ $0.sorted() }), !damaged.isEmpty {
       faults.append("damaged in " + damaged.joined(separator: ", "))
     }
     if lost > 0 || isCheck && archive.hasAllSlaves, let absent = outcome.shadows?.absent,
@@ -177,15 +190,15 @@ struct FileWalk {
     }
     if faults.isEmpty { return }
     if isUnproven { findings.unreadFiles += lost } else { findings.lostFiles += lost }
-    let name = outcome.patient.isEmpty ? patient?.shortID ?? "unknown" : outcome.patient
     findings.report(
-      "site \(entry.site), patient \(name), series \(entry.series?.shortID ?? "unknown"): "
+      "\(title): "
         + (faults + (lost == 0 ? ["all its files open"] : [])).joined(separator: "; "),
       [
         "site": .string(entry.site), "patient": .string(outcome.patient),
         "patient_id": .string(patient?.description ?? ""),
         "series_id": .string(entry.series?.description ?? ""),
         "lost_files": JSONValue(isUnproven ? 0 : lost),
+        "lost_file_ids": .array(isUnproven ? [] : ids.map { .string($0.hex) }),
       ])
   }
 

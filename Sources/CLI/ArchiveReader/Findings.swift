@@ -39,9 +39,11 @@ package final class Findings {
   }
 
   /// Prints a message that does not count as a problem, and so does not change the exit code.
-  package func remark(_ text: String) {
+  package func remark(_ text: String, _ facts: KeyValuePairs<String, JSONValue> = [:]) {
     progress.end()
-    output.emit(["type": "remark", "remark": .string(text)])
+    var line: JSONObject = ["type": "remark", "remark": .string(text)]
+    for (key, value) in facts { line[key] = value }
+    output.emit(line)
     output.print(printable(text))
   }
 }

@@ -32,6 +32,8 @@ final class ObjectShadows: Sendable {
   let absent: [String]
   /// The sources whose shadows have failed a MAC.
   let damaged = Locked<Set<String>>([])
+  /// The sources with damage in a stripe that is not lost, which repair can mend.
+  let mendable = Locked<Set<String>>([])
 
   private static let windowBytes = 4 << 20
 
@@ -106,27 +108,44 @@ final class ObjectShadows: Sendable {
 
   private func join(_ stripes: Range<Int>) async throws -> Window {
     let needed = codec.layout.threshold
-    var shadows: [Int: Shadow] = [:]
+    var shares = StripeShares(stripes: stripes, threshold: needed)
+    var answers: [(candidate: Candidate, pieces: [Shadow])] = []
     var rest = candidates[...]
-    while shadows.count < needed, !rest.isEmpty {
-      let asked = rest.prefix(verifiesAll ? rest.count : needed - shadows.count)
+    while case let missing = -shares.coverage.margin, missing > 0, !rest.isEmpty {
+      let asked = rest.prefix(verifiesAll ? rest.count : missing)
       rest = rest.dropFirst(asked.count)
-      await withTaskGroup(of: Shadow?.self) { group in
+      await withTaskGroup(of: (Candidate, [Shadow]?).self) { group in
         for candidate in asked {
-          group.addTask { await blocking { self.read(stripes, of: candidate) } }
+          group.addTask { (candidate, await blocking { self.read(stripes, of: candidate) }) }
         }
-        for await case let shadow? in group { shadows[shadow.index] = shadow }
+        for await (candidate, pieces) in group {
+          guard let pieces else { continue }
+          shares.add(pieces)
+          answers.append((candidate, pieces))
+        }
       }
     }
-    guard shadows.count >= needed else {
-      throw RPCError(
-        .dataLoss, "only \(shadows.count) of the \(needed) shadows that it needs can be read")
+    for (candidate, pieces) in answers { noteDamage(of: candidate, pieces, in: shares.coverage) }
+    guard shares.coverage.margin >= 0 else {
+      let count = needed + shares.coverage.margin
+      throw RPCError(.dataLoss, "only \(count) of the \(needed) shadows that it needs can be read")
     }
-    let bytes = try await compute { [codec, shadows] in try codec.join(Array(shadows.values)) }
+    let bytes = try await compute { [codec, shares] in try codec.join(shares) }
     return Window(range: codec.layout.secretRange(of: stripes), bytes: bytes)
   }
 
-  private func read(_ stripes: Range<Int>, of candidate: Candidate) -> Shadow? {
+  private func noteDamage(of candidate: Candidate, _ pieces: [Shadow], in all: StripeCoverage) {
+    guard candidate.indices.count == 1, pieces.first?.stripes != all.stripes else { return }
+    let source = candidate.copy.store.origin.name
+    damaged.withLock { _ = $0.insert(source) }
+    let hasMendable = all.runs.contains { run in
+      !run.isLost && !pieces.contains { $0.stripes.overlaps(run.stripes) }
+    }
+    if hasMendable { mendable.withLock { _ = $0.insert(source) } }
+  }
+
+  /// Returns the pieces of a copy whose MACs are valid, or nil if its source cannot be read now.
+  private func read(_ stripes: Range<Int>, of candidate: Candidate) -> [Shadow]? {
     var rest = codec.layout.bodyRange(of: stripes)
     var body: [UInt8] = []
     while !rest.isEmpty {
@@ -136,19 +155,15 @@ final class ObjectShadows: Sendable {
       let place =
         candidate.copy.parts[part]
         ?? copies.first { $0.name == candidate.copy.name && $0.parts[part] != nil }?.parts[part]
-      guard let bytes = place?.read(start..<start + count) else {
-        if place?.isUnreadable == true { return nil }
-        break
-      }
-      body += bytes
+      let bytes = place?.read(start..<start + count) ?? []
+      if bytes.isEmpty, place?.isUnreadable == true { return nil }
+      body += bytes + repeatElement(0, count: count - bytes.count)
       rest = rest.dropFirst(count)
     }
     for index in candidate.indices {
-      if let shadow = codec.verify(body, index: index, stripes: stripes) { return shadow }
+      let pieces = codec.goodPieces(of: body, index: index, stripes: stripes)
+      if !pieces.isEmpty { return pieces }
     }
-    if candidate.indices.count == 1 {
-      damaged.withLock { _ = $0.insert(candidate.copy.store.origin.name) }
-    }
-    return nil
+    return []
   }
 }

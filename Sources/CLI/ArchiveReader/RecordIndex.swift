@@ -51,6 +51,8 @@ final class RecordIndex {
   private(set) var emptySources: [String] = []
   /// How often a store has been listed again.
   private(set) var refreshes = 0
+  /// Whether missing segments count as a problem at once. A check first asks if they are needed.
+  var reportsGaps = true
   private let database: Database
   private let findings: Findings
 
@@ -83,7 +85,7 @@ final class RecordIndex {
       return findings.remark("\(origin.name) has no segments")
     }
     stores.append(store)
-    if store.hasGaps {
+    if store.hasGaps, reportsGaps {
       findings.report("\(origin.name) lacks segments", ["source": .string(origin.name)])
     }
     if store.hiddenObjects > 0 {

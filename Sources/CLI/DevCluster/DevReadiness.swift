@@ -75,7 +75,7 @@ package struct DevReadiness: Sendable {
       }
       return .ok
     } catch {
-      return .silent(error.message)
+      return error.reason == .wrongStore ? .problem(error.message) : .silent(error.message)
     }
   }
 

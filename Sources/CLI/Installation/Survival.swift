@@ -9,7 +9,8 @@ package struct Survival {
     var lines = ["It survives a power failure, and the loss of any one store."]
     if stores.count == 3 {
       lines.append(
-        "Any two of the three stores have every file. While one is away, uploads may stop.")
+        "Any two of the three stores have every file. While one is away, uploads are refused;"
+          + " four stores keep them running.")
     }
     if folders.count <= 1 {
       lines.append(

@@ -21,4 +21,16 @@ public struct ShadowName: Sendable {
   /// Returns a new name for a shadow: the 8 bytes of ``prefix``, which stand for the object and the
   /// slave, and 8 random bytes.
   public func make() -> [UInt8] { prefix + Runtime.entropy.bytes(8) }
+
+  private static let holeMark = Array("hole".utf8)
+
+  /// Returns a new name for a shadow with holes: stripes that repair could not rebuild. The masters
+  /// store the name, so they know of the loss after any restart.
+  public func makeWithHoles() -> [UInt8] { prefix + Self.holeMark + Runtime.entropy.bytes(4) }
+
+  /// Whether a name says that its shadow has holes. A random name may do so by chance; repair then
+  /// replaces that shadow.
+  public static func hasHoles(_ name: [UInt8]) -> Bool {
+    name.dropFirst(prefixBytes).starts(with: holeMark)
+  }
 }

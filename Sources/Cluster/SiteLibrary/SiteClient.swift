@@ -172,8 +172,10 @@ package struct SiteClient: Sendable {
     return try await Backoff(first: .milliseconds(100), longest: .seconds(1)).run(body) {
       guard let error = $0 as? RPCError, Instant.now < deadline else { return false }
       if [.queueFull, .overloaded, .tooManyCalls].contains(error.reason) { return true }
-      return error.code == .unavailable
-        && ![.notEnoughShadows, .mastersUnreachable].contains(error.reason)
+      let lasting: [Reason?] = [
+        .notEnoughShadows, .notEnoughSlaves, .notEnoughDomains, .mastersUnreachable,
+      ]
+      return error.code == .unavailable && !lasting.contains(error.reason)
     }
   }
 }

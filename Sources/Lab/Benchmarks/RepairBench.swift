@@ -206,7 +206,7 @@ struct RepairBench: Sendable {
       MasterCloudMethods.changeSlave,
       ChangeSlaveRequest(change: .setCondition(decision)))
     _ = try await connection.channel(to: slaves[2].address, role: .slave).unary(
-      SlaveCloudMethods.startScrub, Empty(), CallOptions(timeout: .seconds(30)))
+      SlaveCloudMethods.startScrub, StartScrubRequest(), CallOptions(timeout: .seconds(30)))
   }
 
   /// Flips a bit every 2 KiB in all segments while the daemon has them open.

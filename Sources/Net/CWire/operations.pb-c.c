@@ -109,7 +109,7 @@ void   sfmedir__v1__list_sites_reply__init
   static const Sfmedir__V1__ListSitesReply init_value = SFMEDIR__V1__LIST_SITES_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[30] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[31] =
 {
   {
     "node",
@@ -471,6 +471,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "wrong_store",
+    31,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveHealth, wrong_store),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   1,   /* field[1] = address */
@@ -502,12 +514,13 @@ static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   5,   /* field[5] = stored_bytes */
   21,   /* field[21] = unknown_shadows */
   26,   /* field[26] = version */
+  30,   /* field[30] = wrong_store */
   14,   /* field[14] = zone */
 };
 static const ProtobufCIntRange sfmedir__v1__slave_health__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 30 }
+  { 0, 31 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
 {
@@ -517,7 +530,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
   "Sfmedir__V1__SlaveHealth",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveHealth),
-  30,
+  31,
   sfmedir__v1__slave_health__field_descriptors,
   sfmedir__v1__slave_health__field_indices_by_name,
   1,  sfmedir__v1__slave_health__number_ranges,
@@ -1376,7 +1389,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__explained_shadow__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__explained_shadow__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__explain_object_reply__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__explain_object_reply__field_descriptors[14] =
 {
   {
     "record",
@@ -1534,12 +1547,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_object_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lost_file_ids",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ExplainObjectReply, n_lost_file_ids),
+    offsetof(Sfmedir__V1__ExplainObjectReply, lost_file_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__explain_object_reply__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
   3,   /* field[3] = good */
   9,   /* field[9] = last_problem */
   4,   /* field[4] = losses_survived */
+  13,   /* field[13] = lost_file_ids */
   11,   /* field[11] = missing */
   6,   /* field[6] = most_in_a_rack */
   7,   /* field[7] = most_in_a_zone */
@@ -1554,7 +1580,7 @@ static const ProtobufCIntRange sfmedir__v1__explain_object_reply__number_ranges[
 {
   { 1, 0 },
   { 4, 2 },
-  { 0, 13 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__explain_object_reply__descriptor =
 {
@@ -1564,7 +1590,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__explain_object_reply__descriptor =
   "Sfmedir__V1__ExplainObjectReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ExplainObjectReply),
-  13,
+  14,
   sfmedir__v1__explain_object_reply__field_descriptors,
   sfmedir__v1__explain_object_reply__field_indices_by_name,
   2,  sfmedir__v1__explain_object_reply__number_ranges,
@@ -1635,7 +1661,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__list_endangered_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__endangered_object__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__endangered_object__field_descriptors[10] =
 {
   {
     "object_id",
@@ -1745,11 +1771,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__endangered_object__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lost_file_ids",
+    10,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__EndangeredObject, n_lost_file_ids),
+    offsetof(Sfmedir__V1__EndangeredObject, lost_file_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__endangered_object__field_indices_by_name[] = {
   7,   /* field[7] = files */
   3,   /* field[3] = good */
   4,   /* field[4] = losses_survived */
+  9,   /* field[9] = lost_file_ids */
   5,   /* field[5] = missing */
   0,   /* field[0] = object_id */
   6,   /* field[6] = problem */
@@ -1760,7 +1799,7 @@ static const unsigned sfmedir__v1__endangered_object__field_indices_by_name[] = 
 static const ProtobufCIntRange sfmedir__v1__endangered_object__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__endangered_object__descriptor =
 {
@@ -1770,7 +1809,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__endangered_object__descriptor =
   "Sfmedir__V1__EndangeredObject",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__EndangeredObject),
-  9,
+  10,
   sfmedir__v1__endangered_object__field_descriptors,
   sfmedir__v1__endangered_object__field_indices_by_name,
   1,  sfmedir__v1__endangered_object__number_ranges,

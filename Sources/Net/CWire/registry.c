@@ -143,6 +143,7 @@ static const sfm_registered_message messages[] = {
   {"scs", &sfmedir__v1__block_range__descriptor},
   {"scs", &sfmedir__v1__list_blocks_reply__descriptor},
   {"scs", &sfmedir__v1__slave_status_reply__descriptor},
+  {"scs", &sfmedir__v1__start_scrub_request__descriptor},
   {"operations", &sfmedir__v1__slave_health__descriptor},
   {"operations", &sfmedir__v1__repair_status__descriptor},
   {"operations", &sfmedir__v1__cluster_status_reply__descriptor},

@@ -91,6 +91,12 @@ void   sfmedir__v1__slave_status_reply__init
   static const Sfmedir__V1__SlaveStatusReply init_value = SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__start_scrub_request__init
+                     (Sfmedir__V1__StartScrubRequest         *message)
+{
+  static const Sfmedir__V1__StartScrubRequest init_value = SFMEDIR__V1__START_SCRUB_REQUEST__INIT;
+  *message = init_value;
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[3] =
 {
   {
@@ -1170,6 +1176,44 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__start_scrub_request__field_descriptors[1] =
+{
+  {
+    "is_new_disk",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StartScrubRequest, is_new_disk),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__start_scrub_request__field_indices_by_name[] = {
+  0,   /* field[0] = is_new_disk */
+};
+static const ProtobufCIntRange sfmedir__v1__start_scrub_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__start_scrub_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StartScrubRequest",
+  "StartScrubRequest",
+  "Sfmedir__V1__StartScrubRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StartScrubRequest),
+  1,
+  sfmedir__v1__start_scrub_request__field_descriptors,
+  sfmedir__v1__start_scrub_request__field_indices_by_name,
+  1,  sfmedir__v1__start_scrub_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__start_scrub_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCMethodDescriptor sfmedir__v1__slave_cloud__method_descriptors[11] =
 {
   { "PutShadow", &sfmedir__v1__put_shadow_header__descriptor, &sfmedir__v1__put_shadow_reply__descriptor },
@@ -1177,7 +1221,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__slave_cloud__method_descript
   { "DeleteShadows", &sfmedir__v1__shadow_names__descriptor, &sfmedir__v1__empty__descriptor },
   { "RestoreShadows", &sfmedir__v1__shadow_names__descriptor, &sfmedir__v1__shadow_names__descriptor },
   { "ListShadows", &sfmedir__v1__list_shadows_request__descriptor, &sfmedir__v1__list_shadows_reply__descriptor },
-  { "StartScrub", &sfmedir__v1__empty__descriptor, &sfmedir__v1__empty__descriptor },
+  { "StartScrub", &sfmedir__v1__start_scrub_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "SlaveStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__slave_status_reply__descriptor },
   { "PutBlocks", &sfmedir__v1__put_blocks_header__descriptor, &sfmedir__v1__empty__descriptor },
   { "GetBlock", &sfmedir__v1__block_request__descriptor, &sfmedir__v1__block_header__descriptor },

@@ -21,7 +21,7 @@ struct DataFolder: Sendable {
     guard let lost else { return free }
     throw RPCError(
       .storageFailed,
-      "\(node): \(lost) is gone or was replaced; bring it back, or restart the slave to refill it")
+      "\(node): \(lost) is gone or was replaced; bring it back, or restart the slave")
   }
 
   /// Refuses a shadow or a block before its bytes arrive if the folder is gone, or the disk is

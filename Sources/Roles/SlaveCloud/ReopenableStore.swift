@@ -14,6 +14,10 @@ final class ReopenableStore: Sendable {
   private let disk: any Disk
   private let configuration: SegmentStoreConfiguration
   private let logger: Logger
+  /// The folder of the slave's store of shadows, which shows whether the disk is still the same.
+  private let dataFolder: String
+  /// The identity of the store in `dataFolder`, or nil if it could not be read.
+  private let identity: [UInt8]?
   private struct State {
     var store: SegmentStore
     var trash: Trash
@@ -30,14 +34,17 @@ final class ReopenableStore: Sendable {
 
   /// Opens the segments, which blocks on the disk.
   init(
-    directory: String, disk: any Disk, configuration: SegmentStoreConfiguration, logger: Logger
+    directory: String, below dataFolder: String? = nil, disk: any Disk,
+    configuration: SegmentStoreConfiguration, logger: Logger
   ) throws(SegmentStoreError) {
+    self.dataFolder = dataFolder ?? directory
     self.directory = directory
     self.disk = disk
     self.configuration = configuration
     self.logger = logger
     let (store, report) = try SegmentStore.open(
       directory: directory, disk: disk, configuration: configuration)
+    identity = try? SegmentStore.identity(in: dataFolder ?? directory, disk: disk)
     let folder = try? disk.status(of: directory, followingLinks: true)
     state = Locked(State(store: store, trash: Trash(in: store), report: report, folder: folder))
     log(report)
@@ -93,10 +100,17 @@ final class ReopenableStore: Sendable {
     reply.bucket = bucket
   }
 
-  private func log(_ report: RecoveryReport) {
+  /// Records damaged records for the masters. Deleted ones need no repair.
+  func noteBad(_ keys: [[UInt8]]) {
+    let trash = trash
+    let used = keys.filter { ShadowParts.name(ofKey: $0).map(trash.contains) == false }
     scrub.withLock { state in
-      for key in report.damages.compactMap(\.key) { state.addBad(key) }
+      for key in used { state.addBad(key) }
     }
+  }
+
+  private func log(_ report: RecoveryReport) {
+    noteBad(report.damages.compactMap(\.key))
     if report.rebuiltSegments > 0 {
       logger.notice("rebuilt from the bucket", metadata: ["segments": "\(report.rebuiltSegments)"])
     }
@@ -144,8 +158,12 @@ final class ReopenableStore: Sendable {
     let disk = disk
     let configuration = configuration
     do {
-      let (store, report) = try await blocking {
-        try SegmentStore.open(directory: directory, disk: disk, configuration: configuration)
+      let (store, report) = try await blocking { [identity, dataFolder] in
+        // The failed disk may be unmounted, and no new store must be made in its place.
+        if let identity, try SegmentStore.identity(in: dataFolder, disk: disk) != identity {
+          throw SegmentStoreError.invalidConfiguration("\(dataFolder) no longer has its store")
+        }
+        return try SegmentStore.open(directory: directory, disk: disk, configuration: configuration)
       }
       let folder = await blocking { try? disk.status(of: directory, followingLinks: true) }
       let trash = Trash(in: store)

@@ -225,9 +225,9 @@ struct SegmentMaintenance: Sendable {
         "scrubbing found damage",
         metadata: ["damage": "\(finding.damage)", "shadows": "\(finding.keys.count)"])
     }
+    segments.noteBad(step.findings.flatMap(\.keys))
     segments.scrub.withLock { state in
       state.findings += step.findings.count
-      for name in step.findings.flatMap(\.keys) { state.addBad(name) }
       state.progress.sizeBytes += step.sizeBytes
       if let next = step.next {
         state.progress.position = next

@@ -94,11 +94,27 @@ final class ShadowParts: Sendable {
 
   /// Returns the first bytes of the range, at most one piece and without verifying them. Nil if
   /// they do not exist.
-  func read(_ name: [UInt8], _ range: Range<Int>) async throws(SegmentStoreError) -> [UInt8]? {
+  ///
+  /// A damaged shadow returns what is left of it, with zeros for a part that is lost. The masters
+  /// can still use its other stripes.
+  func read(_ name: [UInt8], _ range: Range<Int>, onDamage: () -> Void)
+    async throws(SegmentStoreError) -> [UInt8]?
+  {
     let (part, start) = range.lowerBound.quotientAndRemainder(dividingBy: Self.partBytes)
     let count = min(range.count, Self.partBytes - start)
     guard part <= UInt32.max else { return nil }
-    return try await store.readUnverified(key: Self.key(name, part), range: start..<start + count)
+    let key = Self.key(name, part)
+    guard store.contains(key: key) else {
+      guard sizeBytes(of: name) == nil, let lastKey = keys(of: name).last,
+        case .part(let last, _) = StoredKey(lastKey), part <= last + 1
+      else { return nil }
+      return Array(repeating: 0, count: min(count, SegmentStore.pieceSizeBytes))
+    }
+    do { return try await store.readUnverified(key: key, range: start..<start + count) } catch {
+      guard case .damaged = error else { throw error }
+      onDamage()
+      return try await store.salvage(key: key, range: start..<start + count)
+    }
   }
 
   /// Deletes all records of a shadow. The first part goes first, which stops a write that still

@@ -11,16 +11,24 @@ extension NodeDaemon {
   package static func slave(_ path: String) throws -> NodeDaemon {
     let settings = try SlaveSettings(path: path)
     return NodeDaemon(.slave, settings.common, summary: try settings.check()) { node, router in
-      // Opening may read every segment, which must not block an event loop.
-      let service = try await blocking {
-        let service = try SlaveService(
-          node: settings.common.node, directory: settings.dataDirectory,
-          configuration: settings.segments, journalBucket: settings.journalBucket,
-          maintenance: settings.maintenance,
-          audit: node.audit, workers: node.workers)
-        if settings.segments.bucket != nil { try Runtime.disk.write([], to: settings.bucketMark) }
-        return service
+      let store = settings.store
+      let open: @Sendable () throws -> SlaveService = {
+        try store.opening {
+          try SlaveService(
+            node: settings.common.node, directory: settings.dataDirectory,
+            configuration: settings.segments, journalBucket: settings.journalBucket,
+            maintenance: settings.maintenance,
+            audit: node.audit, workers: node.workers)
+        }
       }
+      if let refusal = try await blocking({ try store.refusal() }) {
+        let waiting = WaitingSlave(refusal, store: store, workers: node.workers, open: open)
+        node.selfCheck.need("its store") { _ = try waiting.service() }
+        waiting.register(on: &router)
+        return waiting
+      }
+      // Opening may read every segment, which must not block an event loop.
+      let service = try await blocking { try open() }
       service.register(on: &router)
       return service
     }
@@ -47,7 +55,13 @@ private struct SlaveSettings: Sendable {
 
   /// The path of a file which shows that this node has had segments. Without it, a mistyped or
   /// unmounted data folder would be rebuilt from the bucket, and that would fence the real folder.
-  var bucketMark: String { common.stateDirectory + "/has-segments" }
+  var bucketMark: String { KnownStore.path(in: common.stateDirectory) }
+
+  var store: KnownStore {
+    KnownStore(
+      node: common.node, stateDirectory: common.stateDirectory, directory: dataDirectory,
+      hasBucket: segments.bucket != nil)
+  }
 
   var segments = SegmentStoreConfiguration()
   var journalBucket: BucketOptions?

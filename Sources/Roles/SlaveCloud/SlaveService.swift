@@ -63,7 +63,8 @@ public final class SlaveService: Sendable {
     ofJournal.maximumSegmentSizeBytes = min(configuration.maximumSegmentSizeBytes, 64 << 20)
     let journalPath = "\(directory)/\(StoreCopy.journalFolder)"
     let journal = try ReopenableStore(
-      directory: journalPath, disk: disk, configuration: ofJournal, logger: logger)
+      directory: journalPath, below: directory, disk: disk, configuration: ofJournal, logger: logger
+    )
     folder = DataFolder(
       node: node, path: directory, disk: disk, stores: [segments, journal],
       reserveBytes: settings.reserveBytes)
@@ -111,50 +112,33 @@ public final class SlaveService: Sendable {
     marks.follow(voters: bulletin.voters)
   }
 
-  public func register(on router: inout Router) {
-    router.streaming(SlaveCloudMethods.putShadow) { try await self.putShadow($0) }
-    router.streaming(SlaveCloudMethods.getShadow) { try await self.getShadow($0) }
-    router.unary(SlaveCloudMethods.deleteShadows) { request, context in
-      try await self.changing(request.names, context) {
-        try await self.delete($0, in: $1, by: context.identity.node)
-      }
+  func startScrub() throws(RPCError) {
+    guard maintenance.configuration.scrubBytesPerSecond > 0 else {
+      throw RPCError(.scrubOff, "\(node): scrubbing is off (scrub_mib_per_second = 0)")
     }
-    router.unary(SlaveCloudMethods.restoreShadows) { request, context in
-      try await self.changing(request.names, context) {
-        ShadowNames(names: try await $1.trash.restore($0))
-      }
+    for job in [maintenance, journalMaintenance] {
+      job.segments.scrub.withLock { $0.isRequested = true }
+      job.wakeup.signal()
     }
-    router.streaming(SlaveCloudMethods.putBlocks) { try await self.putBlocks($0) }
-    router.streaming(SlaveCloudMethods.getBlock) { try await self.getBlock($0) }
-    router.unary(SlaveCloudMethods.listBlocks) { request, _ in self.blocks.list(after: request.key)
+  }
+
+  func status(for context: CallContext) async throws -> SlaveStatusReply {
+    if context.identity.role == .master { readyAt.withLock { $0 = min($0, .now) } }
+    // Ask the disk first, because that may take time. If the folder is gone, the call fails, so
+    // that masters count the slave's shadows as unavailable.
+    return status(freeBytes: try await folder.freeSpaceBytes())
+  }
+
+  func keep(_ mark: MasterMark, _ context: CallContext) async throws {
+    guard marks.see(mark, from: context.identity.node) else { throw noVoter(context) }
+    do { try await marks.save(in: store) } catch let error as SegmentStoreError {
+      throw error.rpcError(node)
     }
-    router.unary(SlaveCloudMethods.listShadows) { request, _ in
-      if !request.prefixes.isEmpty { return try self.find(request.prefixes) }
-      return request.bad ? self.listBadShadows(request) : self.listShadows(request)
-    }
-    router.unary(SlaveCloudMethods.startScrub) { _, _ in
-      guard self.maintenance.configuration.scrubBytesPerSecond > 0 else {
-        throw RPCError(.scrubOff, "\(self.node): scrubbing is off (scrub_mib_per_second = 0)")
-      }
-      for job in [self.maintenance, self.journalMaintenance] {
-        job.segments.scrub.withLock { $0.isRequested = true }
-        job.wakeup.signal()
-      }
-      return Empty()
-    }
-    router.unary(SlaveCloudMethods.slaveStatus) { _, context in
-      if context.identity.role == .master { self.readyAt.withLock { $0 = min($0, .now) } }
-      // Ask the disk first, because that may take time. If the folder is gone, the call fails, so
-      // that masters count the slave's shadows as unavailable.
-      return self.status(freeBytes: try await self.folder.freeSpaceBytes())
-    }
-    router.unary(SlaveCloudMethods.keepMark) { mark, context in
-      guard self.marks.see(mark, from: context.identity.node) else { throw self.noVoter(context) }
-      do { try await self.marks.save(in: self.store) } catch let error as SegmentStoreError {
-        throw error.rpcError(self.node)
-      }
-      return Empty()
-    }
+  }
+
+  func list(_ request: ListShadowsRequest) throws -> ListShadowsReply {
+    if !request.prefixes.isEmpty { return try find(request.prefixes) }
+    return request.bad ? listBadShadows(request) : listShadows(request)
   }
 
   private func noVoter(_ context: CallContext) -> RPCError {
@@ -162,7 +146,7 @@ public final class SlaveService: Sendable {
       .notAVoter, "\(node) does not know \(context.identity.node) as a voter of the masters' log")
   }
 
-  private func putShadow(_ call: ServerCall<PutShadowHeader, PutShadowReply>) async throws {
+  func putShadow(_ call: ServerCall<PutShadowHeader, PutShadowReply>) async throws {
     let header = try await call.receiveMessage()
     try check(header.name)
     if let mark = header.mark { marks.see(mark, from: call.context.identity.node) }
@@ -210,7 +194,7 @@ public final class SlaveService: Sendable {
     return isNew
   }
 
-  private func getShadow(_ call: ServerCall<GetShadowRequest, GetShadowHeader>) async throws {
+  func getShadow(_ call: ServerCall<GetShadowRequest, GetShadowHeader>) async throws {
     let request = try await call.receiveMessage()
     let names = request.names
     try checkCount(names)
@@ -254,7 +238,8 @@ public final class SlaveService: Sendable {
       }
       try await call.send(GetShadowHeader(bodyBytes: UInt64(range.count)))
       while !range.isEmpty {
-        guard let piece = try await segments.parts.read(name, range) else { throw missing }
+        let piece = try await segments.parts.read(name, range) { segments.noteBad([name]) }
+        guard let piece else { throw missing }
         try await call.send(bulk: piece)
         range = range.dropFirst(piece.count)
       }
@@ -262,13 +247,13 @@ public final class SlaveService: Sendable {
       // The bucket's worker logs this problem, once.
       throw SegmentStoreError.bucket(problem).rpcError(node)
     } catch let error as SegmentStoreError {
-      if case .damaged = error { segments.scrub.withLock { $0.addBad(name) } }
+      if case .damaged = error { segments.noteBad([name]) }
       logger.error("shadow cannot be read", metadata: ["reason": "\(error)"])
       throw error.rpcError(node)
     }
   }
 
-  private func putBlocks(_ call: ServerCall<PutBlocksHeader, Empty>) async throws {
+  func putBlocks(_ call: ServerCall<PutBlocksHeader, Empty>) async throws {
     let header = try await call.receiveMessage()
     let names = header.blocks.compactMap { BlockName($0.name) }
     let count = header.blocks.reduce(UInt64(0)) { $0.addingClamped($1.sizeBytes) }
@@ -298,7 +283,7 @@ public final class SlaveService: Sendable {
     try await call.send(Empty())
   }
 
-  private func getBlock(_ call: ServerCall<BlockRequest, BlockHeader>) async throws {
+  func getBlock(_ call: ServerCall<BlockRequest, BlockHeader>) async throws {
     let request = try await call.receiveMessage()
     let key = request.key
     let asked = request.ranges.reduce(0) { $0 + Int($1.length) }
@@ -321,7 +306,7 @@ public final class SlaveService: Sendable {
   }
 
   /// Runs a change of these shadows, or of these blocks. Throws unless the caller is a voter.
-  private func changing<Reply>(
+  func changing<Reply>(
     _ names: [[UInt8]], _ context: CallContext,
     _ change: (Set<[UInt8]>, ReopenableStore) async throws -> Reply
   ) async throws -> Reply {
@@ -340,7 +325,7 @@ public final class SlaveService: Sendable {
     }
   }
 
-  private func delete(_ names: Set<[UInt8]>, in target: ReopenableStore, by master: String)
+  func delete(_ names: Set<[UInt8]>, in target: ReopenableStore, by master: String)
     async throws -> Empty
   {
     // Shadows may have expired since the last check.

@@ -79,14 +79,83 @@ public struct ShadowCodec: Sendable {
     guard (1...255).contains(index), body.count == layout.bodyRange(of: stripes).count else {
       return nil
     }
-    let isValid = withArrays([body]) { start in
-      places(of: stripes).allSatisfy { place in
+    guard validity(of: body, index, stripes).allSatisfy({ $0 }) else { return nil }
+    return Shadow(index: index, stripes: stripes, body: body)
+  }
+
+  /// Checks bytes from a slave stripe by stripe, and returns the pieces whose MACs are valid, in
+  /// order. Returns none if the length is wrong.
+  public func goodPieces(of body: [UInt8], index: Int, stripes: Range<Int>) -> [Shadow] {
+    guard (1...255).contains(index), body.count == layout.bodyRange(of: stripes).count else {
+      return []
+    }
+    let isValid = validity(of: body, index, stripes)
+    let unverified = Shadow(index: index, stripes: stripes, body: body)
+    return isValid.split(separator: false).map { run in
+      cut(unverified, to: stripes.dropFirst(run.startIndex).prefix(run.count))
+    }
+  }
+
+  private func validity(of body: [UInt8], _ index: Int, _ stripes: Range<Int>) -> [Bool] {
+    withArrays([body]) { start in
+      places(of: stripes).map { place in
         let stored = Array(body[place.share.upperBound...].prefix(AES256GCM.macBytes))
         return constantTimeEqual(mac(of: start[0] + place.share.lowerBound, index, place), stored)
       }
     }
-    guard isValid else { return nil }
-    return Shadow(index: index, stripes: stripes, body: body)
+  }
+
+  /// Returns some of the stripes of a piece.
+  private func cut(_ piece: Shadow, to stripes: Range<Int>) -> Shadow {
+    if stripes == piece.stripes { return piece }
+    let start = layout.bodyRange(of: piece.stripes).lowerBound
+    let range = layout.bodyRange(of: stripes)
+    return Shadow(
+      index: piece.index, stripes: stripes,
+      body: Array(piece.body[range.lowerBound - start..<range.upperBound - start]))
+  }
+
+  /// Returns the pieces that are good in a run of the shares' coverage, cut to these stripes.
+  private func pieces(of shares: StripeShares, in stripes: Range<Int>) -> [Shadow] {
+    shares.pieces.filter { $0.stripes.overlaps(stripes) }.map { cut($0, to: stripes) }
+  }
+
+  /// Joins each stripe from the shadows that are good in it, and returns the bytes of the encrypted
+  /// object. Throws if a stripe is lost.
+  ///
+  /// - Parameter stripes: some of the shares' stripes, or nil for all.
+  public func join(_ shares: StripeShares, in stripes: Range<Int>? = nil) throws(ShadowError)
+    -> [UInt8]
+  {
+    let wanted = stripes ?? shares.stripes
+    var secret: [UInt8] = []
+    for run in shares.coverage.runs where run.stripes.overlaps(wanted) {
+      let bytes = try join(pieces(of: shares, in: run.stripes.clamped(to: wanted)))
+      if secret.isEmpty { secret = bytes } else { secret += bytes }
+    }
+    return secret
+  }
+
+  /// Returns the bytes of one shadow for the shares' stripes. It keeps that shadow's good stripes,
+  /// and restores each other stripe from the shadows that are good in it.
+  ///
+  /// - Parameter mayBeHole: whether a lost stripe may be filled with zeros, which no MAC matches.
+  ///   Any other lost stripe makes the call throw.
+  public func mend(_ index: Int, from shares: StripeShares, mayBeHole: (Int) -> Bool)
+    throws(ShadowError) -> [UInt8]
+  {
+    var body: [UInt8] = []
+    for run in shares.coverage.runs {
+      let good = pieces(of: shares, in: run.stripes)
+      if let own = good.first(where: { $0.index == index }) {
+        body += own.body
+      } else if run.isLost, run.stripes.allSatisfy(mayBeHole) {
+        body += repeatElement(0, count: layout.bodyRange(of: run.stripes).count)
+      } else {
+        body += try repair(index, from: good).body
+      }
+    }
+    return body
   }
 
   /// Joins pieces of shadows, and returns the bytes of the encrypted object in their stripes. Uses

@@ -154,7 +154,7 @@ import Testing
         "replacement", "given_up", "host", "rack", "zone", "reserve_bytes", "bad_shadows",
         "placed_shadows", "garbage_shadows", "distrusted", "last_audit_milliseconds",
         "unknown_shadows", "last_full_scrub_milliseconds", "scrubbed_bytes", "deleted_shadows",
-        "scrub_findings", "version", "awaits_audit",
+        "scrub_findings", "version", "awaits_audit", "wrong_store",
       ])
     slave.freeBytes = 11
     slave.reserveBytes = 10

@@ -49,7 +49,7 @@ import Testing
 
   /// For instance if there are too few slaves, waiting for ten minutes does not help.
   @Test func errorsThatNeedAnOperatorAreRepeatedOnlyBriefly() async {
-    let few = RPCError(.notEnoughSlaves, "two slaves")
+    let few = RPCError(.slavesAway, "two slaves")
     let (count, error) = await attempts(
       .ofCalls, seconds: 3600, failingWith: Array(repeating: few, count: 1000))
     #expect(error == few && count > 1)

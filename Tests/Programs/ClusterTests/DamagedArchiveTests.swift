@@ -277,9 +277,11 @@ private struct StoppedArchive {
       while offsets.count < 100 / rounds { offsets.insert(random.uniform(below: size)) }
       try await damaging(offsets.map { Place(path: path, offset: $0) }) {
         let check = try await cluster.readArchive("check")
-        #expect(check.status == 1 && check.summary["files"]?.number == 6, check.comment)
+        #expect(check.summary["files"]?.number == 6, check.comment)
+        // One byte may be in a record that nothing uses, which is only a remark.
+        #expect(check.status == 1 || offsets.count == 1, check.comment)
         var missed = offsets
-        for problem in check.problems {
+        for problem in check.lines {
           guard let start = problem["offset"]?.number, let count = problem["size_bytes"]?.number
           else { continue }
           let range = UInt64(start)..<UInt64(start + count)

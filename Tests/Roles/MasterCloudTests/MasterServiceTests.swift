@@ -110,10 +110,15 @@ import Testing
     let harness = try await MasterHarness(
       slaves: 4, sharing: Sharing(threshold: 3, shadowCount: 4))
     await harness.slaves[0].kill()
-    let error = await rpcError {
-      try await SampleObject(seed: 1, bytes: 1000).put(on: harness.owner)
+    for reason in [Reason.slavesAway, .notEnoughSlaves] {
+      let error = await rpcError {
+        try await SampleObject(seed: 1, bytes: 1000).put(on: harness.owner)
+      }
+      #expect(error?.code == .unavailable && error?.reason == reason)
+      #expect(error?.message.hasPrefix("scs-1 ") == true)
+      try await harness.master.poller.poll()
+      harness.clock.advance(seconds: 6)
     }
-    #expect(error?.code == .unavailable && error?.reason == .notEnoughSlaves)
     #expect(try await harness.status().files == 0)
   }
 

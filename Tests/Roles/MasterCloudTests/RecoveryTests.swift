@@ -99,8 +99,8 @@ private let moves = [
       deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 60_000_000_000)
     let sharing = try await OpenedSharing(stored, keys: harness.keys)
     guard
-      case .shadow(let shadow) = await harness.master.reader.check(
-        old, sharing, within: context)
+      case .shadow(let shadow) = await harness.master.reader.read(
+        .init(placement: old, sharing: sharing, stripes: sharing.layout.stripes), within: context)
     else {
       Issue.record("the shadow cannot be read")
       return

@@ -16,9 +16,10 @@ struct ArchiveOptions: ParsableArguments, Sendable {
 
   static let resultHelp = """
     JSON: a line {"type":"problem"} for each fault with problem, and if known source, file, \
-    offset, size_bytes, or site, patient, patient_id, series_id, lost_files; lines \
-    {"type":"remark"} with remark; then one {"type":"summary"} with files, lost_files, \
-    unread_files, problems, read_bytes, ends_at_milliseconds.
+    offset, size_bytes, or site, patient, patient_id, series_id, lost_files, lost_file_ids; lines \
+    {"type":"remark"} with remark, and for damage in unused bytes source, file, offset, \
+    size_bytes; then one {"type":"summary"} with files, lost_files, unread_files, \
+    problems, read_bytes, ends_at_milliseconds.
     Exit codes: 0 all is well; 1 something is lost, damaged or unproven; 65 the key is mistyped, \
     or the archive has a later format; 66 there is no archive; 69 a source cannot be read now, or \
     its daemon runs; 74 an output exists or cannot be written; 77 the key belongs to another \

@@ -11,7 +11,7 @@ struct CheckCommand: ToolCommand {
     abstract: "Prove that the recovery sheet restores every file.",
     discussion: """
       Verifies all bytes on the slaves, and opens each file in memory. It names damage by patient \
-      and series.
+      and series. Damage in bytes that nothing uses any more, as after a repair, is only a remark.
 
       \(ArchiveOptions.help)
 
@@ -58,7 +58,7 @@ struct CheckCommand: ToolCommand {
       let archive = try Archive(
         options.sources(buckets), key: options.recoveryKey(output), before: nil,
         workFolder: workFolder,
-        findings: findings)
+        findings: findings, isCheck: true)
       let chosen = part.flatMap { ArchivePart($0) }
       try await ArchiveCheck(archive, archive.buildState(of: chosen), part: chosen).run()
       let text =

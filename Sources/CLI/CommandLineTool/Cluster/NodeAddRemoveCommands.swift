@@ -20,8 +20,9 @@ struct NodeAddCommand: ClusterCommand {
       A single master becomes one of two in two steps: add the witness, then the second master. \
       For a slave that was added before, the command changes address and failure domains.
 
-      With only a name, the command puts a slave that was drained or declared lost back into \
-      service. Shadows that were rebuilt elsewhere in the meantime are deleted from it.
+      With only a name, the command puts a slave back into service: one that was drained, \
+      declared lost or distrusted, or that has a new, empty disk. Repair fills a new disk. Shadows \
+      that were rebuilt elsewhere in the meantime are deleted from the slave.
 
       EXAMPLE
         sfmedir admin node add scs-6 --role scs --address scs-6.example:7431 --rack b

@@ -163,7 +163,7 @@ struct NodeReplaceCommand: ClusterCommand {
 }
 
 extension NodeAddCommand {
-  /// Puts a slave that was drained or declared lost back into service.
+  /// Puts a slave back into service: one that was drained, lost or distrusted, or has a new disk.
   func activate(_ slave: String, _ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let decision = SetSlaveConditionRequest(slave: slave, condition: .active)
@@ -203,7 +203,8 @@ struct NodeScrubCommand: ClusterCommand {
     _ = try await cluster.remote(
       .slave, at: cluster.channel(to: address, role: .slave, node: slave)
     )
-    .call(SlaveCloudMethods.startScrub, Empty(), during: "starting the scrub of \(slave)")
+    .call(
+      SlaveCloudMethods.startScrub, StartScrubRequest(), during: "starting the scrub of \(slave)")
     output.emit(["type": "slave", "node": .string(slave)])
     output.print("\(slave): scrub started; see 'sfmedir admin node list'")
     return .success

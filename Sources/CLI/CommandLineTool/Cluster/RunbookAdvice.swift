@@ -13,11 +13,23 @@ extension ClusterReport {
       guard let page = runbook(for: daemon) else { continue }
       names[page, default: []].append(daemon.name)
     }
-    var lines = names.sorted { $0.key < $1.key }.map { entry in
+    var lines = (state?.slaves ?? []).compactMap(Self.advice(for:))
+    lines += names.sorted { $0.key < $1.key }.map { entry in
       "\(entry.value.joined(separator: ", ")): see the runbook \(entry.key)"
     }
     if state == nil { lines.append("no leading master answers: see the runbook link-down") }
     return lines
+  }
+
+  /// Returns the command for a slave that waits for an operator's word, or nil for other slaves.
+  private static func advice(for slave: SlaveHealth) -> String? {
+    let command = "run 'sfmedir admin node add \(slave.node)'"
+    if slave.condition == .lost { return nil }
+    if slave.wrongStore {
+      return "\(slave.message): mount its disk; if the disk is new and empty, \(command)"
+    }
+    guard slave.reachable, slave.distrusted else { return nil }
+    return "\(slave.node) has lost many shadows: if its disk is new or sound, \(command)"
   }
 
   /// Returns the runbook for a daemon, or nil if the daemon works or another line names a runbook.

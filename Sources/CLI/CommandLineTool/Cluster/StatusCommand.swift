@@ -31,7 +31,8 @@ struct StatusCommand: ClusterCommand {
       a line {"type":"alarm"} for each open alarm, and {"type":"acknowledged"} for each closed one \
       of the last 30 days, with node, \(RaisedAlarm.keys); \
       a line {"type":"slave"} for each slave with state (ok, full, bad shadows, \
-      distrusted, read-only, draining, drained, unreachable, given up, lost), problem, \
+      distrusted, read-only, draining, drained, unreachable, wrong store, given up, lost), \
+      problem, \
       \(SlaveHealth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
       files, removed_files, file_bytes, shadows, pending_uploads, pending_deletions, \
       applied_index, level, upgrade_unfinished, upgrade_awaits, repair \

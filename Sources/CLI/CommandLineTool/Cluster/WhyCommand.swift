@@ -26,14 +26,15 @@ struct WhyCommand: ClusterCommand {
       which count files. With an id, a line {"type":"shadow"} for each shadow with \
       \(ExplainedShadow.keys); then one {"type":"object"} with id, object_id, site, files, \
       objects, epoch, sealed_bytes, stored_at_milliseconds, shadows, good, losses_survived, \
-      missing, most_on_a_host, most_in_a_rack, most_in_a_zone, plan, last_problem, verified.
+      missing, lost_file_ids, most_on_a_host, most_in_a_rack, most_in_a_zone, plan, last_problem, \
+      verified.
 
       Exit codes: 0 nothing is listed, or the id's shadows are all good; 1 otherwise; 66 no such id.
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Flag(help: "List only objects that cannot be restored now.") var lost = false
+  @Flag(help: "List only objects with files that cannot be restored now.") var lost = false
   @Flag(help: "With an id: read and verify all shadows now.") var verify = false
 
   @Argument(help: IDPrefix.help) var id: IDPrefix?
@@ -55,7 +56,8 @@ struct WhyCommand: ClusterCommand {
     output.emit(Self.line(of: reply, for: id))
     output.print(Self.title(of: reply, for: id))
     print(reply, output)
-    return reply.shadows.allSatisfy { $0.state == .good } ? .success : .someFailed
+    let isWhole = reply.missing == 0 && reply.shadows.allSatisfy { $0.state == .good }
+    return isWhole ? .success : .someFailed
   }
 
   static func title(of reply: ExplainObjectReply, for id: [UInt8]) -> String {
@@ -91,7 +93,10 @@ struct WhyCommand: ClusterCommand {
     output.print(table)
     output.print()
     let good = "\(reply.good) of \(Units.count(reply.shadows.count, "shadow")) are good"
-    if reply.missing > 0 {
+    if !reply.lostFileIDs.isEmpty, reply.lostFileIDs.count < record.keptFiles {
+      output.print(output.styled(Self.text(ofLost: reply.lostFileIDs), .red))
+      output.print("the object's other files can be read")
+    } else if reply.missing > 0 {
       output.print(
         output.styled(
           "\(good), \(reply.missing) too few: the object cannot be restored now", .red))
@@ -112,6 +117,11 @@ struct WhyCommand: ClusterCommand {
     if !reply.lastProblem.isEmpty {
       output.print("last failure: \(printable(reply.lastProblem))")
     }
+  }
+
+  fileprivate static func text(ofLost ids: [[UInt8]]) -> String {
+    "\(Units.count(ids.count, "file")) cannot be restored now: "
+      + ids.map(\.shortID).joined(separator: " ")
   }
 
   static func line(of reply: ExplainObjectReply, for id: [UInt8]) -> JSONObject {
@@ -156,13 +166,12 @@ extension WhyCommand {
         !object.problem.isEmpty
           ? object.problem
           : object.missing > 0
-            ? "lost: \(object.missing) too few"
+            ? "\(object.lostFiles) lost: \(object.missing) too few"
             : Units.count(object.lossesSurvived, "loss", "losses"),
       ])
     }
     let count = objects.reduce(0) { $0 + Int($1.files) }
-    let lostObjects = objects.filter { $0.missing > 0 || !$0.problem.isEmpty }
-    let lostCount = lostObjects.reduce(0) { $0 + Int($1.files) }
+    let lostCount = objects.reduce(0) { $0 + $1.lostFiles }
     let series = Set(objects.map(\.seriesID)).count
     output.emit([
       "type": "summary", "files": JSONValue(count), "lost": JSONValue(lostCount),
@@ -173,9 +182,21 @@ extension WhyCommand {
       return .success
     }
     output.print(table)
+    // A row names an object that is lost as a whole.
+    for object in objects where object.lostFiles > 0 && object.lostFiles < object.files {
+      output.print("series \(object.seriesID.shortID): \(Self.text(ofLost: object.lostFileIDs))")
+    }
     output.print("\(Units.count(count, "file")) of \(series) series, \(lostCount) lost")
     output.remark("'sfmedir ls SERIES' shows the patient of a row")
     return .someFailed
+  }
+}
+
+extension EndangeredObject {
+  /// The number of lost files. If the reply names none of a lost object, all of them count.
+  fileprivate var lostFiles: Int {
+    if !lostFileIDs.isEmpty { return lostFileIDs.count }
+    return missing > 0 || !problem.isEmpty ? Int(files) : 0
   }
 }
 

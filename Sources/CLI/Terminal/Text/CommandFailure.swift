@@ -126,6 +126,10 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
 
   /// Returns what the person can do about a failed call, or an empty string.
   package static func advice(for error: RPCError) -> String {
+    if error.reason == .notEnoughShadows, error.code == .dataLoss {
+      return "the slaves' disks are damaged; 'sfmedir admin why --lost' names the lost files."
+        + " Upload them again"
+    }
     if let advice = (error.isCallerRevoked ? .revoked : error.reason)?.advice { return advice }
     switch error.code {
     case .unavailable, .failedPrecondition:

@@ -165,6 +165,7 @@ extension SlaveHealth {
   /// The slave's state in one or two words for people, such as "ok" or "read-only".
   package var stateName: String {
     if condition == .lost { return "lost" }
+    if wrongStore { return "wrong store" }
     if !reachable { return givenUp ? "given up" : "unreachable" }
     if condition == .draining { return placedShadows > 0 ? "draining" : "drained" }
     if readOnly { return "read-only" }

@@ -172,10 +172,14 @@ struct  Sfmedir__V1__SlaveHealth
    * The state of the slave's bucket; absent if it has none.
    */
   Sfmedir__V1__SlaveBucket *bucket;
+  /*
+   * Whether the slave runs, but refuses its folder because that is empty or has another store.
+   */
+  protobuf_c_boolean wrong_store;
 };
 #define SFMEDIR__V1__SLAVE_HEALTH__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_health__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, NULL, 0 }
 
 
 /*
@@ -491,10 +495,15 @@ struct  Sfmedir__V1__ExplainObjectReply
    * The number of objects that the requested id covers.
    */
   uint32_t objects;
+  /*
+   * The files that cannot be restored now. Removed and replaced files do not count.
+   */
+  size_t n_lost_file_ids;
+  ProtobufCBinaryData *lost_file_ids;
 };
 #define SFMEDIR__V1__EXPLAIN_OBJECT_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__explain_object_reply__descriptor) \
-    , NULL, 0, 0,NULL, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
+    , NULL, 0, 0,NULL, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL }
 
 
 /*
@@ -554,10 +563,15 @@ struct  Sfmedir__V1__EndangeredObject
    */
   uint32_t files;
   ProtobufCBinaryData series_id;
+  /*
+   * The files that cannot be restored now. Removed and replaced files do not count.
+   */
+  size_t n_lost_file_ids;
+  ProtobufCBinaryData *lost_file_ids;
 };
 #define SFMEDIR__V1__ENDANGERED_OBJECT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__endangered_object__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0,NULL }
 
 
 /*

@@ -26,6 +26,7 @@ typedef struct Sfmedir__V1__BlockRequest Sfmedir__V1__BlockRequest;
 typedef struct Sfmedir__V1__BlockRange Sfmedir__V1__BlockRange;
 typedef struct Sfmedir__V1__ListBlocksReply Sfmedir__V1__ListBlocksReply;
 typedef struct Sfmedir__V1__SlaveStatusReply Sfmedir__V1__SlaveStatusReply;
+typedef struct Sfmedir__V1__StartScrubRequest Sfmedir__V1__StartScrubRequest;
 
 
 /* --- enums --- */
@@ -423,6 +424,23 @@ struct  Sfmedir__V1__SlaveStatusReply
     , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, NULL, 0, 0, 0, 0 }
 
 
+/*
+ * A request to a slave to examine its disk.
+ */
+struct  Sfmedir__V1__StartScrubRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Whether an operator has said that the disk is new. A slave that has refused its empty folder
+   * then makes a new store there. Other slaves do nothing.
+   */
+  protobuf_c_boolean is_new_disk;
+};
+#define SFMEDIR__V1__START_SCRUB_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__start_scrub_request__descriptor) \
+    , 0 }
+
+
 /* Sfmedir__V1__PutShadowHeader methods */
 void   sfmedir__v1__put_shadow_header__init
                      (Sfmedir__V1__PutShadowHeader         *message);
@@ -465,6 +483,9 @@ void   sfmedir__v1__list_blocks_reply__init
 /* Sfmedir__V1__SlaveStatusReply methods */
 void   sfmedir__v1__slave_status_reply__init
                      (Sfmedir__V1__SlaveStatusReply         *message);
+/* Sfmedir__V1__StartScrubRequest methods */
+void   sfmedir__v1__start_scrub_request__init
+                     (Sfmedir__V1__StartScrubRequest         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor;
@@ -481,6 +502,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__block_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__block_range__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_blocks_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__start_scrub_request__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor;
 
 PROTOBUF_C__END_DECLS

@@ -33,6 +33,7 @@ public struct SlaveHealth: WireMessage, Equatable {
   public var deletedShadows: UInt64 = 0
   public var awaitsAudit: Bool = false
   public var bucket: SlaveBucket?
+  public var wrongStore: Bool = false
 
   public init() {}
   public init(
@@ -45,7 +46,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     badShadows: UInt64 = 0, placedShadows: UInt64 = 0, unknownShadows: UInt64 = 0,
     givenUp: Bool = false, garbageShadows: UInt64 = 0, distrusted: Bool = false,
     lastAuditMilliseconds: UInt64 = 0, version: String = "", deletedShadows: UInt64 = 0,
-    awaitsAudit: Bool = false, bucket: SlaveBucket? = nil
+    awaitsAudit: Bool = false, bucket: SlaveBucket? = nil, wrongStore: Bool = false
   ) {
     self.node = node
     self.address = address
@@ -77,6 +78,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     self.deletedShadows = deletedShadows
     self.awaitsAudit = awaitsAudit
     self.bucket = bucket
+    self.wrongStore = wrongStore
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveHealth>) { sfmedir__v1__slave_health__init(c) }
@@ -111,6 +113,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     try a.copy(&deletedShadows, &c.deleted_shadows)
     try a.copy(&awaitsAudit, &c.awaits_audit)
     try a.copy(&bucket, &c.bucket)
+    try a.copy(&wrongStore, &c.wrong_store)
   }
 }
 
@@ -399,13 +402,14 @@ public struct ExplainObjectReply: WireMessage, Equatable {
   public var verified: Bool = false
   public var missing: UInt32 = 0
   public var objects: UInt32 = 0
+  public var lostFileIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     record: ObjectRecord? = nil, epoch: UInt32 = 0, shadows: [ExplainedShadow] = [],
     good: UInt32 = 0, lossesSurvived: UInt32 = 0, mostOnAHost: UInt32 = 0, mostInARack: UInt32 = 0,
     mostInAZone: UInt32 = 0, plan: String = "", lastProblem: String = "", verified: Bool = false,
-    missing: UInt32 = 0, objects: UInt32 = 0
+    missing: UInt32 = 0, objects: UInt32 = 0, lostFileIDs: [[UInt8]] = []
   ) {
     self.record = record
     self.epoch = epoch
@@ -420,6 +424,7 @@ public struct ExplainObjectReply: WireMessage, Equatable {
     self.verified = verified
     self.missing = missing
     self.objects = objects
+    self.lostFileIDs = lostFileIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ExplainObjectReply>) { sfmedir__v1__explain_object_reply__init(c) }
@@ -437,6 +442,7 @@ public struct ExplainObjectReply: WireMessage, Equatable {
     try a.copy(&verified, &c.verified)
     try a.copy(&missing, &c.missing)
     try a.copy(&objects, &c.objects)
+    try a.copy(&lostFileIDs, &c.lost_file_ids, &c.n_lost_file_ids)
   }
 }
 
@@ -472,12 +478,13 @@ public struct EndangeredObject: WireMessage, Equatable {
   public var problem: String = ""
   public var files: UInt32 = 0
   public var seriesID: [UInt8] = []
+  public var lostFileIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     objectID: [UInt8] = [], site: String = "", shadows: UInt32 = 0, good: UInt32 = 0,
     lossesSurvived: UInt32 = 0, missing: UInt32 = 0, problem: String = "", files: UInt32 = 0,
-    seriesID: [UInt8] = []
+    seriesID: [UInt8] = [], lostFileIDs: [[UInt8]] = []
   ) {
     self.objectID = objectID
     self.site = site
@@ -488,6 +495,7 @@ public struct EndangeredObject: WireMessage, Equatable {
     self.problem = problem
     self.files = files
     self.seriesID = seriesID
+    self.lostFileIDs = lostFileIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EndangeredObject>) { sfmedir__v1__endangered_object__init(c) }
@@ -501,6 +509,7 @@ public struct EndangeredObject: WireMessage, Equatable {
     try a.copy(&problem, &c.problem)
     try a.copy(&files, &c.files)
     try a.copy(&seriesID, &c.series_id)
+    try a.copy(&lostFileIDs, &c.lost_file_ids, &c.n_lost_file_ids)
   }
 }
 

@@ -161,10 +161,12 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case pacsDiffers = "PacsDiffers"
   /// the PACS does not take or return this transfer syntax; send the instance without compression
   case pacsNeedsPlain = "PacsNeedsPlain"
-  /// too few slaves accept shadows
+  /// too few slaves accept shadows; the message names the others
   case notEnoughSlaves = "NotEnoughSlaves"
   /// too few failure domains accept shadows
   case notEnoughDomains = "NotEnoughDomains"
+  /// too few slaves accept shadows, but some have only just failed
+  case slavesAway = "SlavesAway"
   /// shadows could not be written; the message has the reason of each slave
   case slavesFailed = "SlavesFailed"
   /// a slave took much longer than the others
@@ -205,6 +207,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case diskNearlyFull = "DiskNearlyFull"
   /// another error of the slave's disk
   case storageFailed = "StorageFailed"
+  /// the slave's folder is empty, or has another store
+  case wrongStore = "WrongStore"
   /// the slave's bucket does not answer; the slave still stores shadows
   case bucketFailed = "BucketFailed"
   /// only voters may delete shadows and send marks
@@ -500,6 +504,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .pacsNeedsPlain: .failedPrecondition
     case .notEnoughSlaves: .unavailable
     case .notEnoughDomains: .unavailable
+    case .slavesAway: .unavailable
     case .slavesFailed: .unavailable
     case .slowSlave: .deadlineExceeded
     case .notEnoughShadows: .unavailable
@@ -520,6 +525,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .readOnly: .failedPrecondition
     case .diskNearlyFull: .resourceExhausted
     case .storageFailed: .unavailable
+    case .wrongStore: .unavailable
     case .bucketFailed: .failedPrecondition
     case .notAVoter: .permissionDenied
     case .scrubOff: .failedPrecondition
@@ -632,11 +638,13 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   public var retryWindow: Duration? {
     switch self {
     case .mastersUnreachable: .seconds(1)
-    case .notEnoughSlaves: .seconds(3)
-    case .notEnoughDomains: .seconds(3)
+    case .notEnoughSlaves: .seconds(0)
+    case .notEnoughDomains: .seconds(0)
+    case .slavesAway: .seconds(5)
     case .slavesFailed: .seconds(10)
     case .notEnoughShadows: .seconds(3)
     case .readOnly: .seconds(0)
+    case .wrongStore: .seconds(0)
     case .logFull: .seconds(3)
     case .logFailed: .seconds(10)
     case .halted: .seconds(0)
@@ -674,13 +682,14 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .pacsFailed: "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"
     case .pacsDiffers: "compare both copies; the original here is unchanged. Many archives keep their first copy of an instance"
     case .pacsNeedsPlain: "see which transfer syntaxes the PACS accepts"
-    case .notEnoughSlaves: "too few slaves accept shadows; 'sfmedir status' shows why. 'spare_slaves' may be too high"
+    case .notEnoughSlaves: "an operator must bring these slaves back, or add one; see 'sfmedir status'"
     case .notEnoughDomains: "too few hosts, racks or zones have slaves that accept shadows; see 'sfmedir admin node list'"
     case .notEnoughShadows: "too many slaves are down; 'sfmedir status' lists them. Start them and try again"
     case .noSuchSlave: "'sfmedir admin node list' lists the slaves; to replace a voter, add --address"
     case .slaveInUse: "drain it with 'sfmedir admin node drain', or declare it lost with 'sfmedir admin node replace'"
     case .slaveAnswers: "wait a few seconds or stop its daemon, then run the command again"
-    case .diskNearlyFull: "too few slaves accept shadows; 'sfmedir status' shows why. 'spare_slaves' may be too high"
+    case .diskNearlyFull: "an operator must make room on that disk, or add a slave; see 'sfmedir status'"
+    case .wrongStore: "mount the slave's own disk or an empty one; see the runbook images-endangered"
     case .bucketFailed: "'sfmedir status' shows why"
     case .stateOutdated: "an operator restores the masters from the slaves; see the runbook restore"
     case .journalBehind: "'sfmedir status' shows which slaves fail; run the command again when they are back"

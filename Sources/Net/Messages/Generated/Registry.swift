@@ -123,6 +123,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   BlockRange.self,
   ListBlocksReply.self,
   SlaveStatusReply.self,
+  StartScrubRequest.self,
   SlaveHealth.self,
   RepairStatus.self,
   ClusterStatusReply.self,

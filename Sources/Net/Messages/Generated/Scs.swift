@@ -360,6 +360,22 @@ public struct SlaveStatusReply: WireMessage, Equatable {
   }
 }
 
+public struct StartScrubRequest: WireMessage, Equatable {
+  public var isNewDisk: Bool = false
+
+  public init() {}
+  public init(
+    isNewDisk: Bool = false
+  ) {
+    self.isNewDisk = isNewDisk
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StartScrubRequest>) { sfmedir__v1__start_scrub_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StartScrubRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&isNewDisk, &c.is_new_disk)
+  }
+}
+
 /// Methods of the service SlaveCloud.
 public enum SlaveCloudMethods {
   public static let putShadow = Method<PutShadowHeader, PutShadowReply>(
@@ -372,7 +388,7 @@ public enum SlaveCloudMethods {
     "sfmedir.v1.SlaveCloud/RestoreShadows", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listShadows = Method<ListShadowsRequest, ListShadowsReply>(
     "sfmedir.v1.SlaveCloud/ListShadows", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let startScrub = Method<Empty, Empty>(
+  public static let startScrub = Method<StartScrubRequest, Empty>(
     "sfmedir.v1.SlaveCloud/StartScrub", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let slaveStatus = Method<Empty, SlaveStatusReply>(
     "sfmedir.v1.SlaveCloud/SlaveStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)

@@ -40,8 +40,8 @@ struct ObjectExplanation: Sendable {
         throw RPCError(.deadlineExceeded, "the deadline passed while shadows were read")
       }
     }
-    let health = ObjectHealth(
-      object.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
+    let health = try await survey.judge.health(
+      of: id, object.places, threshold: sharing.threshold, examining: true)
     let moves = try await state.pendingMoves().filter { $0.objectID == id }
     var reply = ExplainObjectReply(record: record, epoch: object.epoch, objects: UInt32(ids.count))
     for placement in object.placements.sorted(by: { $0.index < $1.index }) {
@@ -58,6 +58,7 @@ struct ObjectExplanation: Sendable {
     reply.good = UInt32(health.good - unread)
     reply.lossesSurvived = UInt32(max(0, margin))
     reply.missing = UInt32(max(0, -margin))
+    reply.lostFileIDs = health.lostFiles
     let good = reply.shadows.filter { $0.state == .good || $0.state == .leaving }.map {
       slaves.location(of: $0.slave)
     }
@@ -78,7 +79,7 @@ struct ObjectExplanation: Sendable {
     var worst: (id: ObjectID, margin: Int)?
     for id in ids {
       guard let sharing = try await state.sharings(of: [id]).first else { continue }
-      let margin = (try? await survey.check(sharing).0.margin) ?? .min
+      let margin = (try? await survey.check(sharing, examining: false).0.margin) ?? .min
       if margin < worst?.margin ?? .max { worst = (id, margin) }
     }
     return worst?.id
@@ -91,10 +92,14 @@ struct ObjectExplanation: Sendable {
     await withTaskGroup(of: (UInt32, String?).self) { group in
       for placement in object.placements {
         group.addTask { [reader] in
-          switch await reader.check(placement, sharing, within: context) {
-          case .shadow: (placement.index, nil)
-          case .corrupt: (placement.index, "corrupt or missing")
-          case .failed(let error): (placement.index, error.message)
+          switch await reader.examine(placement, sharing, within: context) {
+          case .failure(let error): return (placement.index, error.message)
+          // The stripes of the others decide whether holes are a fault.
+          case .success where ShadowName.hasHoles(placement.name): return (placement.index, nil)
+          case .success(false): return (placement.index, "corrupt or missing")
+          case .success(true):
+            reader.bad.remove(placement.name, on: placement.slave)
+            return (placement.index, nil)
           }
         }
       }
@@ -126,16 +131,16 @@ struct ObjectExplanation: Sendable {
             ? "its slave was declared lost" : "its slave has not answered for too long"
       case .leaving: "its slave is being drained"
       case .bad: "unreadable, missing or corrupt"
-      default: ""
+      default: health.accepted.contains(placement.index) ? "it lacks only the lost stripes" : ""
       }
     return shadow
   }
 
   /// What repair will do; empty if the object needs none.
   private func plan(_ health: ObjectHealth, isMoving: Bool, problem: String) -> String {
-    if health.isLost, health.margin + health.away < 0 {
-      return "nothing can be done: \(-health.margin) good shadows are missing; keep every slave"
-        + " that may still have one"
+    if case let lost = health.filesLostForGood.count, lost > 0 {
+      return "nothing can be done for \(SubjectLevel.file.text(count: lost)); upload the series"
+        + " again, and until then keep every slave that may still have a shadow"
     }
     if health.isLost { return "waiting for slaves that do not answer" }
     if isMoving { return "repair is running" }

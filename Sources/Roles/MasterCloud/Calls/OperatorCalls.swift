@@ -63,9 +63,10 @@ struct OperatorCalls: Sendable {
     reply.repair = progress
     let policy = configuration.placement
     reply.toleratedSlaves = UInt32(clamping: toleranceSurvey.tolerance)
+    let snapshots = slaves.snapshots()
     do throws(RPCError) {
-      _ = try policy.placesForNewObject(on: slaves.snapshots(), entropy: Runtime.entropy)
-    } catch { reply.placementProblem = error.message }
+      _ = try policy.placesForNewObject(on: snapshots, entropy: Runtime.entropy)
+    } catch { reply.placementProblem = policy.explain(error, on: snapshots) }
     reply.journal = try await journal.status()
     reply.ownSite = try await state.read { try $0.siteTable.sites(named: site).first }
     return reply
@@ -93,6 +94,8 @@ struct OperatorCalls: Sendable {
   private static let checkedAtOnce = 500
   /// The largest number of objects that are checked for one reply.
   private static let checkedForReply = 20_000
+  /// The number of ids of lost files after which a reply ends, so that it fits a message.
+  private static let namedInReply = 10_000
 
   private func listEndangered(_ request: ListEndangeredRequest) async throws -> ListEndangeredReply
   {
@@ -100,6 +103,7 @@ struct OperatorCalls: Sendable {
     let limit = CallLimits.pageLimit(request.limit)
     var reply = ListEndangeredReply(more: true, scannedThrough: request.after)
     var checked = 0
+    var named = 0
     while checked < Self.checkedForReply {
       let ids = try await state.objectIDs(
         after: ObjectID(reply.scannedThrough), limit: Self.checkedAtOnce)
@@ -115,7 +119,8 @@ struct OperatorCalls: Sendable {
         object.seriesID =
           try await state.read { try $0.objectTable.entry(sharing.objectID)?.series }?.bytes ?? []
         reply.objects.append(object)
-        if reply.objects.count == limit { return reply }
+        named += object.lostFileIDs.count
+        if reply.objects.count == limit || named >= Self.namedInReply { return reply }
       }
       reply.scannedThrough = ids[ids.count - 1].bytes
     }
@@ -123,18 +128,20 @@ struct OperatorCalls: Sendable {
   }
 
   /// Describes an object that lacks shadows or has some on a draining slave. Returns nil for other
-  /// objects, and with `lostOnly` for all that can still be read.
+  /// objects, and with `lostOnly` for all whose files can still be read.
   private func endangered(_ sharing: ObjectSharing, lostOnly: Bool) async -> EndangeredObject? {
     var object = EndangeredObject(
       objectID: sharing.objectID.bytes, site: sharing.site, shadows: UInt32(sharing.places.count))
     do {
-      let (health, _) = try await survey.check(sharing)
+      let (health, _) = try await survey.check(sharing, examining: true)
       guard !health.isWhole, health.isLost || !lostOnly else { return nil }
       object.good = UInt32(health.good)
       object.lossesSurvived = UInt32(max(0, health.margin))
       object.missing = UInt32(max(0, -health.margin))
+      object.lostFileIDs = health.lostFiles
     } catch {
-      object.problem = error.message
+      if lostOnly, sharing.visibleFiles == 0 { return nil }
+      object.problem = RPCError(answering: error).message
     }
     return object
   }

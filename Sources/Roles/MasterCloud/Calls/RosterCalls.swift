@@ -99,15 +99,40 @@ struct RosterCalls: Sendable {
     if request.condition != .active, !others.isEmpty {
       try bulletin.withLock { $0 }?.requireRelease(of: request.slave)
     }
+    if request.condition == .active { try await acceptNewDisk(of: request.slave) }
     let set = SetSlaveCondition(
       slave: request.slave, condition: request.condition, replacement: request.replacement)
     try await log.propose(.setSlaveCondition(set)).check()
-    if request.condition == .active { bad.resetLosses(of: request.slave) }
+    if request.condition == .active {
+      slaves.requestReconciliation(of: request.slave)
+      bad.resetLosses(of: request.slave)
+    }
     slaves.set(try await state.roster())
     logger.notice(
       "operator changed a slave's condition",
       metadata: ["slave": "\(request.slave)", "condition": "\(request.condition.rawValue)"])
     return Empty()
+  }
+
+  /// Lets a slave that refuses its empty folder make a new store there. Throws if the folder has
+  /// another store.
+  private func acceptNewDisk(of node: String) async throws {
+    guard let slave = slaves.slaves[node] else { return }
+    // The usual channel pauses after failures, and the slave may have started just now.
+    let channel = slaves.connect(to: slave.address)
+    defer { channel.close() }
+    do {
+      _ = try await channel.unary(
+        SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: .seconds(2)))
+    } catch  where error.reason == .wrongStore {
+      // From here on, the shadows that the slave lacks are expected.
+      bad.resetLosses(of: node)
+      _ = try await channel.unary(
+        SlaveCloudMethods.startScrub, StartScrubRequest(isNewDisk: true),
+        CallOptions(timeout: .seconds(30)))
+    } catch {
+      // An operator may activate a slave that is down.
+    }
   }
 
   private func removeSlave(_ slave: String) async throws -> Empty {

@@ -48,30 +48,38 @@ struct UploadCalls: Sendable {
       }
       return HasFilesReply(stored: kept)
     }
-    let objects = try await queries.flatMap(request.names, context) { reader, name -> [ObjectID?] in
-      [try reader.fileTable.copies(named: name, at: site).first(where: \.file.isVisible)?.objectID]
+    let copies = try await queries.flatMap(request.names, context) {
+      reader, name -> [FileTable.Copy?] in
+      [try reader.fileTable.copies(named: name, at: site).first(where: \.file.isVisible)]
     }
-    if objects.contains(where: { $0 != nil }) { try await log.flushJournal() }
+    if copies.contains(where: { $0 != nil }) { try await log.flushJournal() }
     // A sender that still has a lost file must not discard it.
-    let lost = try await lost(among: Set(objects.compactMap { $0 }), context)
-    return HasFilesReply(stored: objects.map { $0.map(lost.contains) == false })
+    let lost = try await lost(among: copies.compactMap { $0 }, context)
+    return HasFilesReply(stored: copies.map { $0.map { lost.contains($0.file.fileID) } == false })
   }
 
-  /// The objects of which a key or too many shadows are known to be missing. Calls no slave.
-  private func lost(among ids: Set<ObjectID>, _ context: CallContext) async throws -> Set<ObjectID>
+  /// The ids of the files for which a key or too many shadows are known to be missing. Calls no
+  /// slave.
+  private func lost(among copies: [FileTable.Copy], _ context: CallContext) async throws
+    -> Set<[UInt8]>
   {
+    let ids = Set(copies.map(\.objectID))
     if ids.isEmpty { return [] }
     let ring = queries.keys.ring
     let missing = try await queries.read(context) { try $0.keyTable.missing(in: ring) }
     if missing.isEmpty, progress.status.lostFiles == 0 { return [] }
-    var lost: Set<ObjectID> = []
+    var lost: Set<[UInt8]> = []
     for sharing in try await queries.state.sharings(of: Array(ids)) {
       let row = try await queries.read(context) {
         try $0.row(RowName(.object, sharing.objectID.bytes), at: sharing.site)
       }
-      let hasShadows = (try? await survey.check(sharing).0.isLostForGood) == false
-      if hasShadows, row?.keys(at: sharing.site).contains(where: ring.lacks) == false { continue }
-      lost.insert(sharing.objectID)
+      if let health = try? await survey.check(sharing, examining: false).0,
+        row?.keys(at: sharing.site).contains(where: ring.lacks) == false
+      {
+        lost.formUnion(health.filesLostForGood)
+      } else {
+        lost.formUnion(copies.filter { $0.objectID == sharing.objectID }.map(\.file.fileID))
+      }
     }
     return lost
   }

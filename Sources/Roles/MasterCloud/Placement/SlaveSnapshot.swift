@@ -15,8 +15,12 @@ struct SlaveSnapshot: Sendable, Hashable {
   var reserveBytes: UInt64 = 0
   var storedBytes: UInt64 = 0
   var shadows: UInt64 = 0
-  /// The number of shadows found missing or corrupt on the slave since this master started.
+  /// The number of shadows that the slave's present disk has lost since this master started.
   var lostShadows: UInt64 = 0
+  /// Whether the slave has been silent for no longer than a restart takes.
+  var mayReturnSoon = false
+  /// Whether the slave refuses its folder, which is empty or has another store.
+  var hasWrongStore = false
 }
 
 /// A place of one shadow of an object.

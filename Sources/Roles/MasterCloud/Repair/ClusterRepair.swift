@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Logging
 import MasterState
 import Messages
@@ -123,6 +124,8 @@ actor ClusterRepair {
         let pause = max(configuration.retryAfter, rest)
         surveyIsFreshUntil = ended + max(Self.pause, rest)
         log(findings)
+        // The status counts the lost files now, so the holes need not keep it unhealthy.
+        bad.accept(findings.accepted)
         let (isDone, left) = await repair(findings.items)
         // Survey again later if anything may change without an event: a failed repair may succeed,
         // an upload that chose a lost slave earlier may commit, a lost object may be deleted. Only
@@ -333,6 +336,7 @@ actor ClusterRepair {
         let id = sharing.objectID
         guard seen.insert(id).inserted,
           let place = sharing.places.first(where: { $0.slave == step.source }),
+          !ShadowName.hasHoles(place.name),
           !placement.places(
             for: [place.index], taken: TakenPlace.all(sharing.places), on: snapshots,
             purpose: .balance(target: step.target), entropy: entropy

@@ -9,7 +9,8 @@ import Shadows
 /// An object with shadows that need repair or have to move.
 struct RepairItem: Sendable, Equatable {
   let id: ObjectID
-  /// How many further losses the object survives; negative: it cannot be rebuilt now.
+  /// How many further losses the object survives, apart from its lost stripes; negative: all are
+  /// lost.
   let margin: Int
   let hasLosses: Bool
   /// The number of the object's files that are not gone.
@@ -30,19 +31,28 @@ struct RepairItem: Sendable, Equatable {
 
 /// Finds the objects that need repair.
 struct RepairSurvey: Sendable {
-  let state: ClusterState
-  let slaves: SlaveDirectory
-  let bad: BadShadows
   let keys: KeySource
-  let logger: Logger
+  let judge: DamageJudge
+
+  var state: ClusterState { judge.reader.state }
+  var slaves: SlaveDirectory { judge.reader.slaves }
+  var bad: BadShadows { judge.reader.bad }
+  var logger: Logger { judge.reader.logger }
+
+  init(reader: ShadowReader, keys: KeySource) {
+    self.keys = keys
+    judge = DamageJudge(reader: reader, keys: keys)
+  }
 
   struct Findings: Sendable {
     /// The objects to repair. The most urgent one is last, so that `popLast` returns it.
     var items: [RepairItem] = []
     var lostObjects = 0
-    /// The number of files in lost objects, without removed files. An object is not counted as lost
-    /// if slaves that may still be starting have the shadows that it lacks.
+    /// The number of lost files, without removed ones. A file is not counted as lost if slaves that
+    /// may still be starting have the shadows that it lacks.
     var lostFiles = 0
+    /// The shadows with holes that repair cannot fill.
+    var accepted: [ObjectSharing.Place] = []
     /// Lost objects whose threshold cannot be decrypted, so that nothing more is known about them.
     var unreadableObjects = 0
     /// The smallest number of further losses that an object in `items` survives. Lost objects do
@@ -95,16 +105,16 @@ struct RepairSurvey: Sendable {
     let new = shadows.map(\.objectID).filter { seen.insert($0).inserted }
     for sharing in try await state.sharings(of: new) {
       do {
-        let (health, item) = try await check(sharing)
+        let (health, item) = try await check(sharing, examining: true)
         let awaited = sharing.places.filter {
           starting.contains($0.slave) && health.awayIndices.contains($0.index)
         }
-        if health.margin + awaited.count < 0 {
-          findings.lostObjects += 1
-          findings.lostFiles += sharing.visibleFiles
-        }
+        let lost = health.lostFiles(evenWith: Set(awaited.map(\.index))).count
+        if lost > 0 { findings.lostObjects += 1 }
+        findings.lostFiles += lost
+        findings.accepted += sharing.places.filter { health.accepted.contains($0.index) }
         if let item { findings.items.append(item) }
-      } catch {
+      } catch is RPCError {
         findings.unreadableObjects += 1
         findings.lostObjects += 1
         findings.lostFiles += sharing.visibleFiles
@@ -114,20 +124,22 @@ struct RepairSurvey: Sendable {
 
   /// Returns the health of an object, and its repair if it needs one. Throws if the object's
   /// threshold cannot be decrypted.
-  func check(
-    _ sharing: ObjectSharing
-  ) async throws(RPCError) -> (ObjectHealth, RepairItem?) {
+  ///
+  /// - Parameter examining: whether to read bad shadows if the answer depends on their stripes.
+  func check(_ sharing: ObjectSharing, examining: Bool) async throws -> (ObjectHealth, RepairItem?)
+  {
     let id = sharing.objectID
     let threshold = try await OpenedSharing.open(
       sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys
     ).threshold
-    let health = ObjectHealth(
-      sharing.places, threshold: threshold, slaves: slaves, bad: bad)
+    let health = try await judge.health(
+      of: id, sharing.places, threshold: threshold, examining: examining)
     guard !health.faults.isEmpty else { return (health, nil) }
     let layout = try? StripeLayout(secretByteCount: sharing.sealedBytes, threshold: threshold)
     let body = layout?.bodyByteCount ?? 0
+    let margin = health.stripes.map { $0.marginOfRest ?? -1 } ?? health.margin
     let item = RepairItem(
-      id: id, margin: health.margin, hasLosses: health.hasLosses,
+      id: id, margin: margin, hasLosses: health.hasLosses,
       files: sharing.keptFiles, shadows: health.faults.count,
       bytes: UInt64(health.faults.count * body))
     return (health, item)

@@ -8,7 +8,7 @@ import RPC
 import Shadows
 
 /// Makes shadows of an object on other slaves. It copies a shadow that can be read and rebuilds the
-/// others from r good ones.
+/// others, each stripe from r shadows that are good in it.
 ///
 /// A move has three steps: commit the intent, store the shadow on its new slave, commit the new
 /// place. After a crash between the steps the object still has its old shadow, and the sweep finds
@@ -24,7 +24,6 @@ struct ShadowMover: Sendable {
   let active: ActiveSet<PendingMove>
   let progress: RepairProgress
   private let entropy = Runtime.entropy
-  private let clock = Runtime.clock
 
   init(
     placement: PlacementPolicy, state: ClusterState, log: any ReplicatedLog,
@@ -53,11 +52,28 @@ struct ShadowMover: Sendable {
   }
 
   static let timeout = Duration.seconds(120)
+  /// If a slave has no more bad shadows than this, their repairs may be its last ones.
+  private static let lastRepairs = 16
+
+  /// The additional time for a large object: a second for each MiB, within the limit of a call.
+  private static func extraTime(for sharing: OpenedSharing) -> Duration {
+    .seconds(min(3400, sharing.layout.secretByteCount >> 20))
+  }
+
+  /// Returns a context whose deadline allows reading and writing the shadows of an object.
+  static func context(for sharing: OpenedSharing) -> CallContext {
+    let time = timeout + extraTime(for: sharing)
+    return CallContext(
+      method: "", caller: nil,
+      deadlineNanoseconds: Runtime.clock.monotonicNanoseconds() + time.wholeNanoseconds)
+  }
 
   private struct Move: Sendable {
     var placement: ShadowPlacement
     var pending: PendingMove
     var mustRebuild: Bool
+    /// The lost stripes, which the new shadow may lack.
+    var holes: [Range<Int>]
   }
 
   /// Repairs all faulty shadows of an object.
@@ -65,24 +81,27 @@ struct ShadowMover: Sendable {
     do {
       guard let object = try await state.object(id) else { return Outcome() }
       let sharing = try await OpenedSharing(object, keys: keys)
-      let health = ObjectHealth(
-        object.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
+      let health = try await DamageJudge(reader: reader, keys: keys).health(
+        of: id, object.places, threshold: sharing.threshold, examining: false)
       let garbage = try await state.garbage(of: id, epoch: object.epoch)
-      let shadows = health.repairOrder
-      let targets = placement.places(
-        for: shadows, taken: TakenPlace.all(object.places, garbage: garbage),
+      let shadows = health.repairOrder.filter { health.holes(of: $0) != nil }
+      let held = health.repairOrder.filter { !shadows.contains($0) }
+      let places = placement.places(
+        for: shadows + held, taken: TakenPlace.all(object.places, garbage: garbage),
         on: slaves.snapshots(), purpose: .repair, entropy: entropy)
-      let waiting = shadows.filter { targets[$0] == nil }
+      let waiting = (shadows + held).filter { places[$0] == nil }
       var outcome = Outcome(waiting: waiting.count)
       if let first = waiting.first {
         outcome.problem =
           "shadow \(first): no slave without a shadow of this object accepts one"
+      } else if let first = held.first {
+        outcome.problem = "shadow \(first) stays as it is, because too few others are good"
       }
+      let targets = places.filter { shadows.contains($0.key) }
       guard !targets.isEmpty else { return outcome }
       let moved = await move(
-        targets, of: object, sharing,
-        // If too few shadows are good, try to read even those that were bad before.
-        rebuilding: { health.faults[$0] != .leaving && !health.isLost })
+        targets, of: object, sharing, rebuilding: { health.faults[$0] != .leaving },
+        holes: { health.holes(of: $0) ?? [] })
       outcome.bytes = moved.bytes
       outcome.problem = moved.problem ?? outcome.problem
       return outcome
@@ -108,24 +127,23 @@ struct ShadowMover: Sendable {
   /// cannot be obtained leaves nothing in the log.
   private func move(
     _ targets: [UInt32: String], of object: StoredObject, _ sharing: OpenedSharing,
-    rebuilding: (UInt32) -> Bool
+    rebuilding: (UInt32) -> Bool, holes: (UInt32) -> [Range<Int>] = { _ in [] }
   ) async -> Outcome {
-    let moves = object.placements.sorted { $0.index < $1.index }.compactMap { placement in
-      targets[placement.index].map { slave in
+    var moves: [Move] = []
+    for placement in object.placements.sorted(by: { $0.index < $1.index }) {
+      guard let slave = targets[placement.index] else { continue }
+      let name = ShadowName(id: object.id, site: object.record.site, slave: slave)
+      let lost = holes(placement.index)
+      let pending = PendingMove(
+        objectID: object.id, epoch: object.epoch, index: placement.index, slave: slave,
+        name: lost.isEmpty ? name.make() : name.makeWithHoles())
+      moves.append(
         Move(
-          placement: placement,
-          pending: PendingMove(
-            objectID: object.id, epoch: object.epoch, index: placement.index,
-            slave: slave,
-            name: ShadowName(id: object.id, site: object.record.site, slave: slave).make()),
-          mustRebuild: rebuilding(placement.index))
-      }
+          placement: placement, pending: pending, mustRebuild: rebuilding(placement.index),
+          holes: lost))
     }
-    // Allow one more second for each MiB of the object, within the limit of a call.
-    let extra = Duration.seconds(min(3400, sharing.layout.secretByteCount >> 20))
-    let context = CallContext(
-      method: "", caller: nil,
-      deadlineNanoseconds: clock.monotonicNanoseconds() + (Self.timeout + extra).wholeNanoseconds)
+    let extra = Self.extraTime(for: sharing)
+    let context = Self.context(for: sharing)
     let (bodies, failure) = await bodies(of: moves, object, sharing, within: context)
     let possible = moves.filter { bodies[$0.placement.index] != nil }
     for move in possible { active.insert(move.pending) }
@@ -200,37 +218,45 @@ struct ShadowMover: Sendable {
   }
 
   /// Copies a window of the shadows that can be read, and rebuilds it for the others from one set
-  /// of r shadows.
+  /// of shares.
   private func obtain(
     _ stripes: Range<Int>, of moves: [Move], _ object: StoredObject, _ sharing: OpenedSharing,
     within context: CallContext
   ) async -> ([UInt32: (piece: [UInt8], isRebuilt: Bool)], RPCError?) {
     var pieces: [UInt32: (piece: [UInt8], isRebuilt: Bool)] = [:]
-    // Shadows that are damaged at different places may be needed for each other.
-    let isLong = stripes != sharing.layout.stripes
     for move in moves where !move.mustRebuild {
       let read = ShadowReader.Read(placement: move.placement, sharing: sharing, stripes: stripes)
       if case .shadow(let shadow) = await reader.read(read, within: context) {
         pieces[move.placement.index] = (shadow.body, false)
       }
     }
-    let missing = moves.map(\.placement.index).filter { pieces[$0] == nil }
+    let missing = moves.filter { pieces[$0.placement.index] == nil }
     if missing.isEmpty { return (pieces, nil) }
-    do {
-      let shadows = try await reader.collect(
-        stripes, sharing, of: object, excluding: isLong ? [] : Set(missing), within: context)
-      for index in missing {
-        let shadow = try await compute {
-          try shadows.first { $0.index == index } ?? sharing.codec.repair(Int(index), from: shadows)
+    // The faulty shadows come last. Their good stripes may be needed for each other.
+    let order = reader.order([object.placements.filter { slaves.isReachable($0.slave) }])[0]
+    let faulty = missing.map(\.placement)
+    let collection = await reader.gather(
+      stripes, sharing, of: object,
+      from: order.filter { !faulty.contains($0) } + order.filter(faulty.contains), within: context)
+    var failure: RPCError?
+    for move in missing {
+      let index = move.placement.index
+      do {
+        let piece = try await compute {
+          try sharing.codec.mend(Int(index), from: collection.shares) { stripe in
+            move.holes.contains { $0.contains(stripe) }
+          }
         }
-        pieces[index] = (shadow.body, true)
+        pieces[index] = (piece, true)
+      } catch let error as ShadowError {
+        failure =
+          collection.isComplete
+          ? RPCError(.dataLoss, "object \(sharing.id): \(error)") : collection.failure
+      } catch {
+        failure = RPCError(answering: error)
       }
-      return (pieces, nil)
-    } catch let error as ShadowError {
-      return (pieces, RPCError(.dataLoss, "object \(sharing.id): \(error)"))
-    } catch {
-      return (pieces, RPCError(answering: error))
     }
+    return (pieces, failure)
   }
 
   private func finish(
@@ -242,6 +268,11 @@ struct ShadowMover: Sendable {
       objectID: move.pending.objectID.bytes, epoch: move.pending.epoch, index: move.pending.index,
       name: move.pending.name)
     try await log.propose(.commitMove(commit)).check()
+    if !move.holes.isEmpty { bad.insert(move.pending.name, on: move.pending.slave, .holes) }
+    // `check` reads the journal, which must have the new places when the status becomes healthy.
+    if (1...Self.lastRepairs).contains(bad.count(on: move.placement.slave)) {
+      try? await log.flushJournal()
+    }
     bad.remove(move.placement.name, on: move.placement.slave)
     progress.wrote(bytes: body.content.byteCount, rebuilt: body.isRebuilt)
   }

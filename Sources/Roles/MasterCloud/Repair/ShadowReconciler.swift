@@ -70,6 +70,9 @@ struct ShadowReconciler: Sendable {
       }
       result.compared += expected.count
       try await restore(missing, on: slave, &result)
+      for shadow in expected where ShadowName.hasHoles(shadow.name) && !isReadOnly {
+        bad.insert(shadow.name, on: slave, .holes)
+      }
       guard let end, result.isWhole else { break }
       after = end
     }
@@ -117,7 +120,7 @@ struct ShadowReconciler: Sendable {
     result.restored += missing.count - lost.count
     result.missing += lost.count
     for name in lost {
-      if bad.insert(name, on: slave) {
+      if bad.insert(name, on: slave, .absent) {
         result.lost += 1
       } else if bad.isFull(for: slave) {
         result.isWhole = false

@@ -131,7 +131,7 @@ public final class MasterService: Sendable {
     sweeper = Sweeper(
       state: state, log: log, slaves: slaves, active: activeUploads, activeMoves: activeMoves,
       logger: logger)
-    survey = RepairSurvey(state: state, slaves: slaves, bad: bad, keys: keys, logger: logger)
+    survey = RepairSurvey(reader: reader, keys: keys)
     let reconciler = ShadowReconciler(
       state: state, log: log, slaves: slaves, bad: bad, trail: audit, logger: logger)
     repair = Self.makeRepair(

@@ -181,13 +181,21 @@ final class SlaveDirectory: Sendable {
       isReadOnly: status.readOnly,
       isResting: health.isResting(at: now) || health.isOverdue(at: now),
       freeBytes: status.freeBytes, reserveBytes: status.reserveBytes,
-      storedBytes: status.storedBytes, shadows: status.shadows, lostShadows: bad.losses(on: node))
+      storedBytes: status.storedBytes, shadows: status.shadows,
+      lostShadows: bad.suspiciousLosses(on: node), mayReturnSoon: health.mayReturnSoon(at: now),
+      hasWrongStore: health.hasWrongStore)
   }
 
   /// Returns the slave's reply to the last poll.
   func status(of node: String) -> SlaveStatusReply? { state.withLock { $0.health[node]?.status } }
 
   func arrivals(of node: String) -> UInt64 { state.withLock { $0.health[node]?.arrivals ?? 0 } }
+
+  /// A value that changes when the slave's disk may have changed, or when a scrub has read it.
+  func diskStamp(of node: String) -> [UInt64] {
+    let status = status(of: node) ?? SlaveStatusReply()
+    return [arrivals(of: node), status.scrubFindings, status.lastFullScrubMilliseconds]
+  }
 
   /// Makes the comparison of the slave's shadows with the placements due, as its return does.
   func requestReconciliation(of node: String) {
@@ -201,6 +209,7 @@ final class SlaveDirectory: Sendable {
 
   func setReconciled(_ node: String, arrivals: UInt64, unknownShadows: UInt64) {
     let now = clock.wallTime()
+    if arrivals == self.arrivals(of: node) { bad.setReconciled(node) }
     state.withLock { state in
       state.unknownShadows[node] = unknownShadows
       state.health[node]?.lastAudit = now
@@ -291,6 +300,7 @@ final class SlaveDirectory: Sendable {
         health.silentSince = nil
         health.unansweredSince = nil
         health.misses = 0
+        health.hasWrongStore = false
         health.lastSeen = clock.wallTime()
         health.message = Self.problem(in: status)
         if !wasReachable || health.status?.instance != status.instance { health.arrivals += 1 }
@@ -329,6 +339,7 @@ final class SlaveDirectory: Sendable {
       }
       let wasReachable = health.reachable
       health.reachable = false
+      health.hasWrongStore = error.reason == .wrongStore
       health.silentSince = health.silentSince ?? now
       return wasReachable
     }
@@ -402,7 +413,7 @@ final class SlaveDirectory: Sendable {
 
   /// Records that the slave lacks a shadow of a stored object, so that repair makes it.
   func reportMissing(_ name: [UInt8], on node: String) {
-    bad.insert(name, on: node, isLoss: false)
+    bad.insert(name, on: node, .unwritten)
   }
 
   // MARK: Status for operators
@@ -431,14 +442,14 @@ final class SlaveDirectory: Sendable {
         garbageShadows: UInt64(counts[node]?.garbage ?? 0),
         lastAuditMilliseconds: known.lastAudit?.milliseconds ?? 0,
         awaitsAudit: known.reconciledArrivals != known.arrivals)
+      summary.wrongStore = known.hasWrongStore
       if let status = known.status {
         summary.update(status)
         let age = (known.askedAt ?? now).duration(to: now).wholeMilliseconds
         summary.bucket?.lagMilliseconds = age.addingClamped(status.bucket?.lagMilliseconds ?? 0)
         summary.distrusted = PlacementPolicy.isDistrusted(snapshot(of: node, in: state, at: now))
         if summary.distrusted, summary.message.isEmpty || status.badShadows > 0 {
-          summary.message =
-            "lost \(summary.corruptShadows) shadows; it gets no new ones until it is activated"
+          summary.message = "lost \(summary.corruptShadows) shadows, so it gets no new ones"
         }
       }
       return summary

@@ -19,6 +19,8 @@ struct SlaveObservation: Sendable {
   var misses = 0
   /// Why the slave is unreachable or read-only.
   var message = ""
+  /// Whether the slave's last answer was that its folder is empty or has another store.
+  var hasWrongStore = false
   /// The number of failed writes of shadows. The slave may still answer status calls.
   var failedWrites = 0
   /// Successful writes since the last failure.
@@ -37,6 +39,13 @@ struct SlaveObservation: Sendable {
   /// long before it counts as unreachable.
   func isOverdue(at now: Instant) -> Bool {
     unansweredSince.map { $0 + Duration.seconds(1) < now } ?? false
+  }
+
+  /// Whether the slave has been silent for no longer than a restart takes. One that has never
+  /// answered may have started together with this master, which takes longer.
+  func mayReturnSoon(at now: Instant) -> Bool {
+    guard let silentSince, !hasWrongStore else { return false }
+    return now < silentSince + Duration.seconds(lastSeen == nil ? 15 : 5)
   }
 
   func isResting(at now: Instant) -> Bool { restsUntil.map { now < $0 } ?? false }

@@ -68,7 +68,35 @@ struct FetchPipeline: Sendable {
       try await describe(&files, of: object, mayBeOld: mayBeOld, within: context)
     } catch let error as RPCError where ![.cancelled, .deadlineExceeded].contains(error.code) {
       // A lost object must not hide the others, and a person needs its ids to remove its files.
+      guard error.reason == .notEnoughShadows, object.record.fileCount > 1 else { return }
+      try await describeOneByOne(&files, of: object, mayBeOld: mayBeOld, within: context)
     }
+  }
+
+  /// Adds the descriptions whose own stripes can be read, so that a lost one hides no other.
+  private func describeOneByOne(
+    _ files: inout [RequestedFile], of object: StoredObject, mayBeOld: Bool,
+    within context: CallContext
+  ) async throws {
+    let sharing = try await OpenedSharing(object, keys: keys)
+    let order = reader.order([object.placements.filter { reader.slaves.isReachable($0.slave) }])[0]
+    guard order.count >= sharing.threshold, let last = files.last?.file.number else { return }
+    let end = sharing.layout.stripes(ofPart: Int(last)).upperBound
+    var window: StripeShares?
+    for place in files.indices where files[place].file.sealed == nil {
+      let stripes = sharing.layout.stripes(ofPart: Int(files[place].file.number))
+      if window?.stripes.upperBound ?? 0 < stripes.upperBound {
+        let ahead = sharing.layout.window(in: stripes.lowerBound..<end).upperBound
+        window = await reader.gather(
+          stripes.lowerBound..<max(ahead, stripes.upperBound), sharing, of: object, from: order,
+          recordsFaults: !mayBeOld, within: context
+        ).shares
+      }
+      guard let shares = window else { return }
+      let bytes = try? await compute { try sharing.codec.join(shares, in: stripes) }
+      files[place].file.sealed = bytes.flatMap { try? FileDescription(decoding: $0) }
+    }
+    try Task.checkCancellation()
   }
 
   /// Adds the descriptions to files of one object, which are in the order of their numbers.
@@ -154,7 +182,8 @@ struct FetchPipeline: Sendable {
         objects[at], sharing, stripes: pieces[at].stripes(sharing.layout), order: orders[at])
     }
     let shadows = try await reader.collect(collections, recordsFaults: !mayBeOld, within: context)
-    return try await compute(sizeBytes: shadows.joined().reduce(0) { $0 + $1.body.count }) {
+    let sizeBytes = shadows.flatMap(\.pieces).reduce(0) { $0 + $1.body.count }
+    return try await compute(sizeBytes: sizeBytes) {
       var joined = [try Self.join(shadows[0], objects[0], sharings[0])]
       for at in shadows.indices.dropFirst() {
         guard let sealed = try? Self.join(shadows[at], objects[at], sharings[at]) else { break }
@@ -164,17 +193,17 @@ struct FetchPipeline: Sendable {
     }
   }
 
-  private static func join(_ shadows: [Shadow], _ object: StoredObject, _ sharing: OpenedSharing)
-    throws(RPCError) -> [UInt8]
-  {
+  private static func join(
+    _ shares: StripeShares, _ object: StoredObject, _ sharing: OpenedSharing
+  ) throws(RPCError) -> [UInt8] {
     let sealed: [UInt8]
-    do { sealed = try sharing.codec.join(shadows) } catch {
+    do { sealed = try sharing.codec.join(shares) } catch {
       throw RPCError(.contradictoryShadows, "object \(sharing.id): \(error)")
     }
     // This compares only the last MAC. The user's daemon verifies all of them.
     let mac = object.record.lastMac.suffix(sealed.count)
     guard
-      shadows[0].stripes.upperBound < sharing.layout.stripes.upperBound
+      shares.stripes.upperBound < sharing.layout.stripes.upperBound
         || sealed[(sealed.count - mac.count)...] == mac
     else { throw RPCError(.dataLoss, "the rebuilt object has a wrong seal", reason: .sealMismatch) }
     return sealed

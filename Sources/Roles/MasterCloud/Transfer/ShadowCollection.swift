@@ -3,7 +3,8 @@ import Messages
 import RPC
 import Shadows
 
-/// The search for r verified shadows of one object. ``ShadowReader`` does the reads for it.
+/// The search for r verified shares of each of some stripes of one object. ``ShadowReader`` does
+/// the reads for it.
 struct ShadowCollection: Sendable {
   private let shadowCount: Int
   private let sharing: OpenedSharing
@@ -17,9 +18,12 @@ struct ShadowCollection: Sendable {
   /// The number of reads to begin next.
   private var due: Int
   private var problems: [String] = []
-  private var corrupt = 0
-  /// The verified shadows so far. Invariant: at most r.
-  private(set) var shadows: [Shadow] = []
+  /// The number of shadows that have arrived, whole or not.
+  private var answers = 0
+  /// The verified pieces so far.
+  private(set) var shares: StripeShares
+  /// The margin of the weakest stripe in `shares`.
+  private var margin: Int
 
   /// Starts the search for these stripes of an object.
   ///
@@ -33,9 +37,11 @@ struct ShadowCollection: Sendable {
     self.order = order
     remaining = order.indices
     due = sharing.threshold
+    shares = StripeShares(stripes: stripes, threshold: sharing.threshold)
+    margin = -sharing.threshold
   }
 
-  var isComplete: Bool { shadows.count == sharing.threshold }
+  var isComplete: Bool { margin >= 0 }
   var hasFailed: Bool { !isComplete && awaited.isEmpty && remaining.isEmpty }
   var canHedge: Bool { !isComplete && !remaining.isEmpty }
 
@@ -57,20 +63,23 @@ struct ShadowCollection: Sendable {
     let placement = order[position]
     switch arrival {
     case .shadow(let shadow):
-      shadows.append(shadow)
-      assert(
-        shadows.count <= sharing.threshold,
-        "\(shadows.count) shadows for a threshold of \(sharing.threshold)")
+      take([shadow])
       lastDelivered = max(lastDelivered, position)
     case .failed(let error):
       let name = "\(placement.slave): "
       problems.append(name + error.message.trimmingPrefix(name))
       due += 1
-    case .corrupt:
-      corrupt += 1
+    case .damaged(let pieces):
+      take(pieces)
       problems.append("\(placement.slave): shadow \(placement.index) is lost or corrupt")
       due += 1
     }
+  }
+
+  private mutating func take(_ pieces: [Shadow]) {
+    answers += 1
+    shares.add(pieces)
+    margin = shares.coverage.margin
   }
 
   /// The slaves that still owe a shadow although one that was asked later has answered. Only these
@@ -80,11 +89,11 @@ struct ShadowCollection: Sendable {
   var failure: RPCError {
     let others = problems.count > 3 ? ["\(problems.count - 2) more slaves have failed"] : []
     let causes = problems.sorted().prefix(3 - others.count) + others
-    // Slaves that do not answer may come back, but corrupt shadows stay corrupt.
+    // Slaves that do not answer may come back, but corrupt stripes stay corrupt.
     return RPCError(
-      shadowCount - corrupt < sharing.threshold ? .dataLoss : .unavailable,
-      "object \(sharing.id) has \(shadows.count) of the \(sharing.threshold) shadows that it needs"
-        + (causes.isEmpty ? "" : " (\(causes.joined(separator: "; ")))"),
+      margin + shadowCount - answers < 0 ? .dataLoss : .unavailable,
+      "object \(sharing.id) has \(sharing.threshold + margin) of the \(sharing.threshold) shadows"
+        + " that it needs" + (causes.isEmpty ? "" : " (\(causes.joined(separator: "; ")))"),
       reason: .notEnoughShadows)
   }
 }

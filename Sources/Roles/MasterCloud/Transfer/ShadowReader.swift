@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Logging
 import MasterState
 import Messages
@@ -20,7 +21,8 @@ struct ShadowReader: Sendable {
   enum Arrival: Sendable {
     case shadow(Shadow)
     case failed(RPCError)
-    case corrupt
+    /// The shadow is corrupt or missing, apart from these pieces.
+    case damaged([Shadow])
   }
 
   /// One shadow that is asked for.
@@ -34,27 +36,38 @@ struct ShadowReader: Sendable {
     var range: Range<Int> { sharing.layout.bodyRange(of: stripes) }
   }
 
-  /// Collects r verified shadows of one object.
+  /// Collects verified shares of one object, until each stripe has r or all these shadows are read.
   ///
-  /// - Parameter excluded: Indices of shadows that must not be read.
-  func collect(
+  /// - Parameter order: The shadows that may be read, the best first.
+  func gather(
     _ stripes: Range<Int>, _ sharing: OpenedSharing, of object: StoredObject,
-    excluding excluded: Set<UInt32>,
-    within context: CallContext
-  ) async throws -> [Shadow] {
-    let usable = object.placements.filter { !excluded.contains($0.index) }
-    let collection = ShadowCollection(object, sharing, stripes: stripes, order: order([usable])[0])
-    return try await collect([collection], recordsFaults: true, within: context)[0]
+    from order: [ShadowPlacement], recordsFaults: Bool = true, within context: CallContext
+  ) async -> ShadowCollection {
+    let collection = ShadowCollection(object, sharing, stripes: stripes, order: order)
+    return await run([collection], recordsFaults: recordsFaults, within: context)[0]
   }
 
-  /// Collects r verified shadows of each object, with one call to each slave. It asks one more
-  /// slave for an object whenever one fails, is slow or sends a corrupt shadow.
+  /// Collects r verified shares of each stripe of each object.
   ///
   /// - Parameter recordsFaults: Count corrupt shadows against their slaves.
-  /// - Returns: The shadows of all objects before the first one that has too few.
+  /// - Returns: The shares of all objects before the first one that has too few.
   /// - Throws: If that is the very first one.
   func collect(_ initial: [ShadowCollection], recordsFaults: Bool, within context: CallContext)
-    async throws -> [[Shadow]]
+    async throws -> [StripeShares]
+  {
+    let objects = await run(initial, recordsFaults: recordsFaults, within: context)
+    let complete = objects.prefix(while: \.isComplete)
+    if !complete.isEmpty { return complete.map(\.shares) }
+    if context.remaining == .zero {
+      throw RPCError(.deadlineExceeded, "the deadline passed while shadows were collected")
+    }
+    throw objects[0].failure
+  }
+
+  /// Does the reads of the collections, with one call to each slave. It asks one more slave for an
+  /// object whenever one fails, is slow or sends a corrupt shadow.
+  private func run(_ initial: [ShadowCollection], recordsFaults: Bool, within context: CallContext)
+    async -> [ShadowCollection]
   {
     var objects = initial
     var hedgeDelay = hedgeAfter
@@ -93,12 +106,7 @@ struct ShadowReader: Sendable {
       group.cancelAll()
     }
     slaves.reportLate(objects.flatMap(\.overtakenSlaves))
-    let complete = objects.prefix(while: \.isComplete)
-    if !complete.isEmpty { return complete.map(\.shadows) }
-    if context.remaining == .zero {
-      throw RPCError(.deadlineExceeded, "the deadline passed while shadows were collected")
-    }
-    throw objects[0].failure
+    return objects
   }
 
   /// Puts reachable slaves with good shadows first, and among them those that answer in time.
@@ -130,18 +138,29 @@ struct ShadowReader: Sendable {
     await read([one], on: one.placement.slave, recordsFaults: true, within: context)[0]
   }
 
-  /// Reads a whole shadow, and returns its first fault or its last window.
-  func check(_ placement: ShadowPlacement, _ sharing: OpenedSharing, within context: CallContext)
-    async -> Arrival
+  /// Reads all of a shadow, and returns whether it is whole. If it is known as bad, its good
+  /// stripes are recorded.
+  func examine(_ placement: ShadowPlacement, _ sharing: OpenedSharing, within context: CallContext)
+    async -> Result<Bool, RPCError>
   {
-    var arrival = Arrival.corrupt
+    let stamp = slaves.diskStamp(of: placement.slave)
+    var good: [Range<Int>] = []
+    var isWhole = true
     for stripes in sharing.layout.windows(of: sharing.layout.stripes) {
-      arrival = await read(
-        Read(placement: placement, sharing: sharing, stripes: stripes), within: context)
-      guard case .shadow = arrival else { return arrival }
+      let window = Read(placement: placement, sharing: sharing, stripes: stripes)
+      switch await read(window, within: context) {
+      case .shadow: good.append(stripes)
+      case .damaged(let pieces):
+        good += pieces.map(\.stripes)
+        isWhole = false
+      case .failed(let error): return .failure(error)
+      }
     }
-    bad.remove(placement.name, on: placement.slave)
-    return arrival
+    if ShadowName.hasHoles(placement.name) {
+      bad.insert(placement.name, on: placement.slave, .holes)
+    }
+    bad.set(.init(goodStripes: good, stamp: stamp), of: placement.name, on: placement.slave)
+    return .success(isWhole)
   }
 
   /// Reads and verifies shadows from one slave, and returns one arrival for each read.
@@ -149,42 +168,61 @@ struct ShadowReader: Sendable {
     _ reads: [Read], on slave: String, recordsFaults: Bool, within context: CallContext
   ) async -> [Arrival] {
     var arrivals: [Arrival] = []
+    var absent: Set<Int> = []
     while arrivals.count < reads.count {
       let rest = reads[arrivals.count...]
+      let options = CallOptions(within: context, atMost: .seconds(30))
       do {
-        let bodies = try await bodies(
-          Array(rest), on: slave,
-          CallOptions(within: context, atMost: .seconds(30)))
-        for (body, read) in zip(bodies, rest) {
-          arrivals.append(await verify(body, read))
+        for (body, read) in zip(try await bodies(Array(rest), on: slave, options), rest) {
+          let pieces = await goodPieces(of: body, read)
+          arrivals.append(
+            pieces.first?.stripes == read.stripes ? .shadow(pieces[0]) : .damaged(pieces))
         }
-      } catch  where error.code == .dataLoss || error.code == .notFound {
-        // The slave reports the loss itself: its own checksum failed, or the shadow is missing.
-        arrivals.append(.corrupt)
+      } catch  where error.code == .notFound {
+        absent.insert(arrivals.count)
+        arrivals.append(.damaged([]))
+      } catch  where error.code == .dataLoss {
+        arrivals.append(await salvage(reads[arrivals.count], options))
       } catch {
         if error.code == .unavailable { slaves.reportFailure(of: slave, error) }
         arrivals += rest.map { _ in .failed(error) }
       }
     }
-    for (read, arrival) in zip(reads, arrivals) {
-      switch arrival {
-      case .corrupt: if recordsFaults { await recordCorrupt(read.placement, read.sharing) }
-      case .shadow: if read.isWhole { bad.remove(read.placement.name, on: slave) }
+    for (place, read) in reads.enumerated() {
+      switch arrivals[place] {
+      case .damaged(let pieces):
+        if recordsFaults { await record(pieces, of: read, isAbsent: absent.contains(place)) }
+      case .shadow:
+        if read.isWhole, !ShadowName.hasHoles(read.placement.name) {
+          bad.remove(read.placement.name, on: slave)
+        }
       case .failed: break
       }
     }
     return arrivals
   }
 
+  /// Asks again for a shadow whose checksum has failed at the slave. A slave sends a range of bytes
+  /// without that check, and most stripes may be good.
+  private func salvage(_ read: Read, _ options: CallOptions) async -> Arrival {
+    guard read.isWhole else { return .damaged([]) }
+    do {
+      let body = try await bodies([read], on: read.placement.slave, asRanges: true, options)[0]
+      return .damaged(await goodPieces(of: body, read))
+    } catch {
+      return [.dataLoss, .notFound].contains(error.code) ? .damaged([]) : .failed(error)
+    }
+  }
+
   /// Returns the bodies of the first shadows, at least one.
-  private func bodies(_ wanted: [Read], on slave: String, _ options: CallOptions)
-    async throws(RPCError) -> [[UInt8]]
-  {
+  private func bodies(
+    _ wanted: [Read], on slave: String, asRanges: Bool = false, _ options: CallOptions
+  ) async throws(RPCError) -> [[UInt8]] {
     let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.getShadow, options)
     try await call.sendLast(
       GetShadowRequest(
         names: wanted.map(\.placement.name),
-        ranges: wanted.map { $0.isWhole ? ByteRange() : ByteRange($0.range) }))
+        ranges: wanted.map { $0.isWhole && !asRanges ? ByteRange() : ByteRange($0.range) }))
     var bodies: [[UInt8]] = []
     for read in wanted {
       let count = read.range.count
@@ -219,20 +257,26 @@ struct ShadowReader: Sendable {
     return candidates.first
   }
 
-  private func verify(_ body: [UInt8], _ read: Read) async -> Arrival {
-    let shadow = try? await compute(sizeBytes: body.count) {
-      read.sharing.codec.verify(body, index: Int(read.placement.index), stripes: read.stripes)
+  private func goodPieces(of body: [UInt8], _ read: Read) async -> [Shadow] {
+    let pieces = try? await compute(sizeBytes: body.count) {
+      read.sharing.codec.goodPieces(
+        of: body, index: Int(read.placement.index), stripes: read.stripes)
     }
-    return shadow.map(Arrival.shadow) ?? .corrupt
+    return pieces ?? []
   }
 
-  /// Records a corrupt shadow, unless it was moved or deleted meanwhile, which looks
-  /// the same here.
-  private func recordCorrupt(_ placement: ShadowPlacement, _ sharing: OpenedSharing) async {
-    let id = sharing.id
-    guard (try? await state.shadow(named: placement.name, on: placement.slave)) != nil,
-      bad.insert(placement.name, on: placement.slave)
-    else { return }
+  /// Records a shadow of which a read has got only these pieces, unless it was moved or deleted
+  /// meanwhile, which looks the same here.
+  private func record(_ pieces: [Shadow], of read: Read, isAbsent: Bool) async {
+    let placement = read.placement
+    let id = read.sharing.id
+    guard (try? await state.shadow(named: placement.name, on: placement.slave)) != nil else {
+      return
+    }
+    bad.compare(pieces.map(\.stripes), among: read.stripes, of: placement.name, on: placement.slave)
+    let cause: BadShadows.Cause =
+      isAbsent ? .absent : ShadowName.hasHoles(placement.name) ? .holes : .corrupt
+    guard bad.insert(placement.name, on: placement.slave, cause), cause != .holes else { return }
     logger.error(
       "corrupt shadow",
       metadata: [

@@ -68,8 +68,7 @@ struct UploadPipeline: Sendable {
     avoiding failed: Set<String>,
     within context: CallContext
   ) async throws -> PutObjectReply? {
-    let (sharing, nodes) = try placement.placesForNewObject(
-      on: slaves.snapshots().filter { !failed.contains($0.node) }, entropy: entropy)
+    let (sharing, nodes) = try await placement.placesForUpload(on: slaves, avoiding: failed)
     let epoch = try await state.lastEpoch(of: id) + 1
     let placements = zip(nodes, UInt32(1)...).map { node, index in
       let name = ShadowName(id: id, site: record.site, slave: node)

@@ -175,3 +175,12 @@ struct PlacementTable: StateTable {
     try moveTable.discardMoves(of: id, epoch: epoch)
   }
 }
+
+extension StateTable {
+  /// Whether an object has a shadow with this name, on any slave.
+  package func hasShadow(named name: [UInt8]) throws -> Bool {
+    try placementTable.holders().contains {
+      try placementTable.shadow(named: name, on: $0) != nil
+    }
+  }
+}

@@ -73,6 +73,10 @@ struct Problem: Error, Equatable {
       self.init(
         503, "Too many of the servers that store this file are down.",
         advice: Self.askAdministrator)
+    case .unavailable where error.reason == .notEnoughSlaves || error.reason == .notEnoughDomains:
+      self.init(
+        503, "The archive cannot store files now (\(error.message)).",
+        advice: Self.askAdministrator)
     case .unavailable where error.reason == .mastersUnreachable:
       self.init(
         503, "The link to the archive is down (\(error.message)).",

@@ -14,6 +14,7 @@ const BACKLOGS = {
 // What to do, and the runbook, for a state of a slave or an alarm.
 const ADVICE = [
   [/^(unreachable|given up)$/, "Check its machine and network, and start it.", "images-endangered"],
+  [/^wrong store$/, "Mount its disk, or declare the disk new.", "images-endangered"],
   [/^silent$/, "Check its machine and network, and start it.", "daemon-down"],
   [/^(full|read-only)$/, "Check its disk, make room, or add a slave.", "slow-or-full-disk"],
   [/^bucket/, "Check the bucket and its credentials.", "images-endangered"],
