@@ -18,6 +18,8 @@ import Testing
     "revoked-login", "revoked-owner", "slow-successor", "transfer", "no-leader", "old-log", "quota",
     "expiry", "drain", "dead-standby", "missing-shadows", "corrupt-shadows", "suspended-repair",
     "unconfirmed-change", "missed-key", "repeated-retirement", "stalled-drain", "false-root",
+    "scattered-rot", "check-after-repair", "rot", "lost-stripe", "absent-disks", "new-disk",
+    "too-few-slaves",
     "withdrawn-thumbnail", "grant-in-minority", "missed-retirement", "status-after-promotion",
     "isolated-primary", "abandoned-call", "held-retirement", "replaced-primary", "revived-key",
     "key-of-former-primary", "key-after-promotion", "promotion-without-voters", "silent-leader",

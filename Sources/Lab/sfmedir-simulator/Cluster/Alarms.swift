@@ -5,12 +5,14 @@ import Base
 struct Alarms {
   enum Cause {
     case erasure, retirement, lostShadows, lostMasters, lostKeyStore, wrongDate, powerFailure
+    case lostFiles
 
     fileprivate var actions: [String] {
       switch self {
       case .erasure: ["erased"]
       case .retirement: ["root replaced"]
       case .lostShadows: ["shadows missing"]
+      case .lostFiles: ["files unreadable", "records unreadable"]
       case .wrongDate: ["wrong date"]
       // Sectors that were written out of order leave a hole in the audit.
       case .powerFailure: ["journal damaged"]

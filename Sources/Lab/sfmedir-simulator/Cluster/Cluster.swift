@@ -44,9 +44,16 @@ final class Cluster: @unchecked Sendable {
   private(set) var desks: [String: Shell] = [:]
   private(set) var recoverySheet: [UInt8] = []
   /// Whether a slave has lost data that may not be repaired yet.
-  var isDamaged = false { didSet { alarms.expect(after: .lostShadows) } }
-  /// The slave with flipped bits.
-  var rotten: Daemon?
+  var isDamaged = false {
+    didSet {
+      wasDamaged = true
+      alarms.expect(after: .lostShadows)
+    }
+  }
+  /// Whether a slave has lost data at any time.
+  private(set) var wasDamaged = false
+  /// The slaves with flipped bits.
+  var rotten: [Daemon] = []
   var alarms = Alarms()
   /// The highest level of the version that a new master gets.
   var installedLevel: UInt32

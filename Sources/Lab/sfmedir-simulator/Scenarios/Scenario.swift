@@ -50,6 +50,13 @@ struct Scenario: ExpressibleByArgument {
     "held-retirement": SlaveStories.aRetirementNamesTheAlarmThatHoldsIt,
     "erasure-during-join": SlaveStories.anErasureDuringAJoinRaisesNoAlarm,
     "suspended-repair": SlaveStories.repairContinuesSoonAfterASuspension,
+    "scattered-rot": DiskStories.bitsThatFlipOnTwoDisksAreMended,
+    "check-after-repair": DiskStories.theCheckPassesAfterARepair,
+    "rot": DiskStories.anyFlippedBitIsRepaired,
+    "lost-stripe": DiskStories.aLostStripeCostsOneFileUntilItIsUploadedAgain,
+    "absent-disks": DiskStories.slavesWithoutTheirDisksAcknowledgeNothing,
+    "new-disk": DiskStories.aNewDiskTakesOneCommand,
+    "too-few-slaves": DiskStories.anUploadWaitsOnlyForASlaveThatRestarts,
     "missing-shadows": { await SlaveStories.filesSurviveTheLossOf40Percent(corrupts: false) },
     "corrupt-shadows": { await SlaveStories.filesSurviveTheLossOf40Percent(corrupts: true) },
   ]
@@ -86,7 +93,7 @@ struct Scenario: ExpressibleByArgument {
       if round == 1 { await cluster.skip(days: Random.element([1, 2, 8, 45, 200])!) }
     }
     let checks = Checks(archive: archive)
-    await checks.rotIsRepaired()
+    await checks.damageIsRepaired()
     await checks.erasuresFinish()
     await checks.all()
     await upgrade.check()

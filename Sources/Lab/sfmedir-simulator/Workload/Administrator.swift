@@ -10,6 +10,9 @@ struct Administrator {
   enum Job: String, CaseIterable {
     case grant, rotation, retirement, transfer, status, drain, promotion, merge
     case bitRot = "bit rot"
+    case scatteredRot = "bit rot on two disks"
+    case absentDisk = "absent disk"
+    case newDisk = "new disk"
     case lostSlave = "lost slave"
     case lostVoter = "lost voter"
     case lostSiteDaemon = "lost owner or user"
@@ -25,6 +28,7 @@ struct Administrator {
 
   private var cluster: Cluster { archive.cluster }
   private var sfmedir: Shell { cluster.sfmedir }
+  private var disks: Disks { Disks(archive: archive) }
 
   func work(steps: Int) async {
     for _ in 0..<steps {
@@ -37,7 +41,7 @@ struct Administrator {
     switch job {
     case .transfer, .lostVoter: cluster.layout.hasThreeVoters
     case .promotion: cluster.layout.hasStandby
-    case .bitRot, .lostSlave: !cluster.isDamaged
+    case .bitRot, .scatteredRot, .absentDisk, .newDisk, .lostSlave: !cluster.isDamaged
     default: true
     }
   }
@@ -55,7 +59,11 @@ struct Administrator {
     case .drain, .lostSlave: await replaceSlave(isLost: job == .lostSlave)
     case .promotion: await promote()
     case .merge: await interruptMerge()
-    case .bitRot: await rot(Random.element(cluster[.slave])!)
+    case .bitRot: await disks.rot(Random.element(cluster[.slave])!)
+    case .scatteredRot:
+      let files = archive.model.cases.flatMap(\.stored)
+      if let file = Random.element(files) { await disks.scatterRot(over: file) }
+    case .absentDisk, .newDisk: await disks.change(isNew: job == .newDisk)
     case .lostVoter: await replaceVoter(Random.element(cluster.voters)!)
     case .lostSiteDaemon:
       await reinstall(Random.element(cluster[.imageOwner] + cluster[.imageUser])!)
@@ -151,24 +159,6 @@ struct Administrator {
     guard isLost else { return }
     await cluster.waitUntilHealthy()
     cluster.isDamaged = false
-  }
-
-  /// Flips some bits in the files of a slave's stores.
-  func rot(_ slave: Daemon) async {
-    cluster.isDamaged = true
-    cluster.rotten = slave
-    let disk = slave.host.disk
-    let paths = disk.paths.filter { $0.contains("/segments/") && $0.hasSuffix(".segment") }
-    for _ in 0..<Random.number(1...3) {
-      guard let path = Random.element(paths), var bytes = disk.content(path), !bytes.isEmpty else {
-        continue
-      }
-      let offset = Random.number(0...bytes.count - 1)
-      trace(slave.name, "a bit flips in byte \(offset) of \(bytes.count) in \(path)")
-      bytes[offset] ^= 1 << Random.number(0...7)
-      disk.setContent(path, bytes)
-    }
-    await sfmedir.insist("admin node scrub \(slave.name)")
   }
 
   func replaceVoter(_ old: Daemon) async {

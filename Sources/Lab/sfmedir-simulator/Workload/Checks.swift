@@ -237,20 +237,37 @@ struct Checks {
         throw NotYet(open.line)
       }
     }
-    // Leave out the slave with flipped bits: the receipt names its damaged files.
-    archive.remains.expectNone(on: cluster.daemons.filter { $0 !== cluster.rotten })
+    // Leave out the slaves with flipped bits: the receipt names their damaged files.
+    archive.remains.expectNone(
+      on: cluster.daemons.filter { daemon in !cluster.rotten.contains { $0 === daemon } })
   }
 
-  /// Checks that a scrub of the slave with flipped bits makes all shadows good again, without a
-  /// read by a person.
-  func rotIsRepaired() async {
-    guard let slave = cluster.rotten else { return }
-    if slave.isEnabled { await cluster.sfmedir.insist("admin node scrub \(slave.name)") }
+  /// Runs `sfmedir check` on what all slaves have flushed.
+  func check() async -> Outcome {
+    let host = Host("inspector")
+    defer { host.replaceDisk() }
+    let sources = cluster.gather(cluster[.slave], on: host)
+    return await Shell(host: host)("admin check \(sources) --work /work")
+  }
+
+  /// Checks that scrubs and repair make all shadows good again, without a read by a person, and
+  /// that both `status` and `check` then end with 0.
+  func damageIsRepaired() async {
+    guard cluster.wasDamaged else { return }
+    for slave in cluster.rotten where slave.isEnabled {
+      await cluster.sfmedir.insist("admin node scrub \(slave.name)")
+    }
     await scheduler.sleep(for: .seconds(5))
     await cluster.waitUntilHealthy()
     for one in archive.model.cases where !one.stored.isEmpty {
       let outcome = await cluster.sfmedir("admin why --verify \(one.stored[0].id)")
       trace.expect(outcome.isSuccess, .status, "\(one.patient) has a bad shadow: \(outcome)")
+    }
+    // The status does not wait for the last copies of the journal.
+    await eventually("a check without problems") {
+      let outcome = await check()
+      trace.expect(outcome.summary.integer("lost_files") == 0, .durability, "check: \(outcome)")
+      guard outcome.isSuccess else { throw NotYet("\(outcome)") }
     }
     trace.count("checks: repair")
     cluster.isDamaged = false

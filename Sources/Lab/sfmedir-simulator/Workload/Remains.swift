@@ -8,8 +8,10 @@ import Simulator
 struct Remains {
   private var samples: [(name: String, bytes: [UInt8])] = []
 
-  /// Takes samples of the records and shadows that have these files now.
-  static func of(_ ids: [String], in cluster: Cluster) async -> Remains {
+  /// Returns the stored copies of these files with their objects, as a master has them now.
+  static func copies(of ids: [String], in cluster: Cluster) async
+    -> [(file: ObjectFile, object: StoredObject?)]
+  {
     let host = Host("examiner")
     defer { host.replaceDisk() }
     let path = Daemon.state + "/state.sqlite"
@@ -21,8 +23,13 @@ struct Remains {
         (file: $0.file, object: try state.objectTable.object($0.objectID))
       }
     }
+    return found ?? []
+  }
+
+  /// Takes samples of the records and shadows that have these files now.
+  static func of(_ ids: [String], in cluster: Cluster) async -> Remains {
     var remains = Remains()
-    for (file, object) in found ?? [] where file.isKept {
+    for (file, object) in await copies(of: ids, in: cluster) where file.isKept {
       remains.samples.append(("the salt of \(file.fileID.hex)", file.salt))
       for place in object?.placements ?? [] {
         // In a segment, the payload follows the name.
