@@ -159,6 +159,9 @@ package final class Archive {
     }
   }
 
+  /// Reports the sources that could not be read so far, and returns whether there are any.
+  package func hasUnreadSources() -> Bool { index.reportFailedReads() }
+
   /// Ends the reading of the archive: deletes the local folder of intermediate results, and
   /// releases the lock on that folder.
   package func close() throws {

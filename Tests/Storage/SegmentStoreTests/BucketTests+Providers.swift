@@ -59,7 +59,7 @@ extension BucketTests {
     #expect(restarted.takeHiddenObjects() == copy.hiddenObjects + 1)
     clock.advance(seconds: 86_400)
     #expect(await problem(of: restarted) == "" && restarted.takeHiddenObjects() == 0)
-    #expect(try self.copy().hiddenObjects == (cover == .marker ? 0 : 3))
+    #expect(try self.copy().hiddenObjects == 0)
     await restarted.close()
   }
 
@@ -125,6 +125,17 @@ extension BucketTests {
     bucket.state.withLock { $0.beforeRemoval = { _ in attempts.withLock { $0 += 1 } } }
     _ = try await store.purge()
     #expect(attempts.withLock { $0 } == 1)
+    await store.close()
+  }
+
+  @Test func aPassThatFailsBeforeItsFirstObjectIsReported() async throws {
+    let store = try await uploaded()
+    bucket.state.withLock { $0.failsFrom = 0 }
+    await #expect(throws: (any Error).self) { try await store.extendLocks(days: 14) }
+    #expect(store.bucketStatus?.lock?.fails == true && store.bucketStatus?.lock?.days == 14)
+    bucket.state.withLock { $0.failsFrom = .max }
+    try await store.extendLocks(days: 14)
+    #expect(store.bucketStatus?.lock?.fails == false)
     await store.close()
   }
 

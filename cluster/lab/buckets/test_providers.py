@@ -188,6 +188,11 @@ def test_a_refusal_is_no_loss_and_all_pages_are_read(lab):
             assert (summary.get("lost_files", 0), summary.get("unread_files")) == (0, unread)
     provider.interfere = lambda call: refusal(403, "AccessDenied") if "scs-1" in call.key else None
     site.assert_restored(code=69)
+    master = site.cluster.folder / "config/mcs-1.toml"
+    words = ["restore", *site.sources, "--key", site.cluster.sheet, "--master", master, "--force"]
+    done = run(PROGRAMS / "sfmedir", *words, check=False)
+    assert done.returncode == 69 and "nothing was installed" in done.stdout
+    assert not (site.cluster.folder / "state/mcs-1/recovery.old").exists()
 
 
 def test_a_restore_outlasts_busy_and_silent_answers(lab):

@@ -113,7 +113,7 @@ struct RestoreCommand: ToolCommand {
       var keyStore = archive.keyStore
       reportLaterChanges(keyStore, findings)
       var results = try await readFiles(archive)
-      guard findings.problems == 0 || force else {
+      guard !archive.hasUnreadSources() && findings.problems == 0 || force else {
         return try archive.finish(
           saying: results + ["nothing was installed; name more stores, or accept this with --force"]
         )
@@ -160,6 +160,11 @@ struct RestoreCommand: ToolCommand {
 
     var results: [String] = []
     if files != nil || voter != nil { results += try await readFiles(archive) }
+    // What seems lost may only be out of reach, and a restored cluster would go on without it.
+    if keyControl != nil || voter != nil, archive.hasUnreadSources() {
+      return try archive.finish(
+        saying: results + ["nothing was installed; remove the cause, or leave that source out"])
+    }
     if let keyControl {
       if let rekey { try keyStore.rekey(sheet: rekey) }
       try keyStore.install(as: keyControl)

@@ -53,7 +53,8 @@ struct BucketSweep {
     // The listing has each mark before its segment, so a rebuild finds no mark without a segment.
     for version in garbage {
       let end = (locked[version] ?? nil) ?? .earliest
-      if !isThorough, end > now || isStillLocked(version) { continue }
+      // The rule may have changed since this version was stored, so only its own end counts.
+      if !isThorough, end > now { continue }
       try meanwhile()
       locked[version] = try remove(version)
       if locked[version] == nil, Self.hasShadows(version) { removed.insert(version) }
@@ -127,8 +128,12 @@ struct BucketSweep {
       let present = segments.dropFirst(place).first
         .flatMap { $0.identifier <= name.segment ? $0.file.state : nil }
       if present?.upload?.name == name {
-        // A marker would hide the object from other tools, and let a lifecycle rule expire it.
-        if version.isDeleteMarker { garbage.append(version) }
+        // What lies on top would hide the object from other tools, and let a lifecycle rule
+        // expire it.
+        let own = listing.own(name.segmentKey)
+        let covers = version.key == own?.key && version.id != nil && version.id != own?.id
+        let isOwnWhole = own?.sizeBytes == segments[place].sizeBytes
+        if version.isDeleteMarker || covers && isOwnWhole { garbage.append(version) }
         continue
       }
       if let present, present.upload != nil && !present.isSuspect || !keys.contains(name.markKey) {

@@ -68,6 +68,20 @@ final class LockExtension: Sendable {
   ///
   /// - Returns: false if the bucket has no owner yet, so that the pass must be repeated soon.
   func run(days: Int, isStopped: @escaping @Sendable () -> Bool) throws -> Bool {
+    do { return try extend(days: days, isStopped: isStopped) } catch {
+      // A pass that fails before its first object has extended no lock either.
+      state.withLock { state in
+        guard !isStopped(), state.status?.fails != true else { return }
+        var status = state.status ?? LockStatus(days: days)
+        status.problem = "locks cannot be extended: \(error)"
+        status.fails = true
+        state.status = status
+      }
+      throw error
+    }
+  }
+
+  private func extend(days: Int, isStopped: @escaping @Sendable () -> Bool) throws -> Bool {
     let now = reader.options.clock.wallTime()
     var rule: LockRule?
     do throws(BucketError) {
@@ -86,7 +100,8 @@ final class LockExtension: Sendable {
     let shown = rule == nil ? try bucket.retention(of: listed[0].version) : nil
     guard rule != nil || shown != nil else {
       let problem = "no Object Lock is visible without s3:GetBucketObjectLockConfiguration"
-      publish(LockStatus(problem: problem), onlyLockedBytes: 0)
+      // A receipt must allow for a lock that these credentials cannot see.
+      publish(LockStatus(days: days, problem: problem), onlyLockedBytes: 0)
       return true
     }
     let mode = rule?.mode ?? shown?.mode
