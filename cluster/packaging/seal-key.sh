@@ -36,9 +36,11 @@ encrypt() {
 
 # systemd starts no daemon whose credential it cannot decrypt, as on a copy of the disk. The key
 # control entity delivers the daemon's keys again.
-if [ -e "$credential" ] && ! decrypt "$credential" >/dev/null; then
+# A TPM can be busy just after the boot.
+opens() { decrypt "$credential" >/dev/null || { sleep 3 && decrypt "$credential" >/dev/null; }; }
+if [ -e "$credential" ] && ! opens; then
   echo "seal-key.sh: this machine cannot decrypt $credential, so it gets a new key" >&2
-  mv "$credential" "$credential.old"
+  mv --backup=numbered "$credential" "$credential.old"
 fi
 
 if [ -e "$plain" ] && ! grep -Eq '^\s*seal_key_(file|command)\s*=' "$configuration"; then

@@ -154,6 +154,8 @@ final class SimilarQueries: Sendable {
     if let exclusion = await PeerRights(of: pacs.title, settings, readers).exclusion {
       throw RPCError(.permissionDenied, exclusion)
     }
+    // The answer shows other patients' cases.
+    try pacs.requireProtectedLink(at: pacs.address.host)
     var file: [UInt8] = []
     for candidate in candidates where file.isEmpty {
       do {

@@ -47,9 +47,8 @@ struct StateSchema {
     let advice =
       found > version
       ? "a newer version of SFMedIR wrote it: install that version again"
-      : "it belongs to an archive of format 0: install the former version again, run its"
-        + " 'sfmedir export --all', and import that into a new cluster, as"
-        + " the changelog describes"
+      : "it belongs to an archive of format 0: install the former version again, and move the"
+        + " files with 'sfmedir export --all' as docs/operate/upgrade-from-format-0.md describes"
     return DatabaseError(
       code: 0,
       description: "the state has version \(found), and this program reads version \(version);"

@@ -161,6 +161,18 @@ import Testing
     try await fixture.network.erase([wrong.patientID])
     #expect(try await fixture.store(slice()).dropped.contains("erased"))
     #expect(try await fixture.listed().map(\.fileID) == [right.fileID])
+    // The erasure of the former patient does not bar the present one's file.
+    _ = try await fixture.remove(right.fileID)
+    #expect(try await fixture.store(slice(1, [.patientID: "P-2"])).dropped == "")
+  }
+
+  @Test func aStrangerWhoOnceHadTheIDIsNotErasedWithIt() async throws {
+    try await study(1, [.patientName: "Albers^Anna"])
+    let stranger: [DicomTag: String] = [.patientName: "Brandt^Bernd", .birthDate: "19911120"]
+    try await study(2, stranger)
+    try await study(2, stranger.merging([.patientID: "P-2"]) { $1 })
+    let refusal = await #expect(throws: RPCError.self) { try await erasedIDs(.patient("P-4711")) }
+    #expect(refusal?.reason == .severalPatients)
   }
 
   @Test(arguments: [

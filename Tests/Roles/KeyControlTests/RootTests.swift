@@ -77,6 +77,11 @@ import Testing
     try contents.revoke("mo-1", by: "test", at: rules.now)
     let inAYear = rules.now + .days(365)
     #expect(contents.state.revocations[1].untilMilliseconds > inAYear.milliseconds)
+    rules.contents.state.officersNeeded = 2
+    for needed in [1, 2] {
+      configuration.policy.officersNeeded = needed
+      #expect(try restored().rekeyLosesSecondOfficer(under: configuration) == (needed == 1))
+    }
     configuration.common.cluster = "clinic"
     #expect(throws: KeyStoreError.self) { try store.install(as: configuration) }
   }

@@ -3,7 +3,9 @@
 import os
 import pty
 import re
+import select
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -75,11 +77,18 @@ def test_the_second_officer_ends_the_powers_of_the_first_person_and_locks_nobody
     cluster.command(*adding(cluster, "otto", "operator"), config=eva)
 
 
-def confirm_at_terminal(cluster, text):
+def confirm_at_terminal(cluster, text, pastes=False):
     keyboard, terminal = pty.openpty()
     try:
-        os.write(keyboard, text.encode())
-        return kce(cluster, "confirm-sheet", stdin=terminal, check=False).returncode
+        with ThreadPoolExecutor(1) as pool:
+            ended = pool.submit(kce, cluster, "confirm-sheet", stdin=terminal, check=False)
+            for part in [text] if pastes else text.splitlines(keepends=True):
+                os.write(keyboard, part.encode())
+                wait_for(
+                    "the program to read the line",
+                    lambda: ended.done() or not select.select([terminal], [], [], 0.1)[0],
+                )
+            return ended.result().returncode
     finally:
         os.close(keyboard)
         os.close(terminal)
@@ -102,7 +111,8 @@ def test_only_a_typed_key_deletes_the_sheet_and_makes_the_cluster_healthy(cluste
         cluster.folder / "work",
     )
     assert kce(cluster, "confirm-sheet", input=lines, check=False).returncode == 64
-    assert confirm_at_terminal(cluster, sheet.read_text()) == 64
+    assert confirm_at_terminal(cluster, sheet.read_text(), pastes=True) == 64
+    assert confirm_at_terminal(cluster, lines, pastes=True) == 64
     assert confirm_at_terminal(cluster, lines.replace("3: ", "3: 0")) == 65
     assert cluster.command("status", check=False)[-1]["sheet_on"] == ["kce-1"]
 

@@ -151,6 +151,12 @@ struct RestoreCommand: ToolCommand {
       sources, key: key, before: time, workFolder: workFolder, findings: findings)
     var keyStore = archive.keyStore
     if let keyControl { try keyStore.check(keyControl) }
+    if let keyControl, rekey != nil, keyStore.rekeyLosesSecondOfficer(under: keyControl) {
+      throw CommandFailure(
+        .configuration,
+        "decisions of this cluster take two officers, but \(kce ?? "") asks for one",
+        advice: "set officers_needed = 2 there, and run the command again")
+    }
     if let voter, voter.cluster != keyStore.cluster {
       throw CommandFailure(
         .configuration,

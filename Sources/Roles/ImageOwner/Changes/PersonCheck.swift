@@ -66,6 +66,17 @@ struct PersonCheck {
     try compare(witnesses)
   }
 
+  /// Throws if the replaced copies of studies that have left a Patient ID may be of another person
+  /// than each other, or than the studies that have this id now.
+  func confirm(former: [FoundObject], beside present: [FoundObject]) throws(RPCError) {
+    let replaced = former.compactMap { object in
+      object.common.dicom.map { Witness(object: object, traits: PatientTraits($0)) }
+    }
+    guard !replaced.isEmpty else { return }
+    let studies = Dictionary(grouping: present, by: \.lineage.study).sorted { $0.key < $1.key }
+    try compare(studies.compactMap { witness(among: $0.value) } + replaced)
+  }
+
   /// Chooses among the objects of one study. Replaced copies and the files of a former patient do
   /// not count, and the latest file has the latest correction.
   private func witness(among objects: [FoundObject]) -> Witness? {

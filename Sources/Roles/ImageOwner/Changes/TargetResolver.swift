@@ -59,10 +59,12 @@ struct TargetResolver {
     case .failure(let error): if error.reason != .notStored { throw error }
     }
     if case .patient(let typed) = target.name {
-      for object in found.objects(named: try naming.consentToken(typed: typed).bytes)
-      where object.common.patient.id == Patient.id(from: typed)
-        && !ids.contains(object.lineage.patient.bytes)
-      {
+      let named = found.objects(named: try naming.consentToken(typed: typed).bytes)
+        .filter { $0.common.patient.id == Patient.id(from: typed) }
+      let former = named.filter { !ids.contains($0.lineage.patient.bytes) }
+      try check.confirm(
+        former: former, beside: named.filter { ids.contains($0.lineage.patient.bytes) })
+      for object in former {
         ids.insert(naming.patientID(object.common.patient, in: object.lineage.study).bytes)
       }
     }

@@ -150,6 +150,12 @@ package struct RestoredKeyStore: Sendable {
     contents.use(key, at: now)
   }
 
+  /// Whether one officer could decide alone after a rekey, although decisions take two now. A rekey
+  /// drops the register, which is all that overrules the setting of an installation's first day.
+  package func rekeyLosesSecondOfficer(under configuration: KeyControlConfiguration) -> Bool {
+    configuration.policy.officersNeeded < 2 && contents.state.officersNeeded >= 2
+  }
+
   /// Checks that this key store can be installed. Throws if the configuration is for another
   /// cluster, or if its daemon is running.
   package func check(_ configuration: KeyControlConfiguration) throws {

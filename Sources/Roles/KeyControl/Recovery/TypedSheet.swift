@@ -47,6 +47,8 @@ package struct TypedSheet: Sendable {
     defer { zero(&text) }
     let lastLine = "\(RecoveryKey.lineCount):".utf8
     var lineStart = 0
+    // Pasted lines arrive together. They may come from the screen on which `init` printed them.
+    var hasPaused = false
     var byte: UInt8 = 0
     var input = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
     while text.count < maximumBytes, !Task.isCancelled {
@@ -55,9 +57,12 @@ package struct TypedSheet: Sendable {
       text.append(byte)
       guard byte == 10 else { continue }
       if text[lineStart...].drop(while: { $0 <= 32 }).starts(with: lastLine) { break }
+      if text[lineStart...].contains(UInt8(ascii: ":")), poll(&input, 1, 0) == 0 {
+        hasPaused = true
+      }
       lineStart = text.count
     }
-    return TypedSheet(text, isFromTerminal: hasTerminal)
+    return TypedSheet(text, isFromTerminal: hasTerminal && hasPaused)
   }
 }
 

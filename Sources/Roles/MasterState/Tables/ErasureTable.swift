@@ -48,12 +48,10 @@ package struct ErasureTable: StateTable {
     let copies = try scope.nextCopies()
     let ids = Set(copies.map(\.file.fileID)).inOrder
     let isLoss = try isLargePart(adding: ids.count) || isFirst && order.wholeSite
-    for copy in copies {
-      try note(copy.file.fileID, in: copy.objectID.bytes, by: order)
-      try exclusionTable.keepTombstones(of: copy.file, at: copy.site)
-    }
+    for copy in copies { try note(copy.file.fileID, in: copy.objectID.bytes, by: order) }
     let changed = try forget(copies, isOrdered: true)
     try objectTable.refresh(changed)
+    for copy in copies { try exclusionTable.keepTombstones(of: copy.file, at: copy.site) }
     if try scope.nextCopies().isEmpty {
       try scope.dropRows()
       try database.query(

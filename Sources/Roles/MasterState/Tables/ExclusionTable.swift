@@ -27,8 +27,13 @@ package struct ExclusionTable: StateTable {
       """, [.text(site), .blob(token.bytes), .id(study)])
   }
 
+  /// Bars a file that was just erased. From level 2 on, its instance stays allowed if a corrected
+  /// copy remains, because that copy belongs to another patient.
   func keepTombstones(of file: ObjectFile, at site: String) throws {
     for name in [file.fileID, file.instanceToken] where !name.isEmpty {
+      if name == file.instanceToken, try database.level() >= 2, try fileTable.has(name, at: site) {
+        continue
+      }
       try database.query(
         "INSERT OR IGNORE INTO tombstones VALUES (?, ?, ?)",
         [.text(site), .blob(name), .integer(name == file.instanceToken ? 1 : 0)])
