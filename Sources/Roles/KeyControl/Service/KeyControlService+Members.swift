@@ -140,10 +140,18 @@ extension KeyControlService {
         limiter.recordFailure(from: digest.hex)
       }
       // A full disk must lock nobody out. If a crash loses the renewal, a later revocation still
-      // outlasts the certificate.
-      let lifetime = policy.lifetime(of: member?.roleSet.first ?? .keyControl)
-      return try await change(context, mayWait: lifetime <= KeyStoreContents.revocationMargin) {
-        [policy] in try $0.renew(key, policy, at: $1)
+      // outlasts the certificate, which is shortened for that if necessary.
+      let margin = KeyStoreContents.revocationMargin
+      var policy = policy
+      if policy.lifetime(of: member?.roleSet.first ?? .keyControl) > margin {
+        if let reply = try? await change(context, { [policy] in try $0.renew(key, policy, at: $1) })
+        {
+          return reply
+        }
+        policy.certificateDays = Int(margin / Duration.days(1))
+      }
+      return try await change(context, mayWait: true) { [policy] in
+        try $0.renew(key, policy, at: $1)
       }
     }
   }

@@ -14,8 +14,12 @@ struct AuditCollector: Sendable {
   let rootSender: RootSender
   let mastersFollow: @Sendable () async -> Bool
 
+  /// The time from which the next backlog may be taken while a master is behind.
+  let nextBacklog = Locked(Instant(nanoseconds: 0))
+
   /// The size from which a piece is part of a backlog.
   private static let backlogBytes = 128 << 10
+  private static let backlogPause = Duration.seconds(60)
 
   func start(on workers: Workers, while isSound: @escaping @Sendable () -> Bool) {
     var busyUntil = workers.clock.now
@@ -50,14 +54,15 @@ struct AuditCollector: Sendable {
       !reply.pieces.isEmpty, await rootSender.hasSent(serial: reply.rootSerial)
     else { return false }
     // Pieces pass through the log, which the witness keeps for a master that is behind.
-    let limit = await mastersFollow() ? Int.max : Self.backlogBytes
-    let taken = reply.pieces.filter { $0.sealed.count < limit }
+    let takesBacklog = await mastersFollow() || nextBacklog.withLock { $0 } <= .now
+    let taken = reply.pieces.filter { takesBacklog || $0.sealed.count < Self.backlogBytes }
     let pieces = taken.filter { !$0.sealed.isEmpty }
-    if pieces.isEmpty {
-      try await log.readBarrier()
-    } else {
-      try await log.propose(.keepAudit(KeepAudit(pieces: pieces))).check()
-    }
+    let hasBacklog = pieces.contains { $0.sealed.count >= Self.backlogBytes }
+    // While the slaves fail, no answer may go out, and the same pieces must not fill the log.
+    try await log.readBarrier()
+    try await log.flushJournal()
+    if hasBacklog { nextBacklog.withLock { $0 = .now + Self.backlogPause } }
+    if !pieces.isEmpty { try await log.propose(.keepAudit(KeepAudit(pieces: pieces))).check() }
     let answers = try await state.read { machine in
       try taken.compactMap(\.statedSpan).map {
         AuditSpan(node: $0.node, end: try machine.auditTable.end(of: $0.node))
@@ -65,6 +70,6 @@ struct AuditCollector: Sendable {
     }
     _ = try? await keyControl.unary(
       TrustMethods.relayAudit, RelayAuditRequest(collects: true, answers: answers), options)
-    return pieces.contains { $0.sealed.count >= Self.backlogBytes }
+    return hasBacklog
   }
 }
