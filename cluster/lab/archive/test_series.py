@@ -1,26 +1,36 @@
 """A label of a series is stored once (docs/formats/rows.md)."""
 
 import collections
+import contextlib
 import re
+import sqlite3
 
 import httpx
 import pytest
 
 from cluster.lab.dicom.objects import tiny_series
-from cluster.lab.harness import timed
+from cluster.lab.harness import timed, wait_for
 
 
-def _log_growth(sites, *commands):
-    """The entries and bytes that the cheapest command adds. Background jobs write entries too."""
-    def size():
-        [leader] = [line for line in sites.run("status")[1] if line.get("leads")]
-        return leader["commit_index"], leader["log_bytes"]
+def _added_rows(sites, *words):
+    """The number and the bytes of the rows of labels that a command gives the masters."""
+    path = sites.cluster.folder / "state/mcs-1/state.sqlite"
 
-    sizes = [size()]
-    for words in commands:
-        sites.cluster.command(*words)
-        sizes.append(size())
-    return min((new[0] - old[0], new[1] - old[1]) for old, new in zip(sizes, sizes[1:]))
+    def labels():
+        with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as state:
+            return set(state.execute("SELECT body FROM rows WHERE kind = 5"))
+
+    [leader] = [line for line in sites.run("status")[1] if line.get("leads")]
+    wait_for("the master's earlier changes", lambda: _applied(path) >= leader["commit_index"])
+    before = labels()
+    sites.cluster.command(*words)
+    added = wait_for("the new rows", lambda: labels() - before)
+    return len(added), sum(len(body) for body, in added)
+
+
+def _applied(path):
+    with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as state:
+        return state.execute("SELECT value FROM meta WHERE key = 'applied_index'").fetchone()[0]
 
 
 @pytest.mark.short
@@ -32,10 +42,9 @@ def test_a_series_is_the_same_however_it_arrives(sites, uploads):
     [row] = sites.lines("series", "ls", "--patient", late.PatientID)
     series = row["series_id"]
 
-    entries, size = _log_growth(
-        sites, *(["label", series, f"diagnosis={word}"] for word in ("cyst", "stone", "glioma")))
-    print(f"  the label of {row['files']} files adds {entries} log entry with {size} bytes")
-    assert entries == 1 and 0 < size <= 1024
+    rows, size = _added_rows(sites, "label", series, "diagnosis=glioma")
+    print(f"  the label of {row['files']} files adds {rows} row with {size} bytes")
+    assert rows == 1 and 0 < size <= 1024
 
     code, lines, _ = sites.run("admin", "collection", "move", "research", ids[0])
     assert code == 65 and "11 other files" in lines[0]["error"]
@@ -50,16 +59,16 @@ def test_a_series_is_the_same_however_it_arrives(sites, uploads):
 
 
 @pytest.mark.short
-def test_the_length_of_a_log_entry_does_not_reveal_the_diagnosis(sites):
+def test_the_length_of_a_row_does_not_reveal_the_diagnosis(sites):
     def growth(label):
-        scans = [tiny_series(1)[0] for _ in range(2)]
-        sites.share(scans)
-        return _log_growth(sites, *(["label", one.SeriesInstanceUID, label] for one in scans))[1]
+        [scan] = tiny_series(1)
+        sites.share([scan])
+        return _added_rows(sites, "label", scan.SeriesInstanceUID, label)[1]
 
     # Other sites get only a diagnosis of one word.
     words = ["C71", "meningioma", "no sign of a tumour or of a bleeding"]
     sizes = [growth(f"diagnosis={word}") for word in words]
-    print(f"  diagnoses of {[len(word) for word in words]} letters add {sizes} bytes to the log")
+    print(f"  diagnoses of {[len(word) for word in words]} letters add {sizes} bytes to the state")
     assert len(set(sizes)) == 1
     assert growth("report=" + "long " * 400) > sizes[0], "the measurement sees no lengths"
 
