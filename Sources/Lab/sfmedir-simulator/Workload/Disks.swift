@@ -51,8 +51,11 @@ struct Disks {
       header.starts(with: "SFMR".utf8)
     else { return }
     let size = header.dropFirst(16).prefix(4).reversed().reduce(0) { $0 << 8 | Int($1) }
-    let offset = rest.startIndex + shadow.name.count + (stripe == .first ? 0 : size - 1)
-    if offset < rest.endIndex { flip(offset, in: path, on: slave) }
+    let start = rest.startIndex + shadow.name.count
+    // If a power failure has taken the last commit, the slave cuts a damaged last record off as a
+    // torn write (docs/formats/segment.md). That loses the whole shadow, and not one stripe.
+    guard start + size < rest.endIndex else { return }
+    flip(stripe == .first ? start : start + size - 1, in: path, on: slave)
   }
 
   func flip(_ offset: Int, in path: String, on slave: Daemon) {
