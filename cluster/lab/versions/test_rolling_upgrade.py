@@ -102,13 +102,19 @@ class People:
     def records(self):
         """Returns the lines that must outlast an upgrade, without the summaries."""
         lines = [line for words in RECORDS for line in self.call(*words)]
+        # Only the released command line shows the first of the two audit entries of a change.
+        lines = [line for line in lines if line.get("outcome") != "BEGUN"]
+        for line in lines:
+            # It has no words for newer methods either.
+            if line["type"] == "entry":
+                line.pop("action", None)
         return [line for line in lines if line["type"] not in ("summary", "list", "daemon")]
 
     def verify(self, earlier):
         """Expects all earlier records, and each acknowledged file with its label."""
         now = self.records()
         missing = [old for old in earlier if not any(old.items() <= new.items() for new in now)]
-        assert not missing
+        assert not missing, json.dumps(missing[:3])
         labels = {line.get("file_id"): line.get("labels") for line in now if "labels" in line}
         for file, path in self.originals.items():
             assert labels[file] == {"number": path.stem}
@@ -149,6 +155,7 @@ def test_a_released_cluster_is_upgraded_under_load_and_can_return_until_the_swit
         people.work_once()
     records = people.records()
     *first, last = NODES.split()
+    DevCluster(PROGRAMS, cluster.folder).command("admin", "upgrade", refusal="an older version")
 
     with people.working():
         install(cluster, PROGRAMS, first)

@@ -28,6 +28,13 @@ struct UpgradeCommand: ClusterCommand {
     let master = try await connection.remote(.master, output)
     let reply = try await master.call(
       MasterCloudMethods.upgradeCluster, Empty(), during: "raising the cluster's level")
+    // Voters that are all older find nothing to raise.
+    guard reply.level >= ClusterLevel.highest else {
+      throw CommandFailure(
+        .unavailable,
+        "the cluster stays at level \(reply.level), because its masters run an older version",
+        advice: "install this version on all machines, and restart the voters in turn")
+    }
     output.emit("upgrade", reply)
     output.print(
       reply.level == reply.previousLevel

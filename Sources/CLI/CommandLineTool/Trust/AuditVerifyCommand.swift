@@ -65,7 +65,8 @@ struct AuditVerifyCommand: ClusterCommand {
     if let failure = kept.failure {
       failures.append(failure)
     } else if kept.daemons.isEmpty {
-      output.remark("the slaves keep no audit yet; 'sfmedir status' shows if an upgrade is due")
+      output.remark(
+        "the slaves keep no audit yet; it reaches them some seconds after 'sfmedir admin upgrade'")
     }
     try Runtime.disk.createDirectories(cluster.auditTipsFolder)
     var areIntact = true

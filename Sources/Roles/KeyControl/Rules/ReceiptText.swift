@@ -65,7 +65,8 @@ struct ReceiptText {
   private var leftovers: [String] {
     var items = [
       "copies and snapshots of the nodes' disks or buckets",
-      "copies that people have fetched; 'sfmedir admin audit --id ID' names them",
+      "copies that people have fetched; 'sfmedir admin audit --id ID' names them for each file id"
+        + " in the audit's entry 'erased'",
       "thumbnails in summary pictures that a PACS has received",
       "free blocks of the nodes' file systems",
       "the ids of the files, which stay in audit journals and in the masters' history",
