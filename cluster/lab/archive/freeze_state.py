@@ -21,7 +21,7 @@ from cluster.lab.harness import HOST, Lab, kill, wait_for
 from cluster.lab.harness.devcluster import DEFAULT_MODEL
 from cluster.lab.pacs.gateway import dcmtk
 
-# No practice cluster chooses these ports, so the addresses in the state stay valid.
+# No practice cluster and no check chooses these ports, so the addresses in the state stay valid.
 PORTS = itertools.count(17400)
 DICOM_PORT = 17399
 PAGE_PORT = 17398

@@ -7,8 +7,8 @@ from .waiting import Failure
 
 HOST = "127.0.0.1"
 # Below the ports of development clusters and of outgoing connections. Either could take a port
-# while its server is down.
-PORTS = range(12000, 20000)
+# while its server is down. The frozen state of `make test` has ports from 17398 on.
+PORTS = range(12000, 17000)
 
 
 def free_port():
