@@ -92,8 +92,11 @@ def test_slaves_without_disks_rebuild_themselves_from_the_bucket(lab, options, k
     images = upload(cluster, folder)
     before = fetch(lab, cluster, images)
     assert len(before) == len(images) > 0 and originals.issuperset(before), "files differ"
-    wait_until_uploaded(cluster)
-    for line in slaves(cluster):
+    listed = slaves(cluster)
+    # The audit reaches the slaves through the KCE. A late block would be lost with all disks.
+    cluster.dev("down", "--kill", "kce-1")
+    wait_for("quiet slaves", lambda: not wait_until_uploaded(cluster), lasting=3)
+    for line in listed:
         cluster.dev("down", "--kill", line["node"])
         shutil.rmtree(cluster.folder / "state" / line["node"])
     began = time.monotonic()
