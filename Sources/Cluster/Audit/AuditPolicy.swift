@@ -56,7 +56,7 @@ enum AuditPolicy {
     SlaveCloudMethods.restoreShadows.name,
   ]
 
-  /// The actions that daemons record while nobody uses the cluster.
+  /// The actions that daemons record even in an idle cluster.
   static let routine: Set<String> = [
     KeyControlMethods.fetchKeys.name,
     KeyControlMethods.renew.name,

@@ -31,7 +31,7 @@ public struct ChainVerifier: Sendable {
   public private(set) var since: Timestamp?
   /// The tip of the last verification, or nil once the chain has reached that tip.
   private var remembered: ChainTip?
-  /// Those of the entries that were sought which the journal lacks so far.
+  /// The sought entries that the verifier has not found in the journal yet.
   public private(set) var unseen: Set<ChainTip>
   private var found: [Finding] = []
   /// Torn tails for which no entry has vouched yet, by their description.

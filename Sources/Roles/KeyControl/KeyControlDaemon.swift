@@ -17,7 +17,7 @@ public enum KeyControlDaemon {
     _ configuration: KeyControlConfiguration, _ context: DaemonContext
   ) async throws -> RunningNode {
     var common = configuration.common
-    // Room for about 15,000 entries, because nobody can log in without this daemon.
+    // Reserve room for about 15,000 entries, because each login needs this daemon.
     common.audit.reserveMebibytes = 4
     let clock = context.workers.clock
     if common.keyControl != nil { try Runtime.disk.createDirectories(common.stateDirectory) }

@@ -27,7 +27,7 @@ package enum Quorum: Sendable {
     }
     let keyControls = having(.keyControl)
     let running = nodes.filter { $0.reports && !keyControls.contains($0) }
-    // A master confirms when the slaves have the change. Nobody else brings it to them.
+    // Only masters send the root to the slaves, and they confirm when the slaves have it.
     if self != .anyDaemon, having(.master).isEmpty, !having(.slave).isEmpty { return ["a master"] }
     let awaited =
       switch self {

@@ -30,8 +30,8 @@ struct AuditBatch: Sendable {
     }
   }
 
-  /// Whether the batch must go now. What an idle cluster records by itself waits for other entries,
-  /// so that the slaves stay idle too.
+  /// Whether the batch must be sent now. Routine entries wait for other entries, so that an idle
+  /// cluster does not write to the slaves.
   func isDue(ifOlderThan limit: Timestamp) -> Bool {
     entries.contains {
       !AuditPolicy.routine.contains($0.action) || !$0.person.isEmpty || $0.alarm || $0.refused

@@ -8,7 +8,7 @@ public struct KeptChain: Sendable {
     public let cause: Cause
     /// The end of the last piece before the gap.
     public let after: AuditEnd
-    /// The number of the last missing entry, or nil if nobody can know it.
+    /// The number of the last missing entry, or nil if it is unknown.
     public let lastMissing: UInt64?
     /// The time of the last entry before the gap, or nil if there is none.
     public let since: Timestamp?

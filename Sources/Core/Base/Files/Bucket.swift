@@ -77,7 +77,7 @@ public struct ObjectVersion: Hashable, Sendable {
   public var isReadable: Bool { !isDeleteMarker && (isCurrent || id != nil) }
 }
 
-/// The Object Lock of one version: nobody can delete that version before `end`.
+/// The Object Lock of one version. The bucket refuses to delete that version before `end`.
 public struct Retention: Equatable, Sendable {
   /// COMPLIANCE or GOVERNANCE.
   public var mode: String

@@ -139,8 +139,8 @@ extension KeyControlService {
         }
         limiter.recordFailure(from: digest.hex)
       }
-      // A full disk must lock nobody out. If a crash loses the renewal, a later revocation still
-      // outlasts the certificate, which is shortened for that if necessary.
+      // Renewals must work on a full disk, so a crash may lose one. A later revocation must still
+      // outlast that certificate, so its lifetime is at most the margin.
       let margin = KeyStoreContents.revocationMargin
       var policy = policy
       if policy.lifetime(of: member?.roleSet.first ?? .keyControl) > margin {

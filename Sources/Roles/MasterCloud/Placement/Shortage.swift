@@ -8,7 +8,7 @@ extension PlacementPolicy {
   /// Draws (r, s) for an upload, and chooses its slaves.
   ///
   /// Throws `SlavesAway` if waiting a moment may help, as during the restart of a slave. Any other
-  /// refusal needs an operator, so nobody repeats the call.
+  /// refusal needs an operator, so clients do not retry the call.
   ///
   /// - Parameter failed: the slaves at which earlier attempts of this upload have failed.
   func placesForUpload(on slaves: SlaveDirectory, avoiding failed: Set<String>) async throws

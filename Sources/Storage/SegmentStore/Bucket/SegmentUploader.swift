@@ -11,7 +11,7 @@ final class SegmentUploader: @unchecked Sendable {
     var holds = 0
     /// The monotonic time before which all stored records are in the bucket.
     var completeAt: Instant?
-    /// The number of hidden objects that nobody has been told about.
+    /// The number of hidden objects that no alarm has reported yet.
     var newlyHidden = 0
   }
 
