@@ -208,7 +208,7 @@ class Archive:
                 self.report("the journal has a block of a later format")
             for fact in block.facts:
                 kind = fact.key.kind
-                if not (1 <= fact.key.row_kind <= 7 if kind == ROW_FACT else 2 <= kind <= 12):
+                if not (1 <= fact.key.row_kind <= 8 if kind == ROW_FACT else 2 <= kind <= 12):
                     self.report("the journal has a fact or a row of an unknown kind")
                 if kind == AUDIT_FACT:
                     continue  # Files need no audit, and it can be large.

@@ -64,7 +64,7 @@ package struct ArchiveCheck {
       }
     }
     for site in try walk.state.sitesWithRows() {
-      for kind in [RowKind.consent, .list, .setting] {
+      for kind in [RowKind.consent, .list, .setting, .typed] {
         try walk.forEachRow(kind, at: site) { _ in }
       }
       try await walk.forEachPatient(of: site) { patient in

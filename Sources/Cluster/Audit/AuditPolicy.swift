@@ -97,6 +97,8 @@ enum AuditPolicy {
     ImageOwnerMethods.setLabels.name: ("labelled", .updated),
     ImageOwnerMethods.checkInstances.name: ("checked", .query),
     ImageOwnerMethods.supportTraining.name: ("read for training", .query),
+    ImageOwnerMethods.getPatients.name: ("listed patients", .query),
+    ImageOwnerMethods.changePatients.name: ("changed patients", .updated),
     ImageOwnerMethods.move.name: ("moved", .updated),
     ImageOwnerMethods.listObjections.name: ("listed objections", .query),
     MasterCloudMethods.setCodes.name: ("re-coded", .updated),

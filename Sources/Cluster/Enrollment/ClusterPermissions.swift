@@ -49,6 +49,8 @@ extension PermissionTable {
       ImageOwnerMethods.checkInstances.name: [.uploader, .gateway],
       ImageOwnerMethods.remove.name: [.uploader, .web],
       ImageOwnerMethods.listObjections.name: [.uploader],
+      ImageOwnerMethods.getPatients.name: [.uploader, .officer, .web],
+      ImageOwnerMethods.changePatients.name: [.uploader, .web],
       ImageOwnerMethods.move.name: [.uploader],
       ImageOwnerMethods.withhold.name: [.uploader, .officer],
       ImageOwnerMethods.listEntries.name: [.uploader, .officer],

@@ -49,6 +49,12 @@ void   sfmedir__v1__shared_content__init
   static const Sfmedir__V1__SharedContent init_value = SFMEDIR__V1__SHARED_CONTENT__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__token_count__init
+                     (Sfmedir__V1__TokenCount         *message)
+{
+  static const Sfmedir__V1__TokenCount init_value = SFMEDIR__V1__TOKEN_COUNT__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__row_version__init
                      (Sfmedir__V1__RowVersion         *message)
 {
@@ -335,7 +341,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__label__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[11] =
 {
   {
     "parent",
@@ -409,19 +415,84 @@ static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "type",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowFacts, type),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "tokens",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__RowFacts, n_tokens),
+    offsetof(Sfmedir__V1__RowFacts, tokens),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "effect",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowFacts, effect),
+    &sfmedir__v1__row_effect__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_required",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowFacts, is_required),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_no_history",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowFacts, has_no_history),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__row_facts__field_indices_by_name[] = {
   3,   /* field[3] = collection */
   1,   /* field[1] = consents */
   5,   /* field[5] = deleted */
+  8,   /* field[8] = effect */
+  10,   /* field[10] = has_no_history */
+  9,   /* field[9] = is_required */
   0,   /* field[0] = parent */
   4,   /* field[4] = removed */
+  7,   /* field[7] = tokens */
+  6,   /* field[6] = type */
   2,   /* field[2] = withheld */
 };
 static const ProtobufCIntRange sfmedir__v1__row_facts__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor =
 {
@@ -431,7 +502,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor =
   "Sfmedir__V1__RowFacts",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RowFacts),
-  6,
+  11,
   sfmedir__v1__row_facts__field_descriptors,
   sfmedir__v1__row_facts__field_indices_by_name,
   1,  sfmedir__v1__row_facts__number_ranges,
@@ -554,7 +625,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__sealed_row__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__sealed_row__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptors[8] =
 {
   {
     "person",
@@ -640,6 +711,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "shared_value",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowContent, shared_value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__row_content__field_indices_by_name[] = {
   2,   /* field[2] = action */
@@ -647,13 +730,14 @@ static const unsigned sfmedir__v1__row_content__field_indices_by_name[] = {
   6,   /* field[6] = names_patient */
   4,   /* field[4] = patient */
   0,   /* field[0] = person */
+  7,   /* field[7] = shared_value */
   5,   /* field[5] = value */
   1,   /* field[1] = written_at_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__row_content__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor =
 {
@@ -663,14 +747,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor =
   "Sfmedir__V1__RowContent",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RowContent),
-  7,
+  8,
   sfmedir__v1__row_content__field_descriptors,
   sfmedir__v1__row_content__field_indices_by_name,
   1,  sfmedir__v1__row_content__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__row_content__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__shared_content__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__shared_content__field_descriptors[2] =
 {
   {
     "labels",
@@ -684,14 +768,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__shared_content__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "value",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SharedContent, value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__shared_content__field_indices_by_name[] = {
   0,   /* field[0] = labels */
+  1,   /* field[1] = value */
 };
 static const ProtobufCIntRange sfmedir__v1__shared_content__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__shared_content__descriptor =
 {
@@ -701,11 +798,62 @@ const ProtobufCMessageDescriptor sfmedir__v1__shared_content__descriptor =
   "Sfmedir__V1__SharedContent",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SharedContent),
-  1,
+  2,
   sfmedir__v1__shared_content__field_descriptors,
   sfmedir__v1__shared_content__field_indices_by_name,
   1,  sfmedir__v1__shared_content__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__shared_content__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__token_count__field_descriptors[2] =
+{
+  {
+    "token",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TokenCount, token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rows",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TokenCount, rows),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__token_count__field_indices_by_name[] = {
+  1,   /* field[1] = rows */
+  0,   /* field[0] = token */
+};
+static const ProtobufCIntRange sfmedir__v1__token_count__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__token_count__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.TokenCount",
+  "TokenCount",
+  "Sfmedir__V1__TokenCount",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__TokenCount),
+  2,
+  sfmedir__v1__token_count__field_descriptors,
+  sfmedir__v1__token_count__field_indices_by_name,
+  1,  sfmedir__v1__token_count__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__token_count__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__row_version__field_descriptors[3] =
@@ -836,7 +984,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_effects__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_effects__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__row_commit__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__row_commit__field_descriptors[9] =
 {
   {
     "commit_id",
@@ -934,6 +1082,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__row_commit__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "token_counts",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RowCommit, n_token_counts),
+    offsetof(Sfmedir__V1__RowCommit, token_counts),
+    &sfmedir__v1__token_count__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__row_commit__field_indices_by_name[] = {
   4,   /* field[4] = caller */
@@ -944,11 +1104,12 @@ static const unsigned sfmedir__v1__row_commit__field_indices_by_name[] = {
   3,   /* field[3] = keys */
   7,   /* field[7] = removal_budget */
   1,   /* field[1] = rows */
+  8,   /* field[8] = token_counts */
 };
 static const ProtobufCIntRange sfmedir__v1__row_commit__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__row_commit__descriptor =
 {
@@ -958,7 +1119,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__row_commit__descriptor =
   "Sfmedir__V1__RowCommit",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RowCommit),
-  8,
+  9,
   sfmedir__v1__row_commit__field_descriptors,
   sfmedir__v1__row_commit__field_indices_by_name,
   1,  sfmedir__v1__row_commit__number_ranges,
@@ -1476,7 +1637,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__subject_level__descriptor =
   sfmedir__v1__subject_level__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue sfmedir__v1__row_kind__enum_values_by_number[8] =
+static const ProtobufCEnumValue sfmedir__v1__row_kind__enum_values_by_number[9] =
 {
   { "ROW_KIND_UNSPECIFIED", "SFMEDIR__V1__ROW_KIND__ROW_KIND_UNSPECIFIED", 0 },
   { "ROW_KIND_CONSENT", "SFMEDIR__V1__ROW_KIND__ROW_KIND_CONSENT", 1 },
@@ -1486,11 +1647,12 @@ static const ProtobufCEnumValue sfmedir__v1__row_kind__enum_values_by_number[8] 
   { "ROW_KIND_LABELS", "SFMEDIR__V1__ROW_KIND__ROW_KIND_LABELS", 5 },
   { "ROW_KIND_LIST", "SFMEDIR__V1__ROW_KIND__ROW_KIND_LIST", 6 },
   { "ROW_KIND_SETTING", "SFMEDIR__V1__ROW_KIND__ROW_KIND_SETTING", 7 },
+  { "ROW_KIND_TYPED", "SFMEDIR__V1__ROW_KIND__ROW_KIND_TYPED", 8 },
 };
 static const ProtobufCIntRange sfmedir__v1__row_kind__value_ranges[] = {
-{0, 0},{0, 8}
+{0, 0},{0, 9}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__row_kind__enum_values_by_name[8] =
+static const ProtobufCEnumValueIndex sfmedir__v1__row_kind__enum_values_by_name[9] =
 {
   { "ROW_KIND_CONSENT", 1 },
   { "ROW_KIND_LABELS", 5 },
@@ -1499,6 +1661,7 @@ static const ProtobufCEnumValueIndex sfmedir__v1__row_kind__enum_values_by_name[
   { "ROW_KIND_SERIES", 3 },
   { "ROW_KIND_SETTING", 7 },
   { "ROW_KIND_STUDY", 2 },
+  { "ROW_KIND_TYPED", 8 },
   { "ROW_KIND_UNSPECIFIED", 0 },
 };
 const ProtobufCEnumDescriptor sfmedir__v1__row_kind__descriptor =
@@ -1508,15 +1671,45 @@ const ProtobufCEnumDescriptor sfmedir__v1__row_kind__descriptor =
   "RowKind",
   "Sfmedir__V1__RowKind",
   "sfmedir.v1",
-  8,
+  9,
   sfmedir__v1__row_kind__enum_values_by_number,
-  8,
+  9,
   sfmedir__v1__row_kind__enum_values_by_name,
   1,
   sfmedir__v1__row_kind__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[11] =
+static const ProtobufCEnumValue sfmedir__v1__row_effect__enum_values_by_number[3] =
+{
+  { "ROW_EFFECT_UNSPECIFIED", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED", 0 },
+  { "ROW_EFFECT_ATTACHED", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_ATTACHED", 1 },
+  { "ROW_EFFECT_TOMBSTONE", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_TOMBSTONE", 2 },
+};
+static const ProtobufCIntRange sfmedir__v1__row_effect__value_ranges[] = {
+{0, 0},{0, 3}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__row_effect__enum_values_by_name[3] =
+{
+  { "ROW_EFFECT_ATTACHED", 1 },
+  { "ROW_EFFECT_TOMBSTONE", 2 },
+  { "ROW_EFFECT_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__row_effect__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RowEffect",
+  "RowEffect",
+  "Sfmedir__V1__RowEffect",
+  "sfmedir.v1",
+  3,
+  sfmedir__v1__row_effect__enum_values_by_number,
+  3,
+  sfmedir__v1__row_effect__enum_values_by_name,
+  1,
+  sfmedir__v1__row_effect__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[13] =
 {
   { "ROW_ACTION_UNSPECIFIED", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED", 0 },
   { "ROW_ACTION_STORE", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_STORE", 1 },
@@ -1529,13 +1722,17 @@ static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[1
   { "ROW_ACTION_UNDO", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNDO", 8 },
   { "ROW_ACTION_REWRAP", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_REWRAP", 9 },
   { "ROW_ACTION_EDIT", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_EDIT", 10 },
+  { "ROW_ACTION_DERIVE", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_DERIVE", 11 },
+  { "ROW_ACTION_IDENTIFY", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_IDENTIFY", 12 },
 };
 static const ProtobufCIntRange sfmedir__v1__row_action__value_ranges[] = {
-{0, 0},{0, 11}
+{0, 0},{0, 13}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__row_action__enum_values_by_name[11] =
+static const ProtobufCEnumValueIndex sfmedir__v1__row_action__enum_values_by_name[13] =
 {
+  { "ROW_ACTION_DERIVE", 11 },
   { "ROW_ACTION_EDIT", 10 },
+  { "ROW_ACTION_IDENTIFY", 12 },
   { "ROW_ACTION_LABEL", 2 },
   { "ROW_ACTION_MOVE", 5 },
   { "ROW_ACTION_RELEASE", 7 },
@@ -1554,9 +1751,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__row_action__descriptor =
   "RowAction",
   "Sfmedir__V1__RowAction",
   "sfmedir.v1",
-  11,
+  13,
   sfmedir__v1__row_action__enum_values_by_number,
-  11,
+  13,
   sfmedir__v1__row_action__enum_values_by_name,
   1,
   sfmedir__v1__row_action__value_ranges,

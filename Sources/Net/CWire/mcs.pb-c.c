@@ -49,6 +49,12 @@ void   sfmedir__v1__lookup_reply__init
   static const Sfmedir__V1__LookupReply init_value = SFMEDIR__V1__LOOKUP_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__unmarked_subjects__init
+                     (Sfmedir__V1__UnmarkedSubjects         *message)
+{
+  static const Sfmedir__V1__UnmarkedSubjects init_value = SFMEDIR__V1__UNMARKED_SUBJECTS__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__read_rows_request__init
                      (Sfmedir__V1__ReadRowsRequest         *message)
 {
@@ -416,7 +422,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__has_files_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__has_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descriptors[7] =
 {
   {
     "names",
@@ -490,11 +496,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "typed_names",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__LookupRequest, n_typed_names),
+    offsetof(Sfmedir__V1__LookupRequest, typed_names),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__lookup_request__field_indices_by_name[] = {
   0,   /* field[0] = names */
   1,   /* field[1] = samples */
   5,   /* field[5] = study_id */
+  6,   /* field[6] = typed_names */
   2,   /* field[2] = with_all_files */
   3,   /* field[3] = with_descriptions */
   4,   /* field[4] = with_pictures */
@@ -502,7 +521,7 @@ static const unsigned sfmedir__v1__lookup_request__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__lookup_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor =
 {
@@ -512,7 +531,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor =
   "Sfmedir__V1__LookupRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LookupRequest),
-  6,
+  7,
   sfmedir__v1__lookup_request__field_descriptors,
   sfmedir__v1__lookup_request__field_indices_by_name,
   1,  sfmedir__v1__lookup_request__number_ranges,
@@ -609,7 +628,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__name_match__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__name_match__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descriptors[5] =
 {
   {
     "matches",
@@ -647,16 +666,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "typed_rows",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LookupReply, n_typed_rows),
+    offsetof(Sfmedir__V1__LookupReply, typed_rows),
+    &sfmedir__v1__sealed_row__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "level",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupReply, level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__lookup_reply__field_indices_by_name[] = {
   2,   /* field[2] = consents */
+  4,   /* field[4] = level */
   0,   /* field[0] = matches */
   1,   /* field[1] = records */
+  3,   /* field[3] = typed_rows */
 };
 static const ProtobufCIntRange sfmedir__v1__lookup_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor =
 {
@@ -666,14 +711,65 @@ const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor =
   "Sfmedir__V1__LookupReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LookupReply),
-  3,
+  5,
   sfmedir__v1__lookup_reply__field_descriptors,
   sfmedir__v1__lookup_reply__field_indices_by_name,
   1,  sfmedir__v1__lookup_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__lookup_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__unmarked_subjects__field_descriptors[2] =
+{
+  {
+    "level",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnmarkedSubjects, level),
+    &sfmedir__v1__subject_level__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "token",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnmarkedSubjects, token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__unmarked_subjects__field_indices_by_name[] = {
+  0,   /* field[0] = level */
+  1,   /* field[1] = token */
+};
+static const ProtobufCIntRange sfmedir__v1__unmarked_subjects__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__unmarked_subjects__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.UnmarkedSubjects",
+  "UnmarkedSubjects",
+  "Sfmedir__V1__UnmarkedSubjects",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__UnmarkedSubjects),
+  2,
+  sfmedir__v1__unmarked_subjects__field_descriptors,
+  sfmedir__v1__unmarked_subjects__field_indices_by_name,
+  1,  sfmedir__v1__unmarked_subjects__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__unmarked_subjects__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[12] =
 {
   {
     "kind",
@@ -795,6 +891,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "type",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__ReadRowsRequest, selection_case),
+    offsetof(Sfmedir__V1__ReadRowsRequest, type),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unmarked",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ReadRowsRequest, selection_case),
+    offsetof(Sfmedir__V1__ReadRowsRequest, unmarked),
+    &sfmedir__v1__unmarked_subjects__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__read_rows_request__field_indices_by_name[] = {
   6,   /* field[6] = after_kind */
@@ -807,11 +927,13 @@ static const unsigned sfmedir__v1__read_rows_request__field_indices_by_name[] = 
   7,   /* field[7] = latest_commands */
   1,   /* field[1] = outdated */
   4,   /* field[4] = since_milliseconds */
+  10,   /* field[10] = type */
+  11,   /* field[11] = unmarked */
 };
 static const ProtobufCIntRange sfmedir__v1__read_rows_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
 {
@@ -821,14 +943,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
   "Sfmedir__V1__ReadRowsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReadRowsRequest),
-  10,
+  12,
   sfmedir__v1__read_rows_request__field_descriptors,
   sfmedir__v1__read_rows_request__field_indices_by_name,
   1,  sfmedir__v1__read_rows_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__read_rows_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descriptors[6] =
 {
   {
     "rows",
@@ -878,17 +1000,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "subject_ids",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ReadRowsReply, n_subject_ids),
+    offsetof(Sfmedir__V1__ReadRowsReply, subject_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "next",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsReply, next),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__read_rows_reply__field_indices_by_name[] = {
   2,   /* field[2] = commands */
   3,   /* field[3] = is_cut */
+  5,   /* field[5] = next */
   0,   /* field[0] = rows */
+  4,   /* field[4] = subject_ids */
   1,   /* field[1] = undo_days */
 };
 static const ProtobufCIntRange sfmedir__v1__read_rows_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor =
 {
@@ -898,7 +1046,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor =
   "Sfmedir__V1__ReadRowsReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReadRowsReply),
-  4,
+  6,
   sfmedir__v1__read_rows_reply__field_descriptors,
   sfmedir__v1__read_rows_reply__field_indices_by_name,
   1,  sfmedir__v1__read_rows_reply__number_ranges,

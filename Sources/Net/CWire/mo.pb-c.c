@@ -145,6 +145,18 @@ void   sfmedir__v1__objections__init
   static const Sfmedir__V1__Objections init_value = SFMEDIR__V1__OBJECTIONS__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__get_patients_request__init
+                     (Sfmedir__V1__GetPatientsRequest         *message)
+{
+  static const Sfmedir__V1__GetPatientsRequest init_value = SFMEDIR__V1__GET_PATIENTS_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__change_patients_request__init
+                     (Sfmedir__V1__ChangePatientsRequest         *message)
+{
+  static const Sfmedir__V1__ChangePatientsRequest init_value = SFMEDIR__V1__CHANGE_PATIENTS_REQUEST__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__change_selection__init
                      (Sfmedir__V1__ChangeSelection         *message)
 {
@@ -2517,6 +2529,173 @@ const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__objections__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__get_patients_request__field_descriptors[5] =
+{
+  {
+    "target",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__GetPatientsRequest, selection_case),
+    offsetof(Sfmedir__V1__GetPatientsRequest, target),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "doubtful",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__GetPatientsRequest, selection_case),
+    offsetof(Sfmedir__V1__GetPatientsRequest, doubtful),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "after",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetPatientsRequest, after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "limit",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetPatientsRequest, limit),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_candidates",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetPatientsRequest, with_candidates),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__get_patients_request__field_indices_by_name[] = {
+  2,   /* field[2] = after */
+  1,   /* field[1] = doubtful */
+  3,   /* field[3] = limit */
+  0,   /* field[0] = target */
+  4,   /* field[4] = with_candidates */
+};
+static const ProtobufCIntRange sfmedir__v1__get_patients_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.GetPatientsRequest",
+  "GetPatientsRequest",
+  "Sfmedir__V1__GetPatientsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__GetPatientsRequest),
+  5,
+  sfmedir__v1__get_patients_request__field_descriptors,
+  sfmedir__v1__get_patients_request__field_indices_by_name,
+  1,  sfmedir__v1__get_patients_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__get_patients_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__change_patients_request__field_descriptors[4] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangePatientsRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "act",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangePatientsRequest, act),
+    &sfmedir__v1__patient_act__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "subjects",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ChangePatientsRequest, n_subjects),
+    offsetof(Sfmedir__V1__ChangePatientsRequest, subjects),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "into",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangePatientsRequest, into),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__change_patients_request__field_indices_by_name[] = {
+  1,   /* field[1] = act */
+  0,   /* field[0] = command */
+  3,   /* field[3] = into */
+  2,   /* field[2] = subjects */
+};
+static const ProtobufCIntRange sfmedir__v1__change_patients_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ChangePatientsRequest",
+  "ChangePatientsRequest",
+  "Sfmedir__V1__ChangePatientsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ChangePatientsRequest),
+  4,
+  sfmedir__v1__change_patients_request__field_descriptors,
+  sfmedir__v1__change_patients_request__field_indices_by_name,
+  1,  sfmedir__v1__change_patients_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_patients_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__change_selection__field_descriptors[5] =
 {
   {
@@ -4257,7 +4436,41 @@ const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__training_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[14] =
+static const ProtobufCEnumValue sfmedir__v1__patient_act__enum_values_by_number[5] =
+{
+  { "PATIENT_ACT_UNSPECIFIED", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_UNSPECIFIED", 0 },
+  { "PATIENT_ACT_MERGE", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_MERGE", 1 },
+  { "PATIENT_ACT_SPLIT", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_SPLIT", 2 },
+  { "PATIENT_ACT_MOVE", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_MOVE", 3 },
+  { "PATIENT_ACT_CONFIRM", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_CONFIRM", 4 },
+};
+static const ProtobufCIntRange sfmedir__v1__patient_act__value_ranges[] = {
+{0, 0},{0, 5}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__patient_act__enum_values_by_name[5] =
+{
+  { "PATIENT_ACT_CONFIRM", 4 },
+  { "PATIENT_ACT_MERGE", 1 },
+  { "PATIENT_ACT_MOVE", 3 },
+  { "PATIENT_ACT_SPLIT", 2 },
+  { "PATIENT_ACT_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__patient_act__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PatientAct",
+  "PatientAct",
+  "Sfmedir__V1__PatientAct",
+  "sfmedir.v1",
+  5,
+  sfmedir__v1__patient_act__enum_values_by_number,
+  5,
+  sfmedir__v1__patient_act__enum_values_by_name,
+  1,
+  sfmedir__v1__patient_act__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[16] =
 {
   { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
   { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
@@ -4266,6 +4479,8 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "Move", &sfmedir__v1__move_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "Withhold", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "ListObjections", &sfmedir__v1__empty__descriptor, &sfmedir__v1__objections__descriptor },
+  { "GetPatients", &sfmedir__v1__get_patients_request__descriptor, &sfmedir__v1__patient_report__descriptor },
+  { "ChangePatients", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "SetLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "Undo", &sfmedir__v1__undo_request__descriptor, &sfmedir__v1__history_reply__descriptor },
@@ -4275,19 +4490,21 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
+  8,        /* ChangePatients */
   1,        /* CheckFiles */
   2,        /* CheckInstances */
-  11,        /* CompleteID */
-  8,        /* History */
-  10,        /* ListEntries */
+  13,        /* CompleteID */
+  7,        /* GetPatients */
+  10,        /* History */
+  12,        /* ListEntries */
   6,        /* ListObjections */
   4,        /* Move */
-  13,        /* OwnerStatus */
+  15,        /* OwnerStatus */
   3,        /* Remove */
-  7,        /* SetLabels */
+  9,        /* SetLabels */
   0,        /* Store */
-  12,        /* SupportTraining */
-  9,        /* Undo */
+  14,        /* SupportTraining */
+  11,        /* Undo */
   5         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
@@ -4297,7 +4514,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  14,
+  16,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

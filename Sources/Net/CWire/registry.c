@@ -14,6 +14,7 @@
 #include "scs.pb-c.h"
 #include "operations.pb-c.h"
 #include "mcs.pb-c.h"
+#include "patients.pb-c.h"
 #include "mo.pb-c.h"
 #include "mu.pb-c.h"
 #include "pacs.pb-c.h"
@@ -60,6 +61,7 @@ static const sfm_registered_message messages[] = {
   {"archive", &sfmedir__v1__sealed_row__descriptor},
   {"archive", &sfmedir__v1__row_content__descriptor},
   {"archive", &sfmedir__v1__shared_content__descriptor},
+  {"archive", &sfmedir__v1__token_count__descriptor},
   {"archive", &sfmedir__v1__row_version__descriptor},
   {"archive", &sfmedir__v1__change_effects__descriptor},
   {"archive", &sfmedir__v1__row_commit__descriptor},
@@ -168,6 +170,7 @@ static const sfm_registered_message messages[] = {
   {"mcs", &sfmedir__v1__lookup_request__descriptor},
   {"mcs", &sfmedir__v1__name_match__descriptor},
   {"mcs", &sfmedir__v1__lookup_reply__descriptor},
+  {"mcs", &sfmedir__v1__unmarked_subjects__descriptor},
   {"mcs", &sfmedir__v1__read_rows_request__descriptor},
   {"mcs", &sfmedir__v1__read_rows_reply__descriptor},
   {"mcs", &sfmedir__v1__check_excluded_request__descriptor},
@@ -195,6 +198,11 @@ static const sfm_registered_message messages[] = {
   {"mcs", &sfmedir__v1__count_codes_reply__descriptor},
   {"mcs", &sfmedir__v1__list_files_request__descriptor},
   {"mcs", &sfmedir__v1__list_files_reply__descriptor},
+  {"patients", &sfmedir__v1__patient_alias__descriptor},
+  {"patients", &sfmedir__v1__patient_doubt__descriptor},
+  {"patients", &sfmedir__v1__patient_record__descriptor},
+  {"patients", &sfmedir__v1__patient_study__descriptor},
+  {"patients", &sfmedir__v1__patient_report__descriptor},
   {"mo", &sfmedir__v1__dicom_attributes__descriptor},
   {"mo", &sfmedir__v1__object_summary__descriptor},
   {"mo", &sfmedir__v1__slice_places__descriptor},
@@ -218,6 +226,8 @@ static const sfm_registered_message messages[] = {
   {"mo", &sfmedir__v1__move_request__descriptor},
   {"mo", &sfmedir__v1__withhold_request__descriptor},
   {"mo", &sfmedir__v1__objections__descriptor},
+  {"mo", &sfmedir__v1__get_patients_request__descriptor},
+  {"mo", &sfmedir__v1__change_patients_request__descriptor},
   {"mo", &sfmedir__v1__change_selection__descriptor},
   {"mo", &sfmedir__v1__history_entry__descriptor},
   {"mo", &sfmedir__v1__history_reply__descriptor},
@@ -356,6 +366,7 @@ static const struct { const char *message, *name; size_t case_offset; } oneofs[]
   {"Sfmedir__V1__ReadRowsRequest", "selection", offsetof(Sfmedir__V1__ReadRowsRequest, selection_case)},
   {"Sfmedir__V1__ListRecordsRequest", "selection", offsetof(Sfmedir__V1__ListRecordsRequest, selection_case)},
   {"Sfmedir__V1__SubjectTarget", "name", offsetof(Sfmedir__V1__SubjectTarget, name_case)},
+  {"Sfmedir__V1__GetPatientsRequest", "selection", offsetof(Sfmedir__V1__GetPatientsRequest, selection_case)},
   {"Sfmedir__V1__TrainingQuestion", "subject", offsetof(Sfmedir__V1__TrainingQuestion, subject_case)},
   {"Sfmedir__V1__ListedItem", "item", offsetof(Sfmedir__V1__ListedItem, item_case)},
   {"Sfmedir__V1__QueryImagesHeader", "stored", offsetof(Sfmedir__V1__QueryImagesHeader, stored_case)},
@@ -450,6 +461,8 @@ static const sfm_registered_method methods[] = {
   {"mo", &sfmedir__v1__image_owner__descriptor, "Move", 0, 0, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "Withhold", 0, 0, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "ListObjections", 0, 1, 1},
+  {"mo", &sfmedir__v1__image_owner__descriptor, "GetPatients", 0, 1, 1},
+  {"mo", &sfmedir__v1__image_owner__descriptor, "ChangePatients", 0, 0, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "SetLabels", 0, 0, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "History", 0, 1, 1},
   {"mo", &sfmedir__v1__image_owner__descriptor, "Undo", 0, 1, 2},

@@ -7,6 +7,8 @@ package enum ClusterLevel {
   /// The highest level that this version supports, and the highest format that it reads. A new
   /// cluster begins at this level.
   package static let highest: UInt32 = 2
+  /// The level from which a site can have typed rows.
+  package static let ofTypedRows: UInt32 = 2
 
   /// Returns the value of the field `format` in the blocks and roots of a level. Format 1 omits it.
   package static func statedFormat(at level: UInt32) -> UInt32 { level > first ? level : 0 }

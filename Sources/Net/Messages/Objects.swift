@@ -26,6 +26,11 @@ public enum RowLimits {
   /// consent or objection under one Patient ID. A study has one for each Patient ID that it has
   /// had, so that an objection under a former id still applies.
   public static let consents = 16
+  /// The most tokens of one typed row.
+  public static let tokens = 256
+  /// The size limit, in bytes, for all typed rows that are attached to one patient, study or
+  /// series. Each record below it is sent with them.
+  public static let attachedBytes = 24 << 10
   /// The most file ids and keyed hashes that a daemon may send in one call of the RPC `Lookup`,
   /// which asks the masters what they have stored under them.
   public static let lookupNames = 4000
@@ -114,7 +119,9 @@ public struct RowName: Hashable, Sendable, CustomStringConvertible {
   }
 
   public var description: String {
-    let kinds = ["row", "consent", "study", "series", "object", "labels of", "list", "setting"]
+    let kinds = [
+      "row", "consent", "study", "series", "object", "labels of", "list", "setting", "value",
+    ]
     return "\(kinds.dropFirst(Int(kind.rawValue)).first ?? "row") \(Array(id.prefix(16)).hex)"
   }
 }

@@ -1,3 +1,4 @@
+import Cases
 import Dicom
 import Enrollment
 import ImagePipeline

@@ -18,7 +18,7 @@ final class GatewayContext: Sendable {
   let settings: GatewaySettings
   let spool: Spool
   let openRequests: CommitmentFolder
-  let site: any Site
+  let site: any Daemons
   let loop: EventLoop
   let logger: Logger
   let backoff: Backoff
@@ -37,7 +37,7 @@ final class GatewayContext: Sendable {
 
   /// Reads the certificates, and opens the spool. Blocks on the disk.
   init(
-    _ settings: GatewaySettings, folder: String, disk: any Disk = Runtime.disk, site: any Site,
+    _ settings: GatewaySettings, folder: String, disk: any Disk = Runtime.disk, site: any Daemons,
     audit: any AuditTrail, loop: EventLoop, logger: Logger,
     backoff: Backoff = Backoff(first: .milliseconds(500), longest: .seconds(16)),
     seriesPause: Duration = .seconds(2)

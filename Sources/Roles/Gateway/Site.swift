@@ -4,7 +4,7 @@ import Messages
 import RPC
 
 /// The calls that the gateway may make to the daemons of its site.
-protocol Site: Sendable {
+protocol Daemons: Sendable {
   /// Sends objects of one calling title in one stream. An object gets its answer when the masters
   /// have committed it, or when the owner drops or refuses it.
   func store(
@@ -21,7 +21,7 @@ protocol Site: Sendable {
 }
 
 /// The daemons of the site's owner and user.
-struct SiteDaemons: Site {
+struct SiteDaemons: Daemons {
   let owner: Channel
   let user: Channel
 

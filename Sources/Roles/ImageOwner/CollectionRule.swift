@@ -1,3 +1,4 @@
+import Cases
 import Enrollment
 import ImagePipeline
 import Keys

@@ -117,6 +117,7 @@ public final class ImageOwner: Sendable {
     }
     Rewrapping(owner: self).start(on: workers, if: runsJobs)
     Rewriting(owner: self).start(on: workers, if: runsJobs)
+    for job in Backfill.all { job.start(on: workers, at: self, if: runsJobs) }
     startRecoding(on: workers, if: runsJobs)
   }
 

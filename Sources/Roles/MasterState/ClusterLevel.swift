@@ -7,7 +7,9 @@ extension LogCommand {
   /// replicated log. Masters refuse the command while the cluster is at a lower level.
   package var level: UInt32 {
     switch command {
-    case nil, .beginUpload, .commitUpload, .abortUpload, .commitRows, .shadowsCollected,
+    case .commitUpload(let upload): upload.commit?.level ?? 1
+    case .commitRows(let rows): rows.commit?.level ?? 1
+    case nil, .beginUpload, .abortUpload, .shadowsCollected,
       .beginMove, .commitMove, .abortMove, .setSlaveCondition, .addSlave, .removeSlave, .setQuota,
       .keepInventory, .continueCheckpoint, .raiseLevel, .eraseFiles,
       .resealThreshold, .forgetHistory, .setCodes, .tick:
@@ -17,11 +19,22 @@ extension LogCommand {
   }
 }
 
-extension StateMachine {
+extension RowCommit {
+  /// The lowest cluster level at which masters understand all of this commit.
+  package var level: UInt32 {
+    let kinds = rows.map(\.kind) + conditions.map(\.kind)
+    return kinds.contains(.typed) || !tokenCounts.isEmpty
+      ? ClusterLevel.ofTypedRows : ClusterLevel.first
+  }
+}
+
+extension StateTable {
   /// Returns the cluster's present level, which says which kinds of log entries the masters may
   /// use; see ``ClusterLevel``.
   package func level() throws(DatabaseError) -> UInt32 { try database.level() }
+}
 
+extension StateMachine {
   func permits(_ command: LogCommand) throws(DatabaseError) -> Bool {
     if command.level == ClusterLevel.first { return true }
     return try command.level <= level()

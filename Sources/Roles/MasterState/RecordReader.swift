@@ -146,7 +146,8 @@ package struct RecordReader: StateTable {
     record.partBytes = []
     if audience.site != entry.site { record.sealedSummary = [] }
     if !audience.isUser { record.sharedSummary = [] }
-    record.rows = try entry.rowNames.compactMap { try row($0, at: entry.site) }
+    let typed = try typedRowIndex(of: entry.site).names(attachedAbove: entry)
+    record.rows = try (entry.rowNames + typed).compactMap { try row($0, at: entry.site) }
     return record
   }
 

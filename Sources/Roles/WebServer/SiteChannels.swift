@@ -1,7 +1,7 @@
 import Base
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// Connections to the owner's and the user's daemon.
 struct SiteChannels: Sendable {
@@ -18,8 +18,8 @@ struct SiteChannels: Sendable {
   /// The channels for the calls of the server itself.
   var own: Pair { pairs[0] }
 
-  func client(for person: Identity, purpose: String) -> SiteClient {
-    SiteClient(
+  func client(for person: Identity, purpose: String) -> Site {
+    Site(
       channels: pairs[Int(person.node.hashValue.magnitude % UInt(pairs.count))], person: person,
       purpose: purpose.isEmpty ? nil : purpose)
   }

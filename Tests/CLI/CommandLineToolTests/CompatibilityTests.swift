@@ -53,7 +53,7 @@ import Testing
 
   /// A key is a literal in the code, or the name of a field of a printed message.
   @Test func theCodeKeepsTheKeysOfAllCommands() throws {
-    let code = try ["Sources/CLI", "Sources/Cluster/ImagePipeline"].flatMap {
+    let code = try ["Sources/CLI", "Sources/Site"].flatMap {
       try texts(below: $0, ending: ".swift")
     }
     let literals = code.flatMap { $0.utf8.split(separator: UInt8(ascii: "\"")) }

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Glibc
 import ImagePipeline
 import Messages

@@ -13,7 +13,7 @@ import Testing
 @testable import Gateway
 
 /// A real gateway between a small PACS and a site in memory.
-final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
+final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
   struct State {
     var erased: Set<String> = []
     var damaged: Set<String> = []

@@ -4,6 +4,7 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import SiteRules
 import TestScheduling
 import TestSupport
 import Testing

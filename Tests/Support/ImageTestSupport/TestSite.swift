@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImageEncoder
 import ImagePipeline
 import Keys

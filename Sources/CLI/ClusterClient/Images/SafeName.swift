@@ -1,3 +1,4 @@
+import Cases
 import ImagePipeline
 
 /// Makes file names from untrusted metadata.

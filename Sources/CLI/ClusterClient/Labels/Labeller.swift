@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Enrollment
 import ImagePipeline
 import Messages

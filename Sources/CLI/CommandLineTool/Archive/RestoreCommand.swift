@@ -1,6 +1,7 @@
 import ArchiveReader
 import ArgumentParser
 import Base
+import Cases
 import ClusterClient
 import Glibc
 import ImagePipeline

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Cases
 import ClusterClient
 import Dicom
 import ImagePipeline

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Cases
 import ClusterClient
 import Dicom
 import ImagePipeline
@@ -88,7 +89,7 @@ struct LabelCommand: ClusterCommand {
         }
         return Label(writtenKey: key, value: value)
       } + keys.map { Label(key: Label.key(from: $0)) }
-    do throws(PipelineError) { try labels.check() } catch { throw ValidationError("\(error)") }
+    do { try labels.check() } catch { throw ValidationError("\(error)") }
     return labels
   }
 

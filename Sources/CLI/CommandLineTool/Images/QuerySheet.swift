@@ -1,3 +1,4 @@
+import Cases
 import ClusterClient
 import ImagePipeline
 import Imaging

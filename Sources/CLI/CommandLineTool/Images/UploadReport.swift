@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ClusterClient
 import ImagePipeline
 import Messages

@@ -19,6 +19,7 @@ typedef struct Sfmedir__V1__RowFacts Sfmedir__V1__RowFacts;
 typedef struct Sfmedir__V1__SealedRow Sfmedir__V1__SealedRow;
 typedef struct Sfmedir__V1__RowContent Sfmedir__V1__RowContent;
 typedef struct Sfmedir__V1__SharedContent Sfmedir__V1__SharedContent;
+typedef struct Sfmedir__V1__TokenCount Sfmedir__V1__TokenCount;
 typedef struct Sfmedir__V1__RowVersion Sfmedir__V1__RowVersion;
 typedef struct Sfmedir__V1__ChangeEffects Sfmedir__V1__ChangeEffects;
 typedef struct Sfmedir__V1__RowCommit Sfmedir__V1__RowCommit;
@@ -75,9 +76,31 @@ typedef enum _Sfmedir__V1__RowKind {
   /*
    * A value that the web servers of a site share.
    */
-  SFMEDIR__V1__ROW_KIND__ROW_KIND_SETTING = 7
+  SFMEDIR__V1__ROW_KIND__ROW_KIND_SETTING = 7,
+  /*
+   * A value whose meaning RowFacts.type names, from format 2 on. A new type needs no new format.
+   */
+  SFMEDIR__V1__ROW_KIND__ROW_KIND_TYPED = 8
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROW_KIND)
 } Sfmedir__V1__RowKind;
+/*
+ * What masters do with a typed row, besides storing it and finding it by its id and its tokens.
+ */
+typedef enum _Sfmedir__V1__RowEffect {
+  /*
+   * Nothing. The row is dropped with its parent.
+   */
+  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED = 0,
+  /*
+   * The row comes with each record below its parent, and is dropped with that parent.
+   */
+  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_ATTACHED = 1,
+  /*
+   * The row outlasts its parent. So its value must identify no patient.
+   */
+  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_TOMBSTONE = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROW_EFFECT)
+} Sfmedir__V1__RowEffect;
 /*
  * The kind of change that has written a version of a row.
  */
@@ -104,7 +127,15 @@ typedef enum _Sfmedir__V1__RowAction {
   /*
    * A list or a setting was changed.
    */
-  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_EDIT = 10
+  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_EDIT = 10,
+  /*
+   * A background job has derived the value from stored files.
+   */
+  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_DERIVE = 11,
+  /*
+   * Patients were merged or split, or a study was moved to another patient.
+   */
+  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_IDENTIFY = 12
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROW_ACTION)
 } Sfmedir__V1__RowAction;
 
@@ -180,7 +211,8 @@ struct  Sfmedir__V1__RowFacts
   ProtobufCMessage base;
   /*
    * The id of the subject above the row: the series of an object or of a file's labels, which never
-   * changes; the study of a series; the patient of a study. Empty in other rows.
+   * changes; the study of a series; the patient of a study; the patient, study or series of a typed
+   * row, which may have none. Empty in other rows.
    */
   ProtobufCBinaryData parent;
   /*
@@ -204,14 +236,32 @@ struct  Sfmedir__V1__RowFacts
   size_t n_removed;
   uint32_t *removed;
   /*
-   * In the row of a list or a setting: whether it is deleted. Masters then drop the row together
-   * with its last former version.
+   * In a typed row, and in the row of a list or a setting: whether it is deleted. Masters then drop
+   * the row together with its last former version.
    */
   protobuf_c_boolean deleted;
+  /*
+   * In a typed row: the number of its type, which never changes (docs/formats/rows.md#typed-rows).
+   */
+  uint32_t type;
+  /*
+   * In a typed row: the tokens by which it is found, 16 bytes each; at most 256.
+   */
+  size_t n_tokens;
+  ProtobufCBinaryData *tokens;
+  Sfmedir__V1__RowEffect effect;
+  /*
+   * In a typed row: whether a reader that does not know the type must withhold the row's parent.
+   */
+  protobuf_c_boolean is_required;
+  /*
+   * In a typed row: whether masters keep no former versions, and no history lists the row.
+   */
+  protobuf_c_boolean has_no_history;
 };
 #define SFMEDIR__V1__ROW_FACTS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__row_facts__descriptor) \
-    , {0,NULL}, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0 }
+    , {0,NULL}, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0,NULL, SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED, 0, 0 }
 
 
 /*
@@ -276,7 +326,8 @@ struct  Sfmedir__V1__RowContent
    */
   char *patient;
   /*
-   * In a list's row: an encoded CaseList, or empty. In a setting's row: any bytes.
+   * In a list's row: an encoded CaseList, or empty. In a setting's row: any bytes. In a typed row:
+   * the encoded message of its type.
    */
   ProtobufCBinaryData value;
   /*
@@ -284,10 +335,14 @@ struct  Sfmedir__V1__RowContent
    * sites do not get it.
    */
   protobuf_c_boolean names_patient;
+  /*
+   * In a typed row: the form of `value` for other sites and researchers, or empty.
+   */
+  ProtobufCBinaryData shared_value;
 };
 #define SFMEDIR__V1__ROW_CONTENT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__row_content__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0 }
+    , (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, {0,NULL} }
 
 
 /*
@@ -302,10 +357,29 @@ struct  Sfmedir__V1__SharedContent
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
+  /*
+   * In a typed row: its RowContent.shared_value.
+   */
+  ProtobufCBinaryData value;
 };
 #define SFMEDIR__V1__SHARED_CONTENT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shared_content__descriptor) \
-    , 0,NULL }
+    , 0,NULL, {0,NULL} }
+
+
+/*
+ * The number of typed rows that the sender of a commit expects to have a token. The rows of the
+ * commit do not count.
+ */
+struct  Sfmedir__V1__TokenCount
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData token;
+  uint32_t rows;
+};
+#define SFMEDIR__V1__TOKEN_COUNT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__token_count__descriptor) \
+    , {0,NULL}, 0 }
 
 
 /*
@@ -366,7 +440,8 @@ struct  Sfmedir__V1__RowCommit
   ProtobufCBinaryData commit_id;
   /*
    * The new versions. Each must be the next version of its row. Masters skip version 1 of a study
-   * or a series if the row exists with equal facts, so that concurrent uploads do not conflict.
+   * or a series if the row exists with equal facts, so that concurrent uploads do not conflict. If
+   * the commit stores an object, they also skip such a typed row.
    */
   size_t n_rows;
   Sfmedir__V1__SealedRow **rows;
@@ -398,10 +473,15 @@ struct  Sfmedir__V1__RowCommit
    * files, and the caller's sum would exceed this number.
    */
   uint64_t removal_budget;
+  /*
+   * Tokens on which the commit depends. It fails unless so many other rows have each of them.
+   */
+  size_t n_token_counts;
+  Sfmedir__V1__TokenCount **token_counts;
 };
 #define SFMEDIR__V1__ROW_COMMIT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__row_commit__descriptor) \
-    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, NULL, 0, 0 }
+    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, NULL, 0, 0, 0,NULL }
 
 
 /*
@@ -569,7 +649,8 @@ struct  Sfmedir__V1__ObjectRecord
   /*
    * The rows that apply to the object; only answers have them. They are the present rows of the
    * object, its series, its study and the study's consents, and the labels of the patient, the
-   * study, the series and `files`. Other sites get only the rows with a shared part.
+   * study, the series and `files`, and the typed rows that are attached to the first three. Other
+   * sites get only the rows with a shared part.
    */
   size_t n_rows;
   Sfmedir__V1__SealedRow **rows;
@@ -606,6 +687,9 @@ void   sfmedir__v1__row_content__init
 /* Sfmedir__V1__SharedContent methods */
 void   sfmedir__v1__shared_content__init
                      (Sfmedir__V1__SharedContent         *message);
+/* Sfmedir__V1__TokenCount methods */
+void   sfmedir__v1__token_count__init
+                     (Sfmedir__V1__TokenCount         *message);
 /* Sfmedir__V1__RowVersion methods */
 void   sfmedir__v1__row_version__init
                      (Sfmedir__V1__RowVersion         *message);
@@ -631,6 +715,7 @@ void   sfmedir__v1__object_record__init
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__subject_level__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__row_kind__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__row_effect__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__row_action__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__subject_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor;
@@ -639,6 +724,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__sealed_row__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__shared_content__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__token_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_version__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_effects__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_commit__descriptor;

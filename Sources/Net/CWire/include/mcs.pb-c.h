@@ -21,6 +21,7 @@ typedef struct Sfmedir__V1__HasFilesReply Sfmedir__V1__HasFilesReply;
 typedef struct Sfmedir__V1__LookupRequest Sfmedir__V1__LookupRequest;
 typedef struct Sfmedir__V1__NameMatch Sfmedir__V1__NameMatch;
 typedef struct Sfmedir__V1__LookupReply Sfmedir__V1__LookupReply;
+typedef struct Sfmedir__V1__UnmarkedSubjects Sfmedir__V1__UnmarkedSubjects;
 typedef struct Sfmedir__V1__ReadRowsRequest Sfmedir__V1__ReadRowsRequest;
 typedef struct Sfmedir__V1__ReadRowsReply Sfmedir__V1__ReadRowsReply;
 typedef struct Sfmedir__V1__CheckExcludedRequest Sfmedir__V1__CheckExcludedRequest;
@@ -171,10 +172,15 @@ struct  Sfmedir__V1__LookupRequest
    * The study whose rejection notes count for NameMatch.rejected.
    */
   ProtobufCBinaryData study_id;
+  /*
+   * Ids and tokens of typed rows; at most 4000.
+   */
+  size_t n_typed_names;
+  ProtobufCBinaryData *typed_names;
 };
 #define SFMEDIR__V1__LOOKUP_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lookup_request__descriptor) \
-    , 0,NULL, 0, 0, 0, 0, {0,NULL} }
+    , 0,NULL, 0, 0, 0, 0, {0,NULL}, 0,NULL }
 
 
 /*
@@ -226,10 +232,36 @@ struct  Sfmedir__V1__LookupReply
    */
   size_t n_consents;
   Sfmedir__V1__SealedRow **consents;
+  /*
+   * The rows that `typed_names` name, also deleted ones.
+   */
+  size_t n_typed_rows;
+  Sfmedir__V1__SealedRow **typed_rows;
+  /*
+   * The cluster's level, in the last message. The first release omits it.
+   */
+  uint32_t level;
 };
 #define SFMEDIR__V1__LOOKUP_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lookup_reply__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0 }
+
+
+/*
+ * A search for the subjects to which no row with a token is attached.
+ */
+struct  Sfmedir__V1__UnmarkedSubjects
+{
+  ProtobufCMessage base;
+  /*
+   * The level of the subjects: patient or series.
+   */
+  Sfmedir__V1__SubjectLevel level;
+  ProtobufCBinaryData token;
+};
+#define SFMEDIR__V1__UNMARKED_SUBJECTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__unmarked_subjects__descriptor) \
+    , SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED, {0,NULL} }
 
 
 typedef enum {
@@ -238,19 +270,21 @@ typedef enum {
   SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_OUTDATED = 2,
   SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_HISTORY_OF = 3,
   SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_COMMAND_DIGITS = 4,
-  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_SINCE_MILLISECONDS = 5
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_SINCE_MILLISECONDS = 5,
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_TYPE = 11,
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_UNMARKED = 12
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__CASE)
 } Sfmedir__V1__ReadRowsRequest__SelectionCase;
 
 /*
- * A selection of rows of the caller's site. A user's daemon gets only lists and settings. The last
- * three choices return histories: all kept versions of each row, together and oldest first.
+ * A selection of rows of the caller's site. A user's daemon gets only lists and settings. The
+ * choices 3 to 5 return histories: all kept versions of each row, together and oldest first.
  */
 struct  Sfmedir__V1__ReadRowsRequest
 {
   ProtobufCMessage base;
   /*
-   * With `kind`, the one row to return; with `outdated`, the last row seen.
+   * With `kind`, the one row to return; otherwise the last one seen.
    */
   ProtobufCBinaryData id;
   /*
@@ -275,9 +309,11 @@ struct  Sfmedir__V1__ReadRowsRequest
   union {
     ProtobufCBinaryData history_of;
     Sfmedir__V1__Empty *outdated;
+    Sfmedir__V1__UnmarkedSubjects *unmarked;
     char *command_digits;
     uint64_t since_milliseconds;
     Sfmedir__V1__RowKind kind;
+    uint32_t type;
   };
 };
 #define SFMEDIR__V1__READ_ROWS_REQUEST__INIT \
@@ -306,10 +342,19 @@ struct  Sfmedir__V1__ReadRowsReply
    * Whether `first_rows` has left out a row.
    */
   protobuf_c_boolean is_cut;
+  /*
+   * For `unmarked`: the examined subjects that lack the token.
+   */
+  size_t n_subject_ids;
+  ProtobufCBinaryData *subject_ids;
+  /*
+   * For `unmarked`: the `id` of the next request; empty after the last subject.
+   */
+  ProtobufCBinaryData next;
 };
 #define SFMEDIR__V1__READ_ROWS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_rows_reply__descriptor) \
-    , 0,NULL, 0, 0,NULL, 0 }
+    , 0,NULL, 0, 0,NULL, 0, 0,NULL, {0,NULL} }
 
 
 /*
@@ -944,6 +989,9 @@ void   sfmedir__v1__name_match__init
 /* Sfmedir__V1__LookupReply methods */
 void   sfmedir__v1__lookup_reply__init
                      (Sfmedir__V1__LookupReply         *message);
+/* Sfmedir__V1__UnmarkedSubjects methods */
+void   sfmedir__v1__unmarked_subjects__init
+                     (Sfmedir__V1__UnmarkedSubjects         *message);
 /* Sfmedir__V1__ReadRowsRequest methods */
 void   sfmedir__v1__read_rows_request__init
                      (Sfmedir__V1__ReadRowsRequest         *message);
@@ -1034,6 +1082,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__has_files_reply__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__name_match__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__unmarked_subjects__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_request__descriptor;

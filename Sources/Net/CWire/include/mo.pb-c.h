@@ -11,6 +11,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "patients.pb-c.h"
 
 typedef struct Sfmedir__V1__DicomAttributes Sfmedir__V1__DicomAttributes;
 typedef struct Sfmedir__V1__ObjectSummary Sfmedir__V1__ObjectSummary;
@@ -35,6 +36,8 @@ typedef struct Sfmedir__V1__RemoveRequest Sfmedir__V1__RemoveRequest;
 typedef struct Sfmedir__V1__MoveRequest Sfmedir__V1__MoveRequest;
 typedef struct Sfmedir__V1__WithholdRequest Sfmedir__V1__WithholdRequest;
 typedef struct Sfmedir__V1__Objections Sfmedir__V1__Objections;
+typedef struct Sfmedir__V1__GetPatientsRequest Sfmedir__V1__GetPatientsRequest;
+typedef struct Sfmedir__V1__ChangePatientsRequest Sfmedir__V1__ChangePatientsRequest;
 typedef struct Sfmedir__V1__ChangeSelection Sfmedir__V1__ChangeSelection;
 typedef struct Sfmedir__V1__HistoryEntry Sfmedir__V1__HistoryEntry;
 typedef struct Sfmedir__V1__HistoryReply Sfmedir__V1__HistoryReply;
@@ -54,6 +57,29 @@ typedef struct Sfmedir__V1__TrainingAnswer Sfmedir__V1__TrainingAnswer;
 
 /* --- enums --- */
 
+/*
+ * What a person decides about patients.
+ */
+typedef enum _Sfmedir__V1__PatientAct {
+  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_UNSPECIFIED = 0,
+  /*
+   * The patients `subjects` and the patient `into` are one person, who keeps the id of `into`.
+   */
+  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_MERGE = 1,
+  /*
+   * The studies `subjects` of one patient are of another person, who becomes a new patient.
+   */
+  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_SPLIT = 2,
+  /*
+   * The studies `subjects` are of the patient `into`.
+   */
+  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_MOVE = 3,
+  /*
+   * The patients `subjects` are different people. A single patient is only one person.
+   */
+  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_CONFIRM = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PATIENT_ACT)
+} Sfmedir__V1__PatientAct;
 
 /* --- messages --- */
 
@@ -788,6 +814,65 @@ struct  Sfmedir__V1__Objections
     , 0,NULL }
 
 
+typedef enum {
+  SFMEDIR__V1__GET_PATIENTS_REQUEST__SELECTION__NOT_SET = 0,
+  SFMEDIR__V1__GET_PATIENTS_REQUEST__SELECTION_TARGET = 1,
+  SFMEDIR__V1__GET_PATIENTS_REQUEST__SELECTION_DOUBTFUL = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__GET_PATIENTS_REQUEST__SELECTION__CASE)
+} Sfmedir__V1__GetPatientsRequest__SelectionCase;
+
+/*
+ * A question about patients.
+ */
+struct  Sfmedir__V1__GetPatientsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * With `doubtful`: the id after which the patients begin, or empty.
+   */
+  ProtobufCBinaryData after;
+  /*
+   * The most selected patients. 0: all.
+   */
+  uint32_t limit;
+  /*
+   * Whether each patient is followed by those whom its doubts name, unless they were sent before.
+   */
+  protobuf_c_boolean with_candidates;
+  Sfmedir__V1__GetPatientsRequest__SelectionCase selection_case;
+  union {
+    Sfmedir__V1__Empty *doubtful;
+    Sfmedir__V1__SubjectTarget *target;
+  };
+};
+#define SFMEDIR__V1__GET_PATIENTS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_patients_request__descriptor) \
+    , {0,NULL}, 0, 0, SFMEDIR__V1__GET_PATIENTS_REQUEST__SELECTION__NOT_SET, {0} }
+
+
+/*
+ * A request to say which studies are of which person. No original changes.
+ */
+struct  Sfmedir__V1__ChangePatientsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The id for undo, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  Sfmedir__V1__PatientAct act;
+  /*
+   * At most 1000 patients or studies.
+   */
+  size_t n_subjects;
+  Sfmedir__V1__SubjectTarget **subjects;
+  Sfmedir__V1__SubjectTarget *into;
+};
+#define SFMEDIR__V1__CHANGE_PATIENTS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_patients_request__descriptor) \
+    , {0,NULL}, SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_UNSPECIFIED, 0,NULL, NULL }
+
+
 /*
  * A selection of past changes. Each field that is set must match.
  */
@@ -1399,6 +1484,12 @@ void   sfmedir__v1__withhold_request__init
 /* Sfmedir__V1__Objections methods */
 void   sfmedir__v1__objections__init
                      (Sfmedir__V1__Objections         *message);
+/* Sfmedir__V1__GetPatientsRequest methods */
+void   sfmedir__v1__get_patients_request__init
+                     (Sfmedir__V1__GetPatientsRequest         *message);
+/* Sfmedir__V1__ChangePatientsRequest methods */
+void   sfmedir__v1__change_patients_request__init
+                     (Sfmedir__V1__ChangePatientsRequest         *message);
 /* Sfmedir__V1__ChangeSelection methods */
 void   sfmedir__v1__change_selection__init
                      (Sfmedir__V1__ChangeSelection         *message);
@@ -1446,6 +1537,7 @@ void   sfmedir__v1__training_answer__init
                      (Sfmedir__V1__TrainingAnswer         *message);
 /* --- descriptors --- */
 
+extern const ProtobufCEnumDescriptor    sfmedir__v1__patient_act__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor;
@@ -1469,6 +1561,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__move_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__history_reply__descriptor;

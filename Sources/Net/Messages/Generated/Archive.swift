@@ -92,6 +92,15 @@ public struct Label: WireMessage, Equatable {
   }
 }
 
+public struct RowEffect: WireEnum {
+  public typealias Wire = Sfmedir__V1__RowEffect
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = RowEffect(rawValue: 0)
+  public static let attached = RowEffect(rawValue: 1)
+  public static let tombstone = RowEffect(rawValue: 2)
+}
+
 public struct RowFacts: WireMessage, Equatable {
   public var parent: [UInt8] = []
   public var consents: [[UInt8]] = []
@@ -99,11 +108,17 @@ public struct RowFacts: WireMessage, Equatable {
   public var collection: String = ""
   public var removed: [UInt32] = []
   public var deleted: Bool = false
+  public var type: UInt32 = 0
+  public var tokens: [[UInt8]] = []
+  public var effect: RowEffect = RowEffect(rawValue: 0)
+  public var isRequired: Bool = false
+  public var hasNoHistory: Bool = false
 
   public init() {}
   public init(
     parent: [UInt8] = [], consents: [[UInt8]] = [], withheld: Bool = false, collection: String = "",
-    removed: [UInt32] = [], deleted: Bool = false
+    removed: [UInt32] = [], deleted: Bool = false, type: UInt32 = 0, tokens: [[UInt8]] = [],
+    effect: RowEffect = RowEffect(rawValue: 0), isRequired: Bool = false, hasNoHistory: Bool = false
   ) {
     self.parent = parent
     self.consents = consents
@@ -111,6 +126,11 @@ public struct RowFacts: WireMessage, Equatable {
     self.collection = collection
     self.removed = removed
     self.deleted = deleted
+    self.type = type
+    self.tokens = tokens
+    self.effect = effect
+    self.isRequired = isRequired
+    self.hasNoHistory = hasNoHistory
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RowFacts>) { sfmedir__v1__row_facts__init(c) }
@@ -121,6 +141,11 @@ public struct RowFacts: WireMessage, Equatable {
     try a.copy(&collection, &c.collection)
     try a.copy(&removed, &c.removed, &c.n_removed)
     try a.copy(&deleted, &c.deleted)
+    try a.copy(&type, &c.type)
+    try a.copy(&tokens, &c.tokens, &c.n_tokens)
+    try a.copy(&effect, &c.effect)
+    try a.copy(&isRequired, &c.is_required)
+    try a.copy(&hasNoHistory, &c.has_no_history)
   }
 }
 
@@ -136,6 +161,7 @@ public struct RowKind: WireEnum {
   public static let labels = RowKind(rawValue: 5)
   public static let list = RowKind(rawValue: 6)
   public static let setting = RowKind(rawValue: 7)
+  public static let typed = RowKind(rawValue: 8)
 }
 
 public struct SealedRow: WireMessage, Equatable {
@@ -188,6 +214,8 @@ public struct RowAction: WireEnum {
   public static let undo = RowAction(rawValue: 8)
   public static let rewrap = RowAction(rawValue: 9)
   public static let edit = RowAction(rawValue: 10)
+  public static let derive = RowAction(rawValue: 11)
+  public static let identify = RowAction(rawValue: 12)
 }
 
 public struct RowContent: WireMessage, Equatable {
@@ -198,12 +226,13 @@ public struct RowContent: WireMessage, Equatable {
   public var patient: String = ""
   public var value: [UInt8] = []
   public var namesPatient: Bool = false
+  public var sharedValue: [UInt8] = []
 
   public init() {}
   public init(
     person: String = "", writtenAtMilliseconds: UInt64 = 0,
     action: RowAction = RowAction(rawValue: 0), labels: [Label] = [], patient: String = "",
-    value: [UInt8] = [], namesPatient: Bool = false
+    value: [UInt8] = [], namesPatient: Bool = false, sharedValue: [UInt8] = []
   ) {
     self.person = person
     self.writtenAtMilliseconds = writtenAtMilliseconds
@@ -212,6 +241,7 @@ public struct RowContent: WireMessage, Equatable {
     self.patient = patient
     self.value = value
     self.namesPatient = namesPatient
+    self.sharedValue = sharedValue
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RowContent>) { sfmedir__v1__row_content__init(c) }
@@ -223,22 +253,45 @@ public struct RowContent: WireMessage, Equatable {
     try a.copy(&patient, &c.patient)
     try a.copy(&value, &c.value)
     try a.copy(&namesPatient, &c.names_patient)
+    try a.copy(&sharedValue, &c.shared_value)
   }
 }
 
 public struct SharedContent: WireMessage, Equatable {
   public var labels: [Label] = []
+  public var value: [UInt8] = []
 
   public init() {}
   public init(
-    labels: [Label] = []
+    labels: [Label] = [], value: [UInt8] = []
   ) {
     self.labels = labels
+    self.value = value
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SharedContent>) { sfmedir__v1__shared_content__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SharedContent, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&labels, &c.labels, &c.n_labels)
+    try a.copy(&value, &c.value)
+  }
+}
+
+public struct TokenCount: WireMessage, Equatable {
+  public var token: [UInt8] = []
+  public var rows: UInt32 = 0
+
+  public init() {}
+  public init(
+    token: [UInt8] = [], rows: UInt32 = 0
+  ) {
+    self.token = token
+    self.rows = rows
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TokenCount>) { sfmedir__v1__token_count__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__TokenCount, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&token, &c.token)
+    try a.copy(&rows, &c.rows)
   }
 }
 
@@ -295,12 +348,13 @@ public struct RowCommit: WireMessage, Equatable {
   public var effects: ChangeEffects?
   public var hasRemovalBudget: Bool = false
   public var removalBudget: UInt64 = 0
+  public var tokenCounts: [TokenCount] = []
 
   public init() {}
   public init(
     commitID: [UInt8] = [], rows: [SealedRow] = [], conditions: [RowVersion] = [],
     keys: [KnownKey] = [], caller: [UInt8] = [], effects: ChangeEffects? = nil,
-    hasRemovalBudget: Bool = false, removalBudget: UInt64 = 0
+    hasRemovalBudget: Bool = false, removalBudget: UInt64 = 0, tokenCounts: [TokenCount] = []
   ) {
     self.commitID = commitID
     self.rows = rows
@@ -310,6 +364,7 @@ public struct RowCommit: WireMessage, Equatable {
     self.effects = effects
     self.hasRemovalBudget = hasRemovalBudget
     self.removalBudget = removalBudget
+    self.tokenCounts = tokenCounts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RowCommit>) { sfmedir__v1__row_commit__init(c) }
@@ -322,6 +377,7 @@ public struct RowCommit: WireMessage, Equatable {
     try a.copy(&effects, &c.effects)
     try a.copy(&hasRemovalBudget, &c.has_removal_budget)
     try a.copy(&removalBudget, &c.removal_budget)
+    try a.copy(&tokenCounts, &c.token_counts, &c.n_token_counts)
   }
 }
 

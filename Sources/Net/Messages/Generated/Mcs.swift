@@ -85,11 +85,13 @@ public struct LookupRequest: WireMessage, Equatable {
   public var withDescriptions: Bool = false
   public var withPictures: Bool = false
   public var studyID: [UInt8] = []
+  public var typedNames: [[UInt8]] = []
 
   public init() {}
   public init(
     names: [[UInt8]] = [], samples: Bool = false, withAllFiles: Bool = false,
-    withDescriptions: Bool = false, withPictures: Bool = false, studyID: [UInt8] = []
+    withDescriptions: Bool = false, withPictures: Bool = false, studyID: [UInt8] = [],
+    typedNames: [[UInt8]] = []
   ) {
     self.names = names
     self.samples = samples
@@ -97,6 +99,7 @@ public struct LookupRequest: WireMessage, Equatable {
     self.withDescriptions = withDescriptions
     self.withPictures = withPictures
     self.studyID = studyID
+    self.typedNames = typedNames
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LookupRequest>) { sfmedir__v1__lookup_request__init(c) }
@@ -107,6 +110,7 @@ public struct LookupRequest: WireMessage, Equatable {
     try a.copy(&withDescriptions, &c.with_descriptions)
     try a.copy(&withPictures, &c.with_pictures)
     try a.copy(&studyID, &c.study_id)
+    try a.copy(&typedNames, &c.typed_names, &c.n_typed_names)
   }
 }
 
@@ -143,14 +147,19 @@ public struct LookupReply: WireMessage, Equatable {
   public var matches: [NameMatch] = []
   public var records: [ObjectRecord] = []
   public var consents: [SealedRow] = []
+  public var typedRows: [SealedRow] = []
+  public var level: UInt32 = 0
 
   public init() {}
   public init(
-    matches: [NameMatch] = [], records: [ObjectRecord] = [], consents: [SealedRow] = []
+    matches: [NameMatch] = [], records: [ObjectRecord] = [], consents: [SealedRow] = [],
+    typedRows: [SealedRow] = [], level: UInt32 = 0
   ) {
     self.matches = matches
     self.records = records
     self.consents = consents
+    self.typedRows = typedRows
+    self.level = level
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LookupReply>) { sfmedir__v1__lookup_reply__init(c) }
@@ -158,6 +167,27 @@ public struct LookupReply: WireMessage, Equatable {
     try a.copy(&matches, &c.matches, &c.n_matches)
     try a.copy(&records, &c.records, &c.n_records)
     try a.copy(&consents, &c.consents, &c.n_consents)
+    try a.copy(&typedRows, &c.typed_rows, &c.n_typed_rows)
+    try a.copy(&level, &c.level)
+  }
+}
+
+public struct UnmarkedSubjects: WireMessage, Equatable {
+  public var level: SubjectLevel = SubjectLevel(rawValue: 0)
+  public var token: [UInt8] = []
+
+  public init() {}
+  public init(
+    level: SubjectLevel = SubjectLevel(rawValue: 0), token: [UInt8] = []
+  ) {
+    self.level = level
+    self.token = token
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__UnmarkedSubjects>) { sfmedir__v1__unmarked_subjects__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__UnmarkedSubjects, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&level, &c.level)
+    try a.copy(&token, &c.token)
   }
 }
 
@@ -168,6 +198,8 @@ public struct ReadRowsRequest: WireMessage, Equatable {
     case historyOf([UInt8])
     case commandDigits(String)
     case sinceMilliseconds(UInt64)
+    case type(UInt32)
+    case unmarked(UnmarkedSubjects)
   }
 
   public var selection: Selection?
@@ -209,6 +241,12 @@ public struct ReadRowsRequest: WireMessage, Equatable {
       case .sinceMilliseconds(let v):
         c.selection_case.rawValue = 5
         c.since_milliseconds = v.wire(in: a)
+      case .type(let v):
+        c.selection_case.rawValue = 11
+        c.type = v.wire(in: a)
+      case .unmarked(let v):
+        c.selection_case.rawValue = 12
+        c.unmarked = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -218,6 +256,8 @@ public struct ReadRowsRequest: WireMessage, Equatable {
       case 3: selection = .historyOf(.init(wire: c.history_of, in: a))
       case 4: selection = .commandDigits(try .init(wire: c.command_digits, in: a))
       case 5: selection = .sinceMilliseconds(.init(wire: c.since_milliseconds, in: a))
+      case 11: selection = .type(.init(wire: c.type, in: a))
+      case 12: selection = .unmarked(try .init(wire: c.unmarked, in: a))
       default: break
       }
     }
@@ -234,15 +274,20 @@ public struct ReadRowsReply: WireMessage, Equatable {
   public var undoDays: UInt32 = 0
   public var commands: [[UInt8]] = []
   public var isCut: Bool = false
+  public var subjectIDs: [[UInt8]] = []
+  public var next: [UInt8] = []
 
   public init() {}
   public init(
-    rows: [SealedRow] = [], undoDays: UInt32 = 0, commands: [[UInt8]] = [], isCut: Bool = false
+    rows: [SealedRow] = [], undoDays: UInt32 = 0, commands: [[UInt8]] = [], isCut: Bool = false,
+    subjectIDs: [[UInt8]] = [], next: [UInt8] = []
   ) {
     self.rows = rows
     self.undoDays = undoDays
     self.commands = commands
     self.isCut = isCut
+    self.subjectIDs = subjectIDs
+    self.next = next
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadRowsReply>) { sfmedir__v1__read_rows_reply__init(c) }
@@ -251,6 +296,8 @@ public struct ReadRowsReply: WireMessage, Equatable {
     try a.copy(&undoDays, &c.undo_days)
     try a.copy(&commands, &c.commands, &c.n_commands)
     try a.copy(&isCut, &c.is_cut)
+    try a.copy(&subjectIDs, &c.subject_ids, &c.n_subject_ids)
+    try a.copy(&next, &c.next)
   }
 }
 

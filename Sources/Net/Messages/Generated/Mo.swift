@@ -752,6 +752,90 @@ public struct Objections: WireMessage, Equatable {
   }
 }
 
+public struct GetPatientsRequest: WireMessage, Equatable {
+  public enum Selection: Equatable, Sendable {
+    case target(SubjectTarget)
+    case doubtful(Empty)
+  }
+
+  public var selection: Selection?
+  public var after: [UInt8] = []
+  public var limit: UInt32 = 0
+  public var withCandidates: Bool = false
+
+  public init() {}
+  public init(
+    selection: Selection? = nil, after: [UInt8] = [], limit: UInt32 = 0,
+    withCandidates: Bool = false
+  ) {
+    self.selection = selection
+    self.after = after
+    self.limit = limit
+    self.withCandidates = withCandidates
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetPatientsRequest>) { sfmedir__v1__get_patients_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GetPatientsRequest, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch selection {
+      case .target(let v):
+        c.selection_case.rawValue = 1
+        c.target = v.wire(in: a)
+      case .doubtful(let v):
+        c.selection_case.rawValue = 2
+        c.doubtful = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.selection_case.rawValue {
+      case 1: selection = .target(try .init(wire: c.target, in: a))
+      case 2: selection = .doubtful(try .init(wire: c.doubtful, in: a))
+      default: break
+      }
+    }
+    try a.copy(&after, &c.after)
+    try a.copy(&limit, &c.limit)
+    try a.copy(&withCandidates, &c.with_candidates)
+  }
+}
+
+public struct PatientAct: WireEnum {
+  public typealias Wire = Sfmedir__V1__PatientAct
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = PatientAct(rawValue: 0)
+  public static let merge = PatientAct(rawValue: 1)
+  public static let split = PatientAct(rawValue: 2)
+  public static let move = PatientAct(rawValue: 3)
+  public static let confirm = PatientAct(rawValue: 4)
+}
+
+public struct ChangePatientsRequest: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var act: PatientAct = PatientAct(rawValue: 0)
+  public var subjects: [SubjectTarget] = []
+  public var into: SubjectTarget?
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], act: PatientAct = PatientAct(rawValue: 0),
+    subjects: [SubjectTarget] = [], into: SubjectTarget? = nil
+  ) {
+    self.command = command
+    self.act = act
+    self.subjects = subjects
+    self.into = into
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangePatientsRequest>) { sfmedir__v1__change_patients_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangePatientsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&act, &c.act)
+    try a.copy(&subjects, &c.subjects, &c.n_subjects)
+    try a.copy(&into, &c.into)
+  }
+}
+
 public struct ChangeSelection: WireMessage, Equatable {
   public var target: SubjectTarget?
   public var commandDigits: String = ""
@@ -1318,6 +1402,10 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/Withhold", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listObjections = Method<Empty, Objections>(
     "sfmedir.v1.ImageOwner/ListObjections", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let getPatients = Method<GetPatientsRequest, PatientReport>(
+    "sfmedir.v1.ImageOwner/GetPatients", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let changePatients = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/ChangePatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let setLabels = Method<LabelRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/SetLabels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let history = Method<ChangeSelection, HistoryReply>(

@@ -1,7 +1,7 @@
 import Dicom
 import DicomNetwork
 import DicomWeb
-import SiteLibrary
+import SiteClient
 
 /// A SOP class of Query/Retrieve (PS3.4, section C.6).
 struct QueryModel {

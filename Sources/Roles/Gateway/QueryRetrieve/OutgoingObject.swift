@@ -2,7 +2,7 @@ import Base
 import Dicom
 import DicomNetwork
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// A stored object that a peer has asked for.
 struct OutgoingObject: Sendable {

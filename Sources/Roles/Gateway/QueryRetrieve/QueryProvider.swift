@@ -3,7 +3,7 @@ import Dicom
 import DicomNetwork
 import DicomWeb
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// Serves C-FIND, C-MOVE and C-GET for one association (PS3.4, annex C).
 struct QueryProvider: Sendable {

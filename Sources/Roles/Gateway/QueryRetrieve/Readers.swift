@@ -3,7 +3,7 @@ import DaemonSupport
 import Enrollment
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// The certificates of the peers that may read
 /// (docs/operate/pacs.md#let-a-workstation-find-and-fetch).
@@ -152,7 +152,7 @@ struct ReaderConnections: Sendable {
   let memory: AdmissionGate
 
   func library(purpose: String) -> Library {
-    Library(site: SiteClient(channels: channels, person: member, purpose: purpose), memory: memory)
+    Library(site: Site(channels: channels, person: member, purpose: purpose), memory: memory)
   }
 
   func close() {

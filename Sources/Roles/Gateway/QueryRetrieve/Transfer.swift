@@ -1,7 +1,7 @@
 import Dicom
 import DicomNetwork
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// The sub-operations of a C-MOVE or a C-GET, and their counts (PS3.4, sections C.4.2 and C.4.3).
 final class Transfer {

@@ -87,7 +87,8 @@ extension ChangeEffects {
     self.init(files: UInt64(record?.rejected.count ?? 0))
     let newFiles = record?.fileCount ?? 0
     var touchedSeries: Set<SeriesID?> = []
-    for row in rows {
+    // A typed row follows from files, or comes with a change of other rows that counts.
+    for row in rows where row.name.kind != .typed {
       let before = draft.before(row.name)
       if row.name.kind == .object {
         if add(object: row, before, newFiles, draft) {

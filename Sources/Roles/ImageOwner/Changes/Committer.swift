@@ -66,8 +66,11 @@ struct Committer: Sendable {
     let rows = draft.changes.map { $0.next(by: command) }
     let conditions = draft.conditions(besides: rows)
     var undoDays: UInt32 = 0
-    for part in rows.parts(ofBytes: RowLimits.commitBytes, sizeBytes: RowCipher.maximumBytes) {
-      undoDays = try await commit(part, conditions, of: draft) {
+    let parts = rows.parts(ofBytes: RowLimits.commitBytes, sizeBytes: RowCipher.maximumBytes)
+    for (index, part) in parts.enumerated() {
+      // The first part may change the counts.
+      let counts = index == 0 ? draft.tokenCounts(besides: part) : []
+      undoDays = try await commit(part, conditions, counts, of: draft) {
         try await owner.rows.send($0, context)
       }.undoDays
     }
@@ -86,7 +89,8 @@ struct Committer: Sendable {
     let rows = draft.changes.map { $0.next(by: command) }
     var shadowBytes: UInt64 = 0
     _ = try await commit(
-      rows, draft.conditions(besides: rows), of: draft, storing: object.record
+      rows, draft.conditions(besides: rows), draft.tokenCounts(besides: rows), of: draft,
+      storing: object.record
     ) { commit in
       var record = object.record
       // The index key (K_IDX) may have got a new version since the object was sealed.
@@ -103,7 +107,7 @@ struct Committer: Sendable {
   }
 
   private func commit(
-    _ rows: [PlainRow], _ conditions: [RowVersion], of draft: Draft,
+    _ rows: [PlainRow], _ conditions: [RowVersion], _ tokenCounts: [TokenCount], of draft: Draft,
     storing record: ObjectRecord? = nil,
     send: (RowCommit) async throws -> CommitReply
   ) async throws -> CommitReply {
@@ -115,6 +119,7 @@ struct Committer: Sendable {
       let reply = try await owner.rows.sealing(rows) { sealed in
         var commit = sealed
         commit.conditions = conditions
+        commit.tokenCounts = tokenCounts
         if effects != ChangeEffects() {
           commit.caller = caller
           commit.effects = effects

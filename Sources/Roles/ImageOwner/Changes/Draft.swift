@@ -25,6 +25,7 @@ final class Draft {
   let naming: SiteNaming
   private(set) var found = FoundObjects()
   private var stored: [RowName: PlainRow] = [:]
+  private var storedByToken: [[UInt8]: Set<RowName>] = [:]
   /// The rows that do not open. `stored` has harmless values in their place.
   private(set) var damaged: Set<RowName> = []
   /// The ids of visible files that have lost their shadows or their key. An upload of the same file
@@ -33,6 +34,9 @@ final class Draft {
   private var edited: [RowName: PlainRow] = [:]
   private var conditions: Set<RowName> = []
   private var absent: [RowName] = []
+  private var countedTokens: Set<[UInt8]> = []
+  /// The cluster's level, as the last lookup has stated it.
+  private(set) var level = ClusterLevel.first
 
   init(at owner: ImageOwner, _ context: CallContext) throws {
     self.owner = owner
@@ -44,16 +48,26 @@ final class Draft {
 
   /// Looks up ids and tokens at the leader, and adds the objects and rows to the draft.
   ///
-  /// - Parameter study: the study whose rejection notes count.
-  func load(_ names: some Sequence<[UInt8]>, _ depth: Depth, study: StudyID? = nil) async throws {
-    for part in Array(Set(names).subtracting([[]])).parts(of: RowLimits.lookupNames) {
+  /// - Parameters:
+  ///   - study: the study whose rejection notes count.
+  ///   - typed: ids and tokens of typed rows. Attached rows also come with their objects.
+  func load(
+    _ names: some Sequence<[UInt8]>, _ depth: Depth, study: StudyID? = nil, typed: [[UInt8]] = []
+  ) async throws {
+    var parts = [Set(names), Set(typed)].map {
+      Array($0.subtracting([[]])).parts(of: RowLimits.lookupNames)[...]
+    }
+    while !parts.allSatisfy(\.isEmpty) {
+      let part = parts[0].popFirst() ?? []
       let request = LookupRequest(
         names: part, samples: [.samples, .descriptions].contains(depth),
         withAllFiles: depth == .everything,
-        withDescriptions: depth == .descriptions, studyID: study?.bytes ?? [])
+        withDescriptions: depth == .descriptions, studyID: study?.bytes ?? [],
+        typedNames: parts[1].popFirst() ?? [])
       let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, context)
       let records = replies.flatMap(\.records).filter { $0.site == owner.identity.site }
-      let rows = records.flatMap(\.rows) + replies.flatMap(\.consents)
+      let rows = records.flatMap(\.rows) + replies.flatMap { $0.consents + $0.typedRows }
+      level = max(ClusterLevel.first, replies.last?.level ?? 0)
       let ring = await owner.keys.ring(opening: rows, at: owner.identity.site)
       let objects = try await compute(sizeBytes: records.count << 14) {
         records.compactMap { FoundObject($0, keys: ring) }
@@ -98,10 +112,23 @@ final class Draft {
         stored[row.name] = PlainRow(inPlaceOf: row)
       }
     }
+    for name in Set(rows.lazy.filter { $0.kind == .typed }.map(\.name)) {
+      for token in before(name).facts.tokens { storedByToken[token, default: []].insert(name) }
+    }
   }
 
   /// Returns a row as it is stored, or an empty row if the draft has not read it.
   func before(_ name: RowName) -> PlainRow { stored[name] ?? PlainRow(name) }
+
+  /// Whether typed rows may be written. It is known after the first lookup.
+  var keepsTypedRows: Bool { level >= ClusterLevel.ofTypedRows }
+
+  /// Returns the loaded typed rows that will have this token after the commit, in order.
+  func rows(withToken token: [UInt8]) -> [PlainRow] {
+    let names = storedByToken[token, default: []].union(edited.keys.filter { $0.kind == .typed })
+    return names.map { self[$0] }.filter { $0.facts.tokens.contains(token) }
+      .sorted { $0.name.id.lexicographicallyPrecedes($1.name.id) }
+  }
 
   // MARK: Changing
 
@@ -113,6 +140,12 @@ final class Draft {
 
   /// Makes the commit fail if another commit changes this row, even if the draft does not write it.
   func depend(on name: RowName) { conditions.insert(name) }
+
+  /// Makes the commit fail if another commit changes how many typed rows have this token. The draft
+  /// must have loaded the token.
+  func depend(onToken token: [UInt8]) {
+    if keepsTypedRows, !token.isEmpty { countedTokens.insert(token) }
+  }
 
   /// Returns the subject's own labels as they will be after the commit.
   func labels(of subject: Subject) -> [Label] { self[.labels(subject)].content.labels }
@@ -236,6 +269,15 @@ final class Draft {
       RowVersion(kind: $0.kind, id: $0.id, version: before($0).version)
     }
   }
+
+  /// Returns how many rows besides the written ones must have each token that the commit depends
+  /// on.
+  func tokenCounts(besides written: [PlainRow]) -> [TokenCount] {
+    let own = Set(written.map(\.name))
+    return countedTokens.sorted { $0.lexicographicallyPrecedes($1) }.map {
+      TokenCount(token: $0, rows: UInt32(storedByToken[$0, default: []].subtracting(own).count))
+    }
+  }
 }
 
 extension PlainRow {
@@ -256,6 +298,7 @@ extension PlainRow {
     if name.kind == .labels { return content.labels != other.content.labels }
     return facts != other.facts || content.patient != other.content.patient
       || content.value != other.content.value || objectKey != other.objectKey
+      || content.sharedValue != other.content.sharedValue
   }
 
   /// The time at which this version of the row was written, by its writer's clock.

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import ImagePipeline
 import Messages
@@ -175,7 +176,7 @@ struct Labelling {
     row.content.labels =
       isVerbatim
       ? present.overridden(by: changes.map { $0.at(.unspecified) }) : present.changed(by: changes)
-    try row.content.labels.check()
+    try row.content.labels.checkInPipeline()
     var named = file
     named.labels = joined(in: series).overridden(by: row.content.labels)
     row.content.namesPatient = row.content.labels.codes.contains { named.namesPatient($0.value) }

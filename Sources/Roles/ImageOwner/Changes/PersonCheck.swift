@@ -3,6 +3,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// Refuses a target whose studies may be of several people (docs/design/studies.md#one-person).
 ///
@@ -130,23 +131,10 @@ struct PersonCheck {
 
   /// Reads the Issuer of Patient ID from a file of the object, because no summary has it.
   private func issuer(in object: FoundObject) async throws -> String {
-    guard let view = object.view else { return "" }
-    let context = draft.context
-    let request = ListFilesRequest(
-      limit: 1, removed: view.visibleFiles == 0, names: [object.id.bytes], withRemainders: true)
-    let page = try await draft.owner.ask(MasterCloudMethods.listFiles, request, context)
-    guard let file = page.records.first(where: { $0.objectID == object.id.bytes })?.files.first
-    else {
-      // All files of an object can have expired.
-      if request.removed { return "" }
-      throw RPCError(.aborted, "the patient's files have just changed; try again")
-    }
     do {
-      let opened = try view.open(file)
-      let source = MasterReads(leader: draft.owner.master)
-        .source(of: opened.id, in: object.id) { context }
-      let header = try await opened.header(from: source)
-      return (try? DicomObject(prefix: header))?.dataSet.string(.issuer) ?? ""
+      return try await draft.attributes(in: object)?.string(.issuer) ?? ""
+    } catch let refusal as RPCError where refusal.code == .aborted {
+      throw refusal
     } catch {
       throw RPCError(
         .notEnoughShadows,

@@ -136,7 +136,7 @@ struct HistoryReport {
     let row = step.after
     let subject: [UInt8] =
       switch row.name.kind {
-      case .object: row.facts.parent
+      case .object, .typed: row.facts.parent
       case .consent, .list: []
       default: row.name.id
       }

@@ -1,7 +1,9 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// The kept versions of one row, as the steps between them.
 struct RowHistory: Sendable {
@@ -75,7 +77,8 @@ struct RowHistory: Sendable {
       let found = try await draft.owner.rows.read(
         request, draft.context, wanting: selection.person.isEmpty ? nil : isSelected)
       // Settings are left out, because an undo must not bring back a revoked access token.
-      let rows = Dictionary(grouping: found.rows.filter { $0.kind != .setting }, by: \.name)
+      let shown = found.rows.filter { $0.kind != .setting && $0.facts?.hasNoHistory != true }
+      let rows = Dictionary(grouping: shown, by: \.name)
       histories.merge(try await compute { rows.mapValues { RowHistory($0, found.cipher) } }) { $1 }
       undoDays = found.undoDays
       isCut = found.isCut
@@ -112,6 +115,8 @@ enum RowField: Hashable {
   case consents
   case objectKey
   case list
+  /// The whole of a typed row.
+  case value
 
   /// Returns the fields in which two versions differ, except the removed files of an object.
   static func changed(from before: PlainRow, to after: PlainRow) -> [RowField] {
@@ -121,6 +126,7 @@ enum RowField: Hashable {
         Set((before.content.labels + after.content.labels).map(group)).sorted().map { .label($0) }
       case .consent: [.withheld]
       case .list: [.list]
+      case .typed: after.typedChange(from: before) == nil ? [] : [.value]
       // The first version of these rows belongs to an upload.
       case _ where before.version == 0: []
       case .study:
@@ -149,6 +155,9 @@ enum RowField: Hashable {
     case .consents: one.facts.consents == other.facts.consents
     case .objectKey: one.objectKey == other.objectKey
     case .list: one.content.value == other.content.value
+    case .value:
+      one.typedValue == other.typedValue
+        && (one.typedValue == nil || one.facts.parent == other.facts.parent)
     }
   }
 
@@ -168,6 +177,11 @@ enum RowField: Hashable {
     case .list:
       row.content.value = source.content.value
       row.facts.deleted = source.content.value.isEmpty
+    case .value where source.typedValue == nil: row.delete()
+    case .value:
+      row.facts = source.facts
+      row.content.value = source.content.value
+      row.content.sharedValue = source.content.sharedValue
     }
   }
 
@@ -193,6 +207,7 @@ enum RowField: Hashable {
       return "patient \(patient) \(after.facts.withheld ? "withheld" : "released")"
     case .consents: return "released from the objection of a former patient"
     case .objectKey: return "the key of some files was replaced"
+    case .value: return after.typedChange(from: before) ?? ""
     case .list:
       if let old = before?.list, let new = after.list, old.name == new.name,
         old.entries.map(\.fileID) == new.entries.map(\.fileID), old.entries != new.entries
@@ -207,6 +222,10 @@ enum RowField: Hashable {
 }
 
 extension PlainRow {
+  fileprivate func typedChange(from before: PlainRow?) -> String? {
+    RowType(of: facts)?.change(from: before?.typedValue, to: typedValue, by: content.action)
+  }
+
   fileprivate var list: CaseList? {
     content.value.isEmpty ? nil : try? CaseList(decoding: content.value)
   }

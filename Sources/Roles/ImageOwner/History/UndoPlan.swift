@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// Takes back selected changes by committing their former values as new versions
 /// (docs/design/archive.md, section 4).
@@ -84,7 +85,7 @@ struct UndoPlan {
         newSeries.insert(series)
       }
     }
-    let others = histories.map(\.present).filter { ![.object, .list].contains($0.kind) }
+    let others = histories.map(\.present).filter { ![.object, .list, .typed].contains($0.kind) }
     try await draft.load(others.map(\.id), .samples)
     let replaced = others.flatMap { draft.found.copies($0.id) }.filter { !draft.wasVisible($0) }
     try await draft.load(replaced.map(\.file.instanceToken), .samples)
@@ -185,6 +186,7 @@ struct UndoPlan {
     if field == .withheld, !row.facts.withheld {
       return "an undo never ends an objection; release the patient instead"
     }
+    if case .final(let reason) = RowType(of: step.after.facts)?.history { return reason }
     guard field == .collection, !row.facts.collection.isEmpty else { return nil }
     if let series = SeriesID(row.name.id), newSeries.contains(series) {
       return "a new series stays, but is not shared again"

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Catalogue
 import ImagePipeline
 import Messages

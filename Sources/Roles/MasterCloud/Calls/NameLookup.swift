@@ -42,6 +42,7 @@ struct NameLookup: Sendable {
     } send: {
       try await output.add(LookupReply(consents: $0))
     }
+    try await addTypedRows(to: &output)
 
     let sent = try await addRecords(naming: files, to: &output)
     // The files of a deleted object may be in another object now.
@@ -57,7 +58,20 @@ struct NameLookup: Sendable {
         try await output.add(LookupReply(matches: [match]))
       } while !ids.isEmpty
     }
+    output.reply.level = try await queries.read(context) { try $0.level() }
     try await call.send(output.reply)
+  }
+
+  private func addTypedRows(to output: inout Output) async throws {
+    let names = try await queries.flatMap(request.typedNames, context) {
+      try [RowName(.typed, $1)] + $0.typedRowIndex(of: site).names(.token($1))
+    }
+    var seen: Set<RowName> = []
+    try await queries.stream(names.filter { seen.insert($0).inserted }, context) {
+      try $0.row($1, at: site)
+    } send: {
+      try await output.add(LookupReply(typedRows: $0))
+    }
   }
 
   private func findings(_ reader: RecordReader, _ place: Int) throws -> [Finding] {
@@ -144,5 +158,6 @@ private struct Output {
     reply.matches += part.matches
     reply.records += part.records
     reply.consents += part.consents
+    reply.typedRows += part.typedRows
   }
 }

@@ -33,7 +33,7 @@ struct RowCalls: Sendable {
     try RowRules.check(commit)
     let kinds = commit.rows.map(\.kind) + commit.conditions.map(\.kind)
     guard kinds.allSatisfy({ permits($0, context) }),
-      commit.caller.isEmpty || context.identity.role == .imageOwner
+      commit.caller.isEmpty && commit.tokenCounts.isEmpty || context.identity.role == .imageOwner
     else { throw RPCError(.permissionDenied, "a user's daemon changes only lists and settings") }
     let site = context.identity.site
     context.audit(
@@ -69,6 +69,12 @@ struct RowCalls: Sendable {
         Int(request.latestCommands), in: since...dates.upperBound, context)
       return try await call.send(ReadRowsReply(undoDays: days, commands: commands))
     }
+    if case .unmarked(let wanted) = request.selection, permits(.typed, context) {
+      let found = try await queries.read(context) {
+        try $0.typedRowIndex(of: site).subjects(wanted, after: request.id)
+      }
+      return try await call.send(ReadRowsReply(subjectIDs: found.unmarked, next: found.next))
+    }
     let (selected, isCut) = try await selection(for: request, in: dates, context)
     var hasSent = false
     func send(_ rows: [SealedRow]) async throws {
@@ -78,7 +84,7 @@ struct RowCalls: Sendable {
     var seen: Set<RowName> = []
     let names = selected.filter { permits($0.kind, context) && seen.insert($0).inserted }
     switch request.selection {
-    case .kind, .outdated:
+    case .kind, .outdated, .type:
       try await queries.stream(names, context, { try $0.row($1, at: site) }, send: send)
     default:
       let versions = try await queries.flatMap(names, context) {
@@ -157,6 +163,12 @@ struct RowCalls: Sendable {
         throw RPCError(.permissionDenied, "a user's daemon reads only lists and settings")
       }
       return request.id.isEmpty ? try await names(of: kind, context) : [RowName(kind, request.id)]
+    case .type(let number):
+      return try await queries.read(context) {
+        try $0.typedRowIndex(of: site)
+          .names(.type(number), after: request.id, limit: CallLimits.maximumListed)
+      }
+    case .unmarked: throw RPCError(.permissionDenied, "only an owner's daemon derives rows")
     case .outdated:
       return try await outdated(after: RowName(request.afterKind, request.id), context)
     case .historyOf(let id):
@@ -164,8 +176,9 @@ struct RowCalls: Sendable {
       let names = try await queries.flatMap(matches, context) {
         try $0.rowTable(of: site).names(applyingTo: $1)
       }
+      let typed = try await queries.read(context) { try $0.rowTable(of: site).typedRows(below: id) }
       // A study or a patient may be left without objects, and a consent may have none yet.
-      return names + [RowKind.study, .labels, .consent].map { RowName($0, id) }
+      return names + typed + [RowKind.study, .labels, .consent].map { RowName($0, id) }
     case .commandDigits(let digits):
       let since = Timestamp(milliseconds: request.commandSinceMilliseconds)
       let found = try await commands(startingWith: digits, context)

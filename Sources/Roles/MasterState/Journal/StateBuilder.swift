@@ -298,7 +298,7 @@ extension FactKey {
   /// Whether this version knows this kind of fact and, for a row, this kind of row.
   fileprivate var hasKnownKind: Bool {
     let facts = FactKind.row.rawValue...FactKind.audit.rawValue
-    let rows = RowKind.consent.rawValue...RowKind.setting.rawValue
+    let rows = RowKind.consent.rawValue...RowKind.typed.rawValue
     return facts.contains(kind.rawValue) && (kind != .row || rows.contains(rowKind.rawValue))
   }
 }

@@ -42,6 +42,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     self.record = record
     self.time = time
     try checkVersions()
+    try checkTokenCounts()
     let keys = Set(written.values.flatMap { $0.keys(at: site) })
     try keyTable.requireOpen(keys.union(record?.pictures.indexKeys ?? []))
     for row in writtenInOrder {
@@ -52,6 +53,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     try checkInstances(overridesErasure: overridesErasure)
     for key in FileTable.Key.allCases { try checkUniqueness(of: key) }
     try checkFileLabels()
+    try checkAttachedRows()
     reply = try budgets.sums(with: commit, at: time)
   }
 
@@ -60,8 +62,13 @@ struct CheckedCommit: StateTable, CheckedUpload {
   func apply() throws -> Applied {
     var changed: Set<ObjectID> = []
     for row in writtenInOrder {
+      let old = row.kind == .typed ? try rows.present(row.name) : nil
       try rows.write(row, at: time)
-      if row.kind == .object, let id = ObjectID(row.id) {
+      if row.kind == .typed {
+        for parent in Set([old?.attachedParent, row.attachedParent].compactMap { $0 }) {
+          changed.formUnion(try nameTable(of: site).objects(below: parent).map(\.objectID))
+        }
+      } else if row.kind == .object, let id = ObjectID(row.id) {
         changed.insert(id)
       } else if row.kind == .labels, FileID.isMarked(row.id) {
         changed.formUnion(try fileTable.copies(named: row.id, at: site).map(\.objectID))
@@ -95,9 +102,34 @@ struct CheckedCommit: StateTable, CheckedUpload {
         continue
       }
       // Concurrent uploads all create their study and their series.
-      guard row.version == 1, row.kind == .study || row.kind == .series,
-        try rows.facts(row.kind, row.id) == row.stated
-      else { throw changed(row.name) }
+      let isOfUpload = [.study, .series].contains(row.kind) || row.kind == .typed && record != nil
+      guard row.version == 1, isOfUpload, try rows.facts(row.kind, row.id) == row.stated else {
+        throw changed(row.name)
+      }
+    }
+  }
+
+  private func checkTokenCounts() throws {
+    let own = Set(commit.rows.map(\.name))
+    for expected in commit.tokenCounts {
+      let found = try typedRowIndex(of: site)
+        .names(.token(expected.token), limit: Int(expected.rows) + own.count + 1)
+      guard found.count(where: { !own.contains($0) }) == expected.rows else {
+        throw RPCError(.rowChanged, "the rows with the token \(expected.token.hex) have changed")
+      }
+    }
+  }
+
+  /// Throws unless the typed rows of each subject fit into the records below it.
+  private func checkAttachedRows() throws {
+    let attached = Dictionary(grouping: writtenInOrder, by: \.attachedParent)
+    for case let parent? in Set(attached.keys).sorted(by: { $0?.hex ?? "" < $1?.hex ?? "" }) {
+      let others = try typedRowIndex(of: site).names(.attached(to: parent))
+        .filter { written[$0] == nil }.compactMap(rows.present)
+      let bytes = (others + attached[parent, default: []]).reduce(0) { $0 + $1.encodedByteCount }
+      guard bytes <= RowLimits.attachedBytes else {
+        throw RPCError(.outOfRange, "the values of \(parent.hex) exceed their size limit")
+      }
     }
   }
 
@@ -107,23 +139,29 @@ struct CheckedCommit: StateTable, CheckedUpload {
       if try rows.facts(row.kind, row.id).parent == parent { return }
       throw RPCError(.invalidArgument, "the row '\(row.name)' cannot get another parent")
     }
+    if row.kind == .typed, row.version > 1, try rows.facts(.typed, row.id).type != row.stated.type {
+      throw RPCError(.invalidArgument, "the row '\(row.name)' cannot get another type")
+    }
     var exists = try row.kind.parentKind.map { try future($0, parent) != nil } ?? true
     if row.kind == .object, row.id != record?.objectID { exists = false }
-    if row.kind == .labels { exists = try hasSubject(row) }
+    if row.kind == .labels { exists = try hasSubject(row.id, of: row) }
+    if row.kind == .typed, !parent.isEmpty, !row.stated.deleted, row.stated.effect != .tombstone {
+      exists = try hasSubject(parent, of: row)
+    }
     guard exists else {
       throw RPCError(.rowChanged, "the row '\(row.name)' belongs to nothing that is stored")
     }
   }
 
-  private func hasSubject(_ labels: SealedRow) throws -> Bool {
-    let id = labels.id
+  private func hasSubject(_ id: [UInt8], of row: SealedRow) throws -> Bool {
     switch Subject(id) {
     case .patient:
-      return try rows.hasChild(.study, of: id) || written.values.contains { $0.stated.parent == id }
+      return try rows.hasChild(.study, of: id)
+        || written.values.contains { $0.kind == .study && $0.stated.parent == id }
     case .study: return try future(.study, id) != nil
     case .series: return try future(.series, id) != nil
     case .file, nil:
-      guard let parent = SeriesID(labels.stated.parent) else { return false }
+      guard let parent = SeriesID(row.stated.parent) else { return false }
       if parent == series, record?.files.contains(where: { $0.fileID == id }) == true {
         return true
       }

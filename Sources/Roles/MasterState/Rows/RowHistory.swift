@@ -151,7 +151,7 @@ package struct RowHistory: StateTable {
       let rows = rowTable(of: former.site)
       try database.query("DELETE FROM rows WHERE number = ?", [.integer(former.number)])
       try rows.dropIfEmpty(former.parent, of: former.name.kind)
-      if former.name.kind.isForUsers, try rows.versions(of: former.name).count == 1,
+      if former.name.kind.canBeDeleted, try rows.versions(of: former.name).count == 1,
         try rows.present(former.name)?.stated.deleted == true
       {
         try rows.drop(former.name)

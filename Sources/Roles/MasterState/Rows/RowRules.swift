@@ -30,6 +30,10 @@ package enum RowRules {
     try require(
       commit.conditions.allSatisfy { $0.id.count == ObjectLimits.tokenBytes },
       "an id of 16 bytes in each condition")
+    try require(
+      commit.tokenCounts.count <= RowLimits.lookupNames
+        && commit.tokenCounts.allSatisfy { $0.token.count == ObjectLimits.tokenBytes },
+      "at most \(RowLimits.lookupNames) tokens of 16 bytes to count")
     for row in commit.rows {
       try require(hasValidIDs(row), "ids of the right kinds in '\(row.name)'")
       try require(hasValidFacts(row), "facts that suit '\(row.name)'")
@@ -54,6 +58,8 @@ package enum RowRules {
     case .object: ObjectID.isMarked(row.id) && SeriesID.isMarked(parent)
     case .labels where FileID.isMarked(row.id): SeriesID.isMarked(parent)
     case .labels: Subject(row.id) != nil && parent.isEmpty
+    case .typed where parent.isEmpty: row.stated.effect != .attached
+    case .typed: Subject(parent).map { $0.level != .file } ?? false
     default: false
     }
   }
@@ -65,7 +71,18 @@ package enum RowRules {
     if row.kind == .study { allowed.consents = facts.consents }
     if row.kind == .series || row.kind == .object { allowed.collection = facts.collection }
     if row.kind == .object { allowed.removed = facts.removed }
-    if row.kind.isForUsers, row.version > 1 { allowed.deleted = facts.deleted }
+    if row.kind.canBeDeleted, row.version > 1 { allowed.deleted = facts.deleted }
+    if row.kind == .typed {
+      guard facts.type > 0, [.unspecified, .attached, .tombstone].contains(facts.effect),
+        facts.tokens.count <= RowLimits.tokens,
+        facts.tokens.allSatisfy({ $0.count == ObjectLimits.tokenBytes })
+      else { return false }
+      allowed.type = facts.type
+      allowed.tokens = facts.tokens
+      allowed.effect = facts.effect
+      allowed.isRequired = facts.isRequired
+      allowed.hasNoHistory = facts.hasNoHistory
+    }
     return facts == allowed && facts.consents.count <= RowLimits.consents
       && Set(facts.consents).count == facts.consents.count
       && facts.consents.allSatisfy { $0.count == ObjectLimits.tokenBytes }
@@ -79,12 +96,12 @@ package enum RowRules {
     let limit =
       switch row.kind {
       case .list: RowLimits.listBytes
-      case .labels, .setting: RowLimits.sealedBytes
+      case .labels, .setting, .typed: RowLimits.sealedBytes
       default: linkBytes
       }
     guard namesKey(row.sealed), row.answerBytes <= limit else { return false }
     if row.kind == .object, !row.stated.collection.isEmpty { return namesKey(row.shared) }
-    return row.shared.isEmpty || [.study, .series, .labels].contains(row.kind)
+    return row.shared.isEmpty || [.study, .series, .labels, .typed].contains(row.kind)
   }
 
   /// Throws if a row of the commit was sealed with a key that the cluster does not have, because

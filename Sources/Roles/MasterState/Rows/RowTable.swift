@@ -11,6 +11,8 @@ package struct RowTable: StateTable {
   private static let named = "rows WHERE site = ? AND kind = ? AND id = ?"
   private static let latest = "SELECT body FROM \(named) ORDER BY version DESC LIMIT 1"
 
+  private var index: TypedRowIndex { typedRowIndex(of: site) }
+
   private func key(_ name: RowName) -> [DatabaseValue] {
     [.text(site), .number(name.kind.rawValue), .blob(name.id)]
   }
@@ -58,13 +60,25 @@ package struct RowTable: StateTable {
   /// Returns the names of the rows that describe an object or file that a lookup has found.
   ///
   /// These are the rows of the object, its series, its study and the study's consents, and those
-  /// with the labels of its patient, study and series. If any file of the series has labels, the
-  /// rows with the labels of the found files follow. Rows of consents and labels need not exist.
+  /// with the labels of its patient, study and series, and the typed rows of these three. If any
+  /// file of the series has labels, the rows with the labels of the found files follow. Rows of
+  /// consents and labels need not exist.
   package func names(applyingTo match: NameTable.Match) throws -> [RowName] {
     guard let entry = try objectTable.entry(match.objectID) else { return [] }
-    guard try hasFileLabels(in: entry.series) else { return entry.rowNames }
+    let parents = [entry.patient?.bytes, entry.study?.bytes, entry.series?.bytes]
+    let names = try entry.rowNames + parents.compactMap { $0 }.flatMap(typedRows(below:))
+    guard try hasFileLabels(in: entry.series) else { return names }
     let files = try fileTable.files(of: entry).filter { $0.number == match.file ?? $0.number }
-    return entry.rowNames + files.map { RowName(.labels, $0.fileID) }
+    return names + files.map { RowName(.labels, $0.fileID) }
+  }
+
+  /// Returns the names of the typed rows of which a kept version names this parent.
+  package func typedRows(below parent: [UInt8]) throws -> [RowName] {
+    try database.all(
+      """
+      SELECT DISTINCT kind, id FROM rows INDEXED BY rows_by_parent
+      WHERE site = ? AND kind = ? AND parent = ? AND parent != x'' ORDER BY id
+      """, key(RowName(.typed, parent)), RowName.init)
   }
 
   /// Whether a single file of the series has labels, or had some that an undo can restore.
@@ -85,8 +99,12 @@ package struct RowTable: StateTable {
   /// Stores a row as its present version, and keeps the replaced version as history.
   package func write(_ row: SealedRow, at time: Timestamp) throws {
     let old = try present(row.name)
-    if var old {
-      try keyTable.count(Set(old.keys(at: site)), of: site, by: -1)
+    if let old { try keyTable.count(Set(old.keys(at: site)), of: site, by: -1) }
+    try index.replace(old, by: row)
+    if row.stated.hasNoHistory {
+      try database.query("DELETE FROM \(Self.named)", key(row.name))
+      if row.stated.deleted { return }
+    } else if var old {
       // Only the row's own site reads former versions. So they need no key of a collection.
       old.shared = []
       try database.query(
@@ -97,12 +115,13 @@ package struct RowTable: StateTable {
         [.number(max(1, time.milliseconds)), .blob(old.encoded())] + key(row.name)
           + [.number(old.version)])
     }
+    // Without a date, no search for changes finds the row.
+    let date = row.stated.hasNoHistory ? 0 : time.milliseconds
     try database.query(
       "INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?, 0)",
       key(row.name) + [
         .number(row.version), .blob(row.stated.parent), .blob(row.command),
-        .number(UInt32(bigEndian: row.sealed, at: 1) ?? 0), .number(time.milliseconds),
-        .blob(row.encoded()),
+        .number(UInt32(bigEndian: row.sealed, at: 1) ?? 0), .number(date), .blob(row.encoded()),
       ])
     try keyTable.count(Set(row.keys(at: site)), of: site, by: 1)
     if row.stated.withheld != (old?.stated.withheld ?? false) {
@@ -114,6 +133,7 @@ package struct RowTable: StateTable {
   func drop(_ name: RowName) throws {
     guard let row = try present(name) else { return }
     try keyTable.count(Set(row.keys(at: site)), of: site, by: -1)
+    try index.replace(row, by: nil)
     let parents = try database.all("SELECT parent FROM \(Self.named)", key(name)) { $0.blob(0) }
     try database.query("DELETE FROM \(Self.named)", key(name))
     for parent in Set(parents) { try dropIfEmpty(parent, of: name.kind) }
@@ -124,13 +144,17 @@ package struct RowTable: StateTable {
     guard [.object, .series, .study].contains(childKind), try !hasChild(childKind, of: parent)
     else { return }
     try drop(RowName(.labels, parent))
+    for name in try typedRows(below: parent) {
+      let facts = try facts(.typed, name.id)
+      if facts.parent == parent, facts.effect != .tombstone { try drop(name) }
+    }
     if let kind = childKind.parentKind { try drop(RowName(kind, parent)) }
   }
 
-  /// Deletes consents, lists and settings of a site that has no objects left.
+  /// Deletes the remaining rows of a site that has no objects left.
   func dropAll() throws {
     if try database.hasRow("objects WHERE site = ?", [.text(site)]) { return }
-    for table in ["rows", "key_usage", "budgets"] {
+    for table in ["rows", "typed_keys", "key_usage", "budgets"] {
       try database.query("DELETE FROM \(table) WHERE site = ?", [.text(site)])
     }
     try exclusionTable.noteChange(of: [], at: site)
@@ -149,6 +173,9 @@ extension RowKind {
   /// Whether this kind is a list or a setting. Users' daemons read and write only rows of these two
   /// kinds.
   package var isForUsers: Bool { self == .list || self == .setting }
+
+  /// Whether a version of such a row can say that the row is deleted.
+  var canBeDeleted: Bool { isForUsers || self == .typed }
 }
 
 extension SealedRow {

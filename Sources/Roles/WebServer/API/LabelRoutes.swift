@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Enrollment
 import HTTP
 import ImagePipeline

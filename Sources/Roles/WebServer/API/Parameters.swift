@@ -1,4 +1,5 @@
 import Base
+import Cases
 import HTTPClient
 import ImagePipeline
 import Messages

@@ -1,9 +1,10 @@
 import Base
+import Cases
 import HTTP
 import ImagePipeline
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// The routes for previews, pixel values and original files. Their bytes pass through in pieces.
 struct PictureRoutes {
@@ -81,7 +82,7 @@ struct PictureRoutes {
   }
 }
 
-extension SiteClient {
+extension Site {
   /// Starts to fetch a file, and returns the call and the header. The file's bytes follow on the
   /// call.
   func original(_ id: FileID, uncompressed: Bool = false, pseudonymised: Bool = false) async throws

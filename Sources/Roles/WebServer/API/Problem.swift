@@ -4,7 +4,7 @@ import Enrollment
 import HTTP
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// An error of the API (RFC 9457).
 struct Problem: Error, Equatable {

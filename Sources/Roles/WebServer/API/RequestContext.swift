@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// A request of a person who is logged in.
 final class RequestContext: Sendable {
@@ -11,13 +11,13 @@ final class RequestContext: Sendable {
   let request: HTTPRequest
   /// The parts of the path that the route has in braces.
   let names: [String]
-  let site: SiteClient
+  let site: Site
   /// The names of the DICOMweb parameters that the handler has ignored.
   let ignoredParameters = Locked<Set<String>>([])
   private let memory = Locked<AdmissionPass?>(nil)
 
   init(
-    web: WebContext, login: WebLogin, request: HTTPRequest, names: [String], site: SiteClient? = nil
+    web: WebContext, login: WebLogin, request: HTTPRequest, names: [String], site: Site? = nil
   ) throws(Problem) {
     guard let person = login.identity else { throw Problem(401, "The login names nobody.") }
     self.web = web

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import FoundationEssentials
 import HTTP
 import ImagePipeline

@@ -4,7 +4,7 @@ import DicomWeb
 import HTTP
 import HTTPClient
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// WADO-RS for the values that the metadata name by a `BulkDataURI` (PS3.18, section 10.4.1.1.5).
 struct BulkRetrieval: Sendable {

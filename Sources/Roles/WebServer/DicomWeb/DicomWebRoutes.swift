@@ -2,7 +2,7 @@ import Base
 import DicomWeb
 import HTTP
 import HTTPClient
-import SiteLibrary
+import SiteClient
 
 /// The paths of DICOMweb (PS3.18, chapter 10). docs/reference/conformance.md describes them.
 enum DicomWebRoutes {

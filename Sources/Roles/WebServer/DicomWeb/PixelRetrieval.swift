@@ -4,7 +4,7 @@ import DicomWeb
 import HTTP
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// WADO-RS for frames (PS3.18, section 10.4.1.1.6).
 struct PixelRetrieval {

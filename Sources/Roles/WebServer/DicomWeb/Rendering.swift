@@ -4,7 +4,7 @@ import HTTP
 import ImagePipeline
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// WADO-RS for pictures that a browser can show (PS3.18, section 8.3.5).
 struct Rendering {

@@ -3,7 +3,7 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// The study, series or instance that a path names.
 struct Resource: Sendable {

@@ -5,7 +5,7 @@ import HTTP
 import ImagePipeline
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// WADO-RS for whole objects and their metadata (PS3.18, section 10.4).
 struct Retrieval {

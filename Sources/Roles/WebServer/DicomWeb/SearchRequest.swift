@@ -2,7 +2,7 @@ import Base
 import Dicom
 import DicomWeb
 import HTTP
-import SiteLibrary
+import SiteClient
 
 /// A search by QIDO-RS (PS3.18, sections 8.3.4 and 10.6).
 struct SearchRequest {

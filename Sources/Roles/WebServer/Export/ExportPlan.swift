@@ -1,8 +1,9 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// The ids of the series and files of an ``Export``. The plan grants nothing: each read is checked.
 struct ExportPlan: Sendable {
@@ -59,7 +60,7 @@ struct ExportPlan: Sendable {
 
   /// Reduces the plan to ids, and sorts them. The order of the cases would reveal that of their
   /// true dates.
-  private mutating func dropNames(_ site: SiteClient) async throws {
+  private mutating func dropNames(_ site: Site) async throws {
     name = "pseudonymised"
     entries = []
     cases = sizes.keys.sorted { $0.lexicographicallyPrecedes($1) }
@@ -76,7 +77,7 @@ struct ExportPlan: Sendable {
   }
 
   /// Returns the chosen files that are not in `found`, which has ids by their series.
-  private func chosenFiles(besides found: [[UInt8]: [[UInt8]]], _ site: SiteClient) async throws
+  private func chosenFiles(besides found: [[UInt8]: [[UInt8]]], _ site: Site) async throws
     -> [LeftOutFile]
   {
     var chosen = leftOut
@@ -95,7 +96,7 @@ struct ExportPlan: Sendable {
   }
 
   /// Returns the ids of the chosen files that have a pseudonymised form, by their series.
-  private func pseudonymisedFiles(_ site: SiteClient) async throws -> [[UInt8]: [[UInt8]]] {
+  private func pseudonymisedFiles(_ site: Site) async throws -> [[UInt8]: [[UInt8]]] {
     let found = Locked<[[UInt8]: [[UInt8]]]>([:])
     try await withThrowingTaskGroup(of: Void.self) { group in
       for (index, page) in pages.enumerated() {
@@ -146,7 +147,7 @@ struct ExportPlan: Sendable {
   }
 
   /// Returns the series of the ids. Throws unless each id names something that the person may open.
-  private func rows(of ids: [[UInt8]], _ site: SiteClient) async throws -> [CaseSummary] {
+  private func rows(of ids: [[UInt8]], _ site: Site) async throws -> [CaseSummary] {
     let rows = try await site.series(of: ids).map(CaseSummary.init)
     guard Set(ids).isSubset(of: rows.flatMap(\.ids)) else { throw RPCError(.notStored, "") }
     return rows

@@ -2,7 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// The RPC methods of the web server.
 struct LoginCalls {
@@ -55,7 +55,7 @@ struct LoginCalls {
         + "\(provider.readers), uploaders \(provider.uploaders), "
         + "researchers \(provider.researchers)")
     try await web.provider.check(provider)
-    try await SiteClient.retrying { try await web.siteLogins.sync() }
+    try await Site.retrying { try await web.siteLogins.sync() }
     let isOther = web.logins.provider?.withoutSecret != provider.withoutSecret
     try await web.siteLogins.end(committing: [setting]) { isOther && $0.isOfProvider }
     return status

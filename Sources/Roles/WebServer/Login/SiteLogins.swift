@@ -2,7 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
-import SiteLibrary
+import SiteClient
 
 /// Keeps tokens, the provider and revocations in the settings of the site, so that all its web
 /// servers have them. The ``LoginStore`` is their cache (docs/design/web.md#logins).
@@ -94,10 +94,10 @@ final class SiteLogins: Sendable {
     async throws -> Int
   {
     let known = try await cache.change { logins, _ in logins.remove(where: ends) }
-    try await SiteClient.retrying { try await sync(changes) }
+    try await Site.retrying { try await sync(changes) }
     // The answer may have brought tokens that another server has just made.
     let further = try await cache.change { logins, _ in logins.remove(where: ends) }
-    if further > 0 { try await SiteClient.retrying { try await sync() } }
+    if further > 0 { try await Site.retrying { try await sync() } }
     return known + further
   }
 
@@ -115,7 +115,7 @@ final class SiteLogins: Sendable {
     token.createdAt = cache.now.milliseconds
     token.usedAt = token.createdAt
     do {
-      try await SiteClient.retrying {
+      try await Site.retrying {
         try await sync([last, token].compactMap { $0.map(SiteSetting.init(login:)) })
       }
       try confirm()

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import Messages
 import PictureReading
@@ -35,7 +36,7 @@ public struct IncomingFile: Sendable {
     throws(PipelineError)
   {
     fileName = try FileName.last(in: path)
-    try labels.check()
+    try labels.checkInPipeline()
     self.labels = labels.filter { !$0.value.isEmpty }.map { Label(key: $0.key, value: $0.value) }
     self.bytes = bytes
     self.spooled = spooled

@@ -1,3 +1,4 @@
+import Cases
 import ImagePipeline
 import Messages
 import TestScheduling

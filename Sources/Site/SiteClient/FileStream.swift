@@ -9,7 +9,7 @@ package final class FileStream: @unchecked Sendable {
   /// A file to fetch: its id, and whether it should be converted to Explicit VR Little Endian.
   package typealias File = (id: FileID, converts: Bool)
 
-  private let site: SiteClient
+  private let site: Site
   private var rest: ArraySlice<File>
   private var call: ClientCall<GetFileRequest, GetFileHeader>?
   private var buffer: ArraySlice<UInt8> = []
@@ -22,7 +22,7 @@ package final class FileStream: @unchecked Sendable {
   /// The size of a copied piece. It is even, as DICOM's fragments need.
   private static let pieceBytes: UInt64 = 512 << 10
 
-  package init(_ files: [File], from site: SiteClient) {
+  package init(_ files: [File], from site: Site) {
     self.site = site
     rest = files[...]
   }

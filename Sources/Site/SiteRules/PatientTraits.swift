@@ -4,32 +4,41 @@ import Words
 
 /// What a file or a report says about its patient (docs/design/studies.md#one-person). A value that
 /// is missing or a placeholder is empty, and contradicts nothing.
-struct PatientTraits: Hashable {
-  var id = ""
-  var issuer = ""
-  private let birthDate: String
+public struct PatientTraits: Hashable, Sendable {
+  public var id = ""
+  public var issuer = ""
+  public let birthDate: String
   private let sex: String
   /// The words of the family name and the given name, for each script in which the name is stated.
   private let names: [Set<String>]
 
-  init(name: String, birthDate: String, sex: String) {
+  public init(name: String, birthDate: String, sex: String) {
     self.birthDate = Patient.birthDate(from: birthDate)
     self.sex = ["F", "M"].first { $0 == sex.uppercased() } ?? ""
     names = name.split(separator: "=").map(Self.words).filter { !$0.isEmpty }
   }
 
-  init(_ dicom: DicomAttributes) {
+  public init(_ dicom: DicomAttributes) {
     self.init(name: dicom.patientName, birthDate: dicom.birthDate, sex: dicom.sex)
     id = Patient.id(from: dicom.patientID)
   }
 
+  public init(_ alias: PatientAlias) {
+    self.init(name: alias.name, birthDate: alias.birthDate, sex: alias.sex)
+    id = Patient.id(from: alias.id)
+    issuer = alias.issuer
+  }
+
+  /// The name in a form that is equal for its usual spellings; empty if it is unknown.
+  public var nameKey: String { names.first?.sorted().joined(separator: " ") ?? "" }
+
   /// The number of known values among name, birth date and sex.
-  var knownCount: Int { [names.isEmpty, birthDate.isEmpty, sex.isEmpty].count { !$0 } }
+  public var knownCount: Int { [names.isEmpty, birthDate.isEmpty, sex.isEmpty].count { !$0 } }
 
   /// Returns which values of the two contradict each other, such as "names", or nil.
   ///
   /// - Parameter isStrict: whether another id or issuer counts although name and birth date agree.
-  func difference(from other: Self, isStrict: Bool) -> String? {
+  public func difference(from other: Self, isStrict: Bool) -> String? {
     func differ(_ value: KeyPath<Self, String>) -> Bool {
       let values = [self[keyPath: value], other[keyPath: value]]
       return !values.contains("") && values[0] != values[1]
@@ -44,7 +53,7 @@ struct PatientTraits: Hashable {
   }
 
   /// Whether both state a name and a birth date, and these agree.
-  func isConfirmed(by other: Self) -> Bool {
+  public func isConfirmed(by other: Self) -> Bool {
     !birthDate.isEmpty && birthDate == other.birthDate && hasName(of: other)
   }
 

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImageCipher
 import Keys
 import Messages
@@ -84,7 +85,8 @@ public struct RowCipher: Sendable {
   /// commit it.
   public static func maximumBytes(of row: PlainRow) -> Int {
     let diagnoses = row.content.labels.count { $0.key == Label.diagnosis }
-    return paddedBytes(of: row) + row.facts.encodedByteCount + 48 * diagnoses + 372
+    let shared = 48 * diagnoses + row.content.sharedValue.count
+    return paddedBytes(of: row) + row.facts.encodedByteCount + shared + 372
   }
 
   /// Decrypts and verifies a row of this daemon's own site.
@@ -159,6 +161,15 @@ public struct RowCipher: Sendable {
       return PaddedText(SharedContent(), keys: keys)
         .sealed(to: 0, under: key.key, version: key.version, additional)
     }
+    if row.name.kind == .typed {
+      let content = SharedContent(value: row.content.sharedValue)
+      guard !content.value.isEmpty, [.study, .series].contains(Subject(parent)?.level) else {
+        return []
+      }
+      return PaddedText(content).sealed(
+        to: content.encodedByteCount.roundedUp(to: 64), under: naming.labelKey(of: parent),
+        additional)
+    }
     let level = Subject(row.name.id)?.level
     if level == .patient { return [] }
     let key = naming.labelKey(of: level == .file ? parent : row.name.id)
@@ -180,6 +191,7 @@ public struct RowCipher: Sendable {
     let needed = labels.reduce(content.encodedByteCount) {
       $0 + ($1.hasPlace ? 48 : 12) + $1.key.utf8.count + $1.value.utf8.count.roundedUp(to: 64)
     }
+    if row.name.kind == .typed { return needed.roundedUp(to: 128) }
     guard [.labels, .list].contains(row.name.kind) else { return needed.roundedUp(to: 32) }
     var size = 512
     while size < needed { size *= 2 }

@@ -1,11 +1,12 @@
 import Base
+import Cases
 import Enrollment
 import ImagePipeline
 import Messages
 import RPC
 
 /// Calls the owner's and the user's daemon of the site in the name of one person.
-package struct SiteClient: Sendable {
+package struct Site: Sendable {
   private let channels: (owner: Channel, user: Channel)
   package let person: Identity
   private let purpose: String?

@@ -77,7 +77,7 @@ package struct LabelTable {
       changed.insert(index)
     }
     for index in changed {
-      do throws(PipelineError) { try rows[index].labels.check() } catch {
+      do { try rows[index].labels.check() } catch {
         throw TableError(line: row.line, "\(error)")
       }
     }

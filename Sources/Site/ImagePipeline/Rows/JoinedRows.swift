@@ -1,6 +1,8 @@
 import Base
+import Cases
 import Keys
 import Messages
+import SiteRules
 
 /// The rows of a record, verified along the chain from its object to its patient.
 struct JoinedRows: Sendable {
@@ -14,6 +16,7 @@ struct JoinedRows: Sendable {
   private(set) var patient = ""
   private(set) var labels: [Subject: [Label]] = [:]
   private(set) var plain: [RowName: PlainRow] = [:]
+  private(set) var attached: [AttachedValue] = []
   private(set) var flaw: PipelineError?
 
   var isShared: Bool {
@@ -49,7 +52,12 @@ struct JoinedRows: Sendable {
       let own = ObjectKeys(own: key)
       keys = ring.opensOnlyPseudonymised ? ObjectKeys(shared: own.shared) : own
       plain[opened.name] = opened
-      joinOwn(record.rows.filter { $0.kind != .object }, cipher)
+      joinOwn(record.rows.filter { $0.kind != .object && $0.kind != .typed }, cipher)
+      joinTyped(record.rows) { (sealed) throws(PipelineError) in
+        let row = try cipher.open(sealed)
+        return ring.opensOnlyPseudonymised
+          ? (row.content.sharedValue, nil) : (row.content.value, row)
+      }
       if ring.opensOnlyPseudonymised { keepSharedParts() }
     } else {
       let share = try cipher.openShare(objectRow)
@@ -58,6 +66,10 @@ struct JoinedRows: Sendable {
       _ = try cipher.openShared(study, under: studyKey)
       for row in record.rows where row.kind == .labels {
         joinShared(row, under: row.id == study.id ? studyKey : share.series, cipher)
+      }
+      joinTyped(record.rows) { (row) throws(PipelineError) in
+        let key = row.facts?.parent == study.id ? studyKey : share.series
+        return (try cipher.openShared(row, under: key).message.value, nil)
       }
     }
     // The label of a wider level must not stand in for one that cannot be read.
@@ -86,13 +98,40 @@ struct JoinedRows: Sendable {
         throw .malformedRecord("the row '\(row.name)' gives other sites false labels")
       }
     }
+    for row in record.rows where row.kind == .typed {
+      let own = try cipher.open(row).content.sharedValue
+      if row.shared.isEmpty { continue }
+      let key = row.facts?.parent == lineage.study.bytes ? studyKey : seriesKey
+      guard try cipher.openShared(row, under: key).message.value == own else {
+        throw .malformedRecord("the row '\(row.name)' gives other sites a false value")
+      }
+    }
+  }
+
+  /// Adds the typed rows of the object's subjects. A row that cannot be opened or understood is
+  /// left out, unless it is required: then the object is withheld.
+  private mutating func joinTyped(
+    _ rows: [SealedRow],
+    opening open: (SealedRow) throws(PipelineError) -> (value: [UInt8], own: PlainRow?)
+  ) {
+    let subjects = lineage.subjects.map(\.bytes)
+    for row in rows where row.kind == .typed {
+      guard let facts = row.facts, subjects.contains(facts.parent), !facts.deleted else { continue }
+      guard RowType(of: facts) != nil, let opened = try? open(row) else {
+        if facts.isRequired { isWithheld = true }
+        continue
+      }
+      plain[row.name] = opened.own
+      if opened.own == nil, opened.value.isEmpty { continue }
+      attached.append(AttachedValue(type: facts.type, bytes: opened.value))
+    }
   }
 
   private mutating func joinOwn(_ rows: [SealedRow], _ cipher: RowCipher) {
     for sealed in rows {
       do throws(PipelineError) {
         let row = try cipher.open(sealed)
-        try row.content.labels.check()
+        try row.content.labels.checkInPipeline()
         plain[row.name] = row
         if sealed.kind == .labels { add(row.content.labels, of: sealed) }
         if row.name == RowName(.study, lineage.study.bytes) { patient = row.content.patient }
@@ -117,7 +156,7 @@ struct JoinedRows: Sendable {
   private mutating func joinShared(_ row: SealedRow, under key: SecretBytes, _ cipher: RowCipher) {
     do throws(PipelineError) {
       let stated = try cipher.openShared(row, under: key).message.labels
-      try stated.check()
+      try stated.checkInPipeline()
       let codes = stated.codes
       add(codes.isEmpty && !stated.isEmpty ? [Label(key: Label.diagnosis)] : codes, of: row)
     } catch {

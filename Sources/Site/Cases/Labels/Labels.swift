@@ -139,14 +139,14 @@ extension [Label] {
       .joined(separator: " ")
   }
 
-  /// Checks that the labels can be stored, and throws ``PipelineError/unusableLabels(_:)`` if not.
+  /// Checks that the labels can be stored, and throws the reason if not.
   ///
   /// There may be 64 labels with 52 KiB in total. A key has 1 to 64 bytes, without capitals, spaces
   /// and "=". A value has at most 1 KiB, or 8 KiB for a medical report. Boxes must not be empty,
   /// and the source and the date of a diagnosis must be valid.
-  public func check() throws(PipelineError) {
-    func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(PipelineError) {
-      guard holds else { throw .unusableLabels(rule()) }
+  public func check() throws(UnusableLabels) {
+    func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(UnusableLabels) {
+      guard holds else { throw UnusableLabels(rule()) }
     }
     try require(
       count <= Label.maximumCount, "there are \(count) labels; the limit is \(Label.maximumCount)")

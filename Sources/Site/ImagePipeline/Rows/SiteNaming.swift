@@ -1,9 +1,11 @@
 import Base
+import Cases
 import Dicom
 import ImageCipher
 import Keys
 import Messages
 import RPC
+import SiteRules
 
 /// Derives the ids of a site's data, and the tokens: keyed hashes by which masters find values
 /// without learning them (docs/formats/ids.md).
@@ -23,6 +25,8 @@ public struct SiteNaming: Sendable {
     /// version of a file is sent.
     case description = 6
     case pixels = 7
+    /// A Patient ID together with other values of a patient.
+    case alias = 8
   }
 
   private let key: SecretBytes
@@ -97,6 +101,17 @@ public struct SiteNaming: Sendable {
     ConsentToken(prefixOf: token(.consent, [Patient.id(from: id)]))
   }
 
+  /// Returns the tokens of one way in which files name a patient.
+  public func tokens(of alias: PatientAlias) -> AliasTokens {
+    let traits = PatientTraits(alias)
+    if traits.id.isEmpty { return AliasTokens() }
+    let issuer = Patient.id(from: traits.issuer).uppercased()
+    return AliasTokens(
+      id: token(.consent, [traits.id]), idAndBirth: token(.alias, [traits.id, traits.birthDate]),
+      person: token(.alias, [traits.id, traits.birthDate, traits.nameKey]),
+      exact: token(.alias, [traits.id, traits.birthDate, traits.nameKey, issuer]))
+  }
+
   /// Returns the id of the consent row for a Patient ID that a person has typed. Throws
   /// `PlaceholderId` if the id is a placeholder such as ANONYMOUS or 0000, which many patients may
   /// have.
@@ -142,6 +157,20 @@ public struct SiteNaming: Sendable {
     guard !named.id.isEmpty, let study = StudyID(file.studyID) else { return false }
     return patientID(named, in: study).bytes != file.patientID
   }
+}
+
+/// The tokens of a patient's alias, from the widest to the narrowest. All are empty if its Patient
+/// ID is a placeholder.
+public struct AliasTokens: Sendable {
+  /// The token of the Patient ID alone. It is also the id of the consent row.
+  public var id: [UInt8] = []
+  public var idAndBirth: [UInt8] = []
+  /// The token of Patient ID, birth date and name.
+  public var person: [UInt8] = []
+  /// The token of Patient ID, birth date, name and issuer.
+  public var exact: [UInt8] = []
+
+  public var all: [[UInt8]] { [id, idAndBirth, person, exact].filter { !$0.isEmpty } }
 }
 
 /// The ids of the patient, the study and the series to which files belong.

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Keys
 import Messages
 
@@ -107,6 +108,8 @@ public final class CaseView: Sendable {
 
   /// The object's decrypted rows, by name. Empty at other sites.
   public var rows: [RowName: PlainRow] { joined.plain }
+
+  var attached: [AttachedValue] { isLeftOut ? [] : joined.attached }
 
   public var visibleFiles: Int { Int(record.fileCount) - hidden.count }
 

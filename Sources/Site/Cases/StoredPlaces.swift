@@ -14,7 +14,7 @@ extension SlicePlaces {
   }
 
   /// The places of all frames if they fit, and otherwise the place of the file.
-  init(of set: DataSet) {
+  package init(of set: DataSet) {
     let places = SlicePlace.all(in: set)
     self.init(places)
     if places.count > 1, encoded().count > Self.maximumBytes { self = Self([places[0]]) }

@@ -1,3 +1,4 @@
+import Cases
 import Enrollment
 import Keys
 import Messages
@@ -70,4 +71,11 @@ extension PipelineError: RPCErrorConvertible {
 
 extension HashModelError: RPCErrorConvertible {
   public var rpcError: RPCError { RPCError(.noModel, description) }
+}
+
+extension [Label] {
+  /// Checks that the labels can be stored, and throws ``PipelineError/unusableLabels(_:)`` if not.
+  package func checkInPipeline() throws(PipelineError) {
+    do { try check() } catch { throw .unusableLabels(error.description) }
+  }
 }

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import ImagePipeline
 import Messages
@@ -34,14 +35,14 @@ package struct Instance: Sendable {
 
 /// The DICOM objects that a person may open, for DICOMweb and for Query/Retrieve.
 package struct Library: Sendable {
-  package let site: SiteClient
+  package let site: Site
   /// The limit on the memory that parsed DICOM attributes take. A request reserves its bytes here
   /// before it parses a file's attributes.
   package let memory: AdmissionGate
 
   private static let maximumSeries: UInt32 = 10_000
 
-  package init(site: SiteClient, memory: AdmissionGate) {
+  package init(site: Site, memory: AdmissionGate) {
     self.site = site
     self.memory = memory
   }

@@ -1,5 +1,4 @@
 import Dicom
-import ImageCipher
 import Messages
 
 extension DicomAttributes {
@@ -19,7 +18,7 @@ extension DicomAttributes {
 
 extension FileMetadata {
   /// The value of `noCase` for a note that rejects instances (IHE IOCM).
-  static let rejectionNote = "it is a rejection note"
+  package static let rejectionNote = "it is a rejection note"
 
   /// Whether the file is a DICOM rejection note (IHE IOCM): a document that asks an archive to
   /// withdraw other DICOM instances. Other sites than the file's own always see false.
@@ -50,22 +49,4 @@ extension FileMetadata {
   /// The patient's id for display: the file's Patient ID, or else its label `patient`. A
   /// placeholder such as ANONYMOUS is returned only if the file has no real id.
   public var shownPatient: String { patientIDs.first ?? dicom?.patientID ?? "" }
-
-  /// Throws if the metadata are invalid, as a dishonest owner could have sealed them.
-  ///
-  /// - Parameter isOfOneFile: false for what several files have in common.
-  func check(isOfOneFile: Bool) throws(PipelineError) {
-    guard fileDigest.count == (isOfOneFile ? 32 : 0) else {
-      throw .malformedRecord("its metadata have a digest of \(fileDigest.count) bytes")
-    }
-    guard fileBytes <= StripeCipher.maximumFileBytes - UInt64(attachedBytes),
-      attachedBytes <= 2 * AttachedRemainder.maximumBytes
-    else { throw .malformedRecord("its metadata claim a file of \(fileBytes) bytes") }
-    do throws(PipelineError) {
-      try FileName.check(fileName)
-      try labels.check()
-    } catch {
-      throw .malformedRecord("its metadata: \(error)")
-    }
-  }
 }

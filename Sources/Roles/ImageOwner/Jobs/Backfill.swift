@@ -1,0 +1,95 @@
+import Base
+import ImagePipeline
+import Logging
+import Messages
+import RPC
+
+/// A job that gives a typed row to each stored patient or series that lacks it
+/// (docs/design/upgrades.md#filling-in).
+///
+/// A row that is up to date has a mark among its tokens, and the masters list the subjects without
+/// it. So a restarted daemon or a second one continues the job.
+struct Backfill: Sendable {
+  /// The name of the worker.
+  let name: String
+  /// The level of the subjects: patient or series.
+  let level: SubjectLevel
+  /// The token that an attached row has when its subject is done.
+  let mark: [UInt8]
+  /// Drafts the rows for one subject, of which the draft has all objects.
+  let fill: @Sendable (Subject, Draft) async throws -> Void
+
+  /// All jobs of this version.
+  static let all: [Backfill] = []
+
+  private static let subjectsAtOnce = 32
+  /// The pause after a complete pass. A later pass finds what a restore has brought back.
+  private static let pause = Duration.hours(1)
+
+  func start(on workers: Workers, at owner: ImageOwner, if runsJobs: @escaping @Sendable () -> Bool)
+  {
+    let backoff = Backoff(first: .seconds(5), longest: Self.pause)
+    var failures = 0
+    workers.start(Worker(name, every: .seconds(2), priority: .utility)) {
+      guard runsJobs() else { return .idle }
+      do {
+        let probe = try Draft(at: owner, .background())
+        try await probe.load([], .samples, typed: [[UInt8](repeating: 0, count: mark.count)])
+        guard probe.keepsTypedRows else { return .after(.seconds(5)) }
+        failures = try await pass(at: owner) == 0 ? 0 : failures + 1
+        return .after(failures == 0 ? Self.pause : backoff.delay(afterFailures: failures))
+      } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
+        // This worker need not report that the masters are unreachable.
+        return .idle
+      }
+    }
+  }
+
+  /// Fills in the rows of all subjects that lack them. Returns the number of subjects that have
+  /// failed, for example because their files cannot be read now.
+  @discardableResult
+  func pass(at owner: ImageOwner) async throws -> Int {
+    var request = ReadRowsRequest(selection: .unmarked(.init(level: level, token: mark)))
+    var failed = 0
+    repeat {
+      let replies = try await owner.rows.collect(
+        MasterCloudMethods.readRows, request, .background())
+      let subjects = replies.flatMap(\.subjectIDs).compactMap { Subject($0) }
+      for part in subjects.parts(of: Self.subjectsAtOnce) {
+        failed += try await fill(part, at: owner)
+      }
+      let next = replies.last?.next ?? []
+      request.id = request.id.lexicographicallyPrecedes(next) ? next : []
+    } while !request.id.isEmpty
+    return failed
+  }
+
+  /// Fills in the rows of these subjects in one commit. After a failure it halves the batch, so
+  /// that one subject does not stop the others.
+  private func fill(_ subjects: [Subject], at owner: ImageOwner) async throws -> Int {
+    let committer = Committer(.derive, at: owner, .background())
+    do {
+      try await committer.attempting { draft in
+        try await draft.load(subjects.map(\.bytes), .objects)
+        for subject in subjects where !draft.found.objects(of: subject).isEmpty {
+          try await fill(subject, draft)
+        }
+        try await committer.commit(draft)
+      }
+      return 0
+    } catch {
+      try Task.checkCancellation()
+      let half = subjects.count / 2
+      if half > 0 {
+        return try await fill(Array(subjects[..<half]), at: owner)
+          + fill(Array(subjects[half...]), at: owner)
+      }
+      // Do not try all other subjects if the masters are unreachable.
+      try await Draft(at: owner, .background()).load([subjects[0].bytes], .samples)
+      owner.logger.warning(
+        "rows not derived",
+        metadata: ["job": "\(name)", "subject": "\(subjects[0].bytes.hex)", "error": "\(error)"])
+      return 1
+    }
+  }
+}

@@ -1,0 +1,108 @@
+import Base
+import Messages
+import SQLite
+
+/// Finds the typed rows of one site by what masters can read of their present versions
+/// (docs/formats/rows.md#typed-rows). Deleted rows are not in the index.
+package struct TypedRowIndex: StateTable {
+  package let database: Database
+  let site: String
+
+  /// A value by which rows are found.
+  package enum Key: Sendable {
+    case token([UInt8])
+    case attached(to: [UInt8])
+    case type(UInt32)
+
+    fileprivate var bytes: [UInt8] {
+      switch self {
+      case .token(let token): return [1] + token
+      case .attached(let parent): return [2] + parent
+      case .type(let number):
+        var bytes: [UInt8] = [3]
+        bytes.append(bigEndian: number)
+        return bytes
+      }
+    }
+  }
+
+  static let schema = """
+    CREATE TABLE typed_keys (
+      site TEXT NOT NULL, key BLOB NOT NULL, id BLOB NOT NULL, PRIMARY KEY (site, key, id)
+    ) WITHOUT ROWID;
+    """
+
+  private static let subjectsAtOnce = 1000
+
+  /// Returns the names of the rows with this key, in the order of their ids.
+  package func names(_ key: Key, after id: [UInt8] = [], limit: Int = .max) throws -> [RowName] {
+    try database.all(
+      "SELECT id FROM typed_keys WHERE site = ? AND key = ? AND id > ? ORDER BY id LIMIT ?",
+      [.text(site), .blob(key.bytes), .blob(id), .number(limit)]
+    ) { RowName(.typed, $0.blob(0)) }
+  }
+
+  /// Returns the names of the rows that are attached to an object's patient, study or series.
+  func names(attachedAbove entry: ObjectEntry) throws -> [RowName] {
+    let parents = [entry.patient?.bytes, entry.study?.bytes, entry.series?.bytes]
+    return try database.all(
+      "SELECT id FROM typed_keys WHERE site = ? AND key IN (?, ?, ?) ORDER BY key, id",
+      [.text(site)] + parents.map { .blob(Key.attached(to: $0 ?? []).bytes) }
+    ) { RowName(.typed, $0.blob(0)) }
+  }
+
+  /// Examines the next patients or series after `id`.
+  ///
+  /// - Returns: Those to which no row with the token is attached, and the id after which to go on.
+  ///   That id is empty after the last subject.
+  package func subjects(_ wanted: UnmarkedSubjects, after id: [UInt8]) throws
+    -> (unmarked: [[UInt8]], next: [UInt8])
+  {
+    let source =
+      wanted.level == .patient
+      ? "name FROM names WHERE site = ? AND name > max(?, x'c0') AND name < x'd0' AND name = patient"
+      : "series FROM objects INDEXED BY objects_by_series WHERE site = ? AND series > ?"
+    let subjects = try database.all(
+      "SELECT DISTINCT \(source) ORDER BY 1 LIMIT \(Self.subjectsAtOnce)", [.text(site), .blob(id)]
+    ) { $0.blob(0) }
+    let unmarked = try subjects.filter {
+      try !database.hasRow(
+        """
+        typed_keys a CROSS JOIN typed_keys t ON t.site = a.site AND t.key = ?3 AND t.id = a.id
+        WHERE a.site = ?1 AND a.key = ?2
+        """,
+        [.text(site), .blob(Key.attached(to: $0).bytes), .blob(Key.token(wanted.token).bytes)])
+    }
+    return (unmarked, subjects.count < Self.subjectsAtOnce ? [] : subjects[subjects.count - 1])
+  }
+
+  /// Follows the change of a row's present version. Nil stands for a row that does not exist.
+  func replace(_ old: SealedRow?, by new: SealedRow?) throws {
+    guard let id = (new ?? old)?.id else { return }
+    let before = Self.keys(of: old)
+    let after = Self.keys(of: new)
+    for key in before.subtracting(after) {
+      try database.query(
+        "DELETE FROM typed_keys WHERE site = ? AND key = ? AND id = ?",
+        [.text(site), .blob(key), .blob(id)])
+    }
+    for key in after.subtracting(before) {
+      try database.query(
+        "INSERT INTO typed_keys VALUES (?, ?, ?)", [.text(site), .blob(key), .blob(id)])
+    }
+  }
+
+  private static func keys(of row: SealedRow?) -> Set<[UInt8]> {
+    guard let row, row.kind == .typed, !row.stated.deleted else { return [] }
+    var keys = [Key.type(row.stated.type)] + row.stated.tokens.map(Key.token)
+    if let parent = row.attachedParent { keys.append(.attached(to: parent)) }
+    return Set(keys.map(\.bytes))
+  }
+}
+
+extension SealedRow {
+  /// The id of the subject with whose records this typed row comes, or nil.
+  var attachedParent: [UInt8]? {
+    stated.effect == .attached && !stated.deleted ? stated.parent : nil
+  }
+}
