@@ -14,7 +14,7 @@ extension LogCommand {
       .keepInventory, .continueCheckpoint, .raiseLevel, .eraseFiles,
       .resealThreshold, .forgetHistory, .setCodes, .tick:
       1
-    case .keepAudit: 2
+    case .keepAudit, .keepObjections: 2
     }
   }
 }

@@ -186,7 +186,7 @@ package enum RecordRules {
       guard let record = upload.record, let commit = upload.commit else { return false }
       return Identity.isName(record.site)
         && (try? check(record, commit, replacing: upload.replaces)) != nil
-    case .commitRows(let rows):
+    case .commitRows(let rows), .keepObjections(let rows):
       return Identity.isName(rows.site) && (try? RowRules.check(rows.commit ?? RowCommit())) != nil
     default: return true
     }

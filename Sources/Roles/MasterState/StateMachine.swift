@@ -192,6 +192,7 @@ package struct StateMachine: StateTable {
       return try CheckedCommit(rows.commit ?? RowCommit(), of: rows.site, at: time, in: database)
         .apply()
     case .eraseFiles(let erase): return try erasureTable.apply(erase)
+    case .keepObjections(let rows): return try exclusionTable.keep(objections: rows, at: time)
     case .tick(let tick): try advanceRunningTime(tick)
     case .keepAudit(let keep): try auditTable.apply(keep, of: command)
     case .setCodes(let set): return try pictureTable.apply(set)

@@ -68,6 +68,20 @@ package struct ExclusionTable: StateTable {
       }
   }
 
+  /// Writes the objections that a restore has missed, unless the state has later versions.
+  func keep(objections: CommitRows, at time: Timestamp) throws -> Applied {
+    let rows = rowTable(of: objections.site)
+    var changed: Set<ObjectID> = []
+    for row in objections.commit?.rows ?? []
+    where try row.kind == .consent && row.stated.withheld
+      && row.version > rows.version(of: row.name)
+    {
+      try rows.write(row, at: time)
+      changed.formUnion(try nameTable(of: objections.site).objects(below: row.id).map(\.objectID))
+    }
+    return Applied(outcome: LogOutcome(), changed: changed)
+  }
+
   /// Returns a hash that changes whenever the site's set of files that are excluded from training
   /// may have changed (see ``isExcluded(_:at:)``).
   package func version(at site: String) throws -> [UInt8] {
