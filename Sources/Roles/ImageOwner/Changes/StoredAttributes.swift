@@ -1,3 +1,4 @@
+import Base
 import Dicom
 import ImagePipeline
 import Messages
