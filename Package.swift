@@ -206,7 +206,7 @@ package.targets += layer(
   .testTarget(name: "EnrollmentTests", dependencies: ["Base", "CWire", "DaemonSupport",
     "Enrollment", "Keys", "Messages", "RPC", "Secrets", "TestScheduling", "TestSupport", logging]))
 
-// What a site's daemons and doors share (docs/architecture.md#the-site-layer).
+// What a site's daemons and doors share: cases, their rules, the client, and sealing.
 package.targets += layer(
   "Site",
   .target(name: "Cases", dependencies: ["Base", "Dicom", "Imaging", "Messages", "RPC"]),

@@ -74,7 +74,7 @@ import Testing
     for wrong: [Label] in [
       .init(["diagnosis_date": "1.12.24"]), .init(["diagnosis_source": "rumour"]),
     ] {
-      #expect(throws: PipelineError.self) { try wrong.check() }
+      #expect(throws: UnusableLabels.self) { try wrong.check() }
     }
   }
 

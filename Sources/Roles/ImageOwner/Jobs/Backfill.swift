@@ -23,21 +23,22 @@ struct Backfill: Sendable {
   static let all: [Backfill] = []
 
   private static let subjectsAtOnce = 32
-  /// The pause after a complete pass. A later pass finds what a restore has brought back.
-  private static let pause = Duration.hours(1)
+  /// The pauses between passes. Later passes repeat what has failed, and find the uploads that
+  /// began at a lower level, and what a restore has brought back.
+  private static let pauses = Backoff(first: .seconds(10), longest: .hours(1))
 
   func start(on workers: Workers, at owner: ImageOwner, if runsJobs: @escaping @Sendable () -> Bool)
   {
-    let backoff = Backoff(first: .seconds(5), longest: Self.pause)
-    var failures = 0
+    var passes = 0
     workers.start(Worker(name, every: .seconds(2), priority: .utility)) {
       guard runsJobs() else { return .idle }
       do {
         let probe = try Draft(at: owner, .background())
         try await probe.load([], .samples, typed: [[UInt8](repeating: 0, count: mark.count)])
         guard probe.keepsTypedRows else { return .after(.seconds(5)) }
-        failures = try await pass(at: owner) == 0 ? 0 : failures + 1
-        return .after(failures == 0 ? Self.pause : backoff.delay(afterFailures: failures))
+        try await pass(at: owner)
+        passes += 1
+        return .after(Self.pauses.delay(afterFailures: passes))
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
         // This worker need not report that the masters are unreachable.
         return .idle

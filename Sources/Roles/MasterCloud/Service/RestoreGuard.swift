@@ -183,6 +183,8 @@ struct GuardedLog: ReplicatedLog {
   func readBarrier() async throws(RPCError) {
     try await log.readBarrier()
     if !restores.isSound { try await restores.admit() }
+    // The first lookup must state the level at which its upload will be committed.
+    if !hasBegun.withLock({ $0 }) { try await begin() }
   }
 
   func readBarrier(noOlderThan milliseconds: UInt64) async throws(RPCError) {

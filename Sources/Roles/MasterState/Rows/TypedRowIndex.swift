@@ -60,7 +60,8 @@ package struct TypedRowIndex: StateTable {
   {
     let source =
       wanted.level == .patient
-      ? "name FROM names WHERE site = ? AND name > max(?, x'c0') AND name < x'd0' AND name = patient"
+      ? "name FROM names WHERE site = ? AND name > max(?, x'c0') AND name < x'd0'"
+        + " AND name = patient"
       : "series FROM objects INDEXED BY objects_by_series WHERE site = ? AND series > ?"
     let subjects = try database.all(
       "SELECT DISTINCT \(source) ORDER BY 1 LIMIT \(Self.subjectsAtOnce)", [.text(site), .blob(id)]
