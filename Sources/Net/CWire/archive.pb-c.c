@@ -25,6 +25,24 @@ void   sfmedir__v1__label__init
   static const Sfmedir__V1__Label init_value = SFMEDIR__V1__LABEL__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__report_edition__init
+                     (Sfmedir__V1__ReportEdition         *message)
+{
+  static const Sfmedir__V1__ReportEdition init_value = SFMEDIR__V1__REPORT_EDITION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__report_part__init
+                     (Sfmedir__V1__ReportPart         *message)
+{
+  static const Sfmedir__V1__ReportPart init_value = SFMEDIR__V1__REPORT_PART__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__reports_examined__init
+                     (Sfmedir__V1__ReportsExamined         *message)
+{
+  static const Sfmedir__V1__ReportsExamined init_value = SFMEDIR__V1__REPORTS_EXAMINED__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__row_facts__init
                      (Sfmedir__V1__RowFacts         *message)
 {
@@ -53,6 +71,12 @@ void   sfmedir__v1__token_count__init
                      (Sfmedir__V1__TokenCount         *message)
 {
   static const Sfmedir__V1__TokenCount init_value = SFMEDIR__V1__TOKEN_COUNT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__erased_name__init
+                     (Sfmedir__V1__ErasedName         *message)
+{
+  static const Sfmedir__V1__ErasedName init_value = SFMEDIR__V1__ERASED_NAME__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__row_version__init
@@ -251,7 +275,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__picture_region__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label__field_descriptors[8] =
 {
   {
     "key",
@@ -313,18 +337,57 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label__field_descriptors[5] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "edition",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Label, edition),
+    &sfmedir__v1__report_edition__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "text_key",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Label, text_key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "text_bytes",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Label, text_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__label__field_indices_by_name[] = {
   4,   /* field[4] = box */
+  5,   /* field[5] = edition */
   3,   /* field[3] = frame_number */
   0,   /* field[0] = key */
   2,   /* field[2] = level */
+  7,   /* field[7] = text_bytes */
+  6,   /* field[6] = text_key */
   1,   /* field[1] = value */
 };
 static const ProtobufCIntRange sfmedir__v1__label__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
 {
@@ -334,11 +397,164 @@ const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
   "Sfmedir__V1__Label",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Label),
-  5,
+  8,
   sfmedir__v1__label__field_descriptors,
   sfmedir__v1__label__field_indices_by_name,
   1,  sfmedir__v1__label__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__label__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descriptors[4] =
+{
+  {
+    "id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "date",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "status",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, status),
+    &sfmedir__v1__report_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "replaces",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ReportEdition, n_replaces),
+    offsetof(Sfmedir__V1__ReportEdition, replaces),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__report_edition__field_indices_by_name[] = {
+  1,   /* field[1] = date */
+  0,   /* field[0] = id */
+  3,   /* field[3] = replaces */
+  2,   /* field[2] = status */
+};
+static const ProtobufCIntRange sfmedir__v1__report_edition__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReportEdition",
+  "ReportEdition",
+  "Sfmedir__V1__ReportEdition",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReportEdition),
+  4,
+  sfmedir__v1__report_edition__field_descriptors,
+  sfmedir__v1__report_edition__field_indices_by_name,
+  1,  sfmedir__v1__report_edition__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__report_edition__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__report_part__field_descriptors[1] =
+{
+  {
+    "sealed",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportPart, sealed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__report_part__field_indices_by_name[] = {
+  0,   /* field[0] = sealed */
+};
+static const ProtobufCIntRange sfmedir__v1__report_part__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__report_part__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReportPart",
+  "ReportPart",
+  "Sfmedir__V1__ReportPart",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReportPart),
+  1,
+  sfmedir__v1__report_part__field_descriptors,
+  sfmedir__v1__report_part__field_indices_by_name,
+  1,  sfmedir__v1__report_part__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__report_part__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__reports_examined__field_descriptors[1] =
+{
+  {
+    "rules",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportsExamined, rules),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__reports_examined__field_indices_by_name[] = {
+  0,   /* field[0] = rules */
+};
+static const ProtobufCIntRange sfmedir__v1__reports_examined__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__reports_examined__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReportsExamined",
+  "ReportsExamined",
+  "Sfmedir__V1__ReportsExamined",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReportsExamined),
+  1,
+  sfmedir__v1__reports_examined__field_descriptors,
+  sfmedir__v1__reports_examined__field_indices_by_name,
+  1,  sfmedir__v1__reports_examined__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__reports_examined__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[11] =
@@ -856,6 +1072,83 @@ const ProtobufCMessageDescriptor sfmedir__v1__token_count__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__token_count__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__erased_name__field_descriptors[4] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasedName, name),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erasure",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasedName, erasure),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erased_at_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasedName, erased_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "admission",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasedName, admission),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__erased_name__field_indices_by_name[] = {
+  3,   /* field[3] = admission */
+  2,   /* field[2] = erased_at_milliseconds */
+  1,   /* field[1] = erasure */
+  0,   /* field[0] = name */
+};
+static const ProtobufCIntRange sfmedir__v1__erased_name__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__erased_name__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ErasedName",
+  "ErasedName",
+  "Sfmedir__V1__ErasedName",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ErasedName),
+  4,
+  sfmedir__v1__erased_name__field_descriptors,
+  sfmedir__v1__erased_name__field_indices_by_name,
+  1,  sfmedir__v1__erased_name__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__erased_name__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__row_version__field_descriptors[3] =
 {
   {
@@ -984,7 +1277,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_effects__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_effects__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__row_commit__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__row_commit__field_descriptors[10] =
 {
   {
     "commit_id",
@@ -1094,22 +1387,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__row_commit__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "erased_names",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RowCommit, n_erased_names),
+    offsetof(Sfmedir__V1__RowCommit, erased_names),
+    &sfmedir__v1__erased_name__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__row_commit__field_indices_by_name[] = {
   4,   /* field[4] = caller */
   0,   /* field[0] = commit_id */
   2,   /* field[2] = conditions */
   5,   /* field[5] = effects */
+  9,   /* field[9] = erased_names */
   6,   /* field[6] = has_removal_budget */
   3,   /* field[3] = keys */
   7,   /* field[7] = removal_budget */
   1,   /* field[1] = rows */
   8,   /* field[8] = token_counts */
 };
-static const ProtobufCIntRange sfmedir__v1__row_commit__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__row_commit__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 15, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__row_commit__descriptor =
 {
@@ -1119,10 +1426,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__row_commit__descriptor =
   "Sfmedir__V1__RowCommit",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RowCommit),
-  9,
+  10,
   sfmedir__v1__row_commit__field_descriptors,
   sfmedir__v1__row_commit__field_indices_by_name,
-  1,  sfmedir__v1__row_commit__number_ranges,
+  2,  sfmedir__v1__row_commit__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__row_commit__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1635,6 +1942,42 @@ const ProtobufCEnumDescriptor sfmedir__v1__subject_level__descriptor =
   sfmedir__v1__subject_level__enum_values_by_name,
   1,
   sfmedir__v1__subject_level__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__report_status__enum_values_by_number[6] =
+{
+  { "REPORT_STATUS_UNSPECIFIED", "SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED", 0 },
+  { "REPORT_STATUS_PRELIMINARY", "SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_PRELIMINARY", 1 },
+  { "REPORT_STATUS_FINAL", "SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_FINAL", 2 },
+  { "REPORT_STATUS_CORRECTED", "SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_CORRECTED", 3 },
+  { "REPORT_STATUS_WITHDRAWN", "SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_WITHDRAWN", 4 },
+  { "REPORT_STATUS_OF_FILE", "SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_OF_FILE", 5 },
+};
+static const ProtobufCIntRange sfmedir__v1__report_status__value_ranges[] = {
+{0, 0},{0, 6}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__report_status__enum_values_by_name[6] =
+{
+  { "REPORT_STATUS_CORRECTED", 3 },
+  { "REPORT_STATUS_FINAL", 2 },
+  { "REPORT_STATUS_OF_FILE", 5 },
+  { "REPORT_STATUS_PRELIMINARY", 1 },
+  { "REPORT_STATUS_UNSPECIFIED", 0 },
+  { "REPORT_STATUS_WITHDRAWN", 4 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__report_status__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReportStatus",
+  "ReportStatus",
+  "Sfmedir__V1__ReportStatus",
+  "sfmedir.v1",
+  6,
+  sfmedir__v1__report_status__enum_values_by_number,
+  6,
+  sfmedir__v1__report_status__enum_values_by_name,
+  1,
+  sfmedir__v1__report_status__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCEnumValue sfmedir__v1__row_kind__enum_values_by_number[9] =

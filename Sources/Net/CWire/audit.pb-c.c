@@ -568,7 +568,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__audit_end__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__audit_end__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__audit_span__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__audit_span__field_descriptors[9] =
 {
   {
     "node",
@@ -666,6 +666,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__audit_span__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lost_through",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AuditSpan, lost_through),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__audit_span__field_indices_by_name[] = {
   1,   /* field[1] = after */
@@ -673,6 +685,7 @@ static const unsigned sfmedir__v1__audit_span__field_indices_by_name[] = {
   2,   /* field[2] = end */
   3,   /* field[3] = first_sequence */
   7,   /* field[7] = has_stopped */
+  8,   /* field[8] = lost_through */
   0,   /* field[0] = node */
   5,   /* field[5] = since_milliseconds */
   6,   /* field[6] = until_milliseconds */
@@ -680,7 +693,7 @@ static const unsigned sfmedir__v1__audit_span__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__audit_span__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__audit_span__descriptor =
 {
@@ -690,7 +703,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__audit_span__descriptor =
   "Sfmedir__V1__AuditSpan",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__AuditSpan),
-  8,
+  9,
   sfmedir__v1__audit_span__field_descriptors,
   sfmedir__v1__audit_span__field_indices_by_name,
   1,  sfmedir__v1__audit_span__number_ranges,

@@ -512,7 +512,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__features_fact__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__features_fact__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__tombstone_fact__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__tombstone_fact__field_descriptors[3] =
 {
   {
     "is_instance",
@@ -526,14 +526,40 @@ static const ProtobufCFieldDescriptor sfmedir__v1__tombstone_fact__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "ordered_at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TombstoneFact, ordered_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "admits",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TombstoneFact, admits),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__tombstone_fact__field_indices_by_name[] = {
+  2,   /* field[2] = admits */
   0,   /* field[0] = is_instance */
+  1,   /* field[1] = ordered_at_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__tombstone_fact__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__tombstone_fact__descriptor =
 {
@@ -543,7 +569,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__tombstone_fact__descriptor =
   "Sfmedir__V1__TombstoneFact",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__TombstoneFact),
-  1,
+  3,
   sfmedir__v1__tombstone_fact__field_descriptors,
   sfmedir__v1__tombstone_fact__field_indices_by_name,
   1,  sfmedir__v1__tombstone_fact__number_ranges,

@@ -43,6 +43,12 @@ void   sfmedir__v1__name_match__init
   static const Sfmedir__V1__NameMatch init_value = SFMEDIR__V1__NAME_MATCH__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__name_survey__init
+                     (Sfmedir__V1__NameSurvey         *message)
+{
+  static const Sfmedir__V1__NameSurvey init_value = SFMEDIR__V1__NAME_SURVEY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__lookup_reply__init
                      (Sfmedir__V1__LookupReply         *message)
 {
@@ -422,7 +428,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__has_files_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__has_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descriptors[9] =
 {
   {
     "names",
@@ -508,20 +514,48 @@ static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "surveyed_names",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__LookupRequest, n_surveyed_names),
+    offsetof(Sfmedir__V1__LookupRequest, surveyed_names),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "tombstone_names",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__LookupRequest, n_tombstone_names),
+    offsetof(Sfmedir__V1__LookupRequest, tombstone_names),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__lookup_request__field_indices_by_name[] = {
   0,   /* field[0] = names */
   1,   /* field[1] = samples */
   5,   /* field[5] = study_id */
+  7,   /* field[7] = surveyed_names */
+  8,   /* field[8] = tombstone_names */
   6,   /* field[6] = typed_names */
   2,   /* field[2] = with_all_files */
   3,   /* field[3] = with_descriptions */
   4,   /* field[4] = with_pictures */
 };
-static const ProtobufCIntRange sfmedir__v1__lookup_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__lookup_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 12, 7 },
+  { 15, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor =
 {
@@ -531,10 +565,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor =
   "Sfmedir__V1__LookupRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LookupRequest),
-  7,
+  9,
   sfmedir__v1__lookup_request__field_descriptors,
   sfmedir__v1__lookup_request__field_indices_by_name,
-  1,  sfmedir__v1__lookup_request__number_ranges,
+  3,  sfmedir__v1__lookup_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__lookup_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -628,7 +662,84 @@ const ProtobufCMessageDescriptor sfmedir__v1__name_match__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__name_match__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__name_survey__field_descriptors[4] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NameSurvey, name),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__NameSurvey, n_patient_ids),
+    offsetof(Sfmedir__V1__NameSurvey, patient_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_crowded",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NameSurvey, is_crowded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erased",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NameSurvey, erased),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__name_survey__field_indices_by_name[] = {
+  3,   /* field[3] = erased */
+  2,   /* field[2] = is_crowded */
+  0,   /* field[0] = name */
+  1,   /* field[1] = patient_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__name_survey__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__name_survey__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.NameSurvey",
+  "NameSurvey",
+  "Sfmedir__V1__NameSurvey",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__NameSurvey),
+  4,
+  sfmedir__v1__name_survey__field_descriptors,
+  sfmedir__v1__name_survey__field_indices_by_name,
+  1,  sfmedir__v1__name_survey__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__name_survey__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descriptors[7] =
 {
   {
     "matches",
@@ -690,18 +801,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "surveys",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LookupReply, n_surveys),
+    offsetof(Sfmedir__V1__LookupReply, surveys),
+    &sfmedir__v1__name_survey__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erased_names",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LookupReply, n_erased_names),
+    offsetof(Sfmedir__V1__LookupReply, erased_names),
+    &sfmedir__v1__erased_name__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__lookup_reply__field_indices_by_name[] = {
   2,   /* field[2] = consents */
+  6,   /* field[6] = erased_names */
   4,   /* field[4] = level */
   0,   /* field[0] = matches */
   1,   /* field[1] = records */
+  5,   /* field[5] = surveys */
   3,   /* field[3] = typed_rows */
 };
-static const ProtobufCIntRange sfmedir__v1__lookup_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__lookup_reply__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 12, 5 },
+  { 15, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor =
 {
@@ -711,10 +850,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor =
   "Sfmedir__V1__LookupReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LookupReply),
-  5,
+  7,
   sfmedir__v1__lookup_reply__field_descriptors,
   sfmedir__v1__lookup_reply__field_indices_by_name,
-  1,  sfmedir__v1__lookup_reply__number_ranges,
+  3,  sfmedir__v1__lookup_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__lookup_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1796,7 +1935,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__object_change__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__object_change__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__object_changes__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_changes__field_descriptors[5] =
 {
   {
     "starts_again",
@@ -1846,17 +1985,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__object_changes__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "report_parts",
+    20,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ObjectChanges, n_report_parts),
+    offsetof(Sfmedir__V1__ObjectChanges, report_parts),
+    &sfmedir__v1__sealed_row__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__object_changes__field_indices_by_name[] = {
   1,   /* field[1] = changes */
   3,   /* field[3] = files */
   2,   /* field[2] = position */
+  4,   /* field[4] = report_parts */
   0,   /* field[0] = starts_again */
 };
-static const ProtobufCIntRange sfmedir__v1__object_changes__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__object_changes__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 20, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__object_changes__descriptor =
 {
@@ -1866,10 +2019,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__object_changes__descriptor =
   "Sfmedir__V1__ObjectChanges",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ObjectChanges),
-  4,
+  5,
   sfmedir__v1__object_changes__field_descriptors,
   sfmedir__v1__object_changes__field_indices_by_name,
-  1,  sfmedir__v1__object_changes__number_ranges,
+  2,  sfmedir__v1__object_changes__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__object_changes__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -13,6 +13,18 @@ void   sfmedir__v1__dicom_attributes__init
   static const Sfmedir__V1__DicomAttributes init_value = SFMEDIR__V1__DICOM_ATTRIBUTES__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__attribute_values__init
+                     (Sfmedir__V1__AttributeValues         *message)
+{
+  static const Sfmedir__V1__AttributeValues init_value = SFMEDIR__V1__ATTRIBUTE_VALUES__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__derived_attributes__init
+                     (Sfmedir__V1__DerivedAttributes         *message)
+{
+  static const Sfmedir__V1__DerivedAttributes init_value = SFMEDIR__V1__DERIVED_ATTRIBUTES__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__object_summary__init
                      (Sfmedir__V1__ObjectSummary         *message)
 {
@@ -65,6 +77,12 @@ void   sfmedir__v1__check_files_reply__init
                      (Sfmedir__V1__CheckFilesReply         *message)
 {
   static const Sfmedir__V1__CheckFilesReply init_value = SFMEDIR__V1__CHECK_FILES_REPLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__listed_study__init
+                     (Sfmedir__V1__ListedStudy         *message)
+{
+  static const Sfmedir__V1__ListedStudy init_value = SFMEDIR__V1__LISTED_STUDY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__check_instances_request__init
@@ -556,6 +574,108 @@ const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor =
   sfmedir__v1__dicom_attributes__field_indices_by_name,
   1,  sfmedir__v1__dicom_attributes__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__dicom_attributes__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__attribute_values__field_descriptors[2] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AttributeValues, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__AttributeValues, n_values),
+    offsetof(Sfmedir__V1__AttributeValues, values),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__attribute_values__field_indices_by_name[] = {
+  0,   /* field[0] = name */
+  1,   /* field[1] = values */
+};
+static const ProtobufCIntRange sfmedir__v1__attribute_values__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__attribute_values__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AttributeValues",
+  "AttributeValues",
+  "Sfmedir__V1__AttributeValues",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AttributeValues),
+  2,
+  sfmedir__v1__attribute_values__field_descriptors,
+  sfmedir__v1__attribute_values__field_indices_by_name,
+  1,  sfmedir__v1__attribute_values__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__attribute_values__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__derived_attributes__field_descriptors[2] =
+{
+  {
+    "attributes",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DerivedAttributes, n_attributes),
+    offsetof(Sfmedir__V1__DerivedAttributes, attributes),
+    &sfmedir__v1__attribute_values__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "varies",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DerivedAttributes, varies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__derived_attributes__field_indices_by_name[] = {
+  0,   /* field[0] = attributes */
+  1,   /* field[1] = varies */
+};
+static const ProtobufCIntRange sfmedir__v1__derived_attributes__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__derived_attributes__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DerivedAttributes",
+  "DerivedAttributes",
+  "Sfmedir__V1__DerivedAttributes",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DerivedAttributes),
+  2,
+  sfmedir__v1__derived_attributes__field_descriptors,
+  sfmedir__v1__derived_attributes__field_indices_by_name,
+  1,  sfmedir__v1__derived_attributes__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__derived_attributes__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__object_summary__field_descriptors[6] =
@@ -1143,7 +1263,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_identity__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descriptors[9] =
 {
   {
     "file_name",
@@ -1229,8 +1349,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "brings_back",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreHeader, brings_back),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "began_at_milliseconds",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreHeader, began_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__store_header__field_indices_by_name[] = {
+  8,   /* field[8] = began_at_milliseconds */
+  7,   /* field[7] = brings_back */
   3,   /* field[3] = collection */
   5,   /* field[5] = command */
   1,   /* field[1] = file_bytes */
@@ -1242,7 +1388,7 @@ static const unsigned sfmedir__v1__store_header__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__store_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor =
 {
@@ -1252,7 +1398,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor =
   "Sfmedir__V1__StoreHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoreHeader),
-  7,
+  9,
   sfmedir__v1__store_header__field_descriptors,
   sfmedir__v1__store_header__field_indices_by_name,
   1,  sfmedir__v1__store_header__number_ranges,
@@ -1323,7 +1469,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__item_failure__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__item_failure__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_reply__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_reply__field_descriptors[18] =
 {
   {
     "index",
@@ -1529,9 +1675,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_reply__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "dropped_reason",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, dropped_reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__store_reply__field_indices_by_name[] = {
   3,   /* field[3] = dropped */
+  17,   /* field[17] = dropped_reason */
   9,   /* field[9] = existed */
   2,   /* field[2] = failure */
   5,   /* field[5] = file_id */
@@ -1552,7 +1711,7 @@ static const unsigned sfmedir__v1__store_reply__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__store_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor =
 {
@@ -1562,7 +1721,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor =
   "Sfmedir__V1__StoreReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoreReply),
-  17,
+  18,
   sfmedir__v1__store_reply__field_descriptors,
   sfmedir__v1__store_reply__field_indices_by_name,
   1,  sfmedir__v1__store_reply__number_ranges,
@@ -1607,7 +1766,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_files_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_files_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_files_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_files_reply__field_descriptors[2] =
 {
   {
     "files",
@@ -1621,14 +1780,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_files_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "time_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckFilesReply, time_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_files_reply__field_indices_by_name[] = {
   0,   /* field[0] = files */
+  1,   /* field[1] = time_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__check_files_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor =
 {
@@ -1638,14 +1810,78 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor =
   "Sfmedir__V1__CheckFilesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckFilesReply),
-  1,
+  2,
   sfmedir__v1__check_files_reply__field_descriptors,
   sfmedir__v1__check_files_reply__field_indices_by_name,
   1,  sfmedir__v1__check_files_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descriptors[3] =
+{
+  {
+    "study_uid",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, study_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "date",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, patient),
+    &sfmedir__v1__patient_alias__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__listed_study__field_indices_by_name[] = {
+  1,   /* field[1] = date */
+  2,   /* field[2] = patient */
+  0,   /* field[0] = study_uid */
+};
+static const ProtobufCIntRange sfmedir__v1__listed_study__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListedStudy",
+  "ListedStudy",
+  "Sfmedir__V1__ListedStudy",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListedStudy),
+  3,
+  sfmedir__v1__listed_study__field_descriptors,
+  sfmedir__v1__listed_study__field_indices_by_name,
+  1,  sfmedir__v1__listed_study__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__listed_study__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[4] =
 {
   {
     "instance_uids",
@@ -1659,14 +1895,54 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "study_uid",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckInstancesRequest, study_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_uid",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckInstancesRequest, series_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckInstancesRequest, n_studies),
+    offsetof(Sfmedir__V1__CheckInstancesRequest, studies),
+    &sfmedir__v1__listed_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_request__field_indices_by_name[] = {
   0,   /* field[0] = instance_uids */
+  2,   /* field[2] = series_uid */
+  3,   /* field[3] = studies */
+  1,   /* field[1] = study_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 15, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor =
 {
@@ -1676,14 +1952,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descripto
   "Sfmedir__V1__CheckInstancesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesRequest),
-  1,
+  4,
   sfmedir__v1__check_instances_request__field_descriptors,
   sfmedir__v1__check_instances_request__field_indices_by_name,
-  1,  sfmedir__v1__check_instances_request__number_ranges,
+  2,  sfmedir__v1__check_instances_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[4] =
 {
   {
     "instances",
@@ -1709,15 +1985,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "removed",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckInstancesReply, removed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "barred_studies",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckInstancesReply, n_barred_studies),
+    offsetof(Sfmedir__V1__CheckInstancesReply, barred_studies),
+    &sfmedir__v1__store_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_reply__field_indices_by_name[] = {
+  3,   /* field[3] = barred_studies */
   1,   /* field[1] = bucket_lag_milliseconds */
   0,   /* field[0] = instances */
+  2,   /* field[2] = removed */
 };
-static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 15, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor =
 {
@@ -1727,14 +2030,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   "Sfmedir__V1__CheckInstancesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesReply),
-  2,
+  4,
   sfmedir__v1__check_instances_reply__field_descriptors,
   sfmedir__v1__check_instances_reply__field_indices_by_name,
-  1,  sfmedir__v1__check_instances_reply__number_ranges,
+  2,  sfmedir__v1__check_instances_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[5] =
 {
   {
     "stored",
@@ -1784,17 +2087,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "removed",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceState, removed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__instance_state__field_indices_by_name[] = {
   2,   /* field[2] = class_uid */
   3,   /* field[3] = erased */
   1,   /* field[1] = intact */
+  4,   /* field[4] = removed */
   0,   /* field[0] = stored */
 };
 static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
 {
@@ -1804,7 +2120,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
   "Sfmedir__V1__InstanceState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__InstanceState),
-  4,
+  5,
   sfmedir__v1__instance_state__field_descriptors,
   sfmedir__v1__instance_state__field_indices_by_name,
   1,  sfmedir__v1__instance_state__number_ranges,
@@ -2529,7 +2845,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__objections__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_patients_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_patients_request__field_descriptors[7] =
 {
   {
     "target",
@@ -2591,18 +2907,45 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_patients_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "without_studies",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetPatientsRequest, without_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ids",
+    10,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__GetPatientsRequest, n_ids),
+    offsetof(Sfmedir__V1__GetPatientsRequest, ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_patients_request__field_indices_by_name[] = {
   2,   /* field[2] = after */
   1,   /* field[1] = doubtful */
+  6,   /* field[6] = ids */
   3,   /* field[3] = limit */
   0,   /* field[0] = target */
   4,   /* field[4] = with_candidates */
+  5,   /* field[5] = without_studies */
 };
-static const ProtobufCIntRange sfmedir__v1__get_patients_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_patients_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 9, 5 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor =
 {
@@ -2612,10 +2955,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor =
   "Sfmedir__V1__GetPatientsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetPatientsRequest),
-  5,
+  7,
   sfmedir__v1__get_patients_request__field_descriptors,
   sfmedir__v1__get_patients_request__field_indices_by_name,
-  1,  sfmedir__v1__get_patients_request__number_ranges,
+  2,  sfmedir__v1__get_patients_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_patients_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3108,7 +3451,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__undo_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__undo_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[8] =
 {
   {
     "after",
@@ -3194,20 +3537,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "long_report",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListEntriesRequest, long_report),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_entries_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
+  7,   /* field[7] = long_report */
   2,   /* field[2] = maximum_age_milliseconds */
   6,   /* field[6] = only_subjects */
   3,   /* field[3] = removed */
   4,   /* field[4] = target */
   5,   /* field[5] = with_stored_labels */
 };
-static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 20, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
 {
@@ -3217,14 +3574,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
   "Sfmedir__V1__ListEntriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesRequest),
-  7,
+  8,
   sfmedir__v1__list_entries_request__field_descriptors,
   sfmedir__v1__list_entries_request__field_indices_by_name,
-  1,  sfmedir__v1__list_entries_request__number_ranges,
+  2,  sfmedir__v1__list_entries_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_entries_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[17] =
 {
   {
     "file_id",
@@ -3406,13 +3763,39 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "patient",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileEntry, patient),
+    &sfmedir__v1__patient_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "attributes",
+    30,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__FileEntry, n_attributes),
+    offsetof(Sfmedir__V1__FileEntry, attributes),
+    &sfmedir__v1__attribute_values__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
+  16,   /* field[16] = attributes */
   6,   /* field[6] = collection */
   0,   /* field[0] = file_id */
   10,   /* field[10] = is_unreadable */
   2,   /* field[2] = metadata */
   14,   /* field[14] = names_former_patient */
+  15,   /* field[15] = patient */
   13,   /* field[13] = patient_id */
   9,   /* field[9] = position */
   5,   /* field[5] = problem */
@@ -3424,10 +3807,12 @@ static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
   12,   /* field[12] = study_id */
   7,   /* field[7] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__file_entry__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__file_entry__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 15 }
+  { 20, 15 },
+  { 30, 16 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
 {
@@ -3437,14 +3822,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
   "Sfmedir__V1__FileEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileEntry),
-  15,
+  17,
   sfmedir__v1__file_entry__field_descriptors,
   sfmedir__v1__file_entry__field_indices_by_name,
-  1,  sfmedir__v1__file_entry__number_ranges,
+  3,  sfmedir__v1__file_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__file_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[5] =
 {
   {
     "files",
@@ -3482,16 +3867,44 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "erased_patients",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListEntriesReply, n_erased_patients),
+    offsetof(Sfmedir__V1__ListEntriesReply, erased_patients),
+    &sfmedir__v1__erased_patient__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "report_text",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListEntriesReply, report_text),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_entries_reply__field_indices_by_name[] = {
+  3,   /* field[3] = erased_patients */
   0,   /* field[0] = files */
   1,   /* field[1] = more */
+  4,   /* field[4] = report_text */
   2,   /* field[2] = subject_ids */
 };
-static const ProtobufCIntRange sfmedir__v1__list_entries_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_entries_reply__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 15, 3 },
+  { 20, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
 {
@@ -3501,10 +3914,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
   "Sfmedir__V1__ListEntriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesReply),
-  3,
+  5,
   sfmedir__v1__list_entries_reply__field_descriptors,
   sfmedir__v1__list_entries_reply__field_indices_by_name,
-  1,  sfmedir__v1__list_entries_reply__number_ranges,
+  3,  sfmedir__v1__list_entries_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_entries_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3637,7 +4050,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[20] =
 {
   {
     "node",
@@ -3867,6 +4280,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "series_to_derive",
+    30,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, series_to_derive),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -3887,12 +4312,14 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   0,   /* field[0] = node */
   7,   /* field[7] = problem */
   1,   /* field[1] = role */
+  19,   /* field[19] = series_to_derive */
   10,   /* field[10] = stored_files */
 };
-static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 19 }
+  { 30, 19 },
+  { 0, 20 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -3902,10 +4329,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  19,
+  20,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
-  1,  sfmedir__v1__node_status_reply__number_ranges,
+  2,  sfmedir__v1__node_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -7,10 +7,28 @@
 #endif
 
 #include "mu.pb-c.h"
+void   sfmedir__v1__omission__init
+                     (Sfmedir__V1__Omission         *message)
+{
+  static const Sfmedir__V1__Omission init_value = SFMEDIR__V1__OMISSION__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__age_range__init
                      (Sfmedir__V1__AgeRange         *message)
 {
   static const Sfmedir__V1__AgeRange init_value = SFMEDIR__V1__AGE_RANGE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__attribute_condition__init
+                     (Sfmedir__V1__AttributeCondition         *message)
+{
+  static const Sfmedir__V1__AttributeCondition init_value = SFMEDIR__V1__ATTRIBUTE_CONDITION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__attribute_coverage__init
+                     (Sfmedir__V1__AttributeCoverage         *message)
+{
+  static const Sfmedir__V1__AttributeCoverage init_value = SFMEDIR__V1__ATTRIBUTE_COVERAGE__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__series_filter__init
@@ -199,6 +217,122 @@ void   sfmedir__v1__site_health_reply__init
   static const Sfmedir__V1__SiteHealthReply init_value = SFMEDIR__V1__SITE_HEALTH_REPLY__INIT;
   *message = init_value;
 }
+static const ProtobufCFieldDescriptor sfmedir__v1__omission__field_descriptors[7] =
+{
+  {
+    "reason",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Omission, reason),
+    &sfmedir__v1__omission_reason__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "cause",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Omission, cause),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_id",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Omission, patient_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Omission, study_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_id",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Omission, series_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_id",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Omission, file_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "files",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Omission, files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__omission__field_indices_by_name[] = {
+  1,   /* field[1] = cause */
+  5,   /* field[5] = file_id */
+  6,   /* field[6] = files */
+  2,   /* field[2] = patient_id */
+  0,   /* field[0] = reason */
+  4,   /* field[4] = series_id */
+  3,   /* field[3] = study_id */
+};
+static const ProtobufCIntRange sfmedir__v1__omission__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__omission__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Omission",
+  "Omission",
+  "Sfmedir__V1__Omission",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__Omission),
+  7,
+  sfmedir__v1__omission__field_descriptors,
+  sfmedir__v1__omission__field_indices_by_name,
+  1,  sfmedir__v1__omission__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__omission__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__age_range__field_descriptors[2] =
 {
   {
@@ -250,7 +384,109 @@ const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__age_range__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__attribute_condition__field_descriptors[3] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AttributeCondition, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__AttributeCondition, n_values),
+    offsetof(Sfmedir__V1__AttributeCondition, values),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "admits_uncompared",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AttributeCondition, admits_uncompared),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__attribute_condition__field_indices_by_name[] = {
+  2,   /* field[2] = admits_uncompared */
+  0,   /* field[0] = name */
+  1,   /* field[1] = values */
+};
+static const ProtobufCIntRange sfmedir__v1__attribute_condition__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__attribute_condition__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AttributeCondition",
+  "AttributeCondition",
+  "Sfmedir__V1__AttributeCondition",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AttributeCondition),
+  3,
+  sfmedir__v1__attribute_condition__field_descriptors,
+  sfmedir__v1__attribute_condition__field_indices_by_name,
+  1,  sfmedir__v1__attribute_condition__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__attribute_condition__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__attribute_coverage__field_descriptors[1] =
+{
+  {
+    "uncompared_series",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AttributeCoverage, uncompared_series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__attribute_coverage__field_indices_by_name[] = {
+  0,   /* field[0] = uncompared_series */
+};
+static const ProtobufCIntRange sfmedir__v1__attribute_coverage__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__attribute_coverage__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AttributeCoverage",
+  "AttributeCoverage",
+  "Sfmedir__V1__AttributeCoverage",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AttributeCoverage),
+  1,
+  sfmedir__v1__attribute_coverage__field_descriptors,
+  sfmedir__v1__attribute_coverage__field_indices_by_name,
+  1,  sfmedir__v1__attribute_coverage__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__attribute_coverage__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[19] =
 {
   {
     "modalities",
@@ -468,9 +704,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "attributes",
+    30,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SeriesFilter, n_attributes),
+    offsetof(Sfmedir__V1__SeriesFilter, attributes),
+    &sfmedir__v1__attribute_condition__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   9,   /* field[9] = ages */
+  18,   /* field[18] = attributes */
   2,   /* field[2] = body_parts */
   5,   /* field[5] = collections */
   13,   /* field[13] = consented */
@@ -489,10 +738,11 @@ static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   12,   /* field[12] = text */
   11,   /* field[11] = until */
 };
-static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 18 }
+  { 30, 18 },
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
 {
@@ -502,10 +752,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   "Sfmedir__V1__SeriesFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesFilter),
-  18,
+  19,
   sfmedir__v1__series_filter__field_descriptors,
   sfmedir__v1__series_filter__field_indices_by_name,
-  1,  sfmedir__v1__series_filter__number_ranges,
+  2,  sfmedir__v1__series_filter__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_filter__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -856,7 +1106,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[12] =
 {
   {
     "filter",
@@ -978,6 +1228,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "purpose",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, purpose),
+    &sfmedir__v1__purpose__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_omissions",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_omissions),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
@@ -986,15 +1260,17 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
   9,   /* field[9] = pseudonymised */
+  10,   /* field[10] = purpose */
   7,   /* field[7] = recent */
   5,   /* field[5] = with_counts */
   8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
+  11,   /* field[11] = with_omissions */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1004,7 +1280,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  10,
+  12,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
   1,  sfmedir__v1__list_series_request__number_ranges,
@@ -1062,7 +1338,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[8] =
 {
   {
     "items",
@@ -1136,19 +1412,47 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "omissions",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListSeriesReply, n_omissions),
+    offsetof(Sfmedir__V1__ListSeriesReply, omissions),
+    &sfmedir__v1__omission__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "coverage",
+    30,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, coverage),
+    &sfmedir__v1__attribute_coverage__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
   4,   /* field[4] = as_of_milliseconds */
   2,   /* field[2] = counts */
+  7,   /* field[7] = coverage */
   0,   /* field[0] = items */
   3,   /* field[3] = listed */
   1,   /* field[1] = next */
+  6,   /* field[6] = omissions */
   5,   /* field[5] = omitted_files */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 12, 6 },
+  { 30, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -1158,10 +1462,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  6,
+  8,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
-  1,  sfmedir__v1__list_series_reply__number_ranges,
+  3,  sfmedir__v1__list_series_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1280,7 +1584,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_example__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_example__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[20] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[21] =
 {
   {
     "count",
@@ -1522,6 +1826,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "purpose",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, purpose),
+    &sfmedir__v1__purpose__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] = {
   8,   /* field[8] = any_kind */
@@ -1536,6 +1852,7 @@ static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] 
   18,   /* field[18] = like */
   3,   /* field[3] = maximum_age_milliseconds */
   17,   /* field[17] = other_patients */
+  20,   /* field[20] = purpose */
   16,   /* field[16] = query_id */
   5,   /* field[5] = region */
   13,   /* field[13] = robust */
@@ -1548,7 +1865,7 @@ static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] 
 static const ProtobufCIntRange sfmedir__v1__query_images_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 20 }
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
 {
@@ -1558,14 +1875,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   "Sfmedir__V1__QueryImagesHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryImagesHeader),
-  20,
+  21,
   sfmedir__v1__query_images_header__field_descriptors,
   sfmedir__v1__query_images_header__field_indices_by_name,
   1,  sfmedir__v1__query_images_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[16] =
 {
   {
     "by_code",
@@ -1747,10 +2064,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "coverage",
+    30,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, coverage),
+    &sfmedir__v1__attribute_coverage__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   14,   /* field[14] = as_of_milliseconds */
   0,   /* field[0] = by_code */
+  15,   /* field[15] = coverage */
   11,   /* field[11] = encoder */
   12,   /* field[12] = file_id */
   3,   /* field[3] = files_to_embed */
@@ -1765,10 +2095,11 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   5,   /* field[5] = stored_files */
   6,   /* field[6] = unreadable_pictures */
 };
-static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 15 }
+  { 30, 15 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -1778,10 +2109,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  15,
+  16,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
-  1,  sfmedir__v1__query_summary__number_ranges,
+  2,  sfmedir__v1__query_summary__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2108,7 +2439,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[7] =
 {
   {
     "file_id",
@@ -2182,19 +2513,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "purpose",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFileRequest, purpose),
+    &sfmedir__v1__purpose__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
   2,   /* field[2] = further_ids */
   1,   /* field[1] = maximum_age_milliseconds */
   5,   /* field[5] = pseudonymised */
+  6,   /* field[6] = purpose */
   4,   /* field[4] = recent */
   3,   /* field[3] = uncompressed */
 };
 static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
 {
@@ -2204,7 +2548,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
   "Sfmedir__V1__GetFileRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFileRequest),
-  6,
+  7,
   sfmedir__v1__get_file_request__field_descriptors,
   sfmedir__v1__get_file_request__field_indices_by_name,
   1,  sfmedir__v1__get_file_request__number_ranges,
@@ -3423,6 +3767,72 @@ const ProtobufCEnumDescriptor sfmedir__v1__likeness__descriptor =
   sfmedir__v1__likeness__enum_values_by_name,
   1,
   sfmedir__v1__likeness__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__purpose__enum_values_by_number[4] =
+{
+  { "PURPOSE_UNSPECIFIED", "SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED", 0 },
+  { "PURPOSE_CARE", "SFMEDIR__V1__PURPOSE__PURPOSE_CARE", 1 },
+  { "PURPOSE_BROWSING", "SFMEDIR__V1__PURPOSE__PURPOSE_BROWSING", 2 },
+  { "PURPOSE_RESEARCH", "SFMEDIR__V1__PURPOSE__PURPOSE_RESEARCH", 3 },
+};
+static const ProtobufCIntRange sfmedir__v1__purpose__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__purpose__enum_values_by_name[4] =
+{
+  { "PURPOSE_BROWSING", 2 },
+  { "PURPOSE_CARE", 1 },
+  { "PURPOSE_RESEARCH", 3 },
+  { "PURPOSE_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__purpose__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Purpose",
+  "Purpose",
+  "Sfmedir__V1__Purpose",
+  "sfmedir.v1",
+  4,
+  sfmedir__v1__purpose__enum_values_by_number,
+  4,
+  sfmedir__v1__purpose__enum_values_by_name,
+  1,
+  sfmedir__v1__purpose__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__omission_reason__enum_values_by_number[5] =
+{
+  { "OMISSION_REASON_UNSPECIFIED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNSPECIFIED", 0 },
+  { "OMISSION_REASON_WITHHELD", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_WITHHELD", 1 },
+  { "OMISSION_REASON_NOT_PSEUDONYMISED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NOT_PSEUDONYMISED", 2 },
+  { "OMISSION_REASON_PIXELS", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_PIXELS", 3 },
+  { "OMISSION_REASON_UNREADABLE", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNREADABLE", 4 },
+};
+static const ProtobufCIntRange sfmedir__v1__omission_reason__value_ranges[] = {
+{0, 0},{0, 5}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__omission_reason__enum_values_by_name[5] =
+{
+  { "OMISSION_REASON_NOT_PSEUDONYMISED", 2 },
+  { "OMISSION_REASON_PIXELS", 3 },
+  { "OMISSION_REASON_UNREADABLE", 4 },
+  { "OMISSION_REASON_UNSPECIFIED", 0 },
+  { "OMISSION_REASON_WITHHELD", 1 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.OmissionReason",
+  "OmissionReason",
+  "Sfmedir__V1__OmissionReason",
+  "sfmedir.v1",
+  5,
+  sfmedir__v1__omission_reason__enum_values_by_number,
+  5,
+  sfmedir__v1__omission_reason__enum_values_by_name,
+  1,
+  sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[14] =

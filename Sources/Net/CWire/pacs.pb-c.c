@@ -13,6 +13,12 @@ void   sfmedir__v1__spooled_object__init
   static const Sfmedir__V1__SpooledObject init_value = SFMEDIR__V1__SPOOLED_OBJECT__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__dropped_count__init
+                     (Sfmedir__V1__DroppedCount         *message)
+{
+  static const Sfmedir__V1__DroppedCount init_value = SFMEDIR__V1__DROPPED_COUNT__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__gateway_status_reply__init
                      (Sfmedir__V1__GatewayStatusReply         *message)
 {
@@ -132,7 +138,58 @@ const ProtobufCMessageDescriptor sfmedir__v1__spooled_object__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__spooled_object__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__dropped_count__field_descriptors[2] =
+{
+  {
+    "reason_name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DroppedCount, reason_name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "objects",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DroppedCount, objects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__dropped_count__field_indices_by_name[] = {
+  1,   /* field[1] = objects */
+  0,   /* field[0] = reason_name */
+};
+static const ProtobufCIntRange sfmedir__v1__dropped_count__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__dropped_count__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DroppedCount",
+  "DroppedCount",
+  "Sfmedir__V1__DroppedCount",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DroppedCount),
+  2,
+  sfmedir__v1__dropped_count__field_descriptors,
+  sfmedir__v1__dropped_count__field_indices_by_name,
+  1,  sfmedir__v1__dropped_count__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__dropped_count__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[19] =
 {
   {
     "node",
@@ -338,10 +395,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "dropped_counts",
+    18,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__GatewayStatusReply, n_dropped_counts),
+    offsetof(Sfmedir__V1__GatewayStatusReply, dropped_counts),
+    &sfmedir__v1__dropped_count__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "dropped",
+    19,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__GatewayStatusReply, n_dropped),
+    offsetof(Sfmedir__V1__GatewayStatusReply, dropped),
+    &sfmedir__v1__spooled_object__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[] = {
   13,   /* field[13] = answers */
   3,   /* field[3] = associations */
+  18,   /* field[18] = dropped */
+  17,   /* field[17] = dropped_counts */
   16,   /* field[16] = dropped_objects */
   0,   /* field[0] = node */
   5,   /* field[5] = oldest_waiting_seconds */
@@ -361,7 +444,7 @@ static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[]
 static const ProtobufCIntRange sfmedir__v1__gateway_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
 {
@@ -371,7 +454,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
   "Sfmedir__V1__GatewayStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GatewayStatusReply),
-  17,
+  19,
   sfmedir__v1__gateway_status_reply__field_descriptors,
   sfmedir__v1__gateway_status_reply__field_indices_by_name,
   1,  sfmedir__v1__gateway_status_reply__number_ranges,
@@ -518,7 +601,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__sync_day_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__sync_day_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descriptors[9] =
 {
   {
     "study_uid",
@@ -616,6 +699,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "removed",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SyncedInstances, removed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__synced_instances__field_indices_by_name[] = {
   7,   /* field[7] = erased */
@@ -625,12 +720,13 @@ static const unsigned sfmedir__v1__synced_instances__field_indices_by_name[] = {
   6,   /* field[6] = is_cut */
   2,   /* field[2] = missing */
   5,   /* field[5] = problem */
+  8,   /* field[8] = removed */
   0,   /* field[0] = study_uid */
 };
 static const ProtobufCIntRange sfmedir__v1__synced_instances__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__synced_instances__descriptor =
 {
@@ -640,7 +736,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__synced_instances__descriptor =
   "Sfmedir__V1__SyncedInstances",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SyncedInstances),
-  8,
+  9,
   sfmedir__v1__synced_instances__field_descriptors,
   sfmedir__v1__synced_instances__field_indices_by_name,
   1,  sfmedir__v1__synced_instances__number_ranges,

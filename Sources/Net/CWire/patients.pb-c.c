@@ -204,7 +204,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_doubt__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_doubt__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__patient_record__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_record__field_descriptors[5] =
 {
   {
     "aliases",
@@ -254,17 +254,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__patient_record__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "former_ids",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__PatientRecord, n_former_ids),
+    offsetof(Sfmedir__V1__PatientRecord, former_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__patient_record__field_indices_by_name[] = {
   0,   /* field[0] = aliases */
   1,   /* field[1] = doubts */
+  4,   /* field[4] = former_ids */
   3,   /* field[3] = merged_into */
   2,   /* field[2] = strangers */
 };
-static const ProtobufCIntRange sfmedir__v1__patient_record__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__patient_record__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 9, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__patient_record__descriptor =
 {
@@ -274,14 +288,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_record__descriptor =
   "Sfmedir__V1__PatientRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PatientRecord),
-  4,
+  5,
   sfmedir__v1__patient_record__field_descriptors,
   sfmedir__v1__patient_record__field_indices_by_name,
-  1,  sfmedir__v1__patient_record__number_ranges,
+  2,  sfmedir__v1__patient_record__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__patient_record__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descriptors[8] =
 {
   {
     "study_id",
@@ -367,6 +381,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "named_ids",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__PatientStudy, n_named_ids),
+    offsetof(Sfmedir__V1__PatientStudy, named_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__patient_study__field_indices_by_name[] = {
   3,   /* field[3] = accession */
@@ -374,13 +400,15 @@ static const unsigned sfmedir__v1__patient_study__field_indices_by_name[] = {
   1,   /* field[1] = date */
   2,   /* field[2] = description */
   4,   /* field[4] = modalities */
+  7,   /* field[7] = named_ids */
   6,   /* field[6] = stated */
   0,   /* field[0] = study_id */
 };
-static const ProtobufCIntRange sfmedir__v1__patient_study__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__patient_study__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 12, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__patient_study__descriptor =
 {
@@ -390,10 +418,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_study__descriptor =
   "Sfmedir__V1__PatientStudy",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PatientStudy),
-  7,
+  8,
   sfmedir__v1__patient_study__field_descriptors,
   sfmedir__v1__patient_study__field_indices_by_name,
-  1,  sfmedir__v1__patient_study__number_ranges,
+  2,  sfmedir__v1__patient_study__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__patient_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -474,19 +502,21 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__doubt_reason__enum_values_by_number[5] =
+static const ProtobufCEnumValue sfmedir__v1__doubt_reason__enum_values_by_number[6] =
 {
   { "DOUBT_REASON_UNSPECIFIED", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_UNSPECIFIED", 0 },
   { "DOUBT_REASON_SAME_ID", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_SAME_ID", 1 },
   { "DOUBT_REASON_OTHER_PATIENT_IDS", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_OTHER_PATIENT_IDS", 2 },
   { "DOUBT_REASON_SAME_NAME", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_SAME_NAME", 3 },
   { "DOUBT_REASON_MIXED", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_MIXED", 4 },
+  { "DOUBT_REASON_CORRECTED", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_CORRECTED", 5 },
 };
 static const ProtobufCIntRange sfmedir__v1__doubt_reason__value_ranges[] = {
-{0, 0},{0, 5}
+{0, 0},{0, 6}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__doubt_reason__enum_values_by_name[5] =
+static const ProtobufCEnumValueIndex sfmedir__v1__doubt_reason__enum_values_by_name[6] =
 {
+  { "DOUBT_REASON_CORRECTED", 5 },
   { "DOUBT_REASON_MIXED", 4 },
   { "DOUBT_REASON_OTHER_PATIENT_IDS", 2 },
   { "DOUBT_REASON_SAME_ID", 1 },
@@ -500,9 +530,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__doubt_reason__descriptor =
   "DoubtReason",
   "Sfmedir__V1__DoubtReason",
   "sfmedir.v1",
-  5,
+  6,
   sfmedir__v1__doubt_reason__enum_values_by_number,
-  5,
+  6,
   sfmedir__v1__doubt_reason__enum_values_by_name,
   1,
   sfmedir__v1__doubt_reason__value_ranges,

@@ -608,7 +608,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_rows__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__commit_rows__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptors[6] =
 {
   {
     "file_ids",
@@ -658,17 +658,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_repeated",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EraseFiles, is_repeated),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ends_restore",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EraseFiles, ends_restore),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erase_files__field_indices_by_name[] = {
+  5,   /* field[5] = ends_restore */
   0,   /* field[0] = file_ids */
   3,   /* field[3] = forgets_lists */
+  4,   /* field[4] = is_repeated */
   2,   /* field[2] = order */
   1,   /* field[1] = removed_until_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__erase_files__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erase_files__descriptor =
 {
@@ -678,7 +704,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erase_files__descriptor =
   "Sfmedir__V1__EraseFiles",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__EraseFiles),
-  4,
+  6,
   sfmedir__v1__erase_files__field_descriptors,
   sfmedir__v1__erase_files__field_indices_by_name,
   1,  sfmedir__v1__erase_files__number_ranges,
@@ -1644,7 +1670,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__keep_audit__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__keep_audit__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[25] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[26] =
 {
   {
     "begin_upload",
@@ -1946,6 +1972,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "keep_objections",
+    50,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, keep_objections),
+    &sfmedir__v1__commit_rows__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   8,   /* field[8] = abort_move */
@@ -1963,6 +2001,7 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   20,   /* field[20] = forget_history */
   24,   /* field[24] = keep_audit */
   14,   /* field[14] = keep_inventory */
+  25,   /* field[25] = keep_objections */
   5,   /* field[5] = proposed_at_milliseconds */
   17,   /* field[17] = raise_level */
   10,   /* field[10] = remove_slave */
@@ -1974,14 +2013,15 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   4,   /* field[4] = shadows_collected */
   22,   /* field[22] = tick */
 };
-static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[5 + 1] =
+static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[6 + 1] =
 {
   { 1, 0 },
   { 20, 18 },
   { 22, 19 },
   { 24, 20 },
   { 40, 24 },
-  { 0, 25 }
+  { 50, 25 },
+  { 0, 26 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -1991,10 +2031,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  25,
+  26,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
-  5,  sfmedir__v1__log_command__number_ranges,
+  6,  sfmedir__v1__log_command__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__log_command__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

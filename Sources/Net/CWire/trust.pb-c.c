@@ -121,6 +121,12 @@ void   sfmedir__v1__participant_key__init
   static const Sfmedir__V1__ParticipantKey init_value = SFMEDIR__V1__PARTICIPANT_KEY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__erased_patient__init
+                     (Sfmedir__V1__ErasedPatient         *message)
+{
+  static const Sfmedir__V1__ErasedPatient init_value = SFMEDIR__V1__ERASED_PATIENT__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__erasure_order__init
                      (Sfmedir__V1__ErasureOrder         *message)
 {
@@ -1116,7 +1122,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__alarm__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__alarm__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__purge_round__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__purge_round__field_descriptors[5] =
 {
   {
     "number",
@@ -1166,8 +1172,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__purge_round__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "destroying_round",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PurgeRound, destroying_round),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__purge_round__field_indices_by_name[] = {
+  4,   /* field[4] = destroying_round */
   1,   /* field[1] = log_index */
   0,   /* field[0] = number */
   2,   /* field[2] = sites */
@@ -1176,7 +1195,7 @@ static const unsigned sfmedir__v1__purge_round__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__purge_round__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor =
 {
@@ -1186,7 +1205,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor =
   "Sfmedir__V1__PurgeRound",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PurgeRound),
-  4,
+  5,
   sfmedir__v1__purge_round__field_descriptors,
   sfmedir__v1__purge_round__field_indices_by_name,
   1,  sfmedir__v1__purge_round__number_ranges,
@@ -1659,7 +1678,84 @@ const ProtobufCMessageDescriptor sfmedir__v1__participant_key__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__participant_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erased_patient__field_descriptors[4] =
+{
+  {
+    "patient_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasedPatient, patient_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ErasedPatient, n_study_ids),
+    offsetof(Sfmedir__V1__ErasedPatient, study_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "tokens",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ErasedPatient, n_tokens),
+    offsetof(Sfmedir__V1__ErasedPatient, tokens),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "former_objects",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ErasedPatient, n_former_objects),
+    offsetof(Sfmedir__V1__ErasedPatient, former_objects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__erased_patient__field_indices_by_name[] = {
+  3,   /* field[3] = former_objects */
+  0,   /* field[0] = patient_id */
+  1,   /* field[1] = study_ids */
+  2,   /* field[2] = tokens */
+};
+static const ProtobufCIntRange sfmedir__v1__erased_patient__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__erased_patient__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ErasedPatient",
+  "ErasedPatient",
+  "Sfmedir__V1__ErasedPatient",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ErasedPatient),
+  4,
+  sfmedir__v1__erased_patient__field_descriptors,
+  sfmedir__v1__erased_patient__field_indices_by_name,
+  1,  sfmedir__v1__erased_patient__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__erased_patient__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[11] =
 {
   {
     "number",
@@ -1757,10 +1853,49 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "patients",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ErasureOrder, n_patients),
+    offsetof(Sfmedir__V1__ErasureOrder, patients),
+    &sfmedir__v1__erased_patient__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "lifts",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOrder, lifts),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "admitted_studies",
+    11,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ErasureOrder, n_admitted_studies),
+    offsetof(Sfmedir__V1__ErasureOrder, admitted_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
+  10,   /* field[10] = admitted_studies */
+  9,   /* field[9] = lifts */
   0,   /* field[0] = number */
   5,   /* field[5] = ordered_at_milliseconds */
+  8,   /* field[8] = patients */
   7,   /* field[7] = signature */
   6,   /* field[6] = signers */
   1,   /* field[1] = site */
@@ -1771,7 +1906,7 @@ static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__erasure_order__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
 {
@@ -1781,7 +1916,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
   "Sfmedir__V1__ErasureOrder",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOrder),
-  8,
+  11,
   sfmedir__v1__erasure_order__field_descriptors,
   sfmedir__v1__erasure_order__field_indices_by_name,
   1,  sfmedir__v1__erasure_order__number_ranges,
@@ -1839,7 +1974,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_deletion__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[14] =
 {
   {
     "number",
@@ -1985,6 +2120,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_refused",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, is_refused),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keeps_tombstones",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, keeps_tombstones),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   4,   /* field[4] = awaited_objects */
@@ -1992,6 +2151,8 @@ static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   8,   /* field[8] = deletions */
   1,   /* field[1] = erased_files */
   10,   /* field[10] = generation */
+  12,   /* field[12] = is_refused */
+  13,   /* field[13] = keeps_tombstones */
   11,   /* field[11] = lock_days */
   9,   /* field[9] = moved_studies */
   0,   /* field[0] = number */
@@ -2004,7 +2165,7 @@ static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[2 + 1
 {
   { 1, 0 },
   { 16, 11 },
-  { 0, 12 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
 {
@@ -2014,7 +2175,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
   "Sfmedir__V1__ErasureOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOutcome),
-  12,
+  14,
   sfmedir__v1__erasure_outcome__field_descriptors,
   sfmedir__v1__erasure_outcome__field_indices_by_name,
   2,  sfmedir__v1__erasure_outcome__number_ranges,

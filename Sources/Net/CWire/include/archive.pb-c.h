@@ -15,11 +15,15 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__SubjectCounts Sfmedir__V1__SubjectCounts;
 typedef struct Sfmedir__V1__PictureRegion Sfmedir__V1__PictureRegion;
 typedef struct Sfmedir__V1__Label Sfmedir__V1__Label;
+typedef struct Sfmedir__V1__ReportEdition Sfmedir__V1__ReportEdition;
+typedef struct Sfmedir__V1__ReportPart Sfmedir__V1__ReportPart;
+typedef struct Sfmedir__V1__ReportsExamined Sfmedir__V1__ReportsExamined;
 typedef struct Sfmedir__V1__RowFacts Sfmedir__V1__RowFacts;
 typedef struct Sfmedir__V1__SealedRow Sfmedir__V1__SealedRow;
 typedef struct Sfmedir__V1__RowContent Sfmedir__V1__RowContent;
 typedef struct Sfmedir__V1__SharedContent Sfmedir__V1__SharedContent;
 typedef struct Sfmedir__V1__TokenCount Sfmedir__V1__TokenCount;
+typedef struct Sfmedir__V1__ErasedName Sfmedir__V1__ErasedName;
 typedef struct Sfmedir__V1__RowVersion Sfmedir__V1__RowVersion;
 typedef struct Sfmedir__V1__ChangeEffects Sfmedir__V1__ChangeEffects;
 typedef struct Sfmedir__V1__RowCommit Sfmedir__V1__RowCommit;
@@ -43,6 +47,24 @@ typedef enum _Sfmedir__V1__SubjectLevel {
   SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_FILE = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__SUBJECT_LEVEL)
 } Sfmedir__V1__SubjectLevel;
+/*
+ * How far a report has come. Of two versions with one date, the higher number is the later one.
+ */
+typedef enum _Sfmedir__V1__ReportStatus {
+  SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED = 0,
+  SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_PRELIMINARY = 1,
+  SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_FINAL = 2,
+  SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_CORRECTED = 3,
+  /*
+   * The report was taken back. Its label has no value, and keeps earlier versions from returning.
+   */
+  SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_WITHDRAWN = 4,
+  /*
+   * The text was read from the file that has the label, a structured report or a PDF.
+   */
+  SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_OF_FILE = 5
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__REPORT_STATUS)
+} Sfmedir__V1__ReportStatus;
 /*
  * The kinds of rows. The kind determines what the id of a row names (docs/formats/rows.md).
  */
@@ -195,10 +217,82 @@ struct  Sfmedir__V1__Label
    * The part of that frame that the label describes. Absent: the whole frame.
    */
   Sfmedir__V1__PictureRegion *box;
+  /*
+   * In a `report`: which report it is, and which version. Absent if its sender has not said so.
+   */
+  Sfmedir__V1__ReportEdition *edition;
+  /*
+   * In a `report` whose text is stored in rows of its own: the key that names and opens them, 32
+   * bytes. `value` is then only the beginning of the text.
+   */
+  ProtobufCBinaryData text_key;
+  /*
+   * With `text_key`: the size of the whole text.
+   */
+  uint32_t text_bytes;
 };
 #define SFMEDIR__V1__LABEL__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED, 0, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED, 0, NULL, NULL, {0,NULL}, 0 }
+
+
+/*
+ * One version of one of a case's reports (docs/formats/labels.md#reports).
+ */
+struct  Sfmedir__V1__ReportEdition
+{
+  ProtobufCMessage base;
+  /*
+   * What all versions of the report have in common. For the text of a file, its SOP Instance UID.
+   */
+  char *id;
+  /*
+   * The date of this version as YYYYMMDD, with or without hhmmss, or empty.
+   */
+  char *date;
+  Sfmedir__V1__ReportStatus status;
+  /*
+   * For the text of a file: the SOP Instance UIDs of its Predecessor Documents.
+   */
+  size_t n_replaces;
+  char **replaces;
+};
+#define SFMEDIR__V1__REPORT_EDITION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_edition__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED, 0,NULL }
+
+
+/*
+ * The value of a typed row with a part of a long report.
+ */
+struct  Sfmedir__V1__ReportPart
+{
+  ProtobufCMessage base;
+  /*
+   * The part, sealed under Label.text_key.
+   */
+  ProtobufCBinaryData sealed;
+};
+#define SFMEDIR__V1__REPORT_PART__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_part__descriptor) \
+    , {0,NULL} }
+
+
+/*
+ * The value of the typed row which says that a patient's stored reports and diagnoses were
+ * examined by the present rules.
+ */
+struct  Sfmedir__V1__ReportsExamined
+{
+  ProtobufCMessage base;
+  /*
+   * The version of these rules.
+   */
+  uint32_t rules;
+};
+#define SFMEDIR__V1__REPORTS_EXAMINED__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reports_examined__descriptor) \
+    , 0 }
 
 
 /*
@@ -383,6 +477,31 @@ struct  Sfmedir__V1__TokenCount
 
 
 /*
+ * The tombstone of an id or a token that officers have erased (docs/design/archive.md, section 7).
+ */
+struct  Sfmedir__V1__ErasedName
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData name;
+  /*
+   * The number of the latest order that has erased the name; 0 if none has.
+   */
+  uint64_t erasure;
+  /*
+   * When officers gave that order.
+   */
+  uint64_t erased_at_milliseconds;
+  /*
+   * The number of the latest order that has admitted the name, or 0.
+   */
+  uint64_t admission;
+};
+#define SFMEDIR__V1__ERASED_NAME__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erased_name__descriptor) \
+    , {0,NULL}, 0, 0, 0 }
+
+
+/*
  * The name of a row, and the version that the sender expects it to have.
  */
 struct  Sfmedir__V1__RowVersion
@@ -478,10 +597,15 @@ struct  Sfmedir__V1__RowCommit
    */
   size_t n_token_counts;
   Sfmedir__V1__TokenCount **token_counts;
+  /*
+   * Names on which the commit depends. It fails unless the masters have just these values for them.
+   */
+  size_t n_erased_names;
+  Sfmedir__V1__ErasedName **erased_names;
 };
 #define SFMEDIR__V1__ROW_COMMIT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__row_commit__descriptor) \
-    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, NULL, 0, 0, 0,NULL }
+    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, NULL, 0, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -675,6 +799,15 @@ void   sfmedir__v1__picture_region__init
 /* Sfmedir__V1__Label methods */
 void   sfmedir__v1__label__init
                      (Sfmedir__V1__Label         *message);
+/* Sfmedir__V1__ReportEdition methods */
+void   sfmedir__v1__report_edition__init
+                     (Sfmedir__V1__ReportEdition         *message);
+/* Sfmedir__V1__ReportPart methods */
+void   sfmedir__v1__report_part__init
+                     (Sfmedir__V1__ReportPart         *message);
+/* Sfmedir__V1__ReportsExamined methods */
+void   sfmedir__v1__reports_examined__init
+                     (Sfmedir__V1__ReportsExamined         *message);
 /* Sfmedir__V1__RowFacts methods */
 void   sfmedir__v1__row_facts__init
                      (Sfmedir__V1__RowFacts         *message);
@@ -690,6 +823,9 @@ void   sfmedir__v1__shared_content__init
 /* Sfmedir__V1__TokenCount methods */
 void   sfmedir__v1__token_count__init
                      (Sfmedir__V1__TokenCount         *message);
+/* Sfmedir__V1__ErasedName methods */
+void   sfmedir__v1__erased_name__init
+                     (Sfmedir__V1__ErasedName         *message);
 /* Sfmedir__V1__RowVersion methods */
 void   sfmedir__v1__row_version__init
                      (Sfmedir__V1__RowVersion         *message);
@@ -714,17 +850,22 @@ void   sfmedir__v1__object_record__init
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__subject_level__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__report_status__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__row_kind__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__row_effect__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__row_action__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__subject_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__report_part__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__reports_examined__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__sealed_row__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__shared_content__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__token_count__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__erased_name__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_version__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_effects__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_commit__descriptor;

@@ -229,10 +229,15 @@ struct  Sfmedir__V1__AuditSpan
    * Whether the last entry says that the daemon has stopped.
    */
   protobuf_c_boolean has_stopped;
+  /*
+   * Not 0 if masters have put this span in place of a daemon's last pieces, which all slaves have
+   * lost: the number of the last lost entry. `end` then has the entry of `after`.
+   */
+  uint64_t lost_through;
 };
 #define SFMEDIR__V1__AUDIT_SPAN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__audit_span__descriptor) \
-    , (char *)protobuf_c_empty_string, NULL, NULL, 0, 0, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, NULL, NULL, 0, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -250,6 +255,9 @@ struct  Sfmedir__V1__AuditPiece
    */
   uint32_t key_version;
   ProtobufCBinaryData salt;
+  /*
+   * The encrypted records. Empty if the span has `lost_through`.
+   */
   ProtobufCBinaryData sealed;
 };
 #define SFMEDIR__V1__AUDIT_PIECE__INIT \

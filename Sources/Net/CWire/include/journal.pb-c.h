@@ -58,7 +58,8 @@ typedef enum _Sfmedir__V1__FactKind {
   SFMEDIR__V1__FACT_KIND__FACT_KIND_PICTURES = 4,
   /*
    * The note that a file was erased. Key: `scope` is the site, and `id` the file's id or its
-   * instance token.
+   * instance token. From format 2 on, further facts have an order's number as `number`, and any id
+   * or token that this order has erased or admitted as `id`.
    */
   SFMEDIR__V1__FACT_KIND__FACT_KIND_TOMBSTONE = 5,
   /*
@@ -255,7 +256,7 @@ struct  Sfmedir__V1__FeaturesFact
 
 
 /*
- * The note that a file was erased, so that the archive refuses it from gateways.
+ * The note that something was erased, so that the archive refuses it.
  */
 struct  Sfmedir__V1__TombstoneFact
 {
@@ -264,10 +265,18 @@ struct  Sfmedir__V1__TombstoneFact
    * Whether the id in the fact's key is an instance token, and not a file's id.
    */
   protobuf_c_boolean is_instance;
+  /*
+   * If the key names an order: when officers gave it.
+   */
+  uint64_t ordered_at_milliseconds;
+  /*
+   * Whether that order admits the name in spite of earlier erasures.
+   */
+  protobuf_c_boolean admits;
 };
 #define SFMEDIR__V1__TOMBSTONE_FACT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__tombstone_fact__descriptor) \
-    , 0 }
+    , 0, 0, 0 }
 
 
 /*

@@ -20,6 +20,7 @@ typedef struct Sfmedir__V1__HasFilesRequest Sfmedir__V1__HasFilesRequest;
 typedef struct Sfmedir__V1__HasFilesReply Sfmedir__V1__HasFilesReply;
 typedef struct Sfmedir__V1__LookupRequest Sfmedir__V1__LookupRequest;
 typedef struct Sfmedir__V1__NameMatch Sfmedir__V1__NameMatch;
+typedef struct Sfmedir__V1__NameSurvey Sfmedir__V1__NameSurvey;
 typedef struct Sfmedir__V1__LookupReply Sfmedir__V1__LookupReply;
 typedef struct Sfmedir__V1__UnmarkedSubjects Sfmedir__V1__UnmarkedSubjects;
 typedef struct Sfmedir__V1__ReadRowsRequest Sfmedir__V1__ReadRowsRequest;
@@ -177,10 +178,21 @@ struct  Sfmedir__V1__LookupRequest
    */
   size_t n_typed_names;
   ProtobufCBinaryData *typed_names;
+  /*
+   * Ids of patients and tokens of their aliases, for each of which a NameSurvey is wanted; at most
+   * 4000. The answer also has the name's consent row, and the first typed rows with this token.
+   */
+  size_t n_surveyed_names;
+  ProtobufCBinaryData *surveyed_names;
+  /*
+   * Ids and tokens whose tombstones are wanted; at most 4000.
+   */
+  size_t n_tombstone_names;
+  ProtobufCBinaryData *tombstone_names;
 };
 #define SFMEDIR__V1__LOOKUP_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lookup_request__descriptor) \
-    , 0,NULL, 0, 0, 0, 0, {0,NULL}, 0,NULL }
+    , 0,NULL, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -205,13 +217,40 @@ struct  Sfmedir__V1__NameMatch
    */
   protobuf_c_boolean rejected;
   /*
-   * Whether officers have erased the file with this id or instance token.
+   * Whether officers have erased the patient, study, series or file with this id, or the instance
+   * with this token.
    */
   protobuf_c_boolean erased;
 };
 #define SFMEDIR__V1__NAME_MATCH__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__name_match__descriptor) \
     , 0, 0,NULL, NULL, 0, 0 }
+
+
+/*
+ * What a name stands for, in a size that does not depend on how many patients or studies have it.
+ */
+struct  Sfmedir__V1__NameSurvey
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData name;
+  /*
+   * The first patients of the objects under this name.
+   */
+  size_t n_patient_ids;
+  ProtobufCBinaryData *patient_ids;
+  /*
+   * Whether further patients or typed rows have the name.
+   */
+  protobuf_c_boolean is_crowded;
+  /*
+   * As in NameMatch.
+   */
+  protobuf_c_boolean erased;
+};
+#define SFMEDIR__V1__NAME_SURVEY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__name_survey__descriptor) \
+    , {0,NULL}, 0,NULL, 0, 0 }
 
 
 /*
@@ -241,10 +280,20 @@ struct  Sfmedir__V1__LookupReply
    * The cluster's level, in the last message. The first release omits it.
    */
   uint32_t level;
+  /*
+   * The surveys of those `surveyed_names` that are in use.
+   */
+  size_t n_surveys;
+  Sfmedir__V1__NameSurvey **surveys;
+  /*
+   * Those of `tombstone_names` that an order concerns.
+   */
+  size_t n_erased_names;
+  Sfmedir__V1__ErasedName **erased_names;
 };
 #define SFMEDIR__V1__LOOKUP_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lookup_reply__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0 }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -662,10 +711,16 @@ struct  Sfmedir__V1__ObjectChanges
    * The number of stored files that the reader may open, to show the progress.
    */
   uint64_t files;
+  /*
+   * The rows with the texts of the records' long reports. Masters send none: a user's daemon adds
+   * them before it saves the message.
+   */
+  size_t n_report_parts;
+  Sfmedir__V1__SealedRow **report_parts;
 };
 #define SFMEDIR__V1__OBJECT_CHANGES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_changes__descriptor) \
-    , 0, 0,NULL, NULL, 0 }
+    , 0, 0,NULL, NULL, 0, 0,NULL }
 
 
 /*
@@ -986,6 +1041,9 @@ void   sfmedir__v1__lookup_request__init
 /* Sfmedir__V1__NameMatch methods */
 void   sfmedir__v1__name_match__init
                      (Sfmedir__V1__NameMatch         *message);
+/* Sfmedir__V1__NameSurvey methods */
+void   sfmedir__v1__name_survey__init
+                     (Sfmedir__V1__NameSurvey         *message);
 /* Sfmedir__V1__LookupReply methods */
 void   sfmedir__v1__lookup_reply__init
                      (Sfmedir__V1__LookupReply         *message);
@@ -1081,6 +1139,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__has_files_request__descript
 extern const ProtobufCMessageDescriptor sfmedir__v1__has_files_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__name_match__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__name_survey__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__unmarked_subjects__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor;

@@ -12,8 +12,11 @@ PROTOBUF_C__BEGIN_DECLS
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
 #include "patients.pb-c.h"
+#include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__DicomAttributes Sfmedir__V1__DicomAttributes;
+typedef struct Sfmedir__V1__AttributeValues Sfmedir__V1__AttributeValues;
+typedef struct Sfmedir__V1__DerivedAttributes Sfmedir__V1__DerivedAttributes;
 typedef struct Sfmedir__V1__ObjectSummary Sfmedir__V1__ObjectSummary;
 typedef struct Sfmedir__V1__SlicePlaces Sfmedir__V1__SlicePlaces;
 typedef struct Sfmedir__V1__FileMetadata Sfmedir__V1__FileMetadata;
@@ -23,6 +26,7 @@ typedef struct Sfmedir__V1__ItemFailure Sfmedir__V1__ItemFailure;
 typedef struct Sfmedir__V1__StoreReply Sfmedir__V1__StoreReply;
 typedef struct Sfmedir__V1__CheckFilesRequest Sfmedir__V1__CheckFilesRequest;
 typedef struct Sfmedir__V1__CheckFilesReply Sfmedir__V1__CheckFilesReply;
+typedef struct Sfmedir__V1__ListedStudy Sfmedir__V1__ListedStudy;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
 typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
 typedef struct Sfmedir__V1__InstanceState Sfmedir__V1__InstanceState;
@@ -127,6 +131,48 @@ struct  Sfmedir__V1__DicomAttributes
 #define SFMEDIR__V1__DICOM_ATTRIBUTES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dicom_attributes__descriptor) \
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * The values of one searchable attribute (docs/design/catalogue.md#attributes).
+ */
+struct  Sfmedir__V1__AttributeValues
+{
+  ProtobufCMessage base;
+  /*
+   * The attribute's name, such as "institution".
+   */
+  char *name;
+  /*
+   * The values as the files state them; empty if they state none.
+   */
+  size_t n_values;
+  char **values;
+};
+#define SFMEDIR__V1__ATTRIBUTE_VALUES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__attribute_values__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * The value of a series' derived row: the searchable attributes that no summary has.
+ */
+struct  Sfmedir__V1__DerivedAttributes
+{
+  ProtobufCMessage base;
+  /*
+   * An entry for each attribute that was read.
+   */
+  size_t n_attributes;
+  Sfmedir__V1__AttributeValues **attributes;
+  /*
+   * Whether files of the series have had different values, so that a removal can change them.
+   */
+  protobuf_c_boolean varies;
+};
+#define SFMEDIR__V1__DERIVED_ATTRIBUTES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__derived_attributes__descriptor) \
+    , 0,NULL, 0 }
 
 
 /*
@@ -296,7 +342,7 @@ struct  Sfmedir__V1__FileIdentity
    */
   ProtobufCBinaryData content_digest;
   /*
-   * A digest that is equal for copies of an instance that name the same patient and study.
+   * A digest of 18 attributes. Only the first release writes and reads it.
    */
   ProtobufCBinaryData subject_digest;
   /*
@@ -348,10 +394,19 @@ struct  Sfmedir__V1__StoreHeader
    * Whether an imported file joins its study although it names another patient.
    */
   protobuf_c_boolean names_former_patient;
+  /*
+   * Whether a person wants this version although a correction has replaced it, or is newer.
+   */
+  protobuf_c_boolean brings_back;
+  /*
+   * When the upload has begun, by the clock of CheckFilesReply. It stores no file that was removed
+   * since. 0: it begins with this call. Only the first header's value counts.
+   */
+  uint64_t began_at_milliseconds;
 };
 #define SFMEDIR__V1__STORE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_header__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0, 0 }
 
 
 /*
@@ -437,10 +492,15 @@ struct  Sfmedir__V1__StoreReply
    * Whether the file's patient is withheld.
    */
   protobuf_c_boolean withheld;
+  /*
+   * The name of the reason for `dropped` (Protos/reasons.md). Empty for an entry of an archive that
+   * is not meant to be stored.
+   */
+  char *dropped_reason;
 };
 #define SFMEDIR__V1__STORE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_reply__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL, 0 }
+    , 0, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -472,10 +532,32 @@ struct  Sfmedir__V1__CheckFilesReply
    */
   size_t n_files;
   Sfmedir__V1__StoreReply **files;
+  /*
+   * The owner's time, in milliseconds since 1970.
+   */
+  uint64_t time_milliseconds;
 };
 #define SFMEDIR__V1__CHECK_FILES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_files_reply__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0 }
+
+
+/*
+ * A study as a PACS lists it.
+ */
+struct  Sfmedir__V1__ListedStudy
+{
+  ProtobufCMessage base;
+  char *study_uid;
+  /*
+   * The Study Date, as YYYYMMDD.
+   */
+  char *date;
+  Sfmedir__V1__PatientAlias *patient;
+};
+#define SFMEDIR__V1__LISTED_STUDY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_study__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL }
 
 
 /*
@@ -489,10 +571,23 @@ struct  Sfmedir__V1__CheckInstancesRequest
    */
   size_t n_instance_uids;
   char **instance_uids;
+  /*
+   * The study of the instances, or empty.
+   */
+  char *study_uid;
+  /*
+   * Their series in that study, or empty.
+   */
+  char *series_uid;
+  /*
+   * Instead of instances: at most 1000 studies, to learn whether an erasure keeps them out.
+   */
+  size_t n_studies;
+  Sfmedir__V1__ListedStudy **studies;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_request__descriptor) \
-    , 0,NULL }
+    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -511,10 +606,20 @@ struct  Sfmedir__V1__CheckInstancesReply
    * buckets; 0 if there is no such machine. It is set only if the request names no UID.
    */
   uint64_t bucket_lag_milliseconds;
+  /*
+   * Whether a person has removed the named study or series as a whole.
+   */
+  protobuf_c_boolean removed;
+  /*
+   * For each of the studies that an erasure keeps out: its `index`, and the `dropped` or the
+   * `failure` that its files would get.
+   */
+  size_t n_barred_studies;
+  Sfmedir__V1__StoreReply **barred_studies;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_reply__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, 0, 0,NULL }
 
 
 /*
@@ -539,10 +644,15 @@ struct  Sfmedir__V1__InstanceState
    * Whether officers have erased the instance, so that it is never stored again.
    */
   protobuf_c_boolean erased;
+  /*
+   * Whether a person has removed the instance, its series or its study, so that no gateway can
+   * store it.
+   */
+  protobuf_c_boolean removed;
 };
 #define SFMEDIR__V1__INSTANCE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__instance_state__descriptor) \
-    , 0, 0, (char *)protobuf_c_empty_string, 0 }
+    , 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 typedef enum {
@@ -839,6 +949,16 @@ struct  Sfmedir__V1__GetPatientsRequest
    * Whether each patient is followed by those whom its doubts name, unless they were sent before.
    */
   protobuf_c_boolean with_candidates;
+  /*
+   * Whether the reports may omit their studies, as for a count.
+   */
+  protobuf_c_boolean without_studies;
+  /*
+   * Without a selection: at most 1000 ids of any level, whose patients are selected. Unknown ids
+   * are omitted.
+   */
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
   Sfmedir__V1__GetPatientsRequest__SelectionCase selection_case;
   union {
     Sfmedir__V1__Empty *doubtful;
@@ -847,7 +967,7 @@ struct  Sfmedir__V1__GetPatientsRequest
 };
 #define SFMEDIR__V1__GET_PATIENTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_patients_request__descriptor) \
-    , {0,NULL}, 0, 0, SFMEDIR__V1__GET_PATIENTS_REQUEST__SELECTION__NOT_SET, {0} }
+    , {0,NULL}, 0, 0, 0, 0,NULL, SFMEDIR__V1__GET_PATIENTS_REQUEST__SELECTION__NOT_SET, {0} }
 
 
 /*
@@ -1044,10 +1164,14 @@ struct  Sfmedir__V1__ListEntriesRequest
    * if they may cover several people. Officers may ask only this, and only about an id.
    */
   protobuf_c_boolean only_subjects;
+  /*
+   * A label with a `text_key`. If it is present, the reply has only its whole text.
+   */
+  Sfmedir__V1__Label *long_report;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, 0, 0 }
+    , {0,NULL}, 0, 0, 0, NULL, 0, 0, NULL }
 
 
 /*
@@ -1084,15 +1208,25 @@ struct  Sfmedir__V1__FileEntry
   protobuf_c_boolean is_unreadable;
   ProtobufCBinaryData series_id;
   ProtobufCBinaryData study_id;
+  /*
+   * The attributes of the series' derived row, as far as the reader may have them.
+   */
+  size_t n_attributes;
+  Sfmedir__V1__AttributeValues **attributes;
   ProtobufCBinaryData patient_id;
   /*
    * Whether a correction has given the study another patient; only with `with_stored_labels`.
    */
   protobuf_c_boolean names_former_patient;
+  /*
+   * The row of the file's patient, if there is one. Only the file's own site gets it, and no
+   * researcher: for the central file of a series, and with `with_stored_labels`.
+   */
+  Sfmedir__V1__PatientRecord *patient;
 };
 #define SFMEDIR__V1__FILE_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_entry__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, 0,NULL, {0,NULL}, 0, NULL }
 
 
 /*
@@ -1108,14 +1242,23 @@ struct  Sfmedir__V1__ListEntriesReply
    */
   protobuf_c_boolean more;
   /*
+   * The answer to `long_report`.
+   */
+  char *report_text;
+  /*
    * The answer to `only_subjects`; otherwise empty.
    */
   size_t n_subject_ids;
   ProtobufCBinaryData *subject_ids;
+  /*
+   * With `subject_ids`: what its patients stand for.
+   */
+  size_t n_erased_patients;
+  Sfmedir__V1__ErasedPatient **erased_patients;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_reply__descriptor) \
-    , 0,NULL, 0, 0,NULL }
+    , 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
 
 
 /*
@@ -1207,6 +1350,10 @@ struct  Sfmedir__V1__NodeStatusReply
    */
   uint64_t files_to_embed;
   /*
+   * The number of own series in a user's index whose derived row lacks an attribute.
+   */
+  uint64_t series_to_derive;
+  /*
    * The heads of a user's daemon; empty for an owner.
    */
   size_t n_heads;
@@ -1222,7 +1369,7 @@ struct  Sfmedir__V1__NodeStatusReply
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0,NULL, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string }
 
 
 typedef enum {
@@ -1418,6 +1565,12 @@ struct  Sfmedir__V1__TrainingAnswer
 /* Sfmedir__V1__DicomAttributes methods */
 void   sfmedir__v1__dicom_attributes__init
                      (Sfmedir__V1__DicomAttributes         *message);
+/* Sfmedir__V1__AttributeValues methods */
+void   sfmedir__v1__attribute_values__init
+                     (Sfmedir__V1__AttributeValues         *message);
+/* Sfmedir__V1__DerivedAttributes methods */
+void   sfmedir__v1__derived_attributes__init
+                     (Sfmedir__V1__DerivedAttributes         *message);
 /* Sfmedir__V1__ObjectSummary methods */
 void   sfmedir__v1__object_summary__init
                      (Sfmedir__V1__ObjectSummary         *message);
@@ -1445,6 +1598,9 @@ void   sfmedir__v1__check_files_request__init
 /* Sfmedir__V1__CheckFilesReply methods */
 void   sfmedir__v1__check_files_reply__init
                      (Sfmedir__V1__CheckFilesReply         *message);
+/* Sfmedir__V1__ListedStudy methods */
+void   sfmedir__v1__listed_study__init
+                     (Sfmedir__V1__ListedStudy         *message);
 /* Sfmedir__V1__CheckInstancesRequest methods */
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message);
@@ -1539,6 +1695,8 @@ void   sfmedir__v1__training_answer__init
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__patient_act__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__attribute_values__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__derived_attributes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor;
@@ -1548,6 +1706,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__item_failure__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor;

@@ -15,7 +15,10 @@ PROTOBUF_C__BEGIN_DECLS
 #include "operations.pb-c.h"
 #include "trust.pb-c.h"
 
+typedef struct Sfmedir__V1__Omission Sfmedir__V1__Omission;
 typedef struct Sfmedir__V1__AgeRange Sfmedir__V1__AgeRange;
+typedef struct Sfmedir__V1__AttributeCondition Sfmedir__V1__AttributeCondition;
+typedef struct Sfmedir__V1__AttributeCoverage Sfmedir__V1__AttributeCoverage;
 typedef struct Sfmedir__V1__SeriesFilter Sfmedir__V1__SeriesFilter;
 typedef struct Sfmedir__V1__FilterCount Sfmedir__V1__FilterCount;
 typedef struct Sfmedir__V1__FilterCounts Sfmedir__V1__FilterCounts;
@@ -62,8 +65,82 @@ typedef enum _Sfmedir__V1__Likeness {
   SFMEDIR__V1__LIKENESS__LIKENESS_HARDLY_ALIKE = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LIKENESS)
 } Sfmedir__V1__Likeness;
+/*
+ * What a caller wants cases for (docs/design/site.md). The daemon narrows a purpose to what the
+ * caller's roles and the method allow.
+ */
+typedef enum _Sfmedir__V1__Purpose {
+  /*
+   * The same as browsing.
+   */
+  SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED = 0,
+  /*
+   * Originals, also those of this site's withheld patients.
+   */
+  SFMEDIR__V1__PURPOSE__PURPOSE_CARE = 1,
+  /*
+   * Originals, without withheld patients.
+   */
+  SFMEDIR__V1__PURPOSE__PURPOSE_BROWSING = 2,
+  /*
+   * The pseudonymised form of the files that may leave the site.
+   */
+  SFMEDIR__V1__PURPOSE__PURPOSE_RESEARCH = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PURPOSE)
+} Sfmedir__V1__Purpose;
+/*
+ * Why a purpose does not admit a file.
+ */
+typedef enum _Sfmedir__V1__OmissionReason {
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNSPECIFIED = 0,
+  /*
+   * The patient is withheld.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_WITHHELD = 1,
+  /*
+   * The file has no pseudonymised form.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NOT_PSEUDONYMISED = 2,
+  /*
+   * The pixels may identify the patient.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_PIXELS = 3,
+  /*
+   * The record cannot be opened, so that nothing is known.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNREADABLE = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__OMISSION_REASON)
+} Sfmedir__V1__OmissionReason;
 
 /* --- messages --- */
+
+/*
+ * Files of one series that a listing leaves out because of its purpose.
+ */
+struct  Sfmedir__V1__Omission
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__OmissionReason reason;
+  /*
+   * The reason for people. It may quote the file, so no export may have it.
+   */
+  char *cause;
+  ProtobufCBinaryData patient_id;
+  ProtobufCBinaryData study_id;
+  ProtobufCBinaryData series_id;
+  /*
+   * The file; for a whole series, its central or its named file.
+   */
+  ProtobufCBinaryData file_id;
+  /*
+   * The number of files: 1, or for a withheld patient all of the series.
+   */
+  uint64_t files;
+};
+#define SFMEDIR__V1__OMISSION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__omission__descriptor) \
+    , SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNSPECIFIED, (char *)protobuf_c_empty_string, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
+
 
 /*
  * A range of patients' ages in years, both ends included.
@@ -77,6 +154,48 @@ struct  Sfmedir__V1__AgeRange
 #define SFMEDIR__V1__AGE_RANGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__age_range__descriptor) \
     , 0, 0 }
+
+
+/*
+ * The values of which a series must have one in a searchable attribute.
+ */
+struct  Sfmedir__V1__AttributeCondition
+{
+  ProtobufCMessage base;
+  /*
+   * The attribute's name, such as "institution".
+   */
+  char *name;
+  /*
+   * The values as a person has typed them.
+   */
+  size_t n_values;
+  char **values;
+  /*
+   * Whether series match whose value is not known yet, because the caller compares those itself.
+   */
+  protobuf_c_boolean admits_uncompared;
+};
+#define SFMEDIR__V1__ATTRIBUTE_CONDITION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__attribute_condition__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, 0 }
+
+
+/*
+ * A daemon's confirmation that it has applied SeriesFilter.attributes.
+ */
+struct  Sfmedir__V1__AttributeCoverage
+{
+  ProtobufCMessage base;
+  /*
+   * The number of series that meet the rest of the filter, and were left out because their value
+   * is not known yet.
+   */
+  uint64_t uncompared_series;
+};
+#define SFMEDIR__V1__ATTRIBUTE_COVERAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__attribute_coverage__descriptor) \
+    , 0 }
 
 
 /*
@@ -97,6 +216,12 @@ struct  Sfmedir__V1__SeriesFilter
   char **body_parts;
   size_t n_sexes;
   char **sexes;
+  /*
+   * Conditions on the attributes that have no field of their own. A daemon refuses a name that it
+   * does not know. A caller must refuse an answer without AttributeCoverage.
+   */
+  size_t n_attributes;
+  Sfmedir__V1__AttributeCondition **attributes;
   size_t n_sites;
   char **sites;
   size_t n_collections;
@@ -130,7 +255,8 @@ struct  Sfmedir__V1__SeriesFilter
    */
   char *text;
   /*
-   * Whether to omit withheld patients, also those of this site.
+   * Whether to omit withheld patients, whatever the purpose is. Daemons that know no purposes omit
+   * them only then.
    */
   protobuf_c_boolean consented;
   /*
@@ -156,7 +282,7 @@ struct  Sfmedir__V1__SeriesFilter
 };
 #define SFMEDIR__V1__SERIES_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -166,7 +292,7 @@ struct  Sfmedir__V1__FilterCount
 {
   ProtobufCMessage base;
   /*
-   * The filter: modality, body_part, plane, sex, site or label.
+   * The filter: the name of an attribute, site or label.
    */
   char *filter;
   /*
@@ -317,13 +443,18 @@ struct  Sfmedir__V1__ListSeriesRequest
    */
   protobuf_c_boolean with_features;
   /*
-   * Whether to list series and files as a researcher sees them, and omit those without that form.
+   * The same as the purpose research, also for daemons that know no purposes.
    */
   protobuf_c_boolean pseudonymised;
+  Sfmedir__V1__Purpose purpose;
+  /*
+   * Whether the replies say what the purpose leaves out. A researcher gets no omissions.
+   */
+  protobuf_c_boolean with_omissions;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0 }
 
 
 typedef enum {
@@ -370,6 +501,10 @@ struct  Sfmedir__V1__ListSeriesReply
    */
   Sfmedir__V1__FilterCounts *counts;
   /*
+   * In each message, if the filter has `attributes`.
+   */
+  Sfmedir__V1__AttributeCoverage *coverage;
+  /*
    * All that the listed series cover; only in the last message.
    */
   Sfmedir__V1__SubjectCounts *listed;
@@ -383,10 +518,15 @@ struct  Sfmedir__V1__ListSeriesReply
    * have their descriptions.
    */
   uint64_t omitted_files;
+  /*
+   * The answer to `with_omissions`; in any message.
+   */
+  size_t n_omissions;
+  Sfmedir__V1__Omission **omissions;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL, 0, 0 }
+    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL }
 
 
 /*
@@ -510,6 +650,7 @@ struct  Sfmedir__V1__QueryImagesHeader
    */
   size_t n_unlike;
   Sfmedir__V1__QueryExample **unlike;
+  Sfmedir__V1__Purpose purpose;
   Sfmedir__V1__QueryImagesHeader__StoredCase stored_case;
   union {
     ProtobufCBinaryData id;
@@ -519,7 +660,7 @@ struct  Sfmedir__V1__QueryImagesHeader
 };
 #define SFMEDIR__V1__QUERY_IMAGES_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_images_header__descriptor) \
-    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
 
 
 /*
@@ -559,6 +700,10 @@ struct  Sfmedir__V1__QuerySummary
    */
   char *problem;
   /*
+   * Present if the filter has `attributes`.
+   */
+  Sfmedir__V1__AttributeCoverage *coverage;
+  /*
    * The modalities and planes that the query has added to the filter.
    */
   Sfmedir__V1__SeriesFilter *own_kind;
@@ -587,7 +732,7 @@ struct  Sfmedir__V1__QuerySummary
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0 }
+    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0 }
 
 
 typedef enum {
@@ -706,17 +851,18 @@ struct  Sfmedir__V1__GetFileRequest
   protobuf_c_boolean uncompressed;
   /*
    * Whether the daemon need not ask the masters if they have reported their changes in the last 5
-   * s. It then also refuses withheld patients, and reads ahead.
+   * s. It then also reads ahead. Daemons that know no purposes refuse withheld patients only then.
    */
   protobuf_c_boolean recent;
   /*
-   * Whether to return the form that a researcher gets.
+   * The same as the purpose research, also for daemons that know no purposes.
    */
   protobuf_c_boolean pseudonymised;
+  Sfmedir__V1__Purpose purpose;
 };
 #define SFMEDIR__V1__GET_FILE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_request__descriptor) \
-    , {0,NULL}, 0, 0,NULL, 0, 0, 0 }
+    , {0,NULL}, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED }
 
 
 /*
@@ -1103,9 +1249,18 @@ struct  Sfmedir__V1__SiteHealthReply
     , NULL, NULL, NULL }
 
 
+/* Sfmedir__V1__Omission methods */
+void   sfmedir__v1__omission__init
+                     (Sfmedir__V1__Omission         *message);
 /* Sfmedir__V1__AgeRange methods */
 void   sfmedir__v1__age_range__init
                      (Sfmedir__V1__AgeRange         *message);
+/* Sfmedir__V1__AttributeCondition methods */
+void   sfmedir__v1__attribute_condition__init
+                     (Sfmedir__V1__AttributeCondition         *message);
+/* Sfmedir__V1__AttributeCoverage methods */
+void   sfmedir__v1__attribute_coverage__init
+                     (Sfmedir__V1__AttributeCoverage         *message);
 /* Sfmedir__V1__SeriesFilter methods */
 void   sfmedir__v1__series_filter__init
                      (Sfmedir__V1__SeriesFilter         *message);
@@ -1202,7 +1357,12 @@ void   sfmedir__v1__site_health_reply__init
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__likeness__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__purpose__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__omission_reason__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__omission__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__attribute_condition__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__attribute_coverage__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__filter_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor;

@@ -12,6 +12,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 
 typedef struct Sfmedir__V1__SpooledObject Sfmedir__V1__SpooledObject;
+typedef struct Sfmedir__V1__DroppedCount Sfmedir__V1__DroppedCount;
 typedef struct Sfmedir__V1__GatewayStatusReply Sfmedir__V1__GatewayStatusReply;
 typedef struct Sfmedir__V1__RefusedSelection Sfmedir__V1__RefusedSelection;
 typedef struct Sfmedir__V1__RefusedCount Sfmedir__V1__RefusedCount;
@@ -49,6 +50,23 @@ struct  Sfmedir__V1__SpooledObject
 #define SFMEDIR__V1__SPOOLED_OBJECT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__spooled_object__descriptor) \
     , 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
+
+
+/*
+ * The number of objects that were dropped for one reason.
+ */
+struct  Sfmedir__V1__DroppedCount
+{
+  ProtobufCMessage base;
+  /*
+   * The reason's name for programs (Protos/reasons.md).
+   */
+  char *reason_name;
+  uint64_t objects;
+};
+#define SFMEDIR__V1__DROPPED_COUNT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dropped_count__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -127,10 +145,20 @@ struct  Sfmedir__V1__GatewayStatusReply
    * erased files.
    */
   uint64_t dropped_objects;
+  /*
+   * `dropped_objects` by reason.
+   */
+  size_t n_dropped_counts;
+  Sfmedir__V1__DroppedCount **dropped_counts;
+  /*
+   * The latest 100 of the dropped objects.
+   */
+  size_t n_dropped;
+  Sfmedir__V1__SpooledObject **dropped;
 };
 #define SFMEDIR__V1__GATEWAY_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__gateway_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -228,10 +256,14 @@ struct  Sfmedir__V1__SyncedInstances
    * The number of listed instances that officers have erased. They do not count as missing.
    */
   uint32_t erased;
+  /*
+   * The number of listed instances that a person has removed. They do not count as missing.
+   */
+  uint32_t removed;
 };
 #define SFMEDIR__V1__SYNCED_INSTANCES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__synced_instances__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 /*
@@ -275,6 +307,9 @@ struct  Sfmedir__V1__SendInstanceReply
 /* Sfmedir__V1__SpooledObject methods */
 void   sfmedir__v1__spooled_object__init
                      (Sfmedir__V1__SpooledObject         *message);
+/* Sfmedir__V1__DroppedCount methods */
+void   sfmedir__v1__dropped_count__init
+                     (Sfmedir__V1__DroppedCount         *message);
 /* Sfmedir__V1__GatewayStatusReply methods */
 void   sfmedir__v1__gateway_status_reply__init
                      (Sfmedir__V1__GatewayStatusReply         *message);
@@ -299,6 +334,7 @@ void   sfmedir__v1__send_instance_reply__init
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_object__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__dropped_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__refused_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__refused_count__descriptor;

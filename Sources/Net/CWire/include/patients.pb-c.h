@@ -40,7 +40,11 @@ typedef enum _Sfmedir__V1__DoubtReason {
   /*
    * The studies of one patient seem to be of several people.
    */
-  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_MIXED = 4
+  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_MIXED = 4,
+  /*
+   * A correction has moved a study from one patient to the other, and nothing tells them apart.
+   */
+  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_CORRECTED = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__DOUBT_REASON)
 } Sfmedir__V1__DoubtReason;
 
@@ -124,10 +128,15 @@ struct  Sfmedir__V1__PatientRecord
    * The id of the patient who has this one's studies now, or empty.
    */
   ProtobufCBinaryData merged_into;
+  /*
+   * The ids of the patients who were merged into this one.
+   */
+  size_t n_former_ids;
+  ProtobufCBinaryData *former_ids;
 };
 #define SFMEDIR__V1__PATIENT_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_record__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, {0,NULL} }
+    , 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0,NULL }
 
 
 /*
@@ -153,10 +162,15 @@ struct  Sfmedir__V1__PatientStudy
    * How the study's latest files name the patient.
    */
   Sfmedir__V1__PatientAlias *stated;
+  /*
+   * The series and files of GetPatientsRequest.ids in this study.
+   */
+  size_t n_named_ids;
+  ProtobufCBinaryData *named_ids;
 };
 #define SFMEDIR__V1__PATIENT_STUDY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_study__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, NULL }
+    , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, NULL, 0,NULL }
 
 
 /*

@@ -191,10 +191,18 @@ struct  Sfmedir__V1__EraseFiles
    * Whether to delete the former versions of the lists that a complete order's purge has changed.
    */
   protobuf_c_boolean forgets_lists;
+  /*
+   * Whether the order was carried out before, in a state that a restore has replaced.
+   */
+  protobuf_c_boolean is_repeated;
+  /*
+   * Without files and an order: restored masters have now taken over all later decisions.
+   */
+  protobuf_c_boolean ends_restore;
 };
 #define SFMEDIR__V1__ERASE_FILES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erase_files__descriptor) \
-    , 0,NULL, 0, NULL, 0 }
+    , 0,NULL, 0, NULL, 0, 0, 0 }
 
 
 /*
@@ -384,7 +392,7 @@ struct  Sfmedir__V1__RemoveSlave
 
 /*
  * A log command that permits the commands of a higher level from now on
- * (docs/design/membership.md).
+ * (docs/design/upgrades.md#levels).
  */
 struct  Sfmedir__V1__RaiseLevel
 {
@@ -530,7 +538,8 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_HISTORY = 24,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_CODES = 25,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_TICK = 26,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_KEEP_AUDIT = 40
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_KEEP_AUDIT = 40,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_KEEP_OBJECTIONS = 50
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
 } Sfmedir__V1__LogCommand__CommandCase;
 
@@ -567,6 +576,7 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__BeginUpload *begin_upload;
     Sfmedir__V1__CommitMove *commit_move;
     Sfmedir__V1__CommitRows *commit_rows;
+    Sfmedir__V1__CommitRows *keep_objections;
     Sfmedir__V1__CommitUpload *commit_upload;
     Sfmedir__V1__ContinueCheckpoint *continue_checkpoint;
     Sfmedir__V1__EraseFiles *erase_files;

@@ -32,6 +32,7 @@ typedef struct Sfmedir__V1__Release Sfmedir__V1__Release;
 typedef struct Sfmedir__V1__PurgeResult Sfmedir__V1__PurgeResult;
 typedef struct Sfmedir__V1__Bulletin Sfmedir__V1__Bulletin;
 typedef struct Sfmedir__V1__ParticipantKey Sfmedir__V1__ParticipantKey;
+typedef struct Sfmedir__V1__ErasedPatient Sfmedir__V1__ErasedPatient;
 typedef struct Sfmedir__V1__ErasureOrder Sfmedir__V1__ErasureOrder;
 typedef struct Sfmedir__V1__SlaveDeletion Sfmedir__V1__SlaveDeletion;
 typedef struct Sfmedir__V1__ErasureOutcome Sfmedir__V1__ErasureOutcome;
@@ -425,10 +426,15 @@ struct  Sfmedir__V1__PurgeRound
    * The number of the last earlier round that had to purge everything, as after a retired key.
    */
   uint64_t whole_round;
+  /*
+   * With `sites`: the number of the last round for an erasure whose bytes the slaves had destroyed.
+   * Slaves have nothing to remove in the other rounds of erasures.
+   */
+  uint64_t destroying_round;
 };
 #define SFMEDIR__V1__PURGE_ROUND__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__purge_round__descriptor) \
-    , 0, 0, 0,NULL, 0 }
+    , 0, 0, 0,NULL, 0, 0 }
 
 
 /*
@@ -585,8 +591,36 @@ struct  Sfmedir__V1__ParticipantKey
 
 
 /*
+ * A patient in an order to erase, as the site's owner has described the patient to the officers.
+ */
+struct  Sfmedir__V1__ErasedPatient
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData patient_id;
+  /*
+   * All studies of the patient. The order takes no other study.
+   */
+  size_t n_study_ids;
+  ProtobufCBinaryData *study_ids;
+  /*
+   * The tokens of the patient's aliases (docs/formats/ids.md).
+   */
+  size_t n_tokens;
+  ProtobufCBinaryData *tokens;
+  /*
+   * The objects in other patients' studies whose removed files name this patient.
+   */
+  size_t n_former_objects;
+  ProtobufCBinaryData *former_objects;
+};
+#define SFMEDIR__V1__ERASED_PATIENT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erased_patient__descriptor) \
+    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL }
+
+
+/*
  * An order to erase data for good. It covers one of three things: some subjects of a site, all that
- * a site has, or the shadows that belong to no object.
+ * a site has, or the shadows that belong to no object. Or else it lifts an earlier order.
  */
 struct  Sfmedir__V1__ErasureOrder
 {
@@ -621,10 +655,24 @@ struct  Sfmedir__V1__ErasureOrder
    * The authority's signature over all other fields. It confirms the officers' signatures.
    */
   ProtobufCBinaryData signature;
+  /*
+   * What the patients among `subject_ids` stand for; only from level 2 on.
+   */
+  size_t n_patients;
+  Sfmedir__V1__ErasedPatient **patients;
+  /*
+   * The number of an earlier order whose data may be stored again; 0 in an order that erases.
+   */
+  uint64_t lifts;
+  /*
+   * With `lifts`: the only studies that may be stored again; at most 1000. Empty: all.
+   */
+  size_t n_admitted_studies;
+  ProtobufCBinaryData *admitted_studies;
 };
 #define SFMEDIR__V1__ERASURE_ORDER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_order__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL} }
+    , 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -703,10 +751,19 @@ struct  Sfmedir__V1__ErasureOutcome
    * destroyed.
    */
   uint32_t lock_days;
+  /*
+   * Whether the masters have erased nothing, because a patient has other studies than the order
+   * states.
+   */
+  protobuf_c_boolean is_refused;
+  /*
+   * Whether the masters keep tombstones of the order's studies and patients, as from level 2 on.
+   */
+  protobuf_c_boolean keeps_tombstones;
 };
 #define SFMEDIR__V1__ERASURE_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_outcome__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0, 0 }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0, 0, 0, 0 }
 
 
 /*
@@ -1088,6 +1145,9 @@ void   sfmedir__v1__bulletin__init
 /* Sfmedir__V1__ParticipantKey methods */
 void   sfmedir__v1__participant_key__init
                      (Sfmedir__V1__ParticipantKey         *message);
+/* Sfmedir__V1__ErasedPatient methods */
+void   sfmedir__v1__erased_patient__init
+                     (Sfmedir__V1__ErasedPatient         *message);
 /* Sfmedir__V1__ErasureOrder methods */
 void   sfmedir__v1__erasure_order__init
                      (Sfmedir__V1__ErasureOrder         *message);
@@ -1146,6 +1206,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__release__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__participant_key__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__erased_patient__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor;

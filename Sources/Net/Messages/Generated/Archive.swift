@@ -69,17 +69,24 @@ public struct Label: WireMessage, Equatable {
   public var level: SubjectLevel = SubjectLevel(rawValue: 0)
   public var frameNumber: UInt32 = 0
   public var box: PictureRegion?
+  public var edition: ReportEdition?
+  public var textKey: [UInt8] = []
+  public var textBytes: UInt32 = 0
 
   public init() {}
   public init(
     key: String = "", value: String = "", level: SubjectLevel = SubjectLevel(rawValue: 0),
-    frameNumber: UInt32 = 0, box: PictureRegion? = nil
+    frameNumber: UInt32 = 0, box: PictureRegion? = nil, edition: ReportEdition? = nil,
+    textKey: [UInt8] = [], textBytes: UInt32 = 0
   ) {
     self.key = key
     self.value = value
     self.level = level
     self.frameNumber = frameNumber
     self.box = box
+    self.edition = edition
+    self.textKey = textKey
+    self.textBytes = textBytes
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Label>) { sfmedir__v1__label__init(c) }
@@ -89,6 +96,79 @@ public struct Label: WireMessage, Equatable {
     try a.copy(&level, &c.level)
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&box, &c.box)
+    try a.copy(&edition, &c.edition)
+    try a.copy(&textKey, &c.text_key)
+    try a.copy(&textBytes, &c.text_bytes)
+  }
+}
+
+public struct ReportStatus: WireEnum {
+  public typealias Wire = Sfmedir__V1__ReportStatus
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = ReportStatus(rawValue: 0)
+  public static let preliminary = ReportStatus(rawValue: 1)
+  public static let final = ReportStatus(rawValue: 2)
+  public static let corrected = ReportStatus(rawValue: 3)
+  public static let withdrawn = ReportStatus(rawValue: 4)
+  public static let ofFile = ReportStatus(rawValue: 5)
+}
+
+public struct ReportEdition: WireMessage, Equatable {
+  public var id: String = ""
+  public var date: String = ""
+  public var status: ReportStatus = ReportStatus(rawValue: 0)
+  public var replaces: [String] = []
+
+  public init() {}
+  public init(
+    id: String = "", date: String = "", status: ReportStatus = ReportStatus(rawValue: 0),
+    replaces: [String] = []
+  ) {
+    self.id = id
+    self.date = date
+    self.status = status
+    self.replaces = replaces
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportEdition>) { sfmedir__v1__report_edition__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReportEdition, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&id, &c.id)
+    try a.copy(&date, &c.date)
+    try a.copy(&status, &c.status)
+    try a.copy(&replaces, &c.replaces, &c.n_replaces)
+  }
+}
+
+public struct ReportPart: WireMessage, Equatable {
+  public var sealed: [UInt8] = []
+
+  public init() {}
+  public init(
+    sealed: [UInt8] = []
+  ) {
+    self.sealed = sealed
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportPart>) { sfmedir__v1__report_part__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReportPart, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sealed, &c.sealed)
+  }
+}
+
+public struct ReportsExamined: WireMessage, Equatable {
+  public var rules: UInt32 = 0
+
+  public init() {}
+  public init(
+    rules: UInt32 = 0
+  ) {
+    self.rules = rules
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportsExamined>) { sfmedir__v1__reports_examined__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReportsExamined, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&rules, &c.rules)
   }
 }
 
@@ -295,6 +375,31 @@ public struct TokenCount: WireMessage, Equatable {
   }
 }
 
+public struct ErasedName: WireMessage, Equatable {
+  public var name: [UInt8] = []
+  public var erasure: UInt64 = 0
+  public var erasedAtMilliseconds: UInt64 = 0
+  public var admission: UInt64 = 0
+
+  public init() {}
+  public init(
+    name: [UInt8] = [], erasure: UInt64 = 0, erasedAtMilliseconds: UInt64 = 0, admission: UInt64 = 0
+  ) {
+    self.name = name
+    self.erasure = erasure
+    self.erasedAtMilliseconds = erasedAtMilliseconds
+    self.admission = admission
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasedName>) { sfmedir__v1__erased_name__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ErasedName, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&erasure, &c.erasure)
+    try a.copy(&erasedAtMilliseconds, &c.erased_at_milliseconds)
+    try a.copy(&admission, &c.admission)
+  }
+}
+
 public struct RowVersion: WireMessage, Equatable {
   public var kind: RowKind = RowKind(rawValue: 0)
   public var id: [UInt8] = []
@@ -349,12 +454,14 @@ public struct RowCommit: WireMessage, Equatable {
   public var hasRemovalBudget: Bool = false
   public var removalBudget: UInt64 = 0
   public var tokenCounts: [TokenCount] = []
+  public var erasedNames: [ErasedName] = []
 
   public init() {}
   public init(
     commitID: [UInt8] = [], rows: [SealedRow] = [], conditions: [RowVersion] = [],
     keys: [KnownKey] = [], caller: [UInt8] = [], effects: ChangeEffects? = nil,
-    hasRemovalBudget: Bool = false, removalBudget: UInt64 = 0, tokenCounts: [TokenCount] = []
+    hasRemovalBudget: Bool = false, removalBudget: UInt64 = 0, tokenCounts: [TokenCount] = [],
+    erasedNames: [ErasedName] = []
   ) {
     self.commitID = commitID
     self.rows = rows
@@ -365,6 +472,7 @@ public struct RowCommit: WireMessage, Equatable {
     self.hasRemovalBudget = hasRemovalBudget
     self.removalBudget = removalBudget
     self.tokenCounts = tokenCounts
+    self.erasedNames = erasedNames
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RowCommit>) { sfmedir__v1__row_commit__init(c) }
@@ -378,6 +486,7 @@ public struct RowCommit: WireMessage, Equatable {
     try a.copy(&hasRemovalBudget, &c.has_removal_budget)
     try a.copy(&removalBudget, &c.removal_budget)
     try a.copy(&tokenCounts, &c.token_counts, &c.n_token_counts)
+    try a.copy(&erasedNames, &c.erased_names, &c.n_erased_names)
   }
 }
 

@@ -164,12 +164,13 @@ public struct AuditSpan: WireMessage, Equatable {
   public var sinceMilliseconds: UInt64 = 0
   public var untilMilliseconds: UInt64 = 0
   public var hasStopped: Bool = false
+  public var lostThrough: UInt64 = 0
 
   public init() {}
   public init(
     node: String = "", after: AuditEnd? = nil, end: AuditEnd? = nil, firstSequence: UInt64 = 0,
     continues: Bool = false, sinceMilliseconds: UInt64 = 0, untilMilliseconds: UInt64 = 0,
-    hasStopped: Bool = false
+    hasStopped: Bool = false, lostThrough: UInt64 = 0
   ) {
     self.node = node
     self.after = after
@@ -179,6 +180,7 @@ public struct AuditSpan: WireMessage, Equatable {
     self.sinceMilliseconds = sinceMilliseconds
     self.untilMilliseconds = untilMilliseconds
     self.hasStopped = hasStopped
+    self.lostThrough = lostThrough
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditSpan>) { sfmedir__v1__audit_span__init(c) }
@@ -191,6 +193,7 @@ public struct AuditSpan: WireMessage, Equatable {
     try a.copy(&sinceMilliseconds, &c.since_milliseconds)
     try a.copy(&untilMilliseconds, &c.until_milliseconds)
     try a.copy(&hasStopped, &c.has_stopped)
+    try a.copy(&lostThrough, &c.lost_through)
   }
 }
 

@@ -169,17 +169,23 @@ public struct FeaturesFact: WireMessage, Equatable {
 
 public struct TombstoneFact: WireMessage, Equatable {
   public var isInstance: Bool = false
+  public var orderedAtMilliseconds: UInt64 = 0
+  public var admits: Bool = false
 
   public init() {}
   public init(
-    isInstance: Bool = false
+    isInstance: Bool = false, orderedAtMilliseconds: UInt64 = 0, admits: Bool = false
   ) {
     self.isInstance = isInstance
+    self.orderedAtMilliseconds = orderedAtMilliseconds
+    self.admits = admits
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TombstoneFact>) { sfmedir__v1__tombstone_fact__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__TombstoneFact, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&isInstance, &c.is_instance)
+    try a.copy(&orderedAtMilliseconds, &c.ordered_at_milliseconds)
+    try a.copy(&admits, &c.admits)
   }
 }
 

@@ -86,12 +86,14 @@ public struct LookupRequest: WireMessage, Equatable {
   public var withPictures: Bool = false
   public var studyID: [UInt8] = []
   public var typedNames: [[UInt8]] = []
+  public var surveyedNames: [[UInt8]] = []
+  public var tombstoneNames: [[UInt8]] = []
 
   public init() {}
   public init(
     names: [[UInt8]] = [], samples: Bool = false, withAllFiles: Bool = false,
     withDescriptions: Bool = false, withPictures: Bool = false, studyID: [UInt8] = [],
-    typedNames: [[UInt8]] = []
+    typedNames: [[UInt8]] = [], surveyedNames: [[UInt8]] = [], tombstoneNames: [[UInt8]] = []
   ) {
     self.names = names
     self.samples = samples
@@ -100,6 +102,8 @@ public struct LookupRequest: WireMessage, Equatable {
     self.withPictures = withPictures
     self.studyID = studyID
     self.typedNames = typedNames
+    self.surveyedNames = surveyedNames
+    self.tombstoneNames = tombstoneNames
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LookupRequest>) { sfmedir__v1__lookup_request__init(c) }
@@ -111,6 +115,8 @@ public struct LookupRequest: WireMessage, Equatable {
     try a.copy(&withPictures, &c.with_pictures)
     try a.copy(&studyID, &c.study_id)
     try a.copy(&typedNames, &c.typed_names, &c.n_typed_names)
+    try a.copy(&surveyedNames, &c.surveyed_names, &c.n_surveyed_names)
+    try a.copy(&tombstoneNames, &c.tombstone_names, &c.n_tombstone_names)
   }
 }
 
@@ -143,23 +149,53 @@ public struct NameMatch: WireMessage, Equatable {
   }
 }
 
+public struct NameSurvey: WireMessage, Equatable {
+  public var name: [UInt8] = []
+  public var patientIDs: [[UInt8]] = []
+  public var isCrowded: Bool = false
+  public var erased: Bool = false
+
+  public init() {}
+  public init(
+    name: [UInt8] = [], patientIDs: [[UInt8]] = [], isCrowded: Bool = false, erased: Bool = false
+  ) {
+    self.name = name
+    self.patientIDs = patientIDs
+    self.isCrowded = isCrowded
+    self.erased = erased
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NameSurvey>) { sfmedir__v1__name_survey__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__NameSurvey, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
+    try a.copy(&isCrowded, &c.is_crowded)
+    try a.copy(&erased, &c.erased)
+  }
+}
+
 public struct LookupReply: WireMessage, Equatable {
   public var matches: [NameMatch] = []
   public var records: [ObjectRecord] = []
   public var consents: [SealedRow] = []
   public var typedRows: [SealedRow] = []
   public var level: UInt32 = 0
+  public var surveys: [NameSurvey] = []
+  public var erasedNames: [ErasedName] = []
 
   public init() {}
   public init(
     matches: [NameMatch] = [], records: [ObjectRecord] = [], consents: [SealedRow] = [],
-    typedRows: [SealedRow] = [], level: UInt32 = 0
+    typedRows: [SealedRow] = [], level: UInt32 = 0, surveys: [NameSurvey] = [],
+    erasedNames: [ErasedName] = []
   ) {
     self.matches = matches
     self.records = records
     self.consents = consents
     self.typedRows = typedRows
     self.level = level
+    self.surveys = surveys
+    self.erasedNames = erasedNames
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LookupReply>) { sfmedir__v1__lookup_reply__init(c) }
@@ -169,6 +205,8 @@ public struct LookupReply: WireMessage, Equatable {
     try a.copy(&consents, &c.consents, &c.n_consents)
     try a.copy(&typedRows, &c.typed_rows, &c.n_typed_rows)
     try a.copy(&level, &c.level)
+    try a.copy(&surveys, &c.surveys, &c.n_surveys)
+    try a.copy(&erasedNames, &c.erased_names, &c.n_erased_names)
   }
 }
 
@@ -561,16 +599,18 @@ public struct ObjectChanges: WireMessage, Equatable {
   public var changes: [ObjectChange] = []
   public var position: ChangePosition?
   public var files: UInt64 = 0
+  public var reportParts: [SealedRow] = []
 
   public init() {}
   public init(
     startsAgain: Bool = false, changes: [ObjectChange] = [], position: ChangePosition? = nil,
-    files: UInt64 = 0
+    files: UInt64 = 0, reportParts: [SealedRow] = []
   ) {
     self.startsAgain = startsAgain
     self.changes = changes
     self.position = position
     self.files = files
+    self.reportParts = reportParts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectChanges>) { sfmedir__v1__object_changes__init(c) }
@@ -579,6 +619,7 @@ public struct ObjectChanges: WireMessage, Equatable {
     try a.copy(&changes, &c.changes, &c.n_changes)
     try a.copy(&position, &c.position)
     try a.copy(&files, &c.files)
+    try a.copy(&reportParts, &c.report_parts, &c.n_report_parts)
   }
 }
 

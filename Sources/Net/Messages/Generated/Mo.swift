@@ -87,6 +87,44 @@ public struct DicomAttributes: WireMessage, Equatable {
   }
 }
 
+public struct AttributeValues: WireMessage, Equatable {
+  public var name: String = ""
+  public var values: [String] = []
+
+  public init() {}
+  public init(
+    name: String = "", values: [String] = []
+  ) {
+    self.name = name
+    self.values = values
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AttributeValues>) { sfmedir__v1__attribute_values__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AttributeValues, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&values, &c.values, &c.n_values)
+  }
+}
+
+public struct DerivedAttributes: WireMessage, Equatable {
+  public var attributes: [AttributeValues] = []
+  public var varies: Bool = false
+
+  public init() {}
+  public init(
+    attributes: [AttributeValues] = [], varies: Bool = false
+  ) {
+    self.attributes = attributes
+    self.varies = varies
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DerivedAttributes>) { sfmedir__v1__derived_attributes__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DerivedAttributes, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&attributes, &c.attributes, &c.n_attributes)
+    try a.copy(&varies, &c.varies)
+  }
+}
+
 public struct ObjectSummary: WireMessage, Equatable {
   public var common: FileMetadata?
   public var instanceNumbers: [UInt32] = []
@@ -265,11 +303,14 @@ public struct StoreHeader: WireMessage, Equatable {
   public var onlyIntact: Bool = false
   public var command: [UInt8] = []
   public var namesFormerPatient: Bool = false
+  public var bringsBack: Bool = false
+  public var beganAtMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
     fileName: String = "", fileBytes: UInt64 = 0, labels: [Label] = [], collection: String = "",
-    onlyIntact: Bool = false, command: [UInt8] = [], namesFormerPatient: Bool = false
+    onlyIntact: Bool = false, command: [UInt8] = [], namesFormerPatient: Bool = false,
+    bringsBack: Bool = false, beganAtMilliseconds: UInt64 = 0
   ) {
     self.fileName = fileName
     self.fileBytes = fileBytes
@@ -278,6 +319,8 @@ public struct StoreHeader: WireMessage, Equatable {
     self.onlyIntact = onlyIntact
     self.command = command
     self.namesFormerPatient = namesFormerPatient
+    self.bringsBack = bringsBack
+    self.beganAtMilliseconds = beganAtMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreHeader>) { sfmedir__v1__store_header__init(c) }
@@ -289,6 +332,8 @@ public struct StoreHeader: WireMessage, Equatable {
     try a.copy(&onlyIntact, &c.only_intact)
     try a.copy(&command, &c.command)
     try a.copy(&namesFormerPatient, &c.names_former_patient)
+    try a.copy(&bringsBack, &c.brings_back)
+    try a.copy(&beganAtMilliseconds, &c.began_at_milliseconds)
   }
 }
 
@@ -346,6 +391,7 @@ public struct StoreReply: WireMessage, Equatable {
   public var staysAtSite: String = ""
   public var removedIDs: [[UInt8]] = []
   public var withheld: Bool = false
+  public var droppedReason: String = ""
 
   public init() {}
   public init(
@@ -353,7 +399,8 @@ public struct StoreReply: WireMessage, Equatable {
     unpacked: Bool = false, fileID: [UInt8] = [], seriesID: [UInt8] = [], studyID: [UInt8] = [],
     patientID: [UInt8] = [], existed: Bool = false, sealedBytes: UInt64 = 0,
     shadowBytes: UInt64 = 0, metadata: FileMetadata? = nil, remarks: [PictureRemark] = [],
-    staysAtSite: String = "", removedIDs: [[UInt8]] = [], withheld: Bool = false
+    staysAtSite: String = "", removedIDs: [[UInt8]] = [], withheld: Bool = false,
+    droppedReason: String = ""
   ) {
     self.index = index
     self.innerPath = innerPath
@@ -372,6 +419,7 @@ public struct StoreReply: WireMessage, Equatable {
     self.staysAtSite = staysAtSite
     self.removedIDs = removedIDs
     self.withheld = withheld
+    self.droppedReason = droppedReason
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreReply>) { sfmedir__v1__store_reply__init(c) }
@@ -393,6 +441,7 @@ public struct StoreReply: WireMessage, Equatable {
     try a.copy(&staysAtSite, &c.stays_at_site)
     try a.copy(&removedIDs, &c.removed_ids, &c.n_removed_ids)
     try a.copy(&withheld, &c.withheld)
+    try a.copy(&droppedReason, &c.dropped_reason)
   }
 }
 
@@ -414,52 +463,94 @@ public struct CheckFilesRequest: WireMessage, Equatable {
 
 public struct CheckFilesReply: WireMessage, Equatable {
   public var files: [StoreReply] = []
+  public var timeMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    files: [StoreReply] = []
+    files: [StoreReply] = [], timeMilliseconds: UInt64 = 0
   ) {
     self.files = files
+    self.timeMilliseconds = timeMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckFilesReply>) { sfmedir__v1__check_files_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CheckFilesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&files, &c.files, &c.n_files)
+    try a.copy(&timeMilliseconds, &c.time_milliseconds)
+  }
+}
+
+public struct ListedStudy: WireMessage, Equatable {
+  public var studyUid: String = ""
+  public var date: String = ""
+  public var patient: PatientAlias?
+
+  public init() {}
+  public init(
+    studyUid: String = "", date: String = "", patient: PatientAlias? = nil
+  ) {
+    self.studyUid = studyUid
+    self.date = date
+    self.patient = patient
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedStudy>) { sfmedir__v1__listed_study__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListedStudy, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studyUid, &c.study_uid)
+    try a.copy(&date, &c.date)
+    try a.copy(&patient, &c.patient)
   }
 }
 
 public struct CheckInstancesRequest: WireMessage, Equatable {
   public var instanceUids: [String] = []
+  public var studyUid: String = ""
+  public var seriesUid: String = ""
+  public var studies: [ListedStudy] = []
 
   public init() {}
   public init(
-    instanceUids: [String] = []
+    instanceUids: [String] = [], studyUid: String = "", seriesUid: String = "",
+    studies: [ListedStudy] = []
   ) {
     self.instanceUids = instanceUids
+    self.studyUid = studyUid
+    self.seriesUid = seriesUid
+    self.studies = studies
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesRequest>) { sfmedir__v1__check_instances_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CheckInstancesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
+    try a.copy(&studyUid, &c.study_uid)
+    try a.copy(&seriesUid, &c.series_uid)
+    try a.copy(&studies, &c.studies, &c.n_studies)
   }
 }
 
 public struct CheckInstancesReply: WireMessage, Equatable {
   public var instances: [InstanceState] = []
   public var bucketLagMilliseconds: UInt64 = 0
+  public var removed: Bool = false
+  public var barredStudies: [StoreReply] = []
 
   public init() {}
   public init(
-    instances: [InstanceState] = [], bucketLagMilliseconds: UInt64 = 0
+    instances: [InstanceState] = [], bucketLagMilliseconds: UInt64 = 0, removed: Bool = false,
+    barredStudies: [StoreReply] = []
   ) {
     self.instances = instances
     self.bucketLagMilliseconds = bucketLagMilliseconds
+    self.removed = removed
+    self.barredStudies = barredStudies
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesReply>) { sfmedir__v1__check_instances_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CheckInstancesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&instances, &c.instances, &c.n_instances)
     try a.copy(&bucketLagMilliseconds, &c.bucket_lag_milliseconds)
+    try a.copy(&removed, &c.removed)
+    try a.copy(&barredStudies, &c.barred_studies, &c.n_barred_studies)
   }
 }
 
@@ -468,15 +559,18 @@ public struct InstanceState: WireMessage, Equatable {
   public var intact: Bool = false
   public var classUid: String = ""
   public var erased: Bool = false
+  public var removed: Bool = false
 
   public init() {}
   public init(
-    stored: Bool = false, intact: Bool = false, classUid: String = "", erased: Bool = false
+    stored: Bool = false, intact: Bool = false, classUid: String = "", erased: Bool = false,
+    removed: Bool = false
   ) {
     self.stored = stored
     self.intact = intact
     self.classUid = classUid
     self.erased = erased
+    self.removed = removed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__InstanceState>) { sfmedir__v1__instance_state__init(c) }
@@ -485,6 +579,7 @@ public struct InstanceState: WireMessage, Equatable {
     try a.copy(&intact, &c.intact)
     try a.copy(&classUid, &c.class_uid)
     try a.copy(&erased, &c.erased)
+    try a.copy(&removed, &c.removed)
   }
 }
 
@@ -762,16 +857,20 @@ public struct GetPatientsRequest: WireMessage, Equatable {
   public var after: [UInt8] = []
   public var limit: UInt32 = 0
   public var withCandidates: Bool = false
+  public var withoutStudies: Bool = false
+  public var ids: [[UInt8]] = []
 
   public init() {}
   public init(
     selection: Selection? = nil, after: [UInt8] = [], limit: UInt32 = 0,
-    withCandidates: Bool = false
+    withCandidates: Bool = false, withoutStudies: Bool = false, ids: [[UInt8]] = []
   ) {
     self.selection = selection
     self.after = after
     self.limit = limit
     self.withCandidates = withCandidates
+    self.withoutStudies = withoutStudies
+    self.ids = ids
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetPatientsRequest>) { sfmedir__v1__get_patients_request__init(c) }
@@ -796,6 +895,8 @@ public struct GetPatientsRequest: WireMessage, Equatable {
     try a.copy(&after, &c.after)
     try a.copy(&limit, &c.limit)
     try a.copy(&withCandidates, &c.with_candidates)
+    try a.copy(&withoutStudies, &c.without_studies)
+    try a.copy(&ids, &c.ids, &c.n_ids)
   }
 }
 
@@ -973,12 +1074,13 @@ public struct ListEntriesRequest: WireMessage, Equatable {
   public var target: SubjectTarget?
   public var withStoredLabels: Bool = false
   public var onlySubjects: Bool = false
+  public var longReport: Label?
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
     removed: Bool = false, target: SubjectTarget? = nil, withStoredLabels: Bool = false,
-    onlySubjects: Bool = false
+    onlySubjects: Bool = false, longReport: Label? = nil
   ) {
     self.after = after
     self.limit = limit
@@ -987,6 +1089,7 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     self.target = target
     self.withStoredLabels = withStoredLabels
     self.onlySubjects = onlySubjects
+    self.longReport = longReport
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesRequest>) { sfmedir__v1__list_entries_request__init(c) }
@@ -998,6 +1101,7 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     try a.copy(&target, &c.target)
     try a.copy(&withStoredLabels, &c.with_stored_labels)
     try a.copy(&onlySubjects, &c.only_subjects)
+    try a.copy(&longReport, &c.long_report)
   }
 }
 
@@ -1017,6 +1121,8 @@ public struct FileEntry: WireMessage, Equatable {
   public var studyID: [UInt8] = []
   public var patientID: [UInt8] = []
   public var namesFormerPatient: Bool = false
+  public var patient: PatientRecord?
+  public var attributes: [AttributeValues] = []
 
   public init() {}
   public init(
@@ -1024,7 +1130,8 @@ public struct FileEntry: WireMessage, Equatable {
     storedAtMilliseconds: UInt64 = 0, problem: String = "", collection: String = "",
     withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, position: [UInt8] = [],
     isUnreadable: Bool = false, seriesID: [UInt8] = [], studyID: [UInt8] = [],
-    patientID: [UInt8] = [], namesFormerPatient: Bool = false
+    patientID: [UInt8] = [], namesFormerPatient: Bool = false, patient: PatientRecord? = nil,
+    attributes: [AttributeValues] = []
   ) {
     self.fileID = fileID
     self.site = site
@@ -1041,6 +1148,8 @@ public struct FileEntry: WireMessage, Equatable {
     self.studyID = studyID
     self.patientID = patientID
     self.namesFormerPatient = namesFormerPatient
+    self.patient = patient
+    self.attributes = attributes
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileEntry>) { sfmedir__v1__file_entry__init(c) }
@@ -1060,6 +1169,8 @@ public struct FileEntry: WireMessage, Equatable {
     try a.copy(&studyID, &c.study_id)
     try a.copy(&patientID, &c.patient_id)
     try a.copy(&namesFormerPatient, &c.names_former_patient)
+    try a.copy(&patient, &c.patient)
+    try a.copy(&attributes, &c.attributes, &c.n_attributes)
   }
 }
 
@@ -1067,14 +1178,19 @@ public struct ListEntriesReply: WireMessage, Equatable {
   public var files: [FileEntry] = []
   public var more: Bool = false
   public var subjectIDs: [[UInt8]] = []
+  public var erasedPatients: [ErasedPatient] = []
+  public var reportText: String = ""
 
   public init() {}
   public init(
-    files: [FileEntry] = [], more: Bool = false, subjectIDs: [[UInt8]] = []
+    files: [FileEntry] = [], more: Bool = false, subjectIDs: [[UInt8]] = [],
+    erasedPatients: [ErasedPatient] = [], reportText: String = ""
   ) {
     self.files = files
     self.more = more
     self.subjectIDs = subjectIDs
+    self.erasedPatients = erasedPatients
+    self.reportText = reportText
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesReply>) { sfmedir__v1__list_entries_reply__init(c) }
@@ -1082,6 +1198,8 @@ public struct ListEntriesReply: WireMessage, Equatable {
     try a.copy(&files, &c.files, &c.n_files)
     try a.copy(&more, &c.more)
     try a.copy(&subjectIDs, &c.subject_ids, &c.n_subject_ids)
+    try a.copy(&erasedPatients, &c.erased_patients, &c.n_erased_patients)
+    try a.copy(&reportText, &c.report_text)
   }
 }
 
@@ -1144,6 +1262,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var heads: [HeadStatus] = []
   public var filesToRecode: UInt64 = 0
   public var encoderProblem: String = ""
+  public var seriesToDerive: UInt64 = 0
 
   public init() {}
   public init(
@@ -1152,7 +1271,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     problem: String = "", codeSpace: String = "", indexedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
-    filesToRecode: UInt64 = 0, encoderProblem: String = ""
+    filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0
   ) {
     self.node = node
     self.role = role
@@ -1173,6 +1292,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.heads = heads
     self.filesToRecode = filesToRecode
     self.encoderProblem = encoderProblem
+    self.seriesToDerive = seriesToDerive
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -1196,6 +1316,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&heads, &c.heads, &c.n_heads)
     try a.copy(&filesToRecode, &c.files_to_recode)
     try a.copy(&encoderProblem, &c.encoder_problem)
+    try a.copy(&seriesToDerive, &c.series_to_derive)
   }
 }
 

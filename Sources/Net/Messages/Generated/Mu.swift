@@ -2,6 +2,53 @@
 // swift-format-ignore-file
 public import CWire
 
+public struct OmissionReason: WireEnum {
+  public typealias Wire = Sfmedir__V1__OmissionReason
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = OmissionReason(rawValue: 0)
+  public static let withheld = OmissionReason(rawValue: 1)
+  public static let notPseudonymised = OmissionReason(rawValue: 2)
+  public static let pixels = OmissionReason(rawValue: 3)
+  public static let unreadable = OmissionReason(rawValue: 4)
+}
+
+public struct Omission: WireMessage, Equatable {
+  public var reason: OmissionReason = OmissionReason(rawValue: 0)
+  public var cause: String = ""
+  public var patientID: [UInt8] = []
+  public var studyID: [UInt8] = []
+  public var seriesID: [UInt8] = []
+  public var fileID: [UInt8] = []
+  public var files: UInt64 = 0
+
+  public init() {}
+  public init(
+    reason: OmissionReason = OmissionReason(rawValue: 0), cause: String = "",
+    patientID: [UInt8] = [], studyID: [UInt8] = [], seriesID: [UInt8] = [], fileID: [UInt8] = [],
+    files: UInt64 = 0
+  ) {
+    self.reason = reason
+    self.cause = cause
+    self.patientID = patientID
+    self.studyID = studyID
+    self.seriesID = seriesID
+    self.fileID = fileID
+    self.files = files
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Omission>) { sfmedir__v1__omission__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Omission, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reason, &c.reason)
+    try a.copy(&cause, &c.cause)
+    try a.copy(&patientID, &c.patient_id)
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&seriesID, &c.series_id)
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&files, &c.files)
+  }
+}
+
 public struct AgeRange: WireMessage, Equatable {
   public var least: UInt32 = 0
   public var most: UInt32 = 0
@@ -18,6 +65,44 @@ public struct AgeRange: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__AgeRange, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&least, &c.least)
     try a.copy(&most, &c.most)
+  }
+}
+
+public struct AttributeCondition: WireMessage, Equatable {
+  public var name: String = ""
+  public var values: [String] = []
+  public var admitsUncompared: Bool = false
+
+  public init() {}
+  public init(
+    name: String = "", values: [String] = [], admitsUncompared: Bool = false
+  ) {
+    self.name = name
+    self.values = values
+    self.admitsUncompared = admitsUncompared
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AttributeCondition>) { sfmedir__v1__attribute_condition__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AttributeCondition, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&values, &c.values, &c.n_values)
+    try a.copy(&admitsUncompared, &c.admits_uncompared)
+  }
+}
+
+public struct AttributeCoverage: WireMessage, Equatable {
+  public var uncomparedSeries: UInt64 = 0
+
+  public init() {}
+  public init(
+    uncomparedSeries: UInt64 = 0
+  ) {
+    self.uncomparedSeries = uncomparedSeries
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AttributeCoverage>) { sfmedir__v1__attribute_coverage__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AttributeCoverage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&uncomparedSeries, &c.uncompared_series)
   }
 }
 
@@ -40,6 +125,7 @@ public struct SeriesFilter: WireMessage, Equatable {
   public var fragments: [String] = []
   public var ids: [[UInt8]] = []
   public var find: String = ""
+  public var attributes: [AttributeCondition] = []
 
   public init() {}
   public init(
@@ -47,7 +133,8 @@ public struct SeriesFilter: WireMessage, Equatable {
     sexes: [String] = [], sites: [String] = [], collections: [String] = [], patients: [String] = [],
     names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil, since: UInt32 = 0,
     until: UInt32 = 0, text: String = "", consented: Bool = false, searchable: Bool = false,
-    fragments: [String] = [], ids: [[UInt8]] = [], find: String = ""
+    fragments: [String] = [], ids: [[UInt8]] = [], find: String = "",
+    attributes: [AttributeCondition] = []
   ) {
     self.modalities = modalities
     self.planes = planes
@@ -67,6 +154,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     self.fragments = fragments
     self.ids = ids
     self.find = find
+    self.attributes = attributes
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
@@ -89,6 +177,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     try a.copy(&fragments, &c.fragments, &c.n_fragments)
     try a.copy(&ids, &c.ids, &c.n_ids)
     try a.copy(&find, &c.find)
+    try a.copy(&attributes, &c.attributes, &c.n_attributes)
   }
 }
 
@@ -204,6 +293,16 @@ public struct SeriesEntry: WireMessage, Equatable {
   }
 }
 
+public struct Purpose: WireEnum {
+  public typealias Wire = Sfmedir__V1__Purpose
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = Purpose(rawValue: 0)
+  public static let care = Purpose(rawValue: 1)
+  public static let browsing = Purpose(rawValue: 2)
+  public static let research = Purpose(rawValue: 3)
+}
+
 public struct ListSeriesRequest: WireMessage, Equatable {
   public var filter: SeriesFilter?
   public var limit: UInt32 = 0
@@ -215,13 +314,16 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var recent: Bool = false
   public var withFeatures: Bool = false
   public var pseudonymised: Bool = false
+  public var purpose: Purpose = Purpose(rawValue: 0)
+  public var withOmissions: Bool = false
 
   public init() {}
   public init(
     filter: SeriesFilter? = nil, limit: UInt32 = 0, withFiles: Bool = false,
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
     ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
-    pseudonymised: Bool = false
+    pseudonymised: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
+    withOmissions: Bool = false
   ) {
     self.filter = filter
     self.limit = limit
@@ -233,6 +335,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.recent = recent
     self.withFeatures = withFeatures
     self.pseudonymised = pseudonymised
+    self.purpose = purpose
+    self.withOmissions = withOmissions
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -247,6 +351,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&recent, &c.recent)
     try a.copy(&withFeatures, &c.with_features)
     try a.copy(&pseudonymised, &c.pseudonymised)
+    try a.copy(&purpose, &c.purpose)
+    try a.copy(&withOmissions, &c.with_omissions)
   }
 }
 
@@ -294,11 +400,14 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public var listed: SubjectCounts?
   public var asOfMilliseconds: UInt64 = 0
   public var omittedFiles: UInt64 = 0
+  public var omissions: [Omission] = []
+  public var coverage: AttributeCoverage?
 
   public init() {}
   public init(
     items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
-    listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0
+    listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0,
+    omissions: [Omission] = [], coverage: AttributeCoverage? = nil
   ) {
     self.items = items
     self.next = next
@@ -306,6 +415,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     self.listed = listed
     self.asOfMilliseconds = asOfMilliseconds
     self.omittedFiles = omittedFiles
+    self.omissions = omissions
+    self.coverage = coverage
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
@@ -316,6 +427,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     try a.copy(&listed, &c.listed)
     try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
     try a.copy(&omittedFiles, &c.omitted_files)
+    try a.copy(&omissions, &c.omissions, &c.n_omissions)
+    try a.copy(&coverage, &c.coverage)
   }
 }
 
@@ -385,6 +498,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
   public var otherPatients: Bool = false
   public var like: [QueryExample] = []
   public var unlike: [QueryExample] = []
+  public var purpose: Purpose = Purpose(rawValue: 0)
 
   public init() {}
   public init(
@@ -393,7 +507,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     everySeries: Bool = false, filter: SeriesFilter? = nil, anyKind: Bool = false,
     stored: Stored? = nil, frameNumber: UInt32 = 0, withPreviews: Bool = false,
     robust: Bool = false, withoutHead: Bool = false, head: String = "", otherPatients: Bool = false,
-    like: [QueryExample] = [], unlike: [QueryExample] = []
+    like: [QueryExample] = [], unlike: [QueryExample] = [], purpose: Purpose = Purpose(rawValue: 0)
   ) {
     self.count = count
     self.withFiles = withFiles
@@ -413,6 +527,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     self.otherPatients = otherPatients
     self.like = like
     self.unlike = unlike
+    self.purpose = purpose
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryImagesHeader>) { sfmedir__v1__query_images_header__init(c) }
@@ -455,6 +570,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     try a.copy(&otherPatients, &c.other_patients)
     try a.copy(&like, &c.like, &c.n_like)
     try a.copy(&unlike, &c.unlike, &c.n_unlike)
+    try a.copy(&purpose, &c.purpose)
   }
 }
 
@@ -474,6 +590,7 @@ public struct QuerySummary: WireMessage, Equatable {
   public var fileID: [UInt8] = []
   public var filesToRecode: UInt64 = 0
   public var asOfMilliseconds: UInt64 = 0
+  public var coverage: AttributeCoverage?
 
   public init() {}
   public init(
@@ -481,7 +598,7 @@ public struct QuerySummary: WireMessage, Equatable {
     filesToEmbed: UInt64 = 0, rankedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
     query: FileMetadata? = nil, preview: Preview? = nil, encoder: String = "", fileID: [UInt8] = [],
-    filesToRecode: UInt64 = 0, asOfMilliseconds: UInt64 = 0
+    filesToRecode: UInt64 = 0, asOfMilliseconds: UInt64 = 0, coverage: AttributeCoverage? = nil
   ) {
     self.byCode = byCode
     self.remarks = remarks
@@ -498,6 +615,7 @@ public struct QuerySummary: WireMessage, Equatable {
     self.fileID = fileID
     self.filesToRecode = filesToRecode
     self.asOfMilliseconds = asOfMilliseconds
+    self.coverage = coverage
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
@@ -517,6 +635,7 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&fileID, &c.file_id)
     try a.copy(&filesToRecode, &c.files_to_recode)
     try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
+    try a.copy(&coverage, &c.coverage)
   }
 }
 
@@ -650,11 +769,13 @@ public struct GetFileRequest: WireMessage, Equatable {
   public var uncompressed: Bool = false
   public var recent: Bool = false
   public var pseudonymised: Bool = false
+  public var purpose: Purpose = Purpose(rawValue: 0)
 
   public init() {}
   public init(
     fileID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
-    uncompressed: Bool = false, recent: Bool = false, pseudonymised: Bool = false
+    uncompressed: Bool = false, recent: Bool = false, pseudonymised: Bool = false,
+    purpose: Purpose = Purpose(rawValue: 0)
   ) {
     self.fileID = fileID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
@@ -662,6 +783,7 @@ public struct GetFileRequest: WireMessage, Equatable {
     self.uncompressed = uncompressed
     self.recent = recent
     self.pseudonymised = pseudonymised
+    self.purpose = purpose
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileRequest>) { sfmedir__v1__get_file_request__init(c) }
@@ -672,6 +794,7 @@ public struct GetFileRequest: WireMessage, Equatable {
     try a.copy(&uncompressed, &c.uncompressed)
     try a.copy(&recent, &c.recent)
     try a.copy(&pseudonymised, &c.pseudonymised)
+    try a.copy(&purpose, &c.purpose)
   }
 }
 

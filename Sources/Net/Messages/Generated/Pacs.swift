@@ -27,6 +27,25 @@ public struct SpooledObject: WireMessage, Equatable {
   }
 }
 
+public struct DroppedCount: WireMessage, Equatable {
+  public var reasonName: String = ""
+  public var objects: UInt64 = 0
+
+  public init() {}
+  public init(
+    reasonName: String = "", objects: UInt64 = 0
+  ) {
+    self.reasonName = reasonName
+    self.objects = objects
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DroppedCount>) { sfmedir__v1__dropped_count__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DroppedCount, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reasonName, &c.reason_name)
+    try a.copy(&objects, &c.objects)
+  }
+}
+
 public struct GatewayStatusReply: WireMessage, Equatable {
   public var node: String = ""
   public var title: String = ""
@@ -45,6 +64,8 @@ public struct GatewayStatusReply: WireMessage, Equatable {
   public var problems: [String] = []
   public var waiting: [SpooledObject] = []
   public var droppedObjects: UInt64 = 0
+  public var droppedCounts: [DroppedCount] = []
+  public var dropped: [SpooledObject] = []
 
   public init() {}
   public init(
@@ -53,7 +74,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     spoolBytes: UInt64 = 0, quotaBytes: UInt64 = 0, refusedObjects: UInt64 = 0,
     refused: [SpooledObject] = [], receivedObjects: UInt64 = 0, storedObjects: UInt64 = 0,
     answers: UInt64 = 0, problems: [String] = [], waiting: [SpooledObject] = [],
-    droppedObjects: UInt64 = 0
+    droppedObjects: UInt64 = 0, droppedCounts: [DroppedCount] = [], dropped: [SpooledObject] = []
   ) {
     self.node = node
     self.title = title
@@ -72,6 +93,8 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     self.problems = problems
     self.waiting = waiting
     self.droppedObjects = droppedObjects
+    self.droppedCounts = droppedCounts
+    self.dropped = dropped
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GatewayStatusReply>) { sfmedir__v1__gateway_status_reply__init(c) }
@@ -93,6 +116,8 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     try a.copy(&problems, &c.problems, &c.n_problems)
     try a.copy(&waiting, &c.waiting, &c.n_waiting)
     try a.copy(&droppedObjects, &c.dropped_objects)
+    try a.copy(&droppedCounts, &c.dropped_counts, &c.n_dropped_counts)
+    try a.copy(&dropped, &c.dropped, &c.n_dropped)
   }
 }
 
@@ -159,11 +184,13 @@ public struct SyncedInstances: WireMessage, Equatable {
   public var problem: String = ""
   public var isCut: Bool = false
   public var erased: UInt32 = 0
+  public var removed: UInt32 = 0
 
   public init() {}
   public init(
     studyUid: String = "", instances: UInt32 = 0, missing: UInt32 = 0, fetched: UInt32 = 0,
-    instanceUids: [String] = [], problem: String = "", isCut: Bool = false, erased: UInt32 = 0
+    instanceUids: [String] = [], problem: String = "", isCut: Bool = false, erased: UInt32 = 0,
+    removed: UInt32 = 0
   ) {
     self.studyUid = studyUid
     self.instances = instances
@@ -173,6 +200,7 @@ public struct SyncedInstances: WireMessage, Equatable {
     self.problem = problem
     self.isCut = isCut
     self.erased = erased
+    self.removed = removed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SyncedInstances>) { sfmedir__v1__synced_instances__init(c) }
@@ -185,6 +213,7 @@ public struct SyncedInstances: WireMessage, Equatable {
     try a.copy(&problem, &c.problem)
     try a.copy(&isCut, &c.is_cut)
     try a.copy(&erased, &c.erased)
+    try a.copy(&removed, &c.removed)
   }
 }
 

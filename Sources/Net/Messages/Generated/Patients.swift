@@ -43,6 +43,7 @@ public struct DoubtReason: WireEnum {
   public static let otherPatientIDs = DoubtReason(rawValue: 2)
   public static let sameName = DoubtReason(rawValue: 3)
   public static let mixed = DoubtReason(rawValue: 4)
+  public static let corrected = DoubtReason(rawValue: 5)
 }
 
 public struct PatientDoubt: WireMessage, Equatable {
@@ -73,16 +74,18 @@ public struct PatientRecord: WireMessage, Equatable {
   public var doubts: [PatientDoubt] = []
   public var strangers: [[UInt8]] = []
   public var mergedInto: [UInt8] = []
+  public var formerIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     aliases: [PatientAlias] = [], doubts: [PatientDoubt] = [], strangers: [[UInt8]] = [],
-    mergedInto: [UInt8] = []
+    mergedInto: [UInt8] = [], formerIDs: [[UInt8]] = []
   ) {
     self.aliases = aliases
     self.doubts = doubts
     self.strangers = strangers
     self.mergedInto = mergedInto
+    self.formerIDs = formerIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientRecord>) { sfmedir__v1__patient_record__init(c) }
@@ -91,6 +94,7 @@ public struct PatientRecord: WireMessage, Equatable {
     try a.copy(&doubts, &c.doubts, &c.n_doubts)
     try a.copy(&strangers, &c.strangers, &c.n_strangers)
     try a.copy(&mergedInto, &c.merged_into)
+    try a.copy(&formerIDs, &c.former_ids, &c.n_former_ids)
   }
 }
 
@@ -102,11 +106,13 @@ public struct PatientStudy: WireMessage, Equatable {
   public var modalities: [String] = []
   public var counts: SubjectCounts?
   public var stated: PatientAlias?
+  public var namedIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     studyID: [UInt8] = [], date: String = "", description: String = "", accession: String = "",
-    modalities: [String] = [], counts: SubjectCounts? = nil, stated: PatientAlias? = nil
+    modalities: [String] = [], counts: SubjectCounts? = nil, stated: PatientAlias? = nil,
+    namedIDs: [[UInt8]] = []
   ) {
     self.studyID = studyID
     self.date = date
@@ -115,6 +121,7 @@ public struct PatientStudy: WireMessage, Equatable {
     self.modalities = modalities
     self.counts = counts
     self.stated = stated
+    self.namedIDs = namedIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientStudy>) { sfmedir__v1__patient_study__init(c) }
@@ -126,6 +133,7 @@ public struct PatientStudy: WireMessage, Equatable {
     try a.copy(&modalities, &c.modalities, &c.n_modalities)
     try a.copy(&counts, &c.counts)
     try a.copy(&stated, &c.stated)
+    try a.copy(&namedIDs, &c.named_ids, &c.n_named_ids)
   }
 }
 

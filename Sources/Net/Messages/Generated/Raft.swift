@@ -119,16 +119,20 @@ public struct EraseFiles: WireMessage, Equatable {
   public var removedUntilMilliseconds: UInt64 = 0
   public var order: ErasureOrder?
   public var forgetsLists: Bool = false
+  public var isRepeated: Bool = false
+  public var endsRestore: Bool = false
 
   public init() {}
   public init(
     fileIDs: [[UInt8]] = [], removedUntilMilliseconds: UInt64 = 0, order: ErasureOrder? = nil,
-    forgetsLists: Bool = false
+    forgetsLists: Bool = false, isRepeated: Bool = false, endsRestore: Bool = false
   ) {
     self.fileIDs = fileIDs
     self.removedUntilMilliseconds = removedUntilMilliseconds
     self.order = order
     self.forgetsLists = forgetsLists
+    self.isRepeated = isRepeated
+    self.endsRestore = endsRestore
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EraseFiles>) { sfmedir__v1__erase_files__init(c) }
@@ -137,6 +141,8 @@ public struct EraseFiles: WireMessage, Equatable {
     try a.copy(&removedUntilMilliseconds, &c.removed_until_milliseconds)
     try a.copy(&order, &c.order)
     try a.copy(&forgetsLists, &c.forgets_lists)
+    try a.copy(&isRepeated, &c.is_repeated)
+    try a.copy(&endsRestore, &c.ends_restore)
   }
 }
 
@@ -502,6 +508,7 @@ public struct LogCommand: WireMessage, Equatable {
     case setCodes(SetCodes)
     case tick(Tick)
     case keepAudit(KeepAudit)
+    case keepObjections(CommitRows)
   }
 
   public var command: Command?
@@ -589,6 +596,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .keepAudit(let v):
         c.command_case.rawValue = 40
         c.keep_audit = v.wire(in: a)
+      case .keepObjections(let v):
+        c.command_case.rawValue = 50
+        c.keep_objections = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -614,6 +624,7 @@ public struct LogCommand: WireMessage, Equatable {
       case 25: command = .setCodes(try .init(wire: c.set_codes, in: a))
       case 26: command = .tick(try .init(wire: c.tick, in: a))
       case 40: command = .keepAudit(try .init(wire: c.keep_audit, in: a))
+      case 50: command = .keepObjections(try .init(wire: c.keep_objections, in: a))
       default: break
       }
     }

@@ -69,6 +69,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case unusableLabels = "UnusableLabels"
   /// a filter is too long, has an empty range, or has a text without words
   case unusableFilter = "UnusableFilter"
+  /// a filter asks for what the caller's index does not have
+  case unanswerableFilter = "UnanswerableFilter"
   /// an id, a UID or an accession number may belong to several people, or to another one than stated
   case severalPatients = "SeveralPatients"
   /// no stored series has the UID of the query
@@ -141,10 +143,16 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case instanceExists = "InstanceExists"
   /// a stored file has this instance UID, but other content
   case instanceConflict = "InstanceConflict"
+  /// a newer version of this instance has taken the place of this one
+  case instanceReplaced = "InstanceReplaced"
+  /// a person has removed this file, its series or its study
+  case instanceRemoved = "InstanceRemoved"
   /// a rejection note names this instance
   case instanceRejected = "InstanceRejected"
   /// officers have erased this file or instance
   case instanceErased = "InstanceErased"
+  /// the study may be one of an erased patient
+  case erasureInDoubt = "ErasureInDoubt"
   /// the DICOM object is cut off or cannot be decoded
   case damagedObject = "DamagedObject"
   /// the pixels cannot be returned without compression
@@ -456,6 +464,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noPicture: .invalidArgument
     case .unusableLabels: .invalidArgument
     case .unusableFilter: .invalidArgument
+    case .unanswerableFilter: .invalidArgument
     case .severalPatients: .invalidArgument
     case .noSuchSeries: .notFound
     case .noSuchQuery: .notFound
@@ -492,8 +501,11 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .ownAnswer: .invalidArgument
     case .instanceExists: .failedPrecondition
     case .instanceConflict: .invalidArgument
+    case .instanceReplaced: .failedPrecondition
+    case .instanceRemoved: .failedPrecondition
     case .instanceRejected: .failedPrecondition
     case .instanceErased: .failedPrecondition
+    case .erasureInDoubt: .failedPrecondition
     case .damagedObject: .invalidArgument
     case .cannotConvert: .failedPrecondition
     case .placeholderId: .invalidArgument
@@ -678,6 +690,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noSuchHead: "'sfmedir status' lists what the search has learned from labels"
     case .quotaChanged: "repeat the command"
     case .storedWithSeries: "move the whole series: 'sfmedir admin collection move' takes its id"
+    case .erasureInDoubt: "officers decide: 'sfmedir help admin erasure' says how"
     case .placeholderId: "name the study instead, or give it the label 'patient'"
     case .pacsFailed: "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"
     case .pacsDiffers: "compare both copies; the original here is unchanged. Many archives keep their first copy of an instance"

@@ -320,15 +320,18 @@ public struct PurgeRound: WireMessage, Equatable {
   public var logIndex: UInt64 = 0
   public var sites: [SitePurge] = []
   public var wholeRound: UInt64 = 0
+  public var destroyingRound: UInt64 = 0
 
   public init() {}
   public init(
-    number: UInt64 = 0, logIndex: UInt64 = 0, sites: [SitePurge] = [], wholeRound: UInt64 = 0
+    number: UInt64 = 0, logIndex: UInt64 = 0, sites: [SitePurge] = [], wholeRound: UInt64 = 0,
+    destroyingRound: UInt64 = 0
   ) {
     self.number = number
     self.logIndex = logIndex
     self.sites = sites
     self.wholeRound = wholeRound
+    self.destroyingRound = destroyingRound
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PurgeRound>) { sfmedir__v1__purge_round__init(c) }
@@ -337,6 +340,7 @@ public struct PurgeRound: WireMessage, Equatable {
     try a.copy(&logIndex, &c.log_index)
     try a.copy(&sites, &c.sites, &c.n_sites)
     try a.copy(&wholeRound, &c.whole_round)
+    try a.copy(&destroyingRound, &c.destroying_round)
   }
 }
 
@@ -488,6 +492,32 @@ public struct ParticipantKey: WireMessage, Equatable {
   }
 }
 
+public struct ErasedPatient: WireMessage, Equatable {
+  public var patientID: [UInt8] = []
+  public var studyIDs: [[UInt8]] = []
+  public var tokens: [[UInt8]] = []
+  public var formerObjects: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    patientID: [UInt8] = [], studyIDs: [[UInt8]] = [], tokens: [[UInt8]] = [],
+    formerObjects: [[UInt8]] = []
+  ) {
+    self.patientID = patientID
+    self.studyIDs = studyIDs
+    self.tokens = tokens
+    self.formerObjects = formerObjects
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasedPatient>) { sfmedir__v1__erased_patient__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ErasedPatient, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&patientID, &c.patient_id)
+    try a.copy(&studyIDs, &c.study_ids, &c.n_study_ids)
+    try a.copy(&tokens, &c.tokens, &c.n_tokens)
+    try a.copy(&formerObjects, &c.former_objects, &c.n_former_objects)
+  }
+}
+
 public struct ErasureOrder: WireMessage, Equatable {
   public var number: UInt64 = 0
   public var site: String = ""
@@ -497,12 +527,16 @@ public struct ErasureOrder: WireMessage, Equatable {
   public var orderedAtMilliseconds: UInt64 = 0
   public var signers: String = ""
   public var signature: [UInt8] = []
+  public var patients: [ErasedPatient] = []
+  public var lifts: UInt64 = 0
+  public var admittedStudies: [[UInt8]] = []
 
   public init() {}
   public init(
     number: UInt64 = 0, site: String = "", subjectIDs: [[UInt8]] = [], wholeSite: Bool = false,
     unknownShadows: Bool = false, orderedAtMilliseconds: UInt64 = 0, signers: String = "",
-    signature: [UInt8] = []
+    signature: [UInt8] = [], patients: [ErasedPatient] = [], lifts: UInt64 = 0,
+    admittedStudies: [[UInt8]] = []
   ) {
     self.number = number
     self.site = site
@@ -512,6 +546,9 @@ public struct ErasureOrder: WireMessage, Equatable {
     self.orderedAtMilliseconds = orderedAtMilliseconds
     self.signers = signers
     self.signature = signature
+    self.patients = patients
+    self.lifts = lifts
+    self.admittedStudies = admittedStudies
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOrder>) { sfmedir__v1__erasure_order__init(c) }
@@ -524,6 +561,9 @@ public struct ErasureOrder: WireMessage, Equatable {
     try a.copy(&orderedAtMilliseconds, &c.ordered_at_milliseconds)
     try a.copy(&signers, &c.signers)
     try a.copy(&signature, &c.signature)
+    try a.copy(&patients, &c.patients, &c.n_patients)
+    try a.copy(&lifts, &c.lifts)
+    try a.copy(&admittedStudies, &c.admitted_studies, &c.n_admitted_studies)
   }
 }
 
@@ -571,6 +611,8 @@ public struct ErasureOutcome: WireMessage, Equatable {
   public var movedStudies: [[UInt8]] = []
   public var generation: UInt32 = 0
   public var lockDays: UInt32 = 0
+  public var isRefused: Bool = false
+  public var keepsTombstones: Bool = false
 
   public init() {}
   public init(
@@ -578,7 +620,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
     awaitedSlaves: [String] = [], awaitedObjects: [[UInt8]] = [], unknownShadows: UInt64 = 0,
     stage: ErasureStage = ErasureStage(rawValue: 0), undoDays: UInt32 = 0,
     deletions: [SlaveDeletion] = [], movedStudies: [[UInt8]] = [], generation: UInt32 = 0,
-    lockDays: UInt32 = 0
+    lockDays: UInt32 = 0, isRefused: Bool = false, keepsTombstones: Bool = false
   ) {
     self.number = number
     self.erasedFiles = erasedFiles
@@ -592,6 +634,8 @@ public struct ErasureOutcome: WireMessage, Equatable {
     self.movedStudies = movedStudies
     self.generation = generation
     self.lockDays = lockDays
+    self.isRefused = isRefused
+    self.keepsTombstones = keepsTombstones
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOutcome>) { sfmedir__v1__erasure_outcome__init(c) }
@@ -608,6 +652,8 @@ public struct ErasureOutcome: WireMessage, Equatable {
     try a.copy(&movedStudies, &c.moved_studies, &c.n_moved_studies)
     try a.copy(&generation, &c.generation)
     try a.copy(&lockDays, &c.lock_days)
+    try a.copy(&isRefused, &c.is_refused)
+    try a.copy(&keepsTombstones, &c.keeps_tombstones)
   }
 }
 
