@@ -1,3 +1,4 @@
+import Cases
 import ImageTestSupport
 import Messages
 import TestScheduling
