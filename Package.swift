@@ -210,7 +210,7 @@ package.targets += layer(
 package.targets += layer(
   "Site",
   .target(name: "Cases", dependencies: ["Base", "Dicom", "Imaging", "Messages", "RPC"]),
-  .target(name: "SiteRules", dependencies: ["Base", "Dicom", "Messages", "Words"]),
+  .target(name: "SiteRules", dependencies: ["Base", "Dicom", "Messages", "RPC", "Words"]),
   .target(name: "SiteClient", dependencies: ["Base", "Cases", "Dicom", "DicomWeb", "Enrollment",
     "ImagePipeline", "Messages", "RPC"]),
   .target(name: "ImagePipeline", dependencies: ["Base", "Cases", "DeepHash", "Dicom", "Enrollment",

@@ -80,7 +80,7 @@ package final class ArchiveExport {
     var row = CaseSummary(SeriesEntry())
     let lost = try await walk.forEachFile(of: patient, at: site) { file in
       var entry = file.entry
-      entry.namesFormerPatient = naming?.namesFormerPatient(entry) == true
+      entry.namesFormerPatient = file.view.namesFormerPatient(by: naming)
       let isFirst = entry.seriesID != row.file.seriesID
       if isFirst {
         var central = entry

@@ -13,6 +13,7 @@ struct FileWalk {
     var entry: FileEntry
     /// The Patient ID of the file's study.
     let patient: String
+    let view: CaseView
     fileprivate let opened: OpenedFile
     fileprivate let source: SealedSource
 
@@ -148,7 +149,7 @@ struct FileWalk {
     entry.metadata = opened.metadata
     entry.metadata?.labels = view.exportedLabels(of: opened.id)
     let offset = object.contentOffset(ofFile: file.number)
-    return File(entry: entry, patient: Self.patient(of: view), opened: opened) {
+    return File(entry: entry, patient: Self.patient(of: view), view: view, opened: opened) {
       shadows.reader(of: offset + $0.lowerBound..<offset + $0.upperBound)
     }
   }

@@ -1,5 +1,5 @@
-/// The identity of a patient within a site: the Patient ID and the birth date
-/// (docs/design/studies.md#patients).
+/// The values from which a patient's usual id and pseudonym are derived: the Patient ID and the
+/// birth date (docs/formats/ids.md).
 ///
 /// The issuer of the id does not count, because a PACS adds it to some copies only. The birth date
 /// separates people who have the same id.

@@ -172,6 +172,12 @@ public final class ImageOwner: Sendable {
         try await call.send(Objections(patients: patients))
       }
     }
+    router.streaming(ImageOwnerMethods.getPatients) { [self] call in
+      try await admitted(call.context) { try await PatientReports.answer(call, at: self) }
+    }
+    router.unary(ImageOwnerMethods.changePatients) { [self] request, context in
+      try await admitted(context) { try await PatientActs.answer(request, at: self, context) }
+    }
     router.streaming(ImageOwnerMethods.history) { [self] call in
       try await admitted(call.context) { try await HistoryReport.answer(call, at: self) }
     }
@@ -214,12 +220,7 @@ public final class ImageOwner: Sendable {
       case .failure(let error): throw error
       }
     }
-    var page = try await listing.page(request, of: names, at: identity.site, context)
-    guard request.withStoredLabels else { return page }
-    for (at, file) in page.files.enumerated() {
-      page.files[at].namesFormerPatient = try naming.namesFormerPatient(file)
-    }
-    return page
+    return try await listing.page(request, of: names, at: identity.site, context)
   }
 
   /// Derives the site's ids and tokens. The id secret is never rotated, so its keys are derived

@@ -234,6 +234,10 @@ package struct RecordReader: StateTable {
       where try names.matches(of: id).contains(where: { try entry($0.objectID) != nil }) {
         found[site, default: []].insert(id)
       }
+      guard site == audience.site else { continue }
+      for id in try typedRowIndex(of: site).formerPatients(startingWith: prefix) {
+        found[site, default: []].insert(id)
+      }
     }
     return (audience.site.flatMap { found[$0] } ?? Set(found.values.joined())).inOrder
   }

@@ -132,16 +132,19 @@ public struct FileListing: Sendable {
   public func entries(of record: ObjectRecord, withStoredLabels: Bool = false) async throws
     -> [FileEntry]
   {
+    let naming = withStoredLabels ? try? SiteNaming(site: record.site, keys: keys.ring) : nil
     let view: CaseView
     do { view = try await CaseView(record, keys: keys) } catch {
       return record.files.map { FileEntry(of: $0, in: record, problem: "\(error)") }
     }
     return try await compute(sizeBytes: record.files.count << 14) {
-      record.files.map { file in
+      let isFormer = withStoredLabels && view.namesFormerPatient(by: naming)
+      return record.files.map { file in
         var entry = view.entry(of: file)
         if withStoredLabels {
           entry.metadata?.labels = view.exportedLabels(of: FileID(file.fileID))
         }
+        entry.namesFormerPatient = isFormer
         return entry
       }
     }

@@ -2,35 +2,52 @@ import Dicom
 import Messages
 import Words
 
-/// What a file or a report says about its patient (docs/design/studies.md#one-person). A value that
-/// is missing or a placeholder is empty, and contradicts nothing.
+/// What a file or a report says about its patient (docs/design/patients.md#comparing-values). A
+/// value that is missing or a placeholder is empty, and contradicts nothing.
 public struct PatientTraits: Hashable, Sendable {
   public var id = ""
   public var issuer = ""
   public let birthDate: String
-  private let sex: String
+  let sex: String
   /// The words of the family name and the given name, for each script in which the name is stated.
   private let names: [Set<String>]
+  /// Whether the name is one for an emergency patient whom nobody knows, such as John Doe.
+  public let isUnidentified: Bool
+  /// Whether the name is one for a newborn, which twins can share.
+  let isOfNewborn: Bool
 
   public init(name: String, birthDate: String, sex: String) {
     self.birthDate = Patient.birthDate(from: birthDate)
     self.sex = ["F", "M"].first { $0 == sex.uppercased() } ?? ""
-    names = name.split(separator: "=").map(Self.words).filter { !$0.isEmpty }
-  }
-
-  public init(_ dicom: DicomAttributes) {
-    self.init(name: dicom.patientName, birthDate: dicom.birthDate, sex: dicom.sex)
-    id = Patient.id(from: dicom.patientID)
+    let scripts = name.split(separator: "=").map(Self.words).filter { !$0.isEmpty }
+    isUnidentified = scripts.contains { Placeholders.isForEmergency(name: $0) }
+    isOfNewborn = scripts.contains(where: Placeholders.isForNewborn)
+    // Devices without umlauts write Mueller for Müller.
+    names = scripts.map { words in
+      Set(
+        words.map {
+          $0.replacing("ae", with: "a").replacing("oe", with: "o").replacing("ue", with: "u")
+        })
+    }
   }
 
   public init(_ alias: PatientAlias) {
     self.init(name: alias.name, birthDate: alias.birthDate, sex: alias.sex)
-    id = Patient.id(from: alias.id)
+    id = Self.id(from: alias.id)
     issuer = alias.issuer
+  }
+
+  /// Returns a Patient ID without surrounding spaces, or an empty text if it names no person.
+  public static func id(from text: String) -> String {
+    let id = Patient.id(from: text)
+    return Placeholders.isForEmergency(id: id) ? "" : id
   }
 
   /// The name in a form that is equal for its usual spellings; empty if it is unknown.
   public var nameKey: String { names.first?.sorted().joined(separator: " ") ?? "" }
+
+  /// The issuer in a form that is equal for its usual spellings; empty if it is unknown.
+  public var issuerKey: String { Patient.id(from: issuer).uppercased() }
 
   /// The number of known values among name, birth date and sex.
   public var knownCount: Int { [names.isEmpty, birthDate.isEmpty, sex.isEmpty].count { !$0 } }
@@ -39,26 +56,36 @@ public struct PatientTraits: Hashable, Sendable {
   ///
   /// - Parameter isStrict: whether another id or issuer counts although name and birth date agree.
   public func difference(from other: Self, isStrict: Bool) -> String? {
-    func differ(_ value: KeyPath<Self, String>) -> Bool {
-      let values = [self[keyPath: value], other[keyPath: value]]
-      return !values.contains("") && values[0] != values[1]
-    }
-    if differ(\.birthDate) { return "birth dates" }
-    if !names.isEmpty, !other.names.isEmpty, !hasName(of: other) { return "names" }
-    if differ(\.sex) { return "sexes" }
+    if let personal = personalDifferences(from: other).first { return personal }
     if !isStrict, isConfirmed(by: other) { return nil }
-    if differ(\.id) { return "Patient IDs" }
-    let issuers = [issuer, other.issuer].map { Patient.id(from: $0).uppercased() }
-    return issuers.contains("") || issuers[0] == issuers[1] ? nil : "issuers of the Patient ID"
+    if differs(in: \.id, from: other) { return "Patient IDs" }
+    return differs(in: \.issuerKey, from: other) ? "issuers of the Patient ID" : nil
   }
 
   /// Whether both state a name and a birth date, and these agree.
-  public func isConfirmed(by other: Self) -> Bool {
-    !birthDate.isEmpty && birthDate == other.birthDate && hasName(of: other)
+  public func isConfirmed(by other: Self) -> Bool { hasBirthDate(of: other) && hasName(of: other) }
+
+  /// Returns those of birth date, name and sex that contradict each other.
+  func personalDifferences(from other: Self) -> [String] {
+    let isOtherName = !names.isEmpty && !other.names.isEmpty && !hasName(of: other)
+    return (differs(in: \.birthDate, from: other) ? ["birth dates"] : [])
+      + (isOtherName ? ["names"] : []) + (differs(in: \.sex, from: other) ? ["sexes"] : [])
   }
 
-  /// Whether the names agree. One of them may lack words, or have initials.
-  private func hasName(of other: Self) -> Bool {
+  func differs(in value: KeyPath<Self, String>, from other: Self) -> Bool {
+    let values = [self[keyPath: value], other[keyPath: value]]
+    return !values.contains("") && values[0] != values[1]
+  }
+
+  /// Whether both state the same Patient ID, and not under different issuers.
+  func hasID(of other: Self) -> Bool {
+    !id.isEmpty && id == other.id && !differs(in: \.issuerKey, from: other)
+  }
+
+  func hasBirthDate(of other: Self) -> Bool { !birthDate.isEmpty && birthDate == other.birthDate }
+
+  /// Whether both state a name, and these agree. One of them may lack words, or have initials.
+  func hasName(of other: Self) -> Bool {
     func abbreviates(_ short: Set<String>, _ long: Set<String>) -> Bool {
       // An initial must not stand for a word that both names have.
       let rest = long.subtracting(short)
@@ -71,14 +98,45 @@ public struct PatientTraits: Hashable, Sendable {
     }
   }
 
-  private static func words(of name: Substring) -> Set<String> {
+  private static func words(of name: Substring) -> [String] {
     let parts = name.split(separator: "^", omittingEmptySubsequences: false).prefix(2)
     let words = Word.all(in: parts.joined(separator: " ")).map(\.text)
-    if words.allSatisfy({ Patient.id(from: $0).isEmpty }) { return [] }
-    // Devices without umlauts write Mueller for Müller.
-    return Set(
-      words.map {
-        $0.replacing("ae", with: "a").replacing("oe", with: "o").replacing("ue", with: "u")
-      })
+    return words.allSatisfy { Patient.id(from: $0).isEmpty } ? [] : words
   }
+}
+
+/// The ids and names that hospitals give to many people. ``Patient/id(from:)`` does not have them,
+/// because stored ids and objections depend on its list.
+private enum Placeholders {
+  private static let emergencies = [
+    "trauma", "polytrauma", "schockraum", "notfall", "notaufnahme", "emergency", "urgence",
+    "urgencia", "unknown", "unidentified", "unbekannt", "inconnu", "desconocido", "johndoe",
+    "janedoe", "doejohn", "doejane",
+  ]
+  private static let newborns: Set<String> = [
+    "baby", "babyboy", "babygirl", "newborn", "infant", "neonate", "twin", "boy", "girl",
+    "neugeborenes", "saugling", "saeugling", "zwilling", "knabe", "madchen", "maedchen",
+  ]
+  private static let fillers = ["patient", "pat", "female", "male", "room", "id"]
+
+  /// Whether the id is a word for emergencies or newborns, with at most a letter or two digits
+  /// after it. Such a short number is given out again.
+  static func isForEmergency(id: String) -> Bool {
+    var words = Word.all(in: id).map(\.text)
+    if words.count > 1, words.last?.count == 1 { words.removeLast() }
+    var rest = words.joined()[...]
+    for _ in 0..<2 where rest.last?.isNumber == true { rest.removeLast() }
+    var isEmergency = false
+    while let word = (emergencies + fillers).first(where: { rest.hasPrefix($0) }) {
+      isEmergency = isEmergency || emergencies.contains(word)
+      rest = rest.dropFirst(word.count)
+    }
+    return isEmergency && rest.isEmpty || newborns.contains(String(rest))
+  }
+
+  static func isForEmergency(name words: [String]) -> Bool {
+    (words + [words.joined()]).contains { emergencies.contains(String($0.prefix { !$0.isNumber })) }
+  }
+
+  static func isForNewborn(_ words: [String]) -> Bool { !newborns.isDisjoint(with: words) }
 }

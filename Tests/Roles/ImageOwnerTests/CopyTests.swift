@@ -101,7 +101,7 @@ import Testing
     try await withThrowingDiscardingTaskGroup { group in
       for copy in 1...4 {
         group.addTask { try await fixture.store(slice(1, [.manufacturer: "\(copy)"])) }
-        group.addTask { try await fixture.store(slice(2, [.patientName: "\(copy)"])) }
+        group.addTask { try await fixture.store(slice(2, [.accession: "\(copy)"])) }
       }
     }
     #expect(try await fixture.listed().count == 2)

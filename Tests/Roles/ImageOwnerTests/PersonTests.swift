@@ -53,13 +53,16 @@ import Testing
     #expect(traits[1].difference(from: traits[0], isStrict: true) == (agree ? nil : "names"))
   }
 
-  @Test(arguments: [
-    (DicomTag.patientName, "Albers^Anna", "Brandt^Bernd"), (.sex, "F", "M"),
-    (.issuer, "OWN", "SEASIDE"), (.birthDate, "19580714", "19911120"),
-  ])
-  func strangersUnderOneIDAreNeitherErasedNorRemoved(tag: DicomTag, hers: String, his: String)
-    async throws
-  {
+  @Test(
+    arguments: [
+      (DicomTag.patientName, "Albers^Anna", "Brandt^Bernd"), (.sex, "F", "M"),
+      (.issuer, "OWN", "SEASIDE"), (.birthDate, "19580714", "19911120"),
+    ], [UInt32(1), 2])
+  func strangersUnderOneIDAreNeitherErasedNorRemoved(
+    values: (DicomTag, String, String), level: UInt32
+  ) async throws {
+    let (tag, hers, his) = values
+    fixture.state(level: level)
     let her = try await study(1, [tag: hers])
     let him = try await study(2, [tag: his])
     var names: [SubjectTarget.Name] = [.patient("P-4711")]
@@ -67,7 +70,7 @@ import Testing
     for name in names {
       let refusal = try #require(await refusalOf { try await erasedIDs(name) })
       #expect(refusal.reason == .severalPatients)
-      #expect([her, him].allSatisfy { refusal.message.contains($0.studyID.hex.prefix(12)) })
+      #expect([her, him].allSatisfy { refusal.message.contains($0.patientID.hex.prefix(12)) })
       #expect(!refusal.message.contains("Albers"), "the audit keeps the message")
       #expect(try await removal(of: name) == .severalPatients)
     }
@@ -81,7 +84,10 @@ import Testing
     #expect(await refusalOf { try await erasedIDs(.patient("P-4711")) }?.reason == .severalPatients)
   }
 
-  @Test func missingValuesAndCorrectedNamesSeparateNobody() async throws {
+  @Test(arguments: [UInt32(1), 2]) func missingValuesAndCorrectedNamesSeparateNobody(level: UInt32)
+    async throws
+  {
+    fixture.state(level: level)
     let born: [DicomTag: String] = [.birthDate: "19580714"]
     let first = try await study(1, born.merging([.issuer: "OWN", .sex: "F"]) { $1 })
     try await study(2, born.merging([.patientName: "WRONG"]) { $1 })
@@ -101,7 +107,8 @@ import Testing
     #expect(try await fixture.listed().map(\.withheld) == [true, true])
   }
 
-  @Test func neitherALabelNorAShareReachesAStranger() async throws {
+  @Test func neitherALabelNorAShareReachesAStrangerInFormatOne() async throws {
+    fixture.state(level: 1)
     let her = try await study(1, [.accession: "A"])
     try await study(2, [.patientName: "BRANDT", .accession: "A"])
     for name: SubjectTarget.Name in [.patient("P-4711"), .id(her.patientID), .accession("A")] {
@@ -180,8 +187,8 @@ import Testing
     [DicomTag.patientID: "P-2"], [.birthDate: "19911120"], [.patientID: "P-2", .studyUID: "1.9"],
   ])
   func oneFileThatGetsAnotherPatientRaisesAnAlarm(correction: [DicomTag: String]) async throws {
-    try await fixture.store(slice())
-    try await fixture.store(slice(1, [.accession: "B"]))
+    try await fixture.store(slice(1, [.birthDate: "19580714"]))
+    try await fixture.store(slice(1, [.birthDate: "19580714", .accession: "B"]))
     #expect(alarms == [])
     try await fixture.called(by: .gateway, "pacs-1").store(slice(1, correction))
     #expect(alarms == ["patient changed"])

@@ -250,7 +250,8 @@ import Testing
       } forge: {
         $0.sealed[30] ^= 1
       }
-      #expect(try await fixture.listed().map(\.problem.isEmpty) == [false, false], "\(row.name)")
+      let problems = try await fixture.listed().count { !$0.problem.isEmpty }
+      #expect(problems == (row.kind == .typed ? 0 : 2), "\(row.name)")
       try await fixture.undo(ChangeSelection(person: "unknown"))
       try #require(await fixture.listed() == original, "\(row.name)")
     }
@@ -263,7 +264,7 @@ import Testing
     await #expect(throws: PipelineError.self) { try await fixture.fetch(first.fileID) }
     let keys = TestImages.keys(imageVersions: 2, older: .closed)
     try await fixture.network.publish(keys)
-    #expect(try await fixture.owner.rewrap() == 4)
+    #expect(try await fixture.owner.rewrap() == 5)
     try await fixture.undo(ChangeSelection(person: "test"))
     #expect(try await fixture.fetch(first.fileID, keys: keys).file == slice().file())
   }

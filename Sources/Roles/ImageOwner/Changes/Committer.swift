@@ -1,5 +1,6 @@
 import Base
 import ImagePipeline
+import Logging
 import Messages
 import RPC
 
@@ -74,6 +75,7 @@ struct Committer: Sendable {
         try await owner.rows.send($0, context)
       }.undoDays
     }
+    try await completePatients(of: draft)
     return undoDays
   }
 
@@ -102,6 +104,10 @@ struct Committer: Sendable {
       let reply = try await put(object, PutObjectHeader(record: record, commit: commit))
       shadowBytes = reply.shadowBytes
       return reply.commit ?? CommitReply()
+    }
+    // The files are stored, and the job "patients" or the next act does what is left.
+    do { try await completePatients(of: draft) } catch {
+      owner.logger.warning("change of patients not completed", metadata: ["error": "\(error)"])
     }
     return shadowBytes
   }

@@ -34,6 +34,9 @@ final class Draft {
   private var edited: [RowName: PlainRow] = [:]
   private var conditions: Set<RowName> = []
   private var absent: [RowName] = []
+  /// What the masters have under each surveyed name. It stays empty below level 2.
+  private(set) var surveys: [[UInt8]: NameSurvey] = [:]
+  var patients = PatientWork()
   private var countedTokens: Set<[UInt8]> = []
   /// The cluster's level, as the last lookup has stated it.
   private(set) var level = ClusterLevel.first
@@ -51,19 +54,22 @@ final class Draft {
   /// - Parameters:
   ///   - study: the study whose rejection notes count.
   ///   - typed: ids and tokens of typed rows. Attached rows also come with their objects.
+  ///   - surveyed: ids and tokens of patients, for `surveys`.
   func load(
-    _ names: some Sequence<[UInt8]>, _ depth: Depth, study: StudyID? = nil, typed: [[UInt8]] = []
+    _ names: some Sequence<[UInt8]>, _ depth: Depth, study: StudyID? = nil, typed: [[UInt8]] = [],
+    surveyed: [[UInt8]] = []
   ) async throws {
-    var parts = [Set(names), Set(typed)].map {
+    var parts = [Set(names), Set(typed), Set(surveyed)].map {
       Array($0.subtracting([[]])).parts(of: RowLimits.lookupNames)[...]
     }
     while !parts.allSatisfy(\.isEmpty) {
       let part = parts[0].popFirst() ?? []
-      let request = LookupRequest(
+      var request = LookupRequest(
         names: part, samples: [.samples, .descriptions].contains(depth),
         withAllFiles: depth == .everything,
         withDescriptions: depth == .descriptions, studyID: study?.bytes ?? [],
         typedNames: parts[1].popFirst() ?? [])
+      request.surveyedNames = parts[2].popFirst() ?? []
       let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, context)
       let records = replies.flatMap(\.records).filter { $0.site == owner.identity.site }
       let rows = records.flatMap(\.rows) + replies.flatMap { $0.consents + $0.typedRows }
@@ -75,6 +81,10 @@ final class Draft {
       found.add(objects, replies.flatMap(\.matches), for: part)
       for object in objects { stored.merge(object.view?.rows ?? [:]) { known, _ in known } }
       try add(rows, keys: ring)
+      for name in request.surveyedNames where keepsTypedRows { surveys[name] = NameSurvey() }
+      for survey in replies.flatMap(\.surveys) where keepsTypedRows {
+        surveys[survey.name] = survey
+      }
     }
   }
 
@@ -94,7 +104,7 @@ final class Draft {
   /// Reads one row by its name. This also finds a row without an object, such as a study whose
   /// series have all moved.
   func load(row name: RowName) async throws {
-    guard stored[name] == nil else { return }
+    guard stored[name] == nil, name.kind != .consent || surveys[name.id] == nil else { return }
     let request = ReadRowsRequest(selection: .kind(name.kind), id: name.id)
     try add(try await owner.rows.read(request, context).rows, keys: owner.keys.ring)
   }
@@ -144,7 +154,10 @@ final class Draft {
   /// Makes the commit fail if another commit changes how many typed rows have this token. The draft
   /// must have loaded the token.
   func depend(onToken token: [UInt8]) {
-    if keepsTypedRows, !token.isEmpty { countedTokens.insert(token) }
+    guard keepsTypedRows, !token.isEmpty, countedTokens.count < RowLimits.lookupNames else {
+      return
+    }
+    countedTokens.insert(token)
   }
 
   /// Returns the subject's own labels as they will be after the commit.

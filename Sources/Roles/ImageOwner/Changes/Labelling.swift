@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// Changes the labels of patients, studies, series and files (docs/formats/labels.md).
 struct Labelling {
@@ -52,6 +53,7 @@ struct Labelling {
         }
       }
     }
+    try await PatientPlacement.followLabels(in: draft)
     var room = Self.maximumHolders
     for index in outcomes.indices {
       outcomes[index].holderIDs = Array(outcomes[index].holderIDs.prefix(max(1, room)))
@@ -223,6 +225,21 @@ struct Labelling {
       object.common.patientIDs.isEmpty
       && (object.common.dicom == nil || Patient.id(from: label) == former.content.patient)
     guard draft[.study(study)].content.patient.isEmpty || wasNamedByLabel else { return }
+    if draft.keepsTypedRows {
+      // A label that is only repeated, or that the files overrule, leaves the patient as it is.
+      let known = [Patient.id(from: label), former.content.patient]
+      let isNew = object.common.patientIDs.isEmpty && !known.contains(metadata.patient.id)
+      let isCleared = changes[Label.patient] != nil && metadata.patient.id.isEmpty && known[0] != ""
+      if !isNew, !isCleared, draft.patients.labelled[old.study] == nil {
+        guard draft[.study(study)].facts.parent.isEmpty else { return }
+        if !former.content.patient.isEmpty {
+          draft[.study(study)].facts.parent = former.facts.parent
+          draft[.study(study)].content.patient = former.content.patient
+          return
+        }
+      }
+      draft.patients.labelled[study] = PatientAlias(id: metadata.patient.id, of: metadata.dicom)
+    }
     draft[.study(study)].facts.parent = draft.naming.patientID(metadata.patient, in: study).bytes
     draft[.study(study)].content.patient = metadata.patient.id
   }

@@ -5,6 +5,7 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// Finds the patients, studies, series and files that people name, for all methods.
 ///
@@ -20,6 +21,7 @@ struct TargetResolver {
   private let draft: Draft
   private var naming: SiteNaming { draft.naming }
   private var found: FoundObjects { draft.found }
+  private var register: PatientRegister { PatientRegister(draft) }
 
   static let notStored = RPCError(.notStored, "nothing is stored under this name at this site")
 
@@ -33,7 +35,7 @@ struct TargetResolver {
     var loaded: Set<[UInt8]> = []
     for (needed, group) in Dictionary(grouping: targets, by: { $0.depth ?? depth }) {
       let names = group.flatMap { (try? self.names(of: $0)) ?? [] }
-      try await draft.load(names, needed)
+      try await draft.load(names, needed, typed: group.flatMap(patientTokens))
       if needed == depth || depth == .samples { loaded.formUnion(names) }
     }
     // `hits(accession:)` needs the number of files in the studies of removed copies.
@@ -42,33 +44,77 @@ struct TargetResolver {
     }
     .filter { $0.view?.visibleFiles == 0 }
     try await draft.load(Set(removed.map(\.lineage.study.bytes)).subtracting(loaded), .samples)
+    let named = Set(targets.flatMap(patients).map(\.bytes)).subtracting(loaded)
+    try await draft.load(named, depth)
+    loaded.formUnion(named)
     let results = targets.map { target in Result { () throws(RPCError) in try subjects(of: target) }
     }
     let ids = results.flatMap { (try? $0.get()) ?? [] }.map(\.bytes)
     try await draft.load(Set(ids).subtracting(loaded), depth)
-    return results
+    return try await withMergedPatients(results, depth)
+  }
+
+  /// Returns the tokens of the rows of the patients whom a target may name.
+  private func patientTokens(of target: SubjectTarget) -> [[UInt8]] {
+    switch target.name {
+    case .patient(let typed):
+      let id = PatientTraits.id(from: typed)
+      return id.isEmpty ? [] : [naming.consentToken(id).bytes, naming.token(ofOtherID: id)]
+    case .id(let id) where Subject(id)?.level == .patient: return [id]
+    default: return []
+    }
+  }
+
+  /// Returns the patients whose rows have the target's Patient ID, or its id as a former one. Other
+  /// Patient IDs count only if nobody has the id as its own.
+  func patients(namedBy target: SubjectTarget) -> [PatientID] {
+    patientTokens(of: target).map(register.holders).first { !$0.isEmpty } ?? []
+  }
+
+  /// Lets a patient stand for the whole person while a merge is under way.
+  private func withMergedPatients(_ results: [Resolution], _ depth: Draft.Depth) async throws
+    -> [Resolution]
+  {
+    func members(of id: PatientID) -> [PatientID] {
+      let survivor = register.survivor(of: id)
+      return [survivor] + (register[survivor]?.formerIDs ?? []).compactMap { PatientID($0) }
+    }
+    var known = Set(results.flatMap { (try? $0.get()) ?? [] }.compactMap(\.patientID))
+    // The survivor's row names the others.
+    for _ in 0..<2 {
+      let new = Set(known.flatMap(members)).subtracting(known)
+      try await draft.load(new.map(\.bytes), depth)
+      known.formUnion(new)
+    }
+    return results.map { result in
+      result.map { subjects in
+        var seen: Set<Subject> = []
+        return subjects.flatMap { subject -> [Subject] in
+          guard let id = subject.patientID else { return [subject] }
+          return (members(of: id) + [id]).map(Subject.patient)
+            .filter { $0 == subject || !found.objects(of: $0).isEmpty }
+        }.filter { seen.insert($0).inserted }
+      }
+    }
   }
 
   /// Returns the sorted ids that an erasure of the target names. A Patient ID also stands for a
   /// patient whose studies were all corrected, because their replaced copies still have that ID.
   /// Throws `SeveralPatients` if the target may cover several people.
   func erasedIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
-    var ids: Set<[UInt8]> = []
+    try await PatientRegister.prepare([target], at: draft.owner, draft.context)
+    var subjects: [Subject] = []
     let check = PersonCheck(draft: draft, purpose: .destruction)
     switch try await check.confirm(resolve([target], .objects), of: [target])[0] {
-    case .success(let subjects): ids = Set(subjects.map(\.bytes))
+    case .success(let confirmed): subjects = confirmed
     case .failure(let error): if error.reason != .notStored { throw error }
     }
     if case .patient(let typed) = target.name {
-      let named = found.objects(named: try naming.consentToken(typed: typed).bytes)
-        .filter { $0.common.patient.id == Patient.id(from: typed) }
-      let former = named.filter { !ids.contains($0.lineage.patient.bytes) }
-      try check.confirm(
-        former: former, beside: named.filter { ids.contains($0.lineage.patient.bytes) })
-      for object in former {
-        ids.insert(naming.patientID(object.common.patient, in: object.lineage.study).bytes)
-      }
+      let present = subjects.compactMap(\.patientID)
+      subjects += try await check.formerPatients(withID: typed, besides: present)
+        .map(Subject.patient)
     }
+    let ids = Set(subjects.map(\.bytes))
     return ids.sorted { $0.lexicographicallyPrecedes($1) }
   }
 
@@ -93,7 +139,10 @@ struct TargetResolver {
       hits.removeAll { hit in
         let study = draft[.study(hit.object.lineage.study)].content.patient
         let alias = hit.object.view?.labels()[Label.patient]
-        return !target.patientIDs.contains { !$0.isEmpty && ($0 == study || $0 == alias) }
+        let ids = register[hit.object.lineage.patient]?.patientIDs ?? []
+        return !target.patientIDs.contains {
+          !$0.isEmpty && ($0 == study || $0 == alias || ids.contains($0))
+        }
       }
     }
     guard !hits.isEmpty else { throw Self.notStored }
@@ -133,15 +182,20 @@ struct TargetResolver {
       return try ofOnePatient(hits(accession: number), "accession number")
     case .patient(let typed):
       let id = Patient.id(from: typed)
+      let objects = found.objects(named: names[0])
       // A study that was corrected still has the token of its former patient.
-      return found.objects(named: names[0]).compactMap { object in
-        if draft[.study(object.lineage.study)].content.patient == id {
-          return Hit(subject: .patient(object.lineage.patient), object: object)
-        }
-        let isAlias = object.view?.labels()[Label.patient].map(Patient.id) == id
-        return isAlias ? Hit(subject: .study(object.lineage.study), object: object) : nil
+      var own = objects.filter { draft[.study($0.lineage.study)].content.patient == id }
+        .map { Hit(subject: .patient($0.lineage.patient), object: $0) }
+      if own.isEmpty || !register.holders(of: names[0]).isEmpty {
+        own += patients(namedBy: target).flatMap { hits(id: $0.bytes) }
       }
-    default: return hits(id: names[0])
+      let whole = Set(own.map(\.object.lineage.patient))
+      return own
+        + objects.filter {
+          $0.view?.labels()[Label.patient].map(Patient.id) == id
+            && !whole.contains($0.lineage.patient)
+        }.map { Hit(subject: .study($0.lineage.study), object: $0) }
+    default: return hits(id: names[0]) + patients(namedBy: target).flatMap { hits(id: $0.bytes) }
     }
   }
 
@@ -181,8 +235,10 @@ struct TargetResolver {
         let id = draft[.study(hit.object.lineage.study)].content.patient
         return id.isEmpty ? "\(hit.object.lineage.patient)" : id
       })
-    guard patients.count <= 1 else {
-      throw RPCError(.severalPatients, "\(patients.count) patients have this \(name)")
+    let people = Set(hits.map { register.survivor(of: $0.object.lineage.patient) })
+    guard patients.count <= 1 || people.count == 1 else {
+      throw RPCError(
+        .severalPatients, "\(people.count) patients have this \(name): \(people.listed)")
     }
     return hits
   }

@@ -5,16 +5,11 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
-/// Records and ends the objections of patients (docs/design/archive.md, section 1).
+/// Records and ends the objections of patients (docs/design/patients.md#objections).
 struct Withholding {
-  /// The consent row of a patient.
-  private struct Consent: Hashable {
-    let token: ConsentToken
-    /// The Patient ID; empty for a study that names no patient.
-    let patient: String
-    var study: StudyID?
-  }
+  private typealias Consent = PatientConsent
 
   private let request: WithholdRequest
   private let committer: Committer
@@ -53,38 +48,78 @@ struct Withholding {
   }
 
   private func consents(_ draft: Draft) async throws -> [Result<Set<Consent>, any Error>] {
+    let register = PatientRegister(draft)
     let resolutions = try await TargetResolver(draft).resolve(request.targets, .samples)
-    let all = zip(request.targets, resolutions).map { target, resolution in
-      Result<Set<Consent>, any Error> {
-        if case .patient(let id) = target.name {
-          guard id.utf8.count <= Label.maximumValueBytes else {
-            throw RPCError(
-              .invalidArgument, "a Patient ID has at most \(Label.maximumValueBytes) bytes")
-          }
-          return [
-            Consent(token: try draft.naming.consentToken(typed: id), patient: Patient.id(from: id))
-          ]
-        }
-        let studies = try resolution.get().flatMap(draft.found.objects(of:)).map(\.lineage.study)
-        return Set(
-          studies.map { study in
-            let id = draft[.study(study)].content.patient
-            return id.isEmpty
-              ? Consent(token: draft.naming.consentToken(unnamed: study), patient: "", study: study)
-              : Consent(token: draft.naming.consentToken(id), patient: id)
-          })
+    let subjects = resolutions.flatMap { (try? $0.get()) ?? [] }
+    let patients = subjects.flatMap(draft.found.objects(of:)).map(\.lineage.patient)
+    // The objection must be recorded before its caller gives up.
+    draft.patients.readStudies = 100
+    try await register.adopt(patients.map(register.survivor))
+    var all: [Result<Set<Consent>, any Error>] = []
+    for (target, resolution) in zip(request.targets, resolutions) {
+      let named = Result { try consents(namedBy: target, resolution, draft) }
+      guard case .success(var found) = named else {
+        all.append(named)
+        continue
       }
+      found.formUnion(try await further(for: target, (try? resolution.get()) ?? [], register))
+      all.append(.success(found))
     }
-    let found = all.flatMap { (try? $0.get()) ?? [] }
-    try await draft.load(found.flatMap { [$0.token.bytes, $0.study?.bytes ?? []] }, .everything)
+    try await PatientObjections(register).load(all.flatMap { (try? $0.get()) ?? [] })
     return all
   }
 
-  private func objects(of consent: Consent, _ draft: Draft) -> [FoundObject] {
-    if let study = consent.study { return draft.found.objects(of: .study(study)) }
-    return draft.found.objects(named: consent.token.bytes).filter {
-      draft.before(.study($0.lineage.study)).facts.consents.contains(consent.token.bytes)
+  /// Returns the consents of the typed Patient ID, or of the named studies.
+  private func consents(
+    namedBy target: SubjectTarget, _ resolution: TargetResolver.Resolution, _ draft: Draft
+  ) throws -> Set<Consent> {
+    guard case .patient(let id) = target.name else {
+      let studies = try resolution.get().flatMap(draft.found.objects(of:)).map(\.lineage.study)
+      return Set(Set(studies).map { Consent(of: $0, in: draft) })
     }
+    guard id.utf8.count <= Label.maximumValueBytes else {
+      throw RPCError(.invalidArgument, "a Patient ID has at most \(Label.maximumValueBytes) bytes")
+    }
+    _ = try draft.naming.consentToken(typed: id)
+    return [Consent(id: Patient.id(from: id), draft.naming)]
+  }
+
+  /// Returns the consents of the other ids of the target's people. An objection covers all who may
+  /// be meant, and a release only those who surely are.
+  private func further(
+    for target: SubjectTarget, _ subjects: [Subject], _ register: PatientRegister
+  )
+    async throws -> Set<Consent>
+  {
+    let draft = register.draft
+    let objections = PatientObjections(register)
+    var patients = Set(subjects.flatMap(draft.found.objects(of:)).map(\.lineage.patient))
+    var typedID: String?
+    if case .patient(let typed) = target.name, case let id = PatientTraits.id(from: typed) {
+      typedID = id
+      let tokens = [draft.naming.consentToken(id).bytes, draft.naming.token(ofOtherID: id)]
+      // A placeholder names no person, only the studies that have it.
+      if id.isEmpty { return [] }
+      for token in tokens { draft.depend(onToken: token) }
+    }
+    patients = Set(patients.map(register.survivor))
+    var all: Set<Consent> = []
+    if request.withheld {
+      for id in patients.sorted() { all.formUnion(try await objections.consents(around: id)) }
+      return all
+    }
+    if let typedID {
+      patients = patients.filter { register[$0]?.patientIDs.contains(typedID) == true }
+      if patients.count > 1 { return [] }
+    }
+    for id in patients.sorted() { all.formUnion(try await objections.consents(of: id)) }
+    try await register.survey(all.map(\.token.bytes))
+    // Somebody else with one of these ids may have objected too.
+    return all.filter { register.holders(of: $0.token.bytes).allSatisfy(patients.contains) }
+  }
+
+  private func objects(of consent: Consent, _ draft: Draft) -> [FoundObject] {
+    PatientObjections(PatientRegister(draft)).objects(of: consent)
   }
 
   /// Throws `SeveralPatients` if the release of one patient would also release another. An
@@ -109,16 +144,20 @@ struct Withholding {
     var files: [FileCopy] = []
     for consent in consents {
       let name = RowName.consent(consent.token)
-      if request.withheld, let study = consent.study {
-        try draft.add(consents: [consent.token], to: study)
-      }
-      if draft[name].facts.withheld != request.withheld || draft.damaged.contains(name) {
-        draft[name].facts.withheld = request.withheld
+      if request.withheld {
+        if try PatientObjections(PatientRegister(draft)).withhold(consent) {
+          outcome.changed = true
+        }
+      } else if draft[name].facts.withheld {
+        draft[name].facts.withheld = false
         draft[name].content.patient = consent.patient
         outcome.changed = true
       }
+    }
+    var seen: Set<ObjectID> = []
+    for consent in consents {
       let objects = objects(of: consent, draft)
-      files += objects.flatMap(draft.visibleFiles)
+      files += objects.filter { seen.insert($0.id).inserted }.flatMap(draft.visibleFiles)
       draft.context.audit(
         detail: "\(request.withheld ? "withheld" : "released") patient \(consent.token)")
       for (study, objects) in Dictionary(grouping: objects, by: \.lineage.study)
@@ -154,12 +193,8 @@ struct Withholding {
 
   private func unshare() async throws {
     try await committer.attempting { draft in
-      for consent in try await consents(draft).flatMap({ (try? $0.get()) ?? [] }) {
-        for object in objects(of: consent, draft) where draft.isWithheld(object.lineage.study) {
-          draft[.series(object.lineage.series)].facts.collection = ""
-          Sharing(draft: draft).align(object)
-        }
-      }
+      let consents = Set(try await consents(draft).flatMap { (try? $0.get()) ?? [] })
+      try await PatientObjections(PatientRegister(draft)).unshare(consents, isLoaded: true)
       try await committer.unattended.commit(draft)
     }
   }

@@ -149,7 +149,8 @@ enum RowField: Hashable {
   func isEqual(_ one: PlainRow, _ other: PlainRow) -> Bool {
     switch self {
     case .label: labels(in: one) == labels(in: other)
-    case .parent: one.facts.parent == other.facts.parent
+    case .parent:
+      one.facts.parent == other.facts.parent && one.content.patient == other.content.patient
     case .collection: one.facts.collection == other.facts.collection
     case .withheld: one.facts.withheld == other.facts.withheld
     case .consents: one.facts.consents == other.facts.consents

@@ -94,6 +94,7 @@ struct UndoPlan {
       try await revert(selected(history), of: history)
     }
     try await returnFiles()
+    try await PatientRegister(draft).reviewUndo()
     return undoDays
   }
 
@@ -146,6 +147,9 @@ struct UndoPlan {
       let series, newSeries.contains(series)
     {
       return
+    }
+    if field == .value, PatientRegister(draft).revert(step.after, to: before) {
+      return report.add(field, of: step)
     }
     guard field.isEqual(row, step.after) else {
       return report.add(field, of: step, Obstacle(text: "it was changed again"))

@@ -21,6 +21,7 @@ struct SeriesPlacement {
   private let named: Lineage
   private let consents: [ConsentToken]
   private let namesFormerPatient: Bool
+  private let person: PatientPlacement
 
   /// The size of the largest file that is stored without a lookup. It bounds what is encrypted and
   /// sent in vain if the file is stored already.
@@ -34,6 +35,7 @@ struct SeriesPlacement {
     namesFormerPatient = arrival.slot.header.namesFormerPatient
     named = draft.naming.lineage(of: metadata)
     consents = metadata.patientIDs.map { draft.naming.consentToken($0) }
+    person = PatientPlacement(of: metadata, arrival.file.statedIDs, in: draft)
   }
 
   /// The patient, study and series that the files will have. They differ from `named` if a person
@@ -56,7 +58,10 @@ struct SeriesPlacement {
     names += [named.series.bytes, named.study.bytes]
     // Consent matters only for files that may be shared, and a patient may have many studies.
     if mayBeShared { names += consents.map(\.bytes) }
-    try await draft.load(names, .descriptions, study: named.study)
+    let (typed, surveyed) = person.names(for: named.study)
+    try await draft.load(
+      names, .descriptions, study: named.study, typed: typed,
+      surveyed: surveyed + consents.map(\.bytes))
     try await draft.findLost(
       among: files.map(\.id).filter {
         draft.found.copies($0.bytes).contains(where: draft.isVisible)
@@ -81,9 +86,10 @@ struct SeriesPlacement {
     if !isNew, let object = draft.found.objects(of: .series(named.series)).first, object.view != nil
     {
       try Labelling(draft: draft).follow(labels, of: .series(named.series), in: object)
+      try await PatientPlacement.followLabels(in: draft)
     }
     let study = StudyID(draft[name].facts.parent) ?? named.study
-    try place(study)
+    try await place(study)
     draft[name].facts.collection = try await collection(of: draft[name], in: study)
     draft.set(Array(replaced.values), removed: true)
     draft.depend(on: name)
@@ -94,24 +100,26 @@ struct SeriesPlacement {
     }
   }
 
-  private func place(_ study: StudyID) throws {
-    var row = draft[.study(study)]
+  private func place(_ study: StudyID) async throws {
+    let row = draft[.study(study)]
     let patient = metadata.patient
-    let isCorrected = replaced.values.contains { $0.object.view?.common.patient != patient }
-    let isKnown =
-      consents.contains { draft.before(row.name).facts.consents.contains($0.bytes) }
-      || row.content.patient == patient.id || namesFormerPatient
-    if row.facts.parent.isEmpty
-      || !patient.id.isEmpty && (row.content.patient.isEmpty || isCorrected || isEmptied(study))
-    {
-      row.facts.parent = draft.naming.patientID(patient, in: study).bytes
-      row.content.patient = patient.id
-    } else if !isKnown, !Patient.id(from: metadata.dicom?.patientID ?? "").isEmpty {
-      throw RPCError(
-        .severalPatients,
-        "the stored study \(study) has the same UID, but another Patient ID; correct one of them")
+    // From level 2 on, a correction may also concern the name or the issuer.
+    let corrected = replaced.sorted { $0.key < $1.key }.map(\.value.object).first {
+      (draft.keepsTypedRows ? metadata.dicom != nil : $0.view?.common.patient != patient)
+        && (row.facts.parent.isEmpty || $0.lineage.study == study)
     }
-    draft[row.name] = row
+    let sample = draft.found.objects(of: .study(study)).first
+    if !patient.id.isEmpty,
+      corrected != nil || row.content.patient.isEmpty || isEmptied(study)
+    {
+      try await person.correct(study, formerly: corrected ?? sample)
+    } else if row.facts.parent.isEmpty {
+      try await person.place(study)
+    } else if !namesFormerPatient, !Patient.id(from: metadata.dicom?.patientID ?? "").isEmpty {
+      let known = draft.before(row.name).facts.consents
+      let isKnown = consents.contains { known.contains($0.bytes) }
+      try await person.join(study, isKnown: isKnown || row.content.patient == patient.id)
+    }
     // A correction must not end an objection.
     let former = Set(replaced.values.map(\.object.lineage.study)).sorted()
     try draft.add(consents: consents + former.flatMap(draft.consents(of:)), to: study)
@@ -219,6 +227,7 @@ struct SeriesPlacement {
     }
     guard new.isEmpty else { return }
     try labelling.follow(labels, of: .series(series), in: stored[0].object)
+    try await PatientPlacement.followLabels(in: draft)
     if !differing.isEmpty { try await moveToSeries(differing) }
   }
 

@@ -19,6 +19,8 @@ struct NameLookup: Sendable {
   }
 
   private static let idsInMatch = 1000
+  /// The most patients and typed rows that a survey returns for one name.
+  private static let surveyLimit = 8
   private var context: CallContext { call.context }
   private var site: String { context.identity.site }
 
@@ -43,6 +45,7 @@ struct NameLookup: Sendable {
       try await output.add(LookupReply(consents: $0))
     }
     try await addTypedRows(to: &output)
+    try await addSurveys(to: &output)
 
     let sent = try await addRecords(naming: files, to: &output)
     // The files of a deleted object may be in another object now.
@@ -71,6 +74,24 @@ struct NameLookup: Sendable {
       try $0.row($1, at: site)
     } send: {
       try await output.add(LookupReply(typedRows: $0))
+    }
+  }
+
+  private func addSurveys(to output: inout Output) async throws {
+    let limit = Self.surveyLimit
+    try await queries.stream(request.surveyedNames, context) { reader, name -> LookupReply? in
+      let names = try reader.typedRowIndex(of: site).names(.token(name), limit: limit + 1)
+      let patients = try reader.nameTable(of: site).patients(under: name, limit: limit + 1)
+      let survey = NameSurvey(
+        name: name, patientIDs: Array(patients.prefix(limit)),
+        isCrowded: max(names.count, patients.count) > limit,
+        erased: try reader.exclusionTable.isErased(name, at: site))
+      var part = LookupReply(surveys: survey == NameSurvey(name: name) ? [] : [survey])
+      part.typedRows = try names.prefix(limit).compactMap { try reader.row($0, at: site) }
+      part.consents = try reader.row(RowName(.consent, name), at: site).map { [$0] } ?? []
+      return part == LookupReply() ? nil : part
+    } send: { parts in
+      for part in parts { try await output.add(part) }
     }
   }
 
@@ -159,5 +180,6 @@ private struct Output {
     reply.records += part.records
     reply.consents += part.consents
     reply.typedRows += part.typedRows
+    reply.surveys += part.surveys
   }
 }

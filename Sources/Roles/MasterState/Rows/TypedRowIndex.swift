@@ -51,6 +51,16 @@ package struct TypedRowIndex: StateTable {
     ) { RowName(.typed, $0.blob(0)) }
   }
 
+  /// Returns the ids of merged patients that begin with the prefix. They are tokens of the
+  /// survivor's row.
+  func formerPatients(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
+    guard PatientID.isMarked(prefix.first) else { return [] }
+    return try database.all(
+      "SELECT DISTINCT key FROM typed_keys WHERE site = ? AND key BETWEEN ? AND ? LIMIT 100",
+      [.text(site), .blob(Key.token(prefix.first).bytes), .blob(Key.token(prefix.last).bytes)]
+    ) { Array($0.blob(0).dropFirst()) }
+  }
+
   /// Examines the next patients or series after `id`.
   ///
   /// - Returns: Those to which no row with the token is attached, and the id after which to go on.

@@ -80,6 +80,19 @@ package struct NameTable: StateTable {
     } ?? SubjectCounts()
   }
 
+  /// Returns the first patients of the objects under an id or a token, also of removed ones.
+  package func patients(under name: [UInt8], limit: Int) throws -> [[UInt8]] {
+    func first(_ count: Int) throws -> [[UInt8]] {
+      try database.all(
+        "SELECT DISTINCT patient FROM names WHERE site = ? AND name = ? LIMIT ?",
+        [.text(site), .blob(name), .number(count)]
+      ) { $0.blob(0) }
+    }
+    // The id of a patient has no other one, which saves the scan of all its series.
+    let one = try first(1)
+    return one.isEmpty || one == [name] ? one : try first(limit)
+  }
+
   /// Returns the id of the site's next patient in the order of ids, or nil after the last one. Pass
   /// nil to get the first.
   package func patient(after id: PatientID?) throws -> PatientID? {

@@ -7,6 +7,7 @@ import Imaging
 import Messages
 import PictureReading
 import Similarity
+import SiteRules
 
 /// An uploaded file that is ready for encryption. It is split into the part that other sites may
 /// get and the part for its own site.
@@ -20,6 +21,7 @@ public struct PreparedFile: Sendable {
   /// The keyed hashes of the SOP Instance UIDs that this file withdraws from the archive. Only a
   /// DICOM rejection note (IHE IOCM) has any.
   public private(set) var rejectedInstances: [[UInt8]] = []
+  public private(set) var statedIDs = StatedIDs()
   /// The rejected instances that must not return.
   private(set) var refusedInstances: [[UInt8]] = []
   /// The tokens of its Series Instance UID and its accession number.
@@ -52,6 +54,7 @@ public struct PreparedFile: Sendable {
       metadata.dicom?.seriesUid.isEmpty == false
     else { return nil }
     return labelledMetadata.common.encoded() + description.shared.common.encoded()
+      + Array(statedIDs.issuer.utf8)
   }
 
   /// The file for other sites, without an attached remainder.
@@ -184,6 +187,7 @@ public struct PreparedFile: Sendable {
     let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
     let summary = object.summary
     description.shared.dicom = DicomAttributes(summary)
+    statedIDs = StatedIDs(object.dataSet)
     description.shared.places = SlicePlaces(of: object.dataSet)
     description.shared.burntInText = object.mayShowText
     description.shared.mayShowFace = summary.isHead && (isLarge || summary.hasPixels)

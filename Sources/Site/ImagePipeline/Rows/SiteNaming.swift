@@ -105,11 +105,10 @@ public struct SiteNaming: Sendable {
   public func tokens(of alias: PatientAlias) -> AliasTokens {
     let traits = PatientTraits(alias)
     if traits.id.isEmpty { return AliasTokens() }
-    let issuer = Patient.id(from: traits.issuer).uppercased()
     return AliasTokens(
       id: token(.consent, [traits.id]), idAndBirth: token(.alias, [traits.id, traits.birthDate]),
       person: token(.alias, [traits.id, traits.birthDate, traits.nameKey]),
-      exact: token(.alias, [traits.id, traits.birthDate, traits.nameKey, issuer]))
+      exact: token(.alias, [traits.id, traits.birthDate, traits.nameKey, traits.issuerKey]))
   }
 
   /// Returns the id of the consent row for a Patient ID that a person has typed. Throws
@@ -148,14 +147,6 @@ public struct SiteNaming: Sendable {
       message += value.utf8
     }
     return key.withBytes { hmacSHA256(key: $0, parts: [message]) }
-  }
-
-  /// Whether the Patient ID and birth date in the file's DICOM attributes name another patient than
-  /// the one to whom the archive now assigns the file's study. False if the file has no Patient ID.
-  public func namesFormerPatient(_ file: FileEntry) -> Bool {
-    let named = FileMetadata(dicom: file.metadata?.dicom).patient
-    guard !named.id.isEmpty, let study = StudyID(file.studyID) else { return false }
-    return patientID(named, in: study).bytes != file.patientID
   }
 }
 

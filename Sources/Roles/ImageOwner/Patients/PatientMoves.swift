@@ -1,6 +1,7 @@
 import Base
 import ImagePipeline
 import Messages
+import SiteRules
 
 extension Draft {
   /// Returns the studies from which the rows take stored files to another patient. Files that get
@@ -12,8 +13,8 @@ extension Draft {
       let old = before(row.name)
       switch row.name.kind {
       case .study:
-        let isMoved = !old.content.patient.isEmpty && row.facts.parent != old.facts.parent
-        return isMoved ? StudyID(row.name.id) : nil
+        let isMoved = !RowField.parent.isEqual(row, old)
+        return isMoved && !old.content.patient.isEmpty ? StudyID(row.name.id) : nil
       case .series:
         let study = before(RowName(.study, old.facts.parent))
         let patient = self[RowName(.study, row.facts.parent)].facts.parent
@@ -24,13 +25,24 @@ extension Draft {
         let removed = Set(row.facts.removed).subtracting(old.facts.removed)
         if removed.isEmpty { return nil }
         let copies = found.files(of: object).filter { removed.contains($0.file.number) }
-        let patients = successors(of: copies, storing: record).compactMap(lineage(of:))
-          .map(\.patient)
-        return patients.contains { $0 != object.lineage.patient } ? object.lineage.study : nil
+        let former = before(.study(object.lineage.study))
+        let studies = successors(of: copies, storing: record).compactMap(lineage(of:))
+          .map { self[.study($0.study)] }
+        let isCorrected = changesBirthDates(of: object.lineage.patient)
+        let isMoved = studies.contains { isCorrected || !RowField.parent.isEqual($0, former) }
+        return isMoved ? object.lineage.study : nil
       default: return nil
       }
     }
     return Set(studies).sorted()
+  }
+
+  /// Whether a patient with a birth date gets another one, or loses one.
+  private func changesBirthDates(of id: PatientID) -> Bool {
+    let dates = [before(.patient(id)), self[.patient(id)]].map { row in
+      Set(row.value(PatientRecord.self)?.confirmed.map(\.birthDate) ?? []).subtracting([""])
+    }
+    return !dates[0].isEmpty && dates[0] != dates[1]
   }
 
   /// Returns the series of the files that take the places of these copies.

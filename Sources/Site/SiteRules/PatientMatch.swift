@@ -1,0 +1,137 @@
+import Base
+import Messages
+
+/// The rules that say which studies are of one person (docs/design/patients.md#matching).
+public enum PatientMatch {
+  /// Whether two aliases have the same Patient ID or none, and nothing contradicts.
+  public static func fits(_ one: PatientAlias, _ other: PatientAlias) -> Bool {
+    fits(PatientTraits(one), PatientTraits(other))
+  }
+
+  private static func fits(_ one: PatientTraits, _ other: PatientTraits) -> Bool {
+    one.id == other.id && one.difference(from: other, isStrict: true) == nil
+  }
+
+  /// Returns the patient whom an arriving study joins, or nil if it begins a new one.
+  ///
+  /// - Parameter isCrowded: whether further patients besides the candidates have the id.
+  public static func patient(
+    for stated: PatientAlias, among candidates: [PatientID: PatientRecord], isCrowded: Bool = false
+  ) -> PatientID? {
+    let traits = PatientTraits(stated)
+    let holders = candidates.filter { $0.value.traits.contains(where: traits.hasID) }
+    let fitting = holders.compactMapValues { alias(of: $0, joinedBy: traits) }
+    if holders.count == 1, !isCrowded { return fitting.keys.first }
+    let values = [\PatientTraits.issuerKey, \.birthDate, \.nameKey]
+    let equal = fitting.filter { _, known in
+      values.allSatisfy { known[keyPath: $0] == traits[keyPath: $0] }
+    }.keys.sorted()
+    guard equal.isEmpty else {
+      // If staff have told equal patients apart, the study joins one who waits for a decision.
+      return equal.first { id in
+        equal.allSatisfy { $0 == id || candidates[id]?.doubtedPatients.contains($0) == true }
+      }
+    }
+    let alike = fitting.filter { traits.hasName(of: $1) || traits.hasBirthDate(of: $1) }
+    return alike.count == 1 ? alike.keys.first : nil
+  }
+
+  /// Whether a study with the present alias of one patient would join the other.
+  public static func wouldJoin(_ one: PatientRecord, _ other: PatientRecord) -> Bool {
+    func joins(_ arriving: PatientRecord, _ stored: PatientRecord) -> Bool {
+      arriving.traits.first.flatMap { alias(of: stored, joinedBy: $0) } != nil
+    }
+    return joins(one, other) || joins(other, one)
+  }
+
+  private static func alias(of record: PatientRecord, joinedBy stated: PatientTraits)
+    -> PatientTraits?
+  {
+    let all = record.traits
+    guard !record.hasSeveralPeople, !stated.id.isEmpty,
+      let known = all.first(where: { fits($0, stated) })
+    else { return nil }
+    let identified = all.filter { !$0.isUnidentified && !($0.nameKey + $0.birthDate).isEmpty }
+    if identified.isEmpty || identified.contains(known) { return known }
+    // The id of a patient who has been identified may now be that of the next emergency.
+    if known.isUnidentified { return nil }
+    return identified.contains { $0.personalDifferences(from: stated).isEmpty } ? known : nil
+  }
+
+  /// Returns why two patients may be one person, or nil if nothing suggests it.
+  public static func doubt(between one: PatientRecord, and other: PatientRecord) -> DoubtReason? {
+    func any(
+      _ left: [PatientTraits], _ right: [PatientTraits],
+      _ holds: (PatientTraits, PatientTraits) -> Bool
+    ) -> Bool {
+      left.contains { own in right.contains { holds(own, $0) } }
+    }
+    let own = one.traits
+    let others = other.traits
+    if any(own, others, { $0.hasID(of: $1) }) { return .sameID }
+    if any(one.unconfirmed.map { PatientTraits($0) }, others, { $0.hasID(of: $1) })
+      || any(other.unconfirmed.map { PatientTraits($0) }, own, { $0.hasID(of: $1) })
+    {
+      return .otherPatientIDs
+    }
+    return any(own, others) { $0.isConfirmed(by: $1) && !$0.isUnidentified } ? .sameName : nil
+  }
+
+  /// Whether a correction keeps the person: it changes at most one of id, birth date, name and sex,
+  /// and two of the first three are known and stay.
+  public static func keepsPerson(from old: PatientAlias, to new: PatientAlias) -> Bool {
+    let before = PatientTraits(old)
+    let after = PatientTraits(new)
+    let hasID = before.hasID(of: after)
+    // Twins and emergency patients share their names.
+    let isTelling = !before.isUnidentified && (hasID || !before.isOfNewborn)
+    let kept = [hasID, before.hasBirthDate(of: after), isTelling && before.hasName(of: after)]
+    return kept.count { $0 } >= 2
+      && before.personalDifferences(from: after).count + (hasID ? 0 : 1) <= 1
+  }
+
+  /// Whether a correction that does not prove the person at least speaks for it.
+  public static func mayKeepPerson(from old: PatientAlias, to new: PatientAlias) -> Bool {
+    let before = PatientTraits(old)
+    let after = PatientTraits(new)
+    if before.isUnidentified || before.id.isEmpty { return true }
+    return before.personalDifferences(from: after).isEmpty
+      && (before.hasName(of: after) || before.hasBirthDate(of: after))
+  }
+
+  /// Whether a correction changes nothing but the name.
+  public static func renames(_ old: PatientAlias, to new: PatientAlias) -> Bool {
+    let before = PatientTraits(old)
+    let after = PatientTraits(new)
+    return before.hasID(of: after) && before.personalDifferences(from: after) == ["names"]
+  }
+
+  /// Divides the studies that an id of format 1 has put together into people.
+  ///
+  /// - Returns: The places in `stated` of each person's studies. The person with the most studies
+  ///   comes first.
+  public static func people(among stated: [PatientAlias]) -> [[Int]] {
+    let traits = stated.map { PatientTraits($0) }
+    func rank(_ at: Int) -> (Int, Int) {
+      (traits[at].knownCount + (traits[at].issuerKey.isEmpty ? 0 : 1), -at)
+    }
+    var people: [(alias: PatientAlias, traits: PatientTraits, studies: [Int])] = []
+    // A study that says little must not connect two that contradict each other.
+    for at in stated.indices.sorted(by: { rank($0) > rank($1) }) {
+      let own = traits[at]
+      let place = people.firstIndex {
+        fits($0.traits, own)
+          && (!own.id.isEmpty || own.isConfirmed(by: $0.traits) && !own.isUnidentified)
+      }
+      guard let place else {
+        people.append((stated[at], own, [at]))
+        continue
+      }
+      people[place].studies.append(at)
+      if own == people[place].traits { continue }
+      people[place].alias.complete(with: stated[at])
+      people[place].traits = PatientTraits(people[place].alias)
+    }
+    return people.map { $0.studies.sorted() }.sorted { ($1.count, $0[0]) < ($0.count, $1[0]) }
+  }
+}

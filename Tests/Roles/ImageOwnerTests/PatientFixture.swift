@@ -1,0 +1,102 @@
+import Base
+import Dicom
+import ImageTestSupport
+import Messages
+import RPC
+import SiteRules
+import TestSupport
+import Testing
+
+@testable import ImageOwner
+
+/// The attributes by which a file names its patient.
+typealias Person = [DicomTag: String]
+
+extension Person {
+  static let anna: Person = [
+    .patientID: "100", .patientName: "Albers^Anna", .birthDate: "19580714", .sex: "F",
+  ]
+  static let bernd: Person = [
+    .patientID: "200", .patientName: "Brandt^Bernd", .birthDate: "19911120", .sex: "M",
+  ]
+
+  func with(_ changes: Person) -> Person { merging(changes) { $1 } }
+}
+
+extension OwnerFixture {
+  /// Stores the one instance of a study. Another call with the same number corrects it.
+  @discardableResult
+  func study(_ number: Int, of person: Person, otherID: String? = nil, into collection: String = "")
+    async throws -> StoreReply
+  {
+    var set = slice(number, person.with([.studyUID: "1.8.\(number)", .accession: "A\(number)"]))
+    if let otherID {
+      set.set(DicomTag(0x0010, 0x1002, .sq), items: [DataSet([.patientID: otherID])])
+    }
+    return try await store(set, into: collection)
+  }
+
+  func patients(_ name: SubjectTarget.Name) async throws -> [PatientReport] {
+    try await client.replies(
+      ImageOwnerMethods.getPatients, .init(selection: .target(SubjectTarget(name: name))))
+  }
+
+  /// The report on the patient of an id of any level.
+  func patient(_ id: [UInt8]) async throws -> PatientReport {
+    let all = try await patients(.id(id))
+    #expect(all.count == 1)
+    return try #require(all.first)
+  }
+
+  func doubts(of id: [UInt8]) async throws -> [DoubtReason] {
+    try await patient(id).record?.doubts.map(\.reason) ?? []
+  }
+
+  func doubtful() async throws -> Set<[UInt8]> {
+    let request = GetPatientsRequest(selection: .doubtful(Empty()))
+    return Set(try await client.replies(ImageOwnerMethods.getPatients, request).map(\.patientID))
+  }
+
+  @discardableResult
+  func decide(
+    _ act: PatientAct, _ subjects: [[UInt8]], into: [UInt8]? = nil, command: [UInt8] = []
+  ) async throws -> ChangeReply {
+    let request = ChangePatientsRequest(
+      command: command, act: act, subjects: subjects.map { SubjectTarget(name: .id($0)) },
+      into: into.map { SubjectTarget(name: .id($0)) })
+    return try await ask(ImageOwnerMethods.changePatients, request)
+  }
+
+  @discardableResult
+  func erasedIDs(_ name: SubjectTarget.Name) async throws -> [[UInt8]] {
+    let request = ListEntriesRequest(target: SubjectTarget(name: name), onlySubjects: true)
+    return try await ask(ImageOwnerMethods.listEntries, request).subjectIDs
+  }
+
+  func isErasureRefused(_ name: SubjectTarget.Name) async -> Bool {
+    await refusalOf { try await erasedIDs(name) }?.reason == .severalPatients
+  }
+
+  /// The patient of each study, according to a listing of the files.
+  func parents(of studies: [StoreReply]) async throws -> [[UInt8]] {
+    let files = try await listed()
+    return studies.map { study in files.first { $0.studyID == study.studyID }?.patientID ?? [] }
+  }
+
+  func areWithheld(_ studies: [StoreReply]) async throws -> [Bool] {
+    let files = try await listed()
+    return studies.map { study in files.contains { $0.studyID == study.studyID && $0.withheld } }
+  }
+
+  func withhold(id: [UInt8], _ isWithheld: Bool = true) async throws {
+    let request = WithholdRequest(targets: [SubjectTarget(name: .id(id))], withheld: isWithheld)
+    if let failure = try await ask(ImageOwnerMethods.withhold, request).outcomes[0].failure {
+      throw failure.error
+    }
+  }
+
+  /// Makes the master state this level in its lookups, so that the owner writes that format.
+  func state(level: UInt32) {
+    master.alter(MasterCloudMethods.lookup) { $0.level = level }
+  }
+}
