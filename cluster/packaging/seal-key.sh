@@ -30,7 +30,7 @@ encrypt() {
     fi
   done
   rm -f "$credential.new"
-  echo "seal-key.sh: the seal key cannot be encrypted, so the daemon uses $plain" >&2
+  echo "seal-key.sh: the seal key cannot be encrypted, so the daemon stores no keys" >&2
   return 1
 }
 

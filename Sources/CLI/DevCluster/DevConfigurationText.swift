@@ -39,9 +39,10 @@ struct DevConfigurationText {
       node.name, node.role, at: node.address, stateDirectory: folder.state(node.name))
     if node.role != .keyControl { planned.joinFile = folder.joinFile(node.name) }
     planned.additions = ["shutdown_grace_seconds = \(Self.graceSeconds)"] + settings(of: node.role)
-    if let own = try? Runtime.disk.read(folder.additions(node.role), maximumBytes: 1 << 16) {
-      planned.additions.append(String(decoding: own, as: UTF8.self))
-    }
+    let own = (try? Runtime.disk.read(folder.additions(node.role), maximumBytes: 1 << 16))
+      .map { String(decoding: $0, as: UTF8.self) }
+    let namesSealKey = own?.split(separator: "\n").contains { $0.hasPrefix("seal_key_") } == true
+    planned.additions += [namesSealKey ? nil : planned.plainSealKeySetting, own].compactMap { $0 }
     if node.role == .gateway { planned.additions += dicomPeers }
     var planner = planner(preferring: 0)
     if let place = plan.nodes(.participant).firstIndex(of: node) {

@@ -28,6 +28,12 @@ package struct PlannedNode: Sendable {
   }
 
   package var endpoint: ServiceClient.Endpoint { .init(address, node: name) }
+  /// The setting with which a daemon of a practice or simulated cluster stores its keys, although
+  /// nothing gives it a seal key. It is nil for a role without such keys.
+  package var plainSealKeySetting: String? {
+    guard [.master, .imageOwner, .imageUser].contains(role) else { return nil }
+    return Planner.lines(["seal_key_file": stateDirectory + "/seal.key"]).first
+  }
   var certificateFile: String { stateDirectory + "/web-certificate.pem" }
   var keyFile: String { stateDirectory + "/web-key.pem" }
   var credentialsFile: String { stateDirectory + "/credentials" }
@@ -160,11 +166,11 @@ package struct Planner: Sendable {
     }
   }
 
-  private typealias Settings = KeyValuePairs<String, (any CustomStringConvertible)?>
+  fileprivate typealias Settings = KeyValuePairs<String, (any CustomStringConvertible)?>
 
   /// Returns a line of TOML for each setting with a value. A basic string of TOML has all escapes
   /// of JSON.
-  private static func lines(_ settings: Settings) -> [String] {
+  fileprivate static func lines(_ settings: Settings) -> [String] {
     settings.compactMap { key, value in
       value.map { "\(key) = \(JSONValue.string($0.description).text)" }
     }

@@ -189,24 +189,19 @@ extension ConfigurationSection {
     return text
   }
 
+  /// Reads the source of the seal key of a master, an owner or a user: one of the settings of
+  /// ``sealKey()``, or else the service's credential `seal-key`. Returns nil if there is none.
+  public func optionalSealKey() throws(ConfigurationError) -> SealKeySource? {
+    if has("seal_key_file") || has("seal_key_command") { return try sealKey() }
+    return ServiceCredentials().path(of: "seal-key").map { .file($0) }
+  }
+
   /// Reads the source of the daemon's seal key, which encrypts its other keys on disk: a program
   /// (`seal_key_command`) or a file (`seal_key_file`).
-  ///
-  /// Without these settings, the key is the systemd credential `seal-key`. Without systemd, or if
-  /// the file `seal.key` has not become that credential yet, it is that file.
-  ///
-  /// - Parameter stateDirectory: the folder of `seal.key`. If nil, one of the settings is required.
-  public func sealKey(defaultIn stateDirectory: String? = nil) throws(ConfigurationError)
-    -> SealKeySource
-  {
+  public func sealKey() throws(ConfigurationError) -> SealKeySource {
     let file = "seal_key_file"
     let command = "seal_key_command"
-    guard has(command) else {
-      let fallback = stateDirectory.map { "\($0)/seal.key" }.map { plain in
-        Runtime.disk.exists(plain) ? plain : ServiceCredentials().path(of: "seal-key") ?? plain
-      }
-      return .file(try required(file, optionalAbsolutePath(file) ?? fallback))
-    }
+    guard has(command) else { return .file(try required(file, optionalAbsolutePath(file))) }
     guard !has(file) else { throw invalid(command, "contradicts \(file): delete one of them") }
     let words = try strings(command)
     guard words.first?.hasPrefix("/") == true else {

@@ -176,13 +176,16 @@ public final class Node: Sendable {
   ///   - inventory: the signed list of the cluster's keys that this node knew before its start, or
   ///     nil. A KCE that has lost a key of this list delivers no keys.
   ///   - sealKey: the source of the key that encrypts the stored keys, in the file `keys.sealed` of
-  ///     the state folder.
+  ///     the state folder. If it is nil, the keys stay in memory.
   public func keys(
-    inventory: SignedInventory? = nil, sealedWith sealKey: SealKeySource
+    inventory: SignedInventory? = nil, sealedWith sealKey: SealKeySource?
   ) async throws -> KeySource {
     let address = Self.keyControl(of: settings)
     logger.notice(
       "fetching keys from the key control entity", metadata: ["address": "\(address)"])
+    if sealKey == nil {
+      logger.notice("no seal key: keys are not stored, so each start needs the key control entity")
+    }
     let channel = keyControlChannel()
     let file = SealedKeyFile(
       path: "\(settings.stateDirectory)/keys.sealed", sealKey: sealKey, identity: identity,

@@ -11,7 +11,10 @@ import RPC
 /// docs/formats/sealed-keys.md describes the format.
 public final class SealedKeyFile: Sendable {
   let path: String
-  private let source: SealKeySource
+  /// The source of the seal key; nil if the node has none, and so stores no keys.
+  private let source: SealKeySource?
+  /// The file in which earlier versions kept the seal key, beside the keys that it sealed.
+  private let plainKeyPath: String
   /// The seal key once it has been read, so that a command runs only until it has given the key.
   private let sealKey = Locked<SecretBytes?>(nil)
   private let identity: Identity
@@ -27,10 +30,12 @@ public final class SealedKeyFile: Sendable {
   /// Names the file of a node's keys, without reading it.
   ///
   /// - Parameter sealKey: the source of the key that encrypts the file. If it names a file that
-  ///   does not exist, that file is created when keys are first stored.
-  public init(path: String, sealKey: SealKeySource, identity: Identity, logger: Logger) {
+  ///   does not exist, that file is created when keys are first stored. If it is nil, no keys are
+  ///   stored.
+  public init(path: String, sealKey: SealKeySource?, identity: Identity, logger: Logger) {
     self.path = path
     source = sealKey
+    plainKeyPath = path.parentFolder + "/seal.key"
     self.identity = identity
     self.logger = logger
   }
@@ -41,7 +46,8 @@ public final class SealedKeyFile: Sendable {
     guard Runtime.disk.exists(path) else { return nil }
     do {
       let bytes = try Runtime.disk.readSecret(path, maximumBytes: Self.maximumBytes)
-      let ring = try open(bytes, sealKey: try readSealKey())
+      let former = try? open(bytes, sealKey: try SealKeySource.file(plainKeyPath).read())
+      let ring = try former ?? open(bytes, sealKey: try readSealKey())
       stored.withLock { $0 = ring }
       return ring
     } catch {
@@ -63,11 +69,17 @@ public final class SealedKeyFile: Sendable {
     if let known, known.hasRetired(anyOf: delivery) || known.hasWithdrawn(anyOf: delivery) {
       return
     }
-    let merged = known?.merged(with: delivery).ring ?? delivery
-    if let known, known.hasSameContent(as: merged) { return }
+    let (merged, contradictions) = (known ?? delivery).merged(with: delivery)
+    guard source != nil else {
+      // The file may have the only copy of a key that the key control entity has lost.
+      if contradictions.isEmpty { remove() }
+      return
+    }
+    if let known, known.hasSameContent(as: merged), !hasUnusedPlainKey { return }
     do {
       try write(merged)
       stored.withLock { $0 = merged }
+      if hasUnusedPlainKey { try destroyPlainKey() }
     } catch {
       // The old file must not keep a key that this node has lost.
       if known?.held.keys.allSatisfy({ merged.held[$0] != nil }) != true {
@@ -77,6 +89,39 @@ public final class SealedKeyFile: Sendable {
         "keys not stored: the next start may need the key control entity",
         metadata: ["path": "\(path)", "reason": "\(error)"])
     }
+  }
+
+  /// Removes the keys that an earlier version has stored, and their plain seal key.
+  private func remove() {
+    do {
+      if Runtime.disk.exists(path) { try Runtime.disk.removeDurably(path) }
+      stored.withLock { $0 = nil }
+      if hasUnusedPlainKey { try destroyPlainKey() }
+    } catch {
+      logger.error(
+        "stored keys cannot be removed; delete them and seal.key",
+        metadata: ["path": "\(path)", "reason": "\(error)"])
+    }
+  }
+
+  /// Whether the plain seal key exists, although the node has another seal key or none.
+  private var hasUnusedPlainKey: Bool {
+    guard source != .file(plainKeyPath), Runtime.disk.exists(plainKeyPath) else { return false }
+    // A setting may reach the same file by another path, or by a command.
+    guard let own = try? readSealKey() else { return source == nil }
+    return own != (try? SealKeySource.file(plainKeyPath).read())
+  }
+
+  private func destroyPlainKey() throws {
+    // A link leads to a secret that somebody else manages.
+    if try Runtime.disk.status(of: plainKeyPath, followingLinks: false)?.kind == .file,
+      let file = try? Runtime.disk.open(plainKeyPath, mode: .readWrite)
+    {
+      try file.write([UInt8](repeating: 0, count: SealKeySource.keyBytes), at: 0)
+      try file.synchronize()
+    }
+    try Runtime.disk.removeDurably(plainKeyPath)
+    logger.notice("plain seal key destroyed", metadata: ["path": "\(plainKeyPath)"])
   }
 
   private func write(_ ring: KeyRing) throws {
@@ -104,6 +149,7 @@ public final class SealedKeyFile: Sendable {
   }
 
   private func readSealKey() throws -> SecretBytes {
+    guard let source else { throw EnrollmentError.keyDelivery("this node has no seal key") }
     let key = try sealKey.withLock { $0 } ?? source.read()
     sealKey.withLock { $0 = key }
     return key

@@ -14,7 +14,7 @@ extension NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let settings = try CommonConfiguration(file)
     let masters = try file.masters()
-    let sealKey = try file.sealKey(defaultIn: settings.stateDirectory)
+    let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
     let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)

@@ -92,6 +92,7 @@ import Testing
     let witness = try #require(try master.tables("witness").first)
     #expect(try witness.name("node") == "witness-1")
     #expect("\(try witness.address("address"))" == "127.0.0.1:20004")
+    #expect(try master.absolutePath("seal_key_file") == folder.state("mcs-1") + "/seal.key")
     try master.finish()
 
     let keyControl = try ConfigurationFile(path: folder.configuration("kce-1"))
@@ -104,6 +105,7 @@ import Testing
     _ = try CommonConfiguration(user)
     #expect(try user.masters().map { "\($0.address)" } == ["127.0.0.1:20005", "127.0.0.1:20006"])
     #expect(try user.absolutePath("model") == "/m/model.safetensors")
+    #expect(try user.absolutePath("seal_key_file") == folder.state("mu-1") + "/seal.key")
     try user.finish()
 
     let second = try ClientConfiguration.load(option: folder.client(2))

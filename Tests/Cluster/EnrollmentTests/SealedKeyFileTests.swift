@@ -12,11 +12,11 @@ import Testing
 @Suite(.calls) struct SealedKeyFileTests {
   private static let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
 
-  private static func file(_ directory: TemporaryDirectory, node: String = "mcs-1") throws
-    -> SealedKeyFile
-  {
+  private static func file(
+    _ directory: TemporaryDirectory, node: String = "mcs-1", key: String? = "seal.key"
+  ) throws -> SealedKeyFile {
     SealedKeyFile(
-      path: directory.path("keys.sealed"), sealKey: .file(directory.path("seal.key")),
+      path: directory.path("keys.sealed"), sealKey: key.map { .file(directory.path($0)) },
       identity: try #require(Identity(cluster: "c", role: .master, node: node)), logger: logger)
   }
 
@@ -121,5 +121,40 @@ import Testing
       file.add(delivery)
       #expect(try Self.file(directory).load()?.versions(.threshold) == [2])
     }
+  }
+
+  @Test func aNodeWithoutASealKeyStoresNothing() throws {
+    let directory = try TemporaryDirectory("keys")
+    try Self.file(directory, key: nil).add(Self.ring())
+    #expect(try Runtime.disk.listDirectory(directory.path) == [])
+  }
+
+  @Test func keysUnderAPlainSealKeyServeUntilADeliveryHasThemAll() throws {
+    let directory = try TemporaryDirectory("keys")
+    try Self.file(directory).add(Self.ring())
+    let file = try Self.file(directory, key: nil)
+    #expect(file.load()?.versions(.threshold) == [1, 2])
+    file.add(Self.ring(versions: 1))
+    #expect(try Self.file(directory, key: nil).load()?.versions(.threshold) == [1, 2])
+    file.add(Self.ring())
+    #expect(try Runtime.disk.listDirectory(directory.path) == [])
+  }
+
+  @Test func keysMoveFromAPlainSealKeyToTheGivenOne() throws {
+    let directory = try TemporaryDirectory("keys")
+    try Self.file(directory).add(Self.ring())
+    try Runtime.disk.write([UInt8](repeating: 7, count: 32), to: directory.path("secret"))
+    let file = try Self.file(directory, key: "secret")
+    #expect(file.load() != nil)
+    file.add(Self.ring())
+    #expect(!Runtime.disk.exists(directory.path("seal.key")))
+    #expect(try Self.file(directory, key: "secret").load()?.versions(.threshold) == [1, 2])
+  }
+
+  @Test func aSettingThatNamesThePlainSealKeyByAnotherPathKeepsIt() throws {
+    let directory = try TemporaryDirectory("keys")
+    try Self.file(directory).add(Self.ring())
+    try Self.file(directory, key: "./seal.key").add(Self.ring(versions: 3))
+    #expect(try Self.file(directory).load()?.versions(.threshold) == [1, 2, 3])
   }
 }

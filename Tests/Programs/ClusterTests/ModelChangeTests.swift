@@ -9,7 +9,9 @@ extension EndToEndTests {
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let file = "dev/config/mo-1.toml"
       let command = "seal_key_command = ['/usr/bin/printf', '%032d', '7']\n"
-      try cluster.directory.write(file, text: command + cluster.directory.text(file))
+      let others = try cluster.directory.text(file).split(separator: "\n")
+        .filter { !$0.hasPrefix("seal_key_file") }
+      try cluster.directory.write(file, text: command + others.joined(separator: "\n"))
       try await cluster.restart("mo-1")
 
       for node in ["kce-1", "mo-1", "mu-1"] { try await cluster.kill(node) }

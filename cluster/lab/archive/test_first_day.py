@@ -156,6 +156,29 @@ def test_a_revocation_that_has_succeeded_outlasts_the_loss_of_the_key_store(lab,
     assert [found[name] for name in people] == ["revoked"] * 3
 
 
+def remove_seal_key_setting(config):
+    """Only a practice cluster has this setting; `init` writes none."""
+    lines = config.read_text().splitlines(keepends=True)
+    config.write_text("".join(line for line in lines if not line.startswith("seal_key_file")))
+
+
+def test_daemons_that_get_no_seal_key_keep_no_keys_on_their_disks(lab, cluster):
+    def stored():
+        files = cluster.folder.glob("state/m*/*")
+        return {path for path in files if path.name in ("seal.key", "keys.sealed")}
+
+    nodes = {path.parent.name for path in stored()}
+    assert {node.split("-")[0] for node in nodes} == {"mcs", "mo", "mu"}
+    file = cluster.command("upload", noise_png(lab.root / "before.png"))[0]["file_id"]
+    for _ in range(2):
+        for node in sorted(nodes):
+            remove_seal_key_setting(cluster.folder / f"config/{node}.toml")
+            cluster.dev("up", "--restart", node)
+        wait_for("state folders without keys", lambda: not stored())
+    cluster.command("get", file, "-o", lab.root / "copy.png")
+    assert (lab.root / "copy.png").read_bytes() == (lab.root / "before.png").read_bytes()
+
+
 @pytest.mark.skipif(
     os.geteuid() or not shutil.which("systemd-creds"), reason="needs root and systemd-creds"
 )
@@ -172,6 +195,7 @@ def test_the_seal_key_becomes_a_credential_that_opens_the_stored_keys(lab, clust
         return delivered.read_bytes()
 
     key = (state / "seal.key").read_bytes()
+    remove_seal_key_setting(config)
     for node in "kce-1", "mo-1":
         cluster.dev("down", "--kill", node)
     assert start("first") == start("first") == key

@@ -43,6 +43,9 @@ def test_the_cluster_of_the_guide_finds_a_picture_and_accepts_a_link(folder):
     run(*OPERATOR, "--volume", f"{volume}:ro", "operator", "bash", "-euc",
         "cd; sfmedir query /pictures/* -k 1 --out found; cmp found/* /pictures/*",
         seconds=COMMAND_SECONDS)
+    for node in "mcs-1", "mo-1", "mu-1":
+        names = run("podman-compose", "exec", "-T", node, "ls", f"/nodes/{node}/state").stdout
+        assert "identity" in names and "seal" not in names, f"{node} has keys on its volume"
 
     login = run(*OPERATOR, "operator", "sfmedir", "login", "--browser").stdout
     url, secret = re.search(r"(https://.*)/#login/([0-9a-f]+)", login).groups()

@@ -169,6 +169,9 @@ def test_no_call_fails_while_nodes_are_drained_and_the_chart_is_upgraded(lab, ch
         load.fetch(path)
     shell("kubectl exec operator-1 -- sfmedir status --wait 120")
     shell("test -s recovery-sheet.txt")
+    for pod in "voter-1", "mo-1", "mu-1":
+        assert not shell(f"kubectl exec {pod} -- find /var/lib/sfmedir -name seal.key "
+                         "-o -name keys.sealed"), f"{pod} has keys on its volume"
     print(f"  {len(load.seconds)} calls, {len(load.failures)} failed; "
           f"{sum(seconds > 5 for seconds in load.seconds)} waited more than 5 s, "
           f"the longest {max(load.seconds):.0f} s")

@@ -159,6 +159,7 @@ final class Cluster: @unchecked Sendable {
     if [.master, .slave].contains(daemon.role) {
       node.additions = ["undo_days = \(layout.undoDays)"]
     }
+    if let setting = node.plainSealKeySetting { node.additions.append(setting) }
     node.additions += layout.settings[daemon.role] ?? []
     let text = planner.configuration(of: node, comment: daemon.name)
     daemon.host.put(Array(text.utf8), at: Daemon.configuration)

@@ -14,14 +14,14 @@ package struct MasterSettings: Sendable {
   private let path: String
   /// The source of the key that seals the local copy of this master's keys. With that copy the
   /// master starts while the KCE is unreachable.
-  var sealKey: SealKeySource
+  var sealKey: SealKeySource?
 
   package init(path: String, isWitness: Bool) throws(ConfigurationError) {
     self.isWitness = isWitness
     self.path = path
     let file = try ConfigurationFile(path: path)
     common = try CommonConfiguration(file)
-    sealKey = try file.sealKey(defaultIn: common.stateDirectory)
+    sealKey = try file.optionalSealKey()
     master = MasterConfiguration(slaves: try Self.slaves(file))
     master.voters = try Self.voters(file, node: common.node, isWitness: isWitness)
     master.consensus = try Self.consensus(file)
