@@ -9,7 +9,18 @@ extension AuditEntry {
   public static let begun = "BEGUN"
 
   /// The entry's action in plain words, such as "searched".
-  public var verb: String { AuditPolicy.actions[action]?.verb ?? shortAction }
+  public var verb: String { AuditPolicy.actions[action]?.verb ?? methodInWords ?? action }
+
+  /// The name of the action's method as words, such as "put shadow"; nil if it is an event.
+  private var methodInWords: String? {
+    let parts = action.split(separator: "/")
+    guard parts.count == 2, !action.contains(" ") else { return nil }
+    var words = ""
+    for (before, letter) in zip(" " + parts[1], parts[1]) {
+      words += (letter.isUppercase && before.isLowercase ? " " : "") + letter.lowercased()
+    }
+    return words
+  }
 
   /// The action without the package of its method.
   var shortAction: String { String(action.trimmingPrefix("sfmedir.v1.")) }

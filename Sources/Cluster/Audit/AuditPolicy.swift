@@ -1,6 +1,6 @@
 import Messages
 
-/// How the audit treats each method. A method that is missing here is recorded under its name.
+/// How the audit treats each method. Auditors see the words of its name if it is missing here.
 enum AuditPolicy {
   /// The methods for status polling and for the routine traffic between daemons. Such a call is
   /// recorded only if its permission is refused, or if its handler adds something to the entry.
@@ -122,6 +122,14 @@ enum AuditPolicy {
     "reported commitment": ("reported commitment", .query),
     SlaveCloudMethods.deleteShadows.name: ("deleted shadows", .security),
     SlaveCloudMethods.restoreShadows.name: ("restored shadows", .security),
+    SlaveCloudMethods.startScrub.name: ("started a scrub", .security),
+    ConsensusMethods.installSnapshot.name: ("sent a snapshot", .security),
+    ConsensusMethods.transferLeadership.name: ("transferred leadership", .security),
+    ConsensusMethods.changeVoters.name: ("changed voters", .security),
+    MasterCloudMethods.changeSlave.name: ("changed a slave", .security),
+    MasterCloudMethods.setQuota.name: ("set a quota", .security),
+    MasterCloudMethods.listSites.name: ("listed sites", .security),
+    MasterCloudMethods.upgradeCluster.name: ("upgraded the cluster", .security),
     KeyControlMethods.join.name: ("joined", .security),
     KeyControlMethods.fetchKeys.name: ("fetched keys", .security),
     KeyControlMethods.listKeys.name: ("listed keys", .security),

@@ -27,9 +27,24 @@ private final class Keeper: Sendable {
     return RelayAuditReply()
   }
 
-  func gaps(skipping lost: UInt64 = 0, at now: Timestamp = .earliest) -> [KeptChain.Gap] {
+  /// Replaces the last pieces by a mark, as the masters do if no slave has them.
+  func lose(last count: Int) throws {
+    let lost = Array(spans.suffix(count))
+    let last = try #require(lost.last?.end)
+    var mark = lost[0]
+    mark.end = lost[0].after
+    mark.end?.piece = last.piece
+    mark.end?.expiresAtMilliseconds = last.expiresAtMilliseconds
+    mark.lostThrough = last.sequence
+    pieces.withLock { [mark] in $0 = $0.dropLast(count) + [(mark, [])] }
+  }
+
+  func gaps(skipping lost: UInt64 = 0, at now: Timestamp = .earliest, isGone: Bool = false)
+    -> [KeptChain.Gap]
+  {
     var chain = KeptChain(at: now)
     for span in spans where span.lastPiece != lost { chain.add(span) }
+    if isGone { chain.endWithoutJournal() }
     return chain.gaps
   }
 }
@@ -87,7 +102,7 @@ private final class Keeper: Sendable {
   }
 
   @Test(arguments: [true, false])
-  func aNewJournalIsAGapUnlessTheOldOneHasStopped(stops: Bool) async throws {
+  func aNewJournalIsAGapEvenIfTheOldOneHasStopped(stops: Bool) async throws {
     let old = try await AuditedServer()
     let first = sender(of: old)
     try await record("a", at: old)
@@ -96,14 +111,59 @@ private final class Keeper: Sendable {
       await old.log.stop()
       await first.finish(patience: .zero)
     }
+    let cause: KeptChain.Cause = stops ? .goneAfterStop : .journalLost
+    #expect(keeper.gaps() == [] && keeper.gaps(isGone: true).map(\.cause) == [cause])
     let kept = keeper.spans.count
     let new = try await AuditedServer { $0.isEnabled = false }
     try await run(sender(of: new))
     #expect(keeper.entries.last?.sequence == 1)
-    #expect(keeper.gaps().map(\.cause) == (stops ? [] : [.journalLost]))
+    #expect(keeper.gaps().map(\.cause) == [cause])
     let held = AuditSpan(end: new.log.keptEnd.withLock { $0 }, firstSequence: 1)
     #expect(KeptChain.lastPiece(of: keeper.spans, missingIn: held) == kept)
     #expect(KeptChain.lastPiece(of: keeper.spans, missingIn: nil) == kept + 1)
+  }
+
+  @Test(arguments: [2, 3], [true, false])
+  func aLostEndIsAGapUntilTheSameJournalIsSentAgain(lost: Int, isSame: Bool) async throws {
+    let old = try await AuditedServer()
+    let first = sender(of: old)
+    for action in ["a", "b", "c"] {
+      try await record(action, at: old)
+      try await run(first)
+    }
+    try keeper.lose(last: lost)
+    #expect(keeper.gaps().map(\.cause) == [.lostOnSlaves] && keeper.gaps().first?.lastMissing == 4)
+    // Another journal begins at another time.
+    let began = keeper.spans[0].sinceMilliseconds
+    if !isSame { keeper.pieces.withLock { $0[0].span.sinceMilliseconds = began - 1 } }
+    let server = isSame ? old : try await AuditedServer()
+    for _ in 0..<4 { try await record("later", at: server) }
+    try await run(sender(of: server))
+    #expect(keeper.gaps().first?.cause == (isSame ? nil : .lostOnSlaves))
+    if isSame { #expect(try keeper.entries == old.log.journal.folder.entries()) }
+  }
+
+  @Test func aForgedMarkHidesNoPiece() async throws {
+    let server = try await AuditedServer()
+    let sender = sender(of: server)
+    for action in ["a", "b", "c"] {
+      try await record(action, at: server)
+      try await run(sender)
+    }
+    keeper.pieces.withLock {
+      $0[1].span.lostThrough = 1
+      $0[1].span.end?.expiresAtMilliseconds = 0
+    }
+    #expect(keeper.gaps().map(\.cause) == [.lostOnSlaves] && keeper.gaps().first?.lastMissing == 3)
+  }
+
+  @Test(arguments: [
+    (MasterCloudMethods.setQuota.name, "set a quota"),
+    (SlaveCloudMethods.putShadow.name, "put shadow"),
+    (MasterCloudMethods.completeID.name, "complete id"), ("mass change", "mass change"),
+  ])
+  func auditorsSeeWordsInsteadOfMethods(action: String, verb: String) {
+    #expect(AuditEntry(action: action).verb == verb)
   }
 
   @Test func aDamagedEntryIsSkippedAndNamed() async throws {

@@ -78,6 +78,17 @@ import Testing
     #expect(((try? peer.requireProtectedLink(at: host)) != nil) == mayRead)
   }
 
+  @Test func similarCasesGoToNoPACSWithoutAProtectedLink() async throws {
+    try await Hospital.run { hospital in
+      // This address reaches the test's own PACS, but does not count as local.
+      try await hospital.restart("purpose = 'teaching'", pacsHost: "0.0.0.0")
+      try await hospital.send([slice(1)], to: "SIMILAR")
+      await eventually { hospital.gateway.status.waitingQueries == 0 }
+      #expect(hospital.gateway.status.problems.contains { $0.contains("PACS needs TLS to read") })
+      #expect(hospital.state.queries.isEmpty && hospital.state.archived.isEmpty)
+    }
+  }
+
   @Test func anIdleAssociationIsReleased() async throws {
     try await Hospital.run("timeout_seconds = 1") { hospital in
       await #expect(throws: AssociationError.released) {

@@ -63,7 +63,9 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
   }
 
   /// Starts a gateway with what a power failure would leave.
-  func restart(_ settings: String = "", quietTime: Duration = .zero) async throws {
+  func restart(
+    _ settings: String = "", quietTime: Duration = .zero, pacsHost: String = "127.0.0.1"
+  ) async throws {
     var random = SplitMix64(seed: 1)
     disk = disk.afterCrash(.dropAll, &random)
     await gateway?.stop()
@@ -75,7 +77,7 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
       [[pacs]]
       title = "PACS"
       from = ["127.0.0.1"]
-      address = "127.0.0.1:\(listener.port)"
+      address = "\(pacsHost):\(listener.port)"
       storage_commitment = true
       """
     var settings = try GatewaySettings(ConfigurationFile(path: "pacs.toml", text: text))

@@ -85,15 +85,67 @@ import Testing
     #expect(try await read(Self.user).pieces == pieces)
   }
 
-  @Test func aBlockThatNoSlaveHasLosesOnlyItsPieces() async throws {
-    for number in UInt64(1)...3 { try await keep(piece(number)) }
-    let key = try await harness.master.state.read { machine in
-      let spans = try machine.auditTable.spans(after: Self.user, piece: 1, limit: 1)
+  /// Destroys the blocks of some pieces on all slaves.
+  private func lose(_ numbers: ClosedRange<UInt64>) async throws {
+    let keys = try await harness.master.state.read { machine in
+      let spans = try machine.auditTable.spans(
+        after: Self.user, piece: numbers.lowerBound - 1, limit: numbers.count)
       return try machine.auditTable.places(of: spans).compactMap(\.blockKey)
     }
     // An acknowledgement does not wait for the third slave.
     for slave in harness.master.journal.sender.holders { await slave.drain() }
-    for slave in harness.slaves { try await slave.destroy(blocks: key) }
+    for slave in harness.slaves { try await slave.destroy(blocks: keys) }
+  }
+
+  @Test(arguments: [UInt64(1), 2])
+  func aLostEndLeavesAMarkAfterWhichTheDaemonContinues(first: UInt64) async throws {
+    for number in UInt64(1)...3 { try await keep(piece(number)) }
+    try await lose(first...3)
+    for _ in 0..<2 { try await checkpoint() }
+    let reply = try await read(Self.user)
+    let mark = try #require(reply.pieces.last?.statedSpan)
+    #expect(!reply.hasLost && reply.pieces.dropLast() == (1..<first).map { piece($0) })
+    #expect(mark.lostThrough == 3 && mark.lastPiece == 3 && mark.end?.sequence == first - 1)
+    let span = AuditSpan(
+      node: Self.user, after: mark.end, end: AuditEnd(piece: 4, sequence: 3), continues: true)
+    let again = AuditPiece(span: span.encoded(), sealed: [1])
+    try await keep(again)
+    try await checkpoint()
+    #expect(try await read(Self.user).pieces == reply.pieces + [again])
+  }
+
+  @Test func whileAMasterIsAwayTheLeaderTakesOneLargePieceAMinute() async throws {
+    let waiting = Locked([piece(1, bytes: 200_000)])
+    var router = Router()
+    router.unary(TrustMethods.relayAudit) { _, _ in
+      RelayAuditReply(pieces: waiting.withLock { $0 })
+    }
+    let authority = harness.authority
+    let server = try TestServers.serve(
+      router, as: authority.identity(.keyControl, "kce-1"), harness.group, harness.logger)
+    let channel = TestServers.network.channel(
+      to: server.address, as: try authority.identity(.master, "mcs-1"),
+      expecting: PeerExpectation(cluster: authority.cluster, role: .keyControl),
+      group: harness.group, logger: harness.logger)
+    let collector = AuditCollector(
+      keyControl: channel, bulletin: Locked(Bulletin(keepsAudit: true)),
+      state: harness.master.state, log: harness.master.log,
+      rootSender: harness.master.journal.rootSender, mastersFollow: { false })
+    #expect(try await collector.collect())
+    let next = [piece(2, bytes: 200_000), piece(1, of: "sfmedir://test/main/mo/mo-1")]
+    waiting.withLock { $0 = next }
+    #expect(try await !collector.collect())
+    #expect(try await read().spans.map(\.lastPiece) == [1, 1])
+    collector.nextBacklog.withLock { $0 = .now }
+    #expect(try await collector.collect())
+    #expect(try await read().spans.map(\.lastPiece) == [1, 1, 2])
+    channel.close()
+    await server.shutdown(graceMilliseconds: 0)
+  }
+
+  @Test func aBlockThatNoSlaveHasLosesOnlyItsPieces() async throws {
+    for number in UInt64(1)...3 { try await keep(piece(number)) }
+    try await lose(2...2)
     #expect(try await read(Self.user).hasLost)
     try await checkpoint()
     #expect(try await read(Self.user) == ReadAuditReply(pieces: [piece(1), piece(3)]))

@@ -4,9 +4,10 @@ import shutil
 import time
 
 import pytest
+from cryptography import x509
 
 from cluster.lab.archive.test_disks import full, move_to_own_disk
-from cluster.lab.harness import noise_png, wait_for
+from cluster.lab.harness import kill, noise_png, wait_for
 
 
 def read_as_anna(lab, cluster, purpose):
@@ -149,3 +150,42 @@ def test_people_log_in_a_day_after_the_key_servers_disk_has_filled(lab, set_date
         assert (folder / "key-store").read_bytes() == store
     cluster.wait_until_working()
     cluster.command("admin", "audit", "verify")
+
+
+def test_long_certificates_are_renewed_for_30_days_while_the_key_servers_disk_is_full(
+    lab, set_date
+):
+    set_date(-70.5 / 365)
+    cluster = lab.cluster("--masters", 1, "--slaves", 3, kce="certificate_days = 90")
+    cluster.dev("down")
+    folder = cluster.folder / "state/kce-1"
+    move_to_own_disk(lab, folder)
+    set_date(0)
+
+    def days_left():
+        text = (cluster.folder / "state/mo-1/identity/certificate.pem").read_bytes()
+        end = x509.load_pem_x509_certificate(text).not_valid_after_utc
+        return round((end.timestamp() - time.time()) / 86_400)
+
+    assert days_left() == 20
+    with full(folder):
+        cluster.up(check=False)
+        assert wait_for("the renewal", days_left, until=lambda days: days != 20) == 30
+
+
+def test_verify_names_a_daemon_that_lost_its_disk_after_a_stop_and_a_start(lab):
+    cluster = lab.cluster("--masters", 1, "--slaves", 3)
+    read_as_anna(lab, cluster, "first")
+    wait_until_kept(cluster)
+    cluster.dev("down")
+    # Entries of a start without the key server never reach the slaves.
+    user = lab.daemon("sfmedir-mu", cluster.folder / "config/mu-1.toml")
+    kill(user)
+    shutil.rmtree(cluster.folder / "state/mu-1/audit")
+    for tips in cluster.folder.rglob("audit-tips"):
+        shutil.rmtree(tips)
+    cluster.up()
+    wait_until_kept(cluster)
+    code, lines, _ = cluster.attempt("admin", "audit", "verify")
+    gaps = {line["node"]: line["problem"] for line in lines if line["type"] == "gap"}
+    assert code == 1 and list(gaps) == ["mu-1"] and "may have run again" in gaps["mu-1"]

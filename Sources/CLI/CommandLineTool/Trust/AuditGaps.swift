@@ -67,7 +67,7 @@ struct AuditGaps {
       return opens
     }
     let done = chain.last?.end ?? AuditEnd()
-    guard opens, done.piece >= last else {
+    guard opens, chain.lastPiece >= last else {
       throw CommandFailure(
         .someFailed,
         "\(node.node): entries after \(done.sequence) on the slaves "
@@ -100,6 +100,7 @@ struct AuditGaps {
       "until_milliseconds": JSONValue(until),
     ])
     let count = Units.count(Int(clamping: chain.entries), "entry", "entries")
-    output.print("\(node.node): the slaves keep \(count) until \(Units.time(milliseconds: until))")
+    let time = until == 0 ? "" : " until \(Units.time(milliseconds: until))"
+    output.print("\(node.node): the slaves keep \(count)\(time)")
   }
 }

@@ -50,11 +50,13 @@ struct KeptAudit {
         if reply.hasLost { isWhole = false }
         var filter = filter
         // After a failover the call begins again.
-        filter.pieces = reply.pieces.filter { $0.statedSpan?.lastPiece ?? 0 > done }
-        guard let end = filter.pieces.last?.statedSpan else { continue }
-        let matches = try await open(filter, at: keyControl)
+        let pieces = reply.pieces.filter { $0.statedSpan?.lastPiece ?? 0 > done }
+        guard let end = pieces.last?.statedSpan else { continue }
+        // The mark of lost pieces has nothing to open.
+        filter.pieces = pieces.filter { $0.statedSpan?.lostThrough ?? 0 == 0 }
+        let matches = filter.pieces.isEmpty ? .init() : try await open(filter, at: keyControl)
         done = end.lastPiece
-        guard body(filter.pieces, matches) else { break }
+        guard body(pieces, matches) else { break }
       }
       return isWhole
     }

@@ -18,10 +18,33 @@ struct AuditBundle {
     self = bundle
   }
 
+  /// Creates the mark that stands for lost pieces at the end of a daemon's audit. It ends with the
+  /// entry of `kept`, so a daemon that still has the later entries sends them again.
+  ///
+  /// - Parameters:
+  ///   - first: The first span that is lost.
+  ///   - last: The last span that is lost.
+  ///   - kept: The end of what the slaves still have.
+  init?(lost first: AuditSpan, through last: AuditSpan, after kept: AuditEnd) {
+    var end = kept
+    end.piece = last.lastPiece
+    end.expiresAtMilliseconds = last.end?.expiresAtMilliseconds ?? 0
+    let mark = AuditSpan(
+      node: last.node, after: kept, end: end, firstSequence: first.firstSequence,
+      sinceMilliseconds: first.sinceMilliseconds, untilMilliseconds: last.untilMilliseconds,
+      lostThrough: last.end?.sequence ?? 0)
+    self.init(mark: mark)
+  }
+
+  /// Creates the bundle of a span that has `lostThrough`. Returns nil for other spans.
+  init?(mark: AuditSpan) { self.init(one: AuditPiece(span: mark.encoded())) }
+
   private init?(one piece: AuditPiece) {
     guard let span = piece.statedSpan, let end = span.end, Identity(uri: span.node) != nil,
-      end.piece == span.firstPiece, (1..<1 << 48).contains(end.piece), piece.span.count <= 1000,
-      !piece.sealed.isEmpty, piece.encodedByteCount <= AuditTable.maximumBytes
+      span.lostThrough == 0 ? end.piece == span.firstPiece : end.piece >= span.firstPiece,
+      (1..<1 << 48).contains(end.piece), piece.span.count <= 1000,
+      piece.sealed.isEmpty == (span.lostThrough != 0),
+      piece.encodedByteCount <= AuditTable.maximumBytes
     else { return nil }
     pieces = [piece]
     self.span = span
@@ -31,9 +54,9 @@ struct AuditBundle {
 
   /// Appends the pieces of `next`, unless they do not follow or do not fit. Returns whether it did.
   private mutating func append(_ next: AuditBundle) -> Bool {
-    guard next.span.follows(span), sizeBytes + next.sizeBytes <= AuditTable.maximumBytes else {
-      return false
-    }
+    guard next.span.follows(span), span.lostThrough == 0,
+      sizeBytes + next.sizeBytes <= AuditTable.maximumBytes
+    else { return false }
     pieces += next.pieces
     span.end = next.span.end
     span.sinceMilliseconds = min(span.sinceMilliseconds, next.span.sinceMilliseconds)

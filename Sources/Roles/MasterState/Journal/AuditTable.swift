@@ -118,7 +118,7 @@ package struct AuditTable: StateTable {
   func apply(_ keep: KeepAudit, of command: LogCommand) throws {
     var change = try BlockWriter(.change, for: command, in: database)
     for piece in keep.pieces {
-      guard let bundle = AuditBundle([piece]),
+      guard !piece.sealed.isEmpty, let bundle = AuditBundle([piece]),
         try bundle.span.after ?? AuditEnd() == end(of: bundle.span.node)
       else { continue }
       try add(bundle, to: &change)
@@ -135,6 +135,7 @@ package struct AuditTable: StateTable {
   private func copy(_ supplied: [Fact], of command: LogCommand) throws {
     var part = try BlockWriter(.part, for: command, in: database)
     var bundles: [AuditBundle] = []
+    var lost: [AuditSpan] = []
     for fact in supplied {
       guard let key = fact.key, let span = try span(of: key),
         try place(of: span)?.block.sequence == fact.position
@@ -142,12 +143,17 @@ package struct AuditTable: StateTable {
       if case .audit(let read) = fact.value {
         guard let bundle = AuditBundle(read.pieces), bundle.span == span else { continue }
         bundles.append(bundle)
+      } else if let mark = AuditBundle(mark: span) {
+        bundles.append(mark)
+      } else {
+        lost.append(span)
       }
       try database.query(
         "DELETE FROM audit WHERE node = ? AND last = ?",
         [.text(span.node), .number(span.lastPiece)])
     }
     for bundle in AuditBundle.joined(bundles) { try add(bundle, to: &part) }
+    for mark in try marks(of: lost) { try add(mark, to: &part) }
     for key in supplied.compactMap(\.key) where try key.kind == .audit && span(of: key) == nil {
       try part.add(Fact(key: key))
     }
@@ -156,6 +162,19 @@ package struct AuditTable: StateTable {
       try database.meta("checkpoint_kind") >= FactKind.audit.rawValue
     {
       try database.setMeta("checkpoint_block", next.block)
+    }
+  }
+
+  /// Returns a mark for each daemon whose audit ended with lost spans. Other lost spans need none,
+  /// because the next piece shows their gap.
+  private func marks(of lost: [AuditSpan]) throws -> [AuditBundle] {
+    try Dictionary(grouping: lost, by: \.node).sorted { $0.key < $1.key }.compactMap { node, all in
+      let kept = try end(of: node)
+      let tail = all.filter { $0.lastPiece > kept.piece }.sorted { $0.lastPiece < $1.lastPiece }
+      guard let first = tail.first, let last = tail.last else { return nil }
+      // The earlier pieces may all have expired.
+      return AuditBundle(
+        lost: first, through: last, after: kept.piece > 0 ? kept : first.after ?? kept)
     }
   }
 
