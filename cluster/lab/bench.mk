@@ -57,6 +57,7 @@ restart: build ## measure a master's start with a million files; ARGUMENTS='--re
 	@python3 -m cluster.lab.bench.masters.restart $(ARGUMENTS)
 
 costs: ## measure erasure, history and check in a small and a large archive; ARGUMENTS='--series 300 3000'
+	@cluster/install-dependencies.sh protobuf-compiler
 	@cluster/python-environment.sh .build-lab/python cluster/lab/requirements.txt
 	@$(PROGRAMS)
 	@.build-lab/python/bin/python -m cluster.lab.bench.costs $(ARGUMENTS)

@@ -55,25 +55,3 @@ def written_bytes(cluster):
         return int(dict(line.split(": ") for line in lines)["write_bytes"])
 
     return {file.stem: written(file.stem) for file in cluster.folder.glob("run/*-*.json")}
-
-
-def segments(cluster):
-    """The generation and the size of each segment of the slaves, and the size of its hints."""
-    def described(path):
-        with path.open("rb") as file:
-            generation = struct.unpack("<I", file.read(60)[56:])[0]
-        hints = path.with_suffix(".hint")
-        return generation, path.stat().st_size, hints.stat().st_size if hints.exists() else 0
-
-    return {path: described(path) for path in cluster.folder.glob("state/scs-*/**/*.segment")}
-
-
-def rewritten_bytes(before, after):
-    """What compactions have written between two results of `segments`, judged by the last sizes.
-
-    A segment that was still growing gets its first hints just before its compaction."""
-    def written(path, generation, size, hints):
-        times = generation - before[path][0]
-        return times * (size + hints) + (hints if times and not before[path][2] else 0)
-
-    return sum(written(path, *now) for path, now in after.items() if path in before)

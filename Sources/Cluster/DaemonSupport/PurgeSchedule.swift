@@ -13,6 +13,7 @@ actor PurgeSchedule {
   static let interval = Duration.days(28)
 
   private let path: String
+  private let isSlave: Bool
   private let clock: any Clock
   private let logger: Logger
   private let purge: Purge
@@ -22,10 +23,12 @@ actor PurgeSchedule {
 
   /// Reads the result of the last purge from the state folder. Blocks on the disk.
   init(
-    stateDirectory: String, clock: any Clock, logger: Logger, purge: @escaping Purge
+    stateDirectory: String, isSlave: Bool = false, clock: any Clock, logger: Logger,
+    purge: @escaping Purge
   ) {
     let path = stateDirectory + "/last-purge"
     self.path = path
+    self.isSlave = isSlave
     self.clock = clock
     self.logger = logger
     self.purge = purge
@@ -53,16 +56,21 @@ actor PurgeSchedule {
     let age = now.distance(to: Timestamp(milliseconds: result.atMilliseconds))
     guard isRequested || age >= Self.interval else { return }
     do {
-      let erased = round.sites.filter {
-        $0.round > result.round && round.wholeRound <= result.round
+      let isWhole = round.sites.isEmpty || round.wholeRound > result.round
+      var done = result
+      done.round = max(round.number, result.round)
+      // A slave keeps the bytes of an erasure until the last stage, so it has nothing to purge yet.
+      let waits =
+        isSlave && !isWhole && round.destroyingRound <= result.round && age < Self.interval
+      if !waits {
+        let erased = isWhole ? [] : round.sites.filter { $0.round > result.round }.map(\.site)
+        done.remarks = try await purge(isRequested ? round.logIndex : 0, Set(erased))
+        done.atMilliseconds = now.milliseconds
       }
-      let remarks = try await purge(isRequested ? round.logIndex : 0, Set(erased.map(\.site)))
-      let done = PurgeResult(
-        round: max(round.number, result.round), atMilliseconds: now.milliseconds, remarks: remarks)
-      try await blocking { [path] in try Runtime.disk.write(done.encoded(), to: path) }
+      try await blocking { [path, done] in try Runtime.disk.write(done.encoded(), to: path) }
       result = done
       problem = ""
-      logger.notice("deleted bytes purged", metadata: ["left": "\(remarks)"])
+      if !waits { logger.notice("deleted bytes purged", metadata: ["left": "\(done.remarks)"]) }
     } catch {
       problem = "\(error)"
       throw error

@@ -45,7 +45,8 @@ actor TrustWatch {
     node.bulletin.withLock { $0 = stored }
     lastAlarm = stored.alarms.last?.atMilliseconds ?? 0
     purges = PurgeSchedule(
-      stateDirectory: settings.stateDirectory, clock: node.workers.clock, logger: node.logger,
+      stateDirectory: settings.stateDirectory, isSlave: node.identity.role == .slave,
+      clock: node.workers.clock, logger: node.logger,
       purge: { logIndex, sites in
         sites.isEmpty
           ? try await service.purge(through: logIndex)

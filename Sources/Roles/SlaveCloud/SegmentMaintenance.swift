@@ -61,6 +61,8 @@ struct SegmentMaintenance: Sendable {
   let audit: (any AuditTrail)?
   /// The prefix of the names of this maintenance's workers.
   var label = ""
+  /// The value of ``CompactionSettings/promptSegmentBytes``.
+  var promptSegmentBytes: UInt64 = 0
   /// Starts a scrub that an operator has requested.
   let wakeup = Wakeup()
   private var logger: Logger { workers.logger }
@@ -134,13 +136,15 @@ struct SegmentMaintenance: Sendable {
 
   /// Compacts until no segment has enough garbage.
   func compact() async {
-    let settings = CompactionSettings(
+    var settings = CompactionSettings(
       garbageFraction: configuration.garbageFraction,
       maximumBytesPerSecond: configuration.compactionBytesPerSecond)
+    settings.promptSegmentBytes = promptSegmentBytes
     while segments.store.status == .readWrite, !Task.isCancelled {
       do throws(SegmentStoreError) {
         guard let result = try await segments.store.compact(settings) else { return }
-        logger.info(
+        logger.log(
+          level: result.sizeBytesBefore > 4 * promptSegmentBytes ? .info : .debug,
           "segments compacted",
           metadata: [
             "segments": "\(result.segments)", "bytes_before": "\(result.sizeBytesBefore)",

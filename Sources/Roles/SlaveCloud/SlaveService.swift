@@ -54,13 +54,11 @@ public final class SlaveService: Sendable {
       name: "shadows being stored", places: Self.maximumShadowsInMemory,
       bytes: 1 << 30, queueLimit: Self.maximumShadowsInMemory)
     segments = try ReopenableStore(
-      directory: directory, disk: disk, configuration: configuration, logger: logger)
+      directory: directory, disk: disk, configuration: configuration.forShadows, logger: logger)
     marks = MasterMarks(in: segments.store)
     massDeletion = LossAlarm("mass deletion", undoDays: settings.undoDays, audit: audit)
     clock = workers.clock
-    var ofJournal = configuration
-    ofJournal.bucket = journalBucket
-    ofJournal.maximumSegmentSizeBytes = min(configuration.maximumSegmentSizeBytes, 64 << 20)
+    let ofJournal = configuration.forJournal(in: journalBucket)
     let journalPath = "\(directory)/\(StoreCopy.journalFolder)"
     let journal = try ReopenableStore(
       directory: journalPath, below: directory, disk: disk, configuration: ofJournal, logger: logger
@@ -75,7 +73,7 @@ public final class SlaveService: Sendable {
       segments: segments, configuration: settings, workers: workers, running: running, audit: audit)
     journalMaintenance = SegmentMaintenance(
       segments: journal, configuration: settings, workers: workers, running: running, audit: audit,
-      label: "journal ")
+      label: "journal ", promptSegmentBytes: ofJournal.promptSegmentBytes)
   }
 
   private var store: SegmentStore { segments.store }

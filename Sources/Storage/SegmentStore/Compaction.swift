@@ -8,6 +8,9 @@ public struct CompactionSettings: Sendable {
   public var garbageFraction: Double
   /// The approximate limit for bytes read and written each second; 0 for no limit.
   public var maximumBytesPerSecond: Int
+  /// The size up to which a segment is compacted as soon as it has anything that a purge must
+  /// remove. A later purge then need not rewrite it.
+  public var promptSegmentBytes: UInt64 = 0
 
   public init(garbageFraction: Double = 0.5, maximumBytesPerSecond: Int = 0) {
     self.garbageFraction = garbageFraction

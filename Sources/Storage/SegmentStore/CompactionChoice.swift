@@ -53,9 +53,12 @@ extension StoreState {
   }
 
   private func isWorthwhile(_ segment: Segment, _ settings: CompactionSettings) -> Bool {
-    isGood(segment)
-      && Double(garbageBytes(of: segment)) >= settings.garbageFraction * Double(segment.sizeBytes)
-      && garbageBytes(of: segment) > 0
+    guard isGood(segment) else { return false }
+    if segment.sizeBytes <= settings.promptSegmentBytes, unpurged.contains(segment.identifier) {
+      return true
+    }
+    let garbage = garbageBytes(of: segment)
+    return garbage > 0 && Double(garbage) >= settings.garbageFraction * Double(segment.sizeBytes)
   }
 
   /// Estimates what a compaction would reclaim. Does not count what the last one had to keep, such

@@ -50,6 +50,7 @@ struct Recovery {
   init(files: SegmentFiles, configuration: SegmentStoreConfiguration) {
     self.files = files
     self.configuration = configuration
+    state.needsPurge = configuration.needsPurge
   }
 
   enum Explanation: Equatable {

@@ -30,6 +30,9 @@ public struct SegmentStoreConfiguration: Sendable {
   /// The bucket to which the store moves its full segments, or nil to keep all segments on the
   /// disk.
   public var bucket: BucketOptions?
+  /// Says whether a purge must remove a key's deleted or replaced payloads. If not, they wait for
+  /// the next compaction of their segment.
+  public var needsPurge: @Sendable (_ key: [UInt8]) -> Bool = { _ in true }
   /// Whether the store runs without threads, for simulations on a single thread. Writes then wait
   /// for ``SegmentStore/performWaitingWrites()``, and only blocking calls can read.
   public var isStepped = false

@@ -43,6 +43,8 @@ struct StoreState {
   var uncompactable: Set<UInt64> = []
   /// Segments with payload bytes that no key points to: deleted, replaced, torn or damaged ones.
   var unpurged: Set<UInt64> = []
+  /// The value of ``SegmentStoreConfiguration/needsPurge``.
+  var needsPurge: @Sendable ([UInt8]) -> Bool = { _ in true }
   /// Bytes of the records that keys point to, by segment. Invariant: a segment counts each record
   /// of it that the index names.
   private(set) var liveBytes: [UInt64: UInt64] = [:]
@@ -91,13 +93,18 @@ struct StoreState {
   @discardableResult
   mutating func setEntry(_ key: [UInt8], _ entry: IndexEntry) -> IndexEntry? {
     let previous = index.set(key, to: entry)
-    if let previous { countLive(previous, -1) }
+    if let previous { forget(previous, of: key) }
     countLive(entry, 1)
     return previous
   }
 
   mutating func removeEntry(_ key: [UInt8]) {
-    if let previous = index.remove(key) { countLive(previous, -1) }
+    if let previous = index.remove(key) { forget(previous, of: key) }
+  }
+
+  private mutating func forget(_ entry: IndexEntry, of key: [UInt8]) {
+    countLive(entry, -1)
+    if needsPurge(key) { unpurged.insert(entry.location.segmentIdentifier) }
   }
 
   private mutating func countLive(_ entry: IndexEntry, _ sign: Int) {
@@ -110,7 +117,6 @@ struct StoreState {
         entry.recordSizeBytes <= liveBytes[identifier, default: 0],
         "a record of \(entry.recordSizeBytes) bytes in segment \(identifier), which has "
           + "\(liveBytes[identifier, default: 0]) live bytes")
-      unpurged.insert(identifier)
       liveSizeBytes -= entry.recordSizeBytes
       liveBytes[identifier, default: 0] -= entry.recordSizeBytes
     }

@@ -16,9 +16,10 @@ import Testing
 
   init() throws { folder = try TemporaryDirectory() }
 
-  private func start(failures: Int = 0) -> PurgeSchedule {
-    PurgeSchedule(stateDirectory: folder.path, clock: clock, logger: CapturedLog().logger) {
-      index, erased in
+  private func start(failures: Int = 0, isSlave: Bool = false) -> PurgeSchedule {
+    PurgeSchedule(
+      stateDirectory: folder.path, isSlave: isSlave, clock: clock, logger: CapturedLog().logger
+    ) { index, erased in
       sites.withLock { $0.append(erased) }
       purges.withLock { $0.append(index) }
       if purges.withLock({ $0.count }) <= failures { throw RPCError(.unavailable, "disk is full") }
@@ -59,5 +60,29 @@ import Testing
     for _ in 0..<2 { try await schedule.purgeIfDue() }
     #expect(purges.withLock { $0 } == [9, 9])
     #expect(await start().status.0.round == 5)
+  }
+
+  @Test func aSlavePurgesForAnErasureOnlyAfterTheDestructionEvenIfItMissedThatRound() async throws {
+    let schedule = start(isSlave: true)
+    func round(_ number: UInt64, destroying: UInt64, whole: UInt64 = 0) async throws -> Int {
+      await schedule.request(
+        PurgeRound(
+          number: number, sites: [SitePurge(site: "main", round: number)], wholeRound: whole,
+          destroyingRound: destroying))
+      try await schedule.purgeIfDue()
+      #expect(await schedule.status.0.round == number)
+      return purges.withLock { $0.count }
+    }
+    #expect(try await round(1, destroying: 0) == 0)
+    #expect(try await round(2, destroying: 2) == 1)
+    #expect(try await round(3, destroying: 2) == 1)
+    #expect(try await round(5, destroying: 4) == 2)
+    #expect(try await round(7, destroying: 4, whole: 6) == 3)
+    // A round without a purge does not delay the regular one.
+    clock.advance(seconds: 27 * 86_400)
+    #expect(try await round(8, destroying: 4, whole: 6) == 3)
+    clock.advance(seconds: 86_400)
+    try await schedule.purgeIfDue()
+    #expect(purges.withLock { $0.count } == 4)
   }
 }

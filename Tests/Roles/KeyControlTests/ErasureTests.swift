@@ -48,6 +48,7 @@ import Testing
     reports.record(leader)
     let round = try #require(rules.contents.state.purge)
     #expect(round.logIndex == 9)
+    #expect((round.destroyingRound == round.number) == (stage == .destroying))
     func sign() throws -> Receipt? {
       try rules.contents.signReceipts(reports, at: rules.now).first?.receipt
     }

@@ -180,4 +180,40 @@ import Testing
       #expect(try await list(after: key).keys == [])
     }
   }
+
+  /// The generation of each segment in a folder, which counts its rewrites.
+  private func generations(in folder: String) throws -> [UInt8] {
+    let path = slave.directory.path(folder)
+    return try disk.listDirectory(path).sorted().filter { $0.hasSuffix(".segment") }.map {
+      try disk.read("\(path)/\($0)", maximumBytes: 1 << 20)[56]
+    }
+  }
+
+  private func destroy(_ name: [UInt8]) async throws {
+    try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]))
+    for job in [slave.service.maintenance, slave.service.journalMaintenance] {
+      try await job.segments.trash.expire(until: .max)
+    }
+  }
+
+  @Test func aPurgeRewritesNoSegmentOfTheJournalForBlocksThatWereDestroyedEarlier() async throws {
+    let blocks = (1...200).map { block($0) }
+    for block in blocks { try await put(block) }
+    try await destroy(blocks[0].key)
+    await slave.service.journalMaintenance.compact()
+    #expect(try slave.directory.files(containing: blocks[0].bytes).isEmpty)
+    #expect(try generations(in: "segments/journal") == [1, 0, 0, 0])
+    try await destroy(blocks[80].key)
+    #expect(try await !slave.keeps(blocks[80].bytes))
+    #expect(try generations(in: "segments/journal") == [1, 1, 0, 0])
+  }
+
+  @Test func aPurgeRewritesNoSegmentForTheMarkerOfADeletion() async throws {
+    let bodies = (0..<3).map { _ in SystemEntropy().bytes(25_000) }
+    let names = (0..<3).map { _ in [0] + SystemEntropy().bytes(15) as [UInt8] }
+    for (body, name) in zip(bodies, names) { try await slave.put(body, named: name) }
+    try await destroy(names[0])
+    #expect(try await !slave.keeps(bodies[0]))
+    #expect(try generations(in: "segments") == [1, 0])
+  }
 }

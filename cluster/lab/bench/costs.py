@@ -3,8 +3,9 @@
 For each size, fills a new cluster with so many patients of one small series, and erases the one in
 the middle. The slaves have no undo days, so the erasure runs through all its stages. The last line
 of standard output is a JSON object with the figures of each size, and `ratio`: what the erasure
-writes in the largest archive, divided by that in the smallest. The ratio leaves out the segments
-that the slaves have rewritten. The exit code is 1 if it is above 2."""
+writes in the largest archive, divided by that in the smallest. The ratio leaves out one rewrite of
+each segment that held the patient, which `held_segments` lists. The exit code is 1 if the ratio is
+above 2. `check_part_s` is the mean of all ten parts."""
 
 import argparse
 import collections
@@ -16,9 +17,10 @@ import tempfile
 import time
 from pathlib import Path
 
+from cluster.lab.bench.holders import Patient, rewritten_bytes, segments, survivors
 from cluster.lab.dicom.objects import encoded, tiny_series
-from cluster.lab.erasures import NO_DELAY, erase_fully, rewritten_bytes, segments, written_bytes
-from cluster.lab.harness import COMMAND_SECONDS, DevCluster, Lab, run, wait_for
+from cluster.lab.erasures import NO_DELAY, erase_fully, written_bytes
+from cluster.lab.harness import COMMAND_SECONDS, DevCluster, Failure, Lab, run, wait_for
 
 GOAL = 2.0
 SERIES_IN_UPLOAD = 500
@@ -41,11 +43,12 @@ def fill(cluster: DevCluster, folder: Path, count: int) -> str:
 
 
 def wait_until_quiet(cluster: DevCluster) -> None:
-    """Waits for the checkpoints that the uploads have made due."""
+    """Waits for the checkpoints and compactions that the uploads have made due."""
 
     def is_quiet() -> bool:
         before = sum(written_bytes(cluster).values())
-        time.sleep(12)
+        # Slaves look for work every 30 s.
+        time.sleep(35)
         return bool(sum(written_bytes(cluster).values()) - before < 200_000)
 
     wait_for("daemons that write little", is_quiet, seconds=900)
@@ -70,17 +73,28 @@ def processor_seconds(cluster: DevCluster, *words: object) -> float:
 
 
 def erasure(cluster: DevCluster, patient: str) -> dict[str, object]:
+    holders = Patient(cluster, patient).holders()
     files = segments(cluster)
     before = written_bytes(cluster)
     erase_fully(cluster, patient)
     roles: collections.Counter[str] = collections.Counter()
     for node, count in written_bytes(cluster).items():
         roles[node.rsplit("-", 1)[0]] += count - before[node]
-    rewritten = rewritten_bytes(files, segments(cluster))
+    after = segments(cluster)
+    if left := survivors(cluster, holders):
+        raise Failure(f"the erasure has left the patient in {left}")
+    held = {path: rewritten_bytes(path, files, after) for path in sorted(holders)}
+    state = cluster.folder / "state"
     return {
         "written_bytes": dict(roles),
-        "rewritten_segment_bytes": rewritten,
-        "other_bytes": sum(roles.values()) - rewritten,
+        "held_segments": {str(path.relative_to(state)): count for path, count in held.items()},
+        "held_segment_bytes": sum(held.values()),
+        "other_rewritten_segments": sum(
+            path not in holders
+            and new.generation > (files[path].generation if path in files else 0)
+            for path, new in after.items()
+        ),
+        "other_bytes": sum(roles.values()) - sum(held.values()),
     }
 
 
@@ -91,11 +105,15 @@ def measure(root: Path, count: int, options: list[str]) -> dict[str, object]:
         wait_until_quiet(cluster)
         slaves = sorted(cluster.folder.glob("state/scs-*"))
         check = ["check", *slaves, "--key", cluster.sheet, "--work", lab.folder()]
+        parts = [
+            processor_seconds(cluster, *check, "--part", f"{number + 1}/{PARTS}")
+            for number in range(PARTS)
+        ]
         figures: dict[str, object] = {
             "series": count,
             "history_s": processor_seconds(cluster, "history", "--config", cluster.config),
             "check_s": processor_seconds(cluster, *check),
-            "check_part_s": processor_seconds(cluster, *check, "--part", f"1/{PARTS}"),
+            "check_part_s": round(sum(parts) / PARTS, 2),
         }
         return figures | erasure(cluster, patient)
 

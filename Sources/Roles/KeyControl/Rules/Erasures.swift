@@ -64,6 +64,7 @@ extension KeyStoreContents {
     if let site {
       // A node sees only the latest round, which must therefore cover those that it has missed.
       round.wholeRound = last.sites.isEmpty ? last.number : last.wholeRound
+      round.destroyingRound = last.destroyingRound
       let waiting = Set(state.erasures.filter(\.awaitsPurge).compactMap(\.order?.site))
       round.sites =
         last.sites.filter { $0.site != site && waiting.contains($0.site) }
@@ -108,6 +109,7 @@ extension KeyStoreContents {
     if erasure.awaitsPurge {
       startPurge(through: leader.appliedIndex, for: erasure.order?.site, at: now)
       erasure.purgeRound = state.purge?.number ?? 0
+      if erasure.stage == .destroying { state.purge?.destroyingRound = erasure.purgeRound }
     }
     state.erasures[place] = erasure
   }
