@@ -66,8 +66,8 @@ final class RecordIndex {
     database = try Database(path: path)
     try database.execute(
       """
-      PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF;
-      -- A tombstone has the size -1.
+      PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA locking_mode = EXCLUSIVE;
+      PRAGMA secure_delete = OFF;
       CREATE TABLE records (
         is_block INTEGER, name BLOB, store INTEGER, part INTEGER, sequence INTEGER, file INTEGER,
         offset INTEGER, size INTEGER, PRIMARY KEY (is_block, name, store, part)) WITHOUT ROWID
@@ -193,22 +193,34 @@ final class RecordIndex {
     case .deletion(let whole, _): name = whole
     case nil: return
     }
-    let isBlock = BlockName(name) != nil
-    if !isBlock { hasShadows = true }
-    if let block = BlockName(name) {
+    let block = BlockName(name)
+    if let block {
       let identity = stores[store].identity
       journals[identity] = max(journals[identity] ?? 0, block.isRoot ? 0 : block.sequence)
+    } else {
+      hasShadows = true
     }
-    let numbers = [
-      store, part, Int(clamping: record.sequence), file, Int(record.payload?.lowerBound ?? 0),
-      record.payload?.count ?? -1,
+    let key: [DatabaseValue] = [
+      .integer(block == nil ? 0 : 1), .blob(name), .integer(Int64(store)), .integer(Int64(part)),
+      .integer(Int64(clamping: record.sequence)),
+    ]
+    // Segments are listed in the order of their records, so a tombstone need not be kept.
+    guard let payload = record.payload else {
+      return try database.query(
+        """
+        DELETE FROM records
+        WHERE is_block = ? AND name = ? AND store = ? AND part = ? AND sequence < ?
+        """, key)
+    }
+    let place: [DatabaseValue] = [
+      .integer(Int64(file)), .integer(Int64(payload.lowerBound)), .integer(Int64(payload.count)),
     ]
     try database.query(
       """
       INSERT INTO records VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE
       SET sequence = excluded.sequence, file = excluded.file, offset = excluded.offset,
         size = excluded.size WHERE excluded.sequence > sequence
-      """, [.integer(isBlock ? 1 : 0), .blob(name)] + numbers.map { .integer(Int64($0)) })
+      """, key + place)
   }
 
   /// Tries the copies of a block or a root until `body` opens one.
@@ -250,7 +262,7 @@ final class RecordIndex {
     try database.query(
       """
       SELECT name, store, part, file, offset, size FROM records
-      WHERE is_block = ? AND name BETWEEN ? AND ? AND size >= 0 ORDER BY name, store
+      WHERE is_block = ? AND name BETWEEN ? AND ? ORDER BY name, store
       """, [.integer(isBlock ? 1 : 0), .blob(prefix), .blob(end)]
     ) { row in
       let store = stores[Int(row.integer(1))]
@@ -275,7 +287,7 @@ final class RecordIndex {
   func name(before name: BlockName?) throws -> BlockName? {
     try database.first(
       """
-      SELECT name FROM records WHERE is_block = 1 AND name < ? AND part = 0 AND size >= 0
+      SELECT name FROM records WHERE is_block = 1 AND name < ? AND part = 0
       ORDER BY name DESC LIMIT 1
       """, [.blob(name?.bytes ?? [0xff])]
     ) { $0.blob(0) }.flatMap { BlockName($0) }

@@ -11,6 +11,8 @@ struct StoreAccess: Sendable {
   let readBytes: Locked<UInt64>
   let failures = ReadFailures()
 
+  /// Returns a file of the store. In a folder, its first read opens it, and it stays open as long
+  /// as the result exists. Do not keep it: an archive has more segments than a process has handles.
   func file(_ name: String) -> any ReadableFile { CountedFile(name, self) }
 
   /// Reads the mark of an upload. Returns nil if there is none.
@@ -21,10 +23,11 @@ struct StoreAccess: Sendable {
   }
 }
 
-/// Opens the file for each read, because an archive has more segments than a process has handles.
+/// A file of a ``StoreAccess``, whose reads are counted.
 private final class CountedFile: ReadableFile {
   private let name: String
   private let access: StoreAccess
+  private let opened = Locked<(any DiskFile)?>(nil)
 
   init(_ name: String, _ access: StoreAccess) {
     self.name = name
@@ -37,7 +40,11 @@ private final class CountedFile: ReadableFile {
     switch access.place {
     case .folder(let path):
       count = try access.failures.inFolder(name) { () throws(DiskError) in
-        try Runtime.disk.open("\(path)/\(name)", mode: .readOnly).read(into: buffer, at: offset)
+        let known = opened.withLock { $0 }
+        let file =
+          if let known { known } else { try Runtime.disk.open("\(path)/\(name)", mode: .readOnly) }
+        if known == nil { opened.withLock { $0 = file } }
+        return try file.read(into: buffer, at: offset)
       }
     case .bucket(let objects):
       count = try access.failures.inBucket(name) { () throws(BucketError) in

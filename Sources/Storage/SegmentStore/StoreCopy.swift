@@ -86,7 +86,10 @@ public final class StoreCopy: Sendable {
       access = StoreAccess(place: .bucket(objects), readBytes: readBytes)
       let listing = try objects.list()
       found = Self.files(in: listing, objects, access)
-      hidden = found.compactMap { ObjectName(key: $0.name) }.flatMap(listing.hiddenKeys).count
+      hidden = try objects.hiddenKeys(
+        of: found.compactMap { ObjectName(key: $0.name) }, in: listing
+      )
+      .count
     case .folder(let path):
       access = StoreAccess(place: .folder(path), readBytes: readBytes)
       guard try Self.isFolder(path) else { return nil }
@@ -211,7 +214,8 @@ public final class StoreCopy: Sendable {
       return records
     }
     var offset = UInt64(SegmentHeader.sizeBytes)
-    while case .folder = origin, let (header, key) = recordHeader(at: offset, of: file) {
+    let opened = access.file(file.name)
+    while case .folder = origin, let (header, key) = recordHeader(at: offset, of: file, opened) {
       if header.isData {
         add(header.kind, key, header.sequence, at: offset, count: header.payloadSizeBytes)
       }
@@ -260,9 +264,11 @@ public final class StoreCopy: Sendable {
 
   /// Returns the header and the key of the record at an offset, or nil unless a whole record begins
   /// there.
-  private func recordHeader(at offset: UInt64, of file: File) -> (RecordHeader, key: [UInt8])? {
-    let longest = UInt64(RecordHeader.sizeBytes + RecordHeader.keyLimitBytes)
-    guard offset < file.sizeBytes, let bytes = try? read(offset..<offset + longest, of: file) else {
+  private func recordHeader(at offset: UInt64, of file: File, _ opened: any ReadableFile)
+    -> (RecordHeader, key: [UInt8])?
+  {
+    let longest = RecordHeader.sizeBytes + RecordHeader.keyLimitBytes
+    guard offset < file.sizeBytes, let bytes = try? opened.read(at: offset, count: longest) else {
       return nil
     }
     let binding = RecordBinding(store: store, segmentIdentifier: file.identifier)

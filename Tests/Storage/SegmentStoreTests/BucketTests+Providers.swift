@@ -69,6 +69,22 @@ extension BucketTests {
     await restarted.close()
   }
 
+  @Test(arguments: [true, false])
+  func onlyOtherBytesHideASegmentIfDigestsSayNothing(isRepetition: Bool) async throws {
+    bucket.state.withLock { $0.hasOpaqueDigests = true }
+    let disk = SimulatedDisk()
+    await (try await uploaded(on: disk)).close()
+    let key = try #require(bucket.keys.first { $0.hasSuffix(".segment") })
+    var bytes = try #require(try bucket.contents(of: key, maximumBytes: 1 << 20))
+    if !isRepetition { bytes[bytes.count - 1] ^= 1 }
+    try bucket.put(key, bytes)
+    #expect(try copy().hiddenObjects == (isRepetition ? 0 : 1))
+    let restarted = try store(on: disk).store
+    #expect(await problem(of: restarted) == "")
+    #expect(restarted.takeHiddenObjects() == (isRepetition ? 0 : 1))
+    await restarted.close()
+  }
+
   @Test func aForeignObjectWithAHigherRevisionReplacesNoSegment() async throws {
     await (try await uploaded()).close()
     let other = SimulatedBucket()
@@ -100,6 +116,25 @@ extension BucketTests {
       #expect(throws: DiskError.self) { try copy.read(0..<10, of: copy.files[0]) }
     }
     #expect(bucket.requests == before + 3)
+  }
+
+  @Test(arguments: [true, false])
+  func aFailedReadPausesOthersUnlessTheBucketHasAnsweredMeanwhile(hasAnswered: Bool) throws {
+    try bucket.put("a", [1])
+    var options = BucketOptions(bucket, owner: "test")
+    options.clock = clock
+    let reader = BucketReader(options)
+    func reads() -> Bool {
+      var byte = [UInt8(0)]
+      return byte.withUnsafeMutableBytes { (try? reader.read("a", into: $0, at: 0)) == 1 }
+    }
+    bucket.state.withLock {
+      $0.forbidden = ["a"]
+      $0.beforeRead = { [weak reader] in if hasAnswered { reader?.setVerified(true) } }
+    }
+    #expect(!reads())
+    bucket.state.withLock { $0.forbidden = [] }
+    #expect(reads() == hasAnswered)
   }
 
   @Test func uploadsGoOnDuringASweep() async throws {

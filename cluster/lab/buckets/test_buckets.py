@@ -367,6 +367,7 @@ def test_kills_between_requests_lose_nothing(lab):
     stored = {}
 
     def interrupted(step, work):
+        """Returns the number of requests. With step 0, nothing is killed."""
         counter, pid, killed = itertools.count(1), cluster.pid("scs-1"), []
 
         def kill(path):
@@ -378,15 +379,15 @@ def test_kills_between_requests_lose_nothing(lab):
         work()
         wait_until_uploaded(cluster)
         proxy.before_answer = lambda path: None
-        was_killed = next(counter) > step
-        wait_for("the restart of scs-1", lambda: killed or not was_killed)
+        requests = next(counter) - 1
+        wait_for("the restart of scs-1", lambda: killed or not 0 < step <= requests)
         cluster.wait_until_working("erased")
         # Without scs-3, each image needs the shadow of scs-1.
         cluster.dev("down", "--kill", "scs-3")
         assert_all(lab, cluster, stored)
         cluster.up()
         cluster.wait_until_working("erased")
-        return was_killed
+        return requests
 
     def store(step):
         return interrupted(step, lambda: stored.update([add_picture(lab, cluster)]))
@@ -402,12 +403,14 @@ def test_kills_between_requests_lose_nothing(lab):
         pieces = [body[start:start + 32] for name, body in server.contents().items()
                   if name not in before and name[0].startswith("scs-1/")
                   for start in range(2000, len(body) - 2000, 7000)]
-        was_killed = interrupted(step, lambda: erase_fully(cluster, images[paths[1]]))
+        requests = interrupted(step, lambda: erase_fully(cluster, images[paths[1]]))
         left = b"".join(server.contents().values())
         assert sum(piece in left for piece in pieces) < len(pieces), "nothing is erased"
-        return was_killed
+        return requests
 
-    # An erasure makes about 200 requests, and each attempt takes half a minute.
+    # Each attempt takes half a minute. Later ones make more requests, because the audit keeps
+    # adding segments, so a first run without a kill sets the number of attempts.
     for work, stride in (store, 1), (erase, 5):
-        count = len(list(itertools.takewhile(work, itertools.count(1, stride))))
+        steps = range(1, work(0) + 1, stride)
+        count = sum(work(step) >= step for step in steps)
         print(f"  {work.__name__}: {count} kills without harm")

@@ -40,4 +40,4 @@ def hospital(shared_hospital, watch_pages):
 @pytest.fixture
 def new_hospital(lab, browser, options, watch_pages):
     """Starts an empty hospital with further options of `sfmedir dev up`."""
-    return lambda *words: watch_pages(Hospital(lab, browser, options, *words))
+    return lambda *words, **tables: watch_pages(Hospital(lab, browser, options, *words, **tables))

@@ -47,12 +47,12 @@ def write_ct(path, patient, number, side=96, **attributes):
 class Hospital:
     """`query` is a slice of the whole CT series under another patient. It is not stored."""
 
-    def __init__(self, lab, browser, options, *cluster_options):
+    def __init__(self, lab, browser, options, *cluster_options, **tables):
         self.lab = lab
         self.browser = browser
         self.options = options
         self.folder = lab.folder()
-        self.cluster = lab.cluster("--slaves", 4, *cluster_options)
+        self.cluster = lab.cluster("--slaves", 4, *cluster_options, **tables)
         self.session = self.cluster.session
         self.url = self.link().split("/#")[0]
         self._script_errors = []

@@ -3,6 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
+from cluster.lab.buckets.provider import Provider
 from cluster.lab.harness import wait_for
 from cluster.lab.page.hospital import press
 
@@ -47,3 +48,14 @@ def test_each_login_shows_the_open_alarms(new_hospital):
         page.goto(hospital.link())
     expect(page.locator("h1")).to_have_text("0 cases")
     expect(line).to_be_hidden()
+
+
+def test_health_names_a_bucket_without_object_lock(lab, new_hospital):
+    provider = Provider(lab.folder())
+    lab.callback(provider.close)
+    hospital = new_hospital("--masters", 1, scs=provider.settings())
+    page = hospital.page()
+    page.get_by_role("link", name="Health").click()
+    faults = page.locator(".fault", has_text="not locked: the bucket has no Object Lock")
+    expect(faults).to_have_count(4)
+    page.screenshot(path=hospital.options.out / "health-without-lock.png")

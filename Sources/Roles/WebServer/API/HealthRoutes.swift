@@ -74,6 +74,8 @@ struct HealthRoutes {
       "node": .string(slave.node), "state": .string(slave.stateName), "well": .bool(slave.isWell),
       "stored_bytes": JSONValue(slave.storedBytes), "free_bytes": JSONValue(slave.freeBytes),
       "backlog_bytes": JSONValue(slave.bucket?.backlogBytes ?? 0),
+      "unlocked_bytes": JSONValue(slave.bucket?.unlockedBytes ?? 0),
+      "lock_problem": .string(slave.reachable ? slave.bucket?.lockProblem ?? "" : ""),
     ]
   }
 

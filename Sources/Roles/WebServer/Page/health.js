@@ -17,6 +17,7 @@ const ADVICE = [
   [/^wrong store$/, "Mount its disk, or declare the disk new.", "images-endangered"],
   [/^silent$/, "Check its machine and network, and start it.", "daemon-down"],
   [/^(full|read-only)$/, "Check its disk, make room, or add a slave.", "slow-or-full-disk"],
+  [/^not locked$/, "A thief could delete this. Check the Object Lock.", "images-endangered"],
   [/^bucket/, "Check the bucket and its credentials.", "images-endangered"],
   [/^(lost|distrusted|bad shadows)$/, "Check its disk, and watch the repair.", "images-endangered"],
   [/^mass change|removal/, "Ask who has changed so much. A mistake can be undone.", "wrong-change"],
@@ -124,6 +125,8 @@ function problems({ slaves, daemons, loss_alarms_at: holders }) {
     return h("div.fault", h("b", `${node}: ${text}`), steps);
   };
   const ill = slaves.filter(({ well }) => !well);
+  const ofLock = ({ node, unlocked_bytes: bytes, lock_problem: problem }) =>
+    problem && line(node, `${size(bytes)} not locked: ${problem}`, "not locked");
   const isListed = (list, name) => list?.some(({ node }) => node === name);
   const ofDaemon = ({ node, reports, problem, alarms, refused_files: refused }) => [
     !reports && !isListed(ill, node) && line(node, "it does not report", "silent"),
@@ -134,6 +137,7 @@ function problems({ slaves, daemons, loss_alarms_at: holders }) {
   return [
     !slaves.length && line("Masters", "the slaves are unknown", "fault"),
     ill.map(({ node, state }) => line(node, state, state)),
+    slaves.map(ofLock),
     daemons?.map(ofDaemon) ?? line("Key control", "no answer, so alarms are unknown", "silent"),
     holders.map((node) => !isListed(daemons, node) && line(node, "an alarm about loss", "", true)),
   ]

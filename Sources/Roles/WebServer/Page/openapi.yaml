@@ -214,7 +214,7 @@ paths:
                   safe_until: {type: [string, "null"], description: "The time up to which the slaves have all changes."}
                   not_yet_safe_files: {type: integer, description: "The files that a gateway has acknowledged, and that only it has."}
                   all_read_at: {type: [string, "null"], description: "The oldest of the slaves' last complete scrubs. Null if one has had none."}
-                  slaves: {<<: *objects, description: "Each has node, state, well, stored_bytes, free_bytes and backlog_bytes."}
+                  slaves: {<<: *objects, description: "Each has node, state, well, stored_bytes, free_bytes, backlog_bytes, unlocked_bytes and lock_problem, which says why Object Lock does not protect these bytes."}
                   backlogs: {type: object, additionalProperties: {type: integer}, description: "The numbers of shadows and files that wait for each kind of background work."}
                   daemons: {type: [array, "null"], description: "Each has node, role, reports, problem, alarms and refused_files. Null if the KCE does not answer."}
                   loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}

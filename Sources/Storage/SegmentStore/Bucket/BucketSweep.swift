@@ -36,7 +36,8 @@ struct BucketSweep {
     // The claim is verified after the listing, so the listing has no object of a disk that has
     // taken over.
     let isOwnerHidden = try BucketClaim(reader.options, files).verify()?.isHidden == true
-    hidden(Set(segments.compactMap(\.file.state.upload?.name).flatMap(listing.hiddenKeys)))
+    let uploads = segments.compactMap(\.file.state.upload?.name)
+    hidden(Set(try reader.objects.hiddenKeys(of: uploads, in: listing)))
     var outcome = Outcome(lostSegments: try markLost(segments, listing))
     let (garbage, foreign) = classify(listing, segments)
     let claims = listing.all.filter { $0.key == BucketClaim.key && !$0.isCurrent && $0.id != nil }

@@ -22,16 +22,6 @@ struct BucketListing {
       ObjectName(key: key).flatMap { $0.segmentKey == key ? ($0, versions[0]) : nil }
     }
   }
-
-  /// Returns the keys of an upload that somebody has deleted or overwritten, while the bucket still
-  /// has the slave's version. The slave itself may store a mark again with other bytes.
-  func hiddenKeys(of name: ObjectName) -> [String] {
-    [name.segmentKey, name.markKey].filter { key in
-      guard let own = own(key), let top = readable[key]?.last else { return false }
-      let isSame = top.sizeBytes == own.sizeBytes && top.digest == own.digest
-      return !top.isCurrent || key == name.segmentKey && !isSame
-    }
-  }
 }
 
 /// Reads the segments and marks that a slave has written, whatever lies on top of them.
@@ -41,6 +31,8 @@ final class OwnObjects: Sendable {
     var segments: [String: ObjectVersion] = [:]
     /// The versions of each mark that has others besides the current one.
     var marks: [String: [ObjectVersion]] = [:]
+    /// For each version that lies on top of a segment, whether it has the segment's bytes.
+    var repetitions: [ObjectVersion: Bool] = [:]
     var namesVersions: Bool
     var hasMetHidden = false
   }
@@ -72,6 +64,51 @@ final class OwnObjects: Sendable {
       $0.marks = marks
     }
     return listing
+  }
+
+  /// Returns the keys of these uploads that somebody has deleted or overwritten, while the bucket
+  /// still has the slave's version. The slave itself may store a mark again with other bytes.
+  func hiddenKeys(of names: [ObjectName], in listing: BucketListing) throws -> [String] {
+    try names.flatMap { name in
+      try [name.segmentKey, name.markKey].filter { key in
+        guard let own = listing.own(key), let top = listing.readable[key]?.last else {
+          return false
+        }
+        return try !top.isCurrent || key == name.segmentKey && !isRepetition(top, of: own)
+      }
+    }
+  }
+
+  /// Whether the current version of a key has the bytes of the slave's own version.
+  private func isRepetition(_ top: ObjectVersion, of own: ObjectVersion) throws -> Bool {
+    guard top.sizeBytes == own.sizeBytes else { return false }
+    if top.digest == own.digest { return true }
+    if let known = state.withLock({ $0.repetitions[top] }) { return known }
+    // With SSE-KMS, each upload of the same bytes gets another ETag.
+    var isSame = true
+    var offset: UInt64 = 0
+    while isSame, offset < own.sizeBytes {
+      // An overwrite usually differs at once, so the first read is small.
+      let count = Int(min(own.sizeBytes - offset, offset == 0 ? 4096 : 8 << 20))
+      do throws(BucketError) {
+        let ours = try bytes(of: own, at: offset, count: count)
+        isSame = try bytes(of: top, at: offset, count: count) == ours
+      } catch {
+        guard error.kind == .refused || error.kind == .missing else { throw error }
+        return false
+      }
+      offset += UInt64(count)
+    }
+    state.withLock { [isSame] in $0.repetitions[top] = isSame }
+    return isSame
+  }
+
+  private func bytes(of version: ObjectVersion, at offset: UInt64, count: Int) throws(BucketError)
+    -> [UInt8]
+  {
+    let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: count, alignment: 1)
+    defer { buffer.deallocate() }
+    return Array(buffer.prefix(try read(version, into: buffer, at: offset)))
   }
 
   /// Remembers the version of a segment that was just uploaded.
