@@ -9,12 +9,14 @@ package enum DevHealth: Sendable, Equatable {
   case ok
   /// The daemon answers the check of its health, but reports the problem that the text describes.
   case problem(String)
+  /// The slave refuses its folder, for the reason in the text. It waits for an operator.
+  case wrongStore(String)
   case silent(String)
   case stopped
 
   package var text: String {
     switch self {
-    case .problem(let problem): "problem: \(problem)"
+    case .problem(let problem), .wrongStore(let problem): "problem: \(problem)"
     case .silent: "no reply"
     case .ok, .stopped: name
     }
@@ -24,7 +26,7 @@ package enum DevHealth: Sendable, Equatable {
   package var name: String {
     switch self {
     case .ok: "ok"
-    case .problem: "problem"
+    case .problem, .wrongStore: "problem"
     case .silent: "silent"
     case .stopped: "stopped"
     }
@@ -75,7 +77,7 @@ package struct DevReadiness: Sendable {
       }
       return .ok
     } catch {
-      return error.reason == .wrongStore ? .problem(error.message) : .silent(error.message)
+      return error.reason == .wrongStore ? .wrongStore(error.message) : .silent(error.message)
     }
   }
 
@@ -117,6 +119,7 @@ package struct DevReadiness: Sendable {
     while true {
       let health = await check()
       if health == .ok { return health }
+      if case .wrongStore = health { return health }
       let now = clock.now
       if case .problem = health {
         let since = firstProblem ?? now

@@ -126,3 +126,15 @@ def test_the_status_says_what_works_with_full_disks_at_owner_and_user(lab, requi
                               until=lambda health: health["store_doubt"] and health["find_doubt"])
             assert "is full" in health["store_doubt"] and not health["store_problem"]
             assert "is full" in health["find_doubt"] and not health["find_problem"]
+
+
+def test_the_restart_of_a_slave_with_an_empty_disk_fails_and_names_the_command(lab):
+    cluster = lab.cluster("--masters", 1, "--slaves", 3, "--no-web")
+    cluster.command("upload", noise_png(lab.folder() / "scan.png"))
+    cluster.dev("down", "--kill", "scs-3")
+    folder = cluster.folder / "state/scs-3/segments"
+    folder.rename(lab.root / "old-disk")
+    folder.mkdir()
+    cluster.dev("up", "--restart", "scs-3", refusal="run 'sfmedir admin node add scs-3'")
+    cluster.command("admin", "node", "add", "scs-3")
+    cluster.dev("up", "--restart", "scs-3")

@@ -23,14 +23,18 @@ extension ClusterReport {
 
   /// Returns the command for a slave that waits for an operator's word, or nil for other slaves.
   private static func advice(for slave: SlaveHealth) -> String? {
-    let command = "run 'sfmedir admin node add \(slave.node)'"
     if slave.condition == .lost { return nil }
-    if slave.wrongStore {
-      return "\(slave.message): mount its disk; if the disk is new and empty, \(command)"
-    }
+    if slave.wrongStore { return "\(slave.message): \(advice(forWrongStoreOf: slave.node))" }
     guard slave.reachable, slave.distrusted else { return nil }
-    return "\(slave.node) has lost many shadows: if its disk is new or sound, \(command)"
+    return "\(slave.node) has lost many shadows: if its disk is new or sound, \(adding(slave.node))"
   }
+
+  /// Returns what an operator must do if a slave refuses its folder.
+  static func advice(forWrongStoreOf slave: String) -> String {
+    "mount its disk; if the disk is new and empty, \(adding(slave))"
+  }
+
+  private static func adding(_ slave: String) -> String { "run 'sfmedir admin node add \(slave)'" }
 
   /// Returns the runbook for a daemon, or nil if the daemon works or another line names a runbook.
   private func runbook(for daemon: DaemonReport) -> String? {

@@ -262,6 +262,11 @@ struct DevUpCommand: ToolCommand {
     let deadline = Instant.now + .seconds(wait)
     let rows = try await cluster.readiness().waitUntilReady(
       [node], processes: cluster.processes, deadline: deadline)
+    if case .wrongStore(let reason) = rows.first?.1 {
+      throw CommandFailure(
+        .unavailable, "\(name) runs, but does not serve: \(reason)",
+        advice: ClusterReport.advice(forWrongStoreOf: name))
+    }
     DevTable.show(rows, cluster, to: output)
     return .success
   }

@@ -31,7 +31,8 @@ enum DevTable {
         "state": .string(health.name), "log": .string(cluster.folder.log(node.name)),
       ]
       switch health {
-      case .problem(let problem), .silent(let problem): line["problem"] = .string(problem)
+      case .problem(let problem), .wrongStore(let problem), .silent(let problem):
+        line["problem"] = .string(problem)
       case .ok, .stopped: break
       }
       output.emit(line)
