@@ -192,8 +192,10 @@ class Play:
         self.first_term = self.cluster.term()
         self.history = History(self.folder)
 
-    def run_clients(self, count):
+    def run_clients(self, count, seconds):
         self.workload = Workload(self.cluster, self.history, self.folder, self.seed)
+        if seconds:
+            self.workload.call_seconds = int(seconds)
         self.workload.start(int(count))
 
     # Time

@@ -35,7 +35,7 @@ DELAY = r"(\d+) ms(?: and up to (\d+) ms more)?"
 # The patterns of all sentences. The method of play.Play with the same name runs the sentence.
 SENTENCES = {
     "begin": r"start with (\d+) slaves( on small disks)?( and undo)?",
-    "run_clients": r"run (\d+) clients",
+    "run_clients": r"run (\d+) clients(?: that wait (\d+) s)?",
     "after": rf"after {SECONDS} (.+)",
     "wait": rf"for {SECONDS}",
     "repeat": r"repeat (\d+) times",

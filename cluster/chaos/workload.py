@@ -41,6 +41,7 @@ class Workload:
         self.history = history
         self.folder = folder
         self.seed = seed
+        self.call_seconds = CALL_SECONDS
         self.files = []
         self.series = []
         self._clients = []
@@ -126,8 +127,9 @@ class Caller:
         self.history = workload.history
         self._steps = self._life_of_series()
 
-    def _call(self, *words, seconds=CALL_SECONDS):
+    def _call(self, *words, seconds=None):
         """Returns exit status (None if the call hung), JSON lines, error text, start and end."""
+        seconds = seconds or self.workload.call_seconds
         command = self.workload.cluster.client(*words, "--json", "--timeout", seconds)
         invoked = time.monotonic_ns()
         try:
