@@ -19,10 +19,14 @@ public final class SimulatedBucket: Bucket {
     public var stuck: Set<String> = []
     /// The ends of the keys that the credentials may not read.
     public var forbidden: [String] = []
+    /// Runs before each read of a range.
+    public var beforeRead: @Sendable () -> Void = {}
     /// Runs before each deletion.
     public var beforeRemoval: @Sendable (ObjectVersion) -> Void = { _ in }
     public var ignoresDeletions = false
     public var damagesUploads = false
+    /// Whether each upload gets another digest, as with SSE-KMS.
+    public var hasOpaqueDigests = false
   }
 
   public let name = "simulated"
@@ -73,7 +77,8 @@ public final class SimulatedBucket: Bucket {
   public func read(
     _ key: String, version: String?, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64
   ) throws(BucketError) -> Int {
-    BytesFile(try object(key, version)).read(into: buffer, at: offset)
+    state.withLock { $0.beforeRead }()
+    return BytesFile(try object(key, version)).read(into: buffer, at: offset)
   }
 
   public func stream(
@@ -96,7 +101,7 @@ public final class SimulatedBucket: Bucket {
         return ObjectVersion(
           key: $0.key, id: "\($0.id)", sizeBytes: UInt64($0.bytes.count),
           isCurrent: current[$0.key] == $0.id && !isMarker, isDeleteMarker: isMarker,
-          digest: sha256($0.bytes).hex)
+          digest: state.hasOpaqueDigests ? "\($0.id)" : sha256($0.bytes).hex)
       }
     }
   }
