@@ -17,6 +17,7 @@ import pandas as pd
 from tqdm.auto import tqdm
 
 from sfmedir import _duplicates, _volume
+from sfmedir._filters import as_query, warn_of_gaps
 from sfmedir._http import Connection, Error, checked
 from sfmedir._tables import Cases, LabelRow, case_table, feature_table, label_rows, read_manifest
 from sfmedir._upload import COLUMNS, Upload, digest
@@ -61,8 +62,9 @@ class IncompleteUpload(Error):
 class Archive:
     """Methods raise `sfmedir.Error`. They wait up to a minute for a server that restarts.
 
-    Filters are text, modality, plane, body_part, sex, age, since, until, label, site, collection,
-    patient, uid and within (ids). A list accepts any of its values, and `label` may be a dict.
+    Filters are text, age, since, until, label, site, collection, patient, uid, within (ids), and
+    the attributes in `person["attributes"]`, such as modality, plane, body_part and sex. Each
+    attribute is also a column. A list accepts any of its values, and `label` may be a dict.
     `text="left effusion, no pneumothorax"` finds what reports affirm; `clauses` quotes them.
     `find="mei"` also takes the beginning of a name, a Patient ID, an accession number or a word.
 
@@ -88,7 +90,7 @@ class Archive:
     def cases(self, limit: int | None = None, **filters: Any) -> Cases:
         """A row for each series that matches, the latest studies first."""
         self._warn_of_reports(filters)
-        return case_table(self._list(filters, limit), self.preview)
+        return self._table(self._list(filters, limit))
 
     def search(
             self, queries: Place | Iterable[Place] | pd.DataFrame, k: int = 10, **options: Any,
@@ -108,7 +110,7 @@ class Archive:
         if "region" in options:
             options["region"] = ",".join(str(int(number)) for number in options["region"])
         self._warn_of_reports(options)
-        params = _query(self._filters(options), k=k)
+        params = as_query(self._filters(options), k=k)
         if isinstance(queries, pd.DataFrame) and "file_id" in queries:
             queries = queries.file_id
         named = [
@@ -116,6 +118,7 @@ class Archive:
         count = max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1)))
         batches = in_batches(named, count, BATCH_BYTES, _size)
         rows, problems, remarks = [], {}, {}
+        uncompared = 0
 
         def search(batch: list[Any]) -> list[dict[str, Any]]:
             answers = self._search(batch, params)
@@ -132,6 +135,7 @@ class Archive:
                     rows += [{"query": str(query)} | result for result in answer["results"]]
                     if "problem" in answer:
                         problems[str(query)] = answer["problem"]["detail"]
+                    uncompared = max(uncompared, answer.get("uncompared_series", 0))
                     if answer.get("remarks"):
                         remarks[str(query)] = answer["remarks"]
                 bar.update(len(batch))
@@ -141,7 +145,8 @@ class Archive:
         for remark, text in WARNINGS.items():
             _warn(text, {
                 query: "see attrs['remarks']" for query in remarks if remark in remarks[query]})
-        table = case_table(rows, self.preview)
+        warn_of_gaps(uncompared)
+        table = self._table(rows)
         table.attrs.update(problems=problems, remarks=remarks)
         return table
 
@@ -163,7 +168,7 @@ class Archive:
         folder = places[0] if len(places) == 1 and places[0].is_dir() else Path()
         rows = [] if labels is None else label_rows(self._http, labels, folder)
         command = _new_command()
-        upload = Upload(self._http, paths, rows, _query({}, collection=collection, command=command))
+        upload = Upload(self._http, paths, rows, as_query({}, collection=collection, command=command))
         results = []
         with progress(len(paths), "upload", "files") as bar:
             for part in upload.requests():
@@ -322,7 +327,7 @@ class Archive:
     def pixels(self, id: str, frame: int | None = None) -> np.ndarray:
         """The values of a frame, for CT in HU: float32, [rows][columns] or [rows][columns][3]."""
         path = f"files/{self._id(id)}/values"
-        response = self._http.request("GET", path, params=_query({}, frame=frame))
+        response = self._http.request("GET", path, params=as_query({}, frame=frame))
         about = json.loads(response.headers["Frame"])
         if max(about["display_width"], about["display_height"]) > 4096:
             warnings.warn("this frame may be scaled down; export the file instead", stacklevel=2)
@@ -334,7 +339,7 @@ class Archive:
         return self._http.request(method, path, **more).json()
 
     def _bytes(self, path: str, **params: Any) -> bytes:
-        return self._http.request("GET", path, params=_query(params)).content
+        return self._http.request("GET", path, params=as_query(params)).content
 
     def _id(self, digits: str) -> str:
         if not isinstance(digits, str):
@@ -354,16 +359,22 @@ class Archive:
                 "reports are not searched for researchers, only descriptions and codes of "
                 "diagnoses; ask a reader to select cases by their findings", stacklevel=3)
 
+    def _table(self, cases: list[dict[str, Any]]) -> Cases:
+        attributes = [one["name"] for one in self.person.get("attributes", ())]
+        return case_table(cases, self.preview, attributes)
+
     def _filters(self, given: dict[str, Any]) -> dict[str, Any]:
         within = given.get("within")
         return given if within is None else given | {"within": self._ids(within)}
 
     def _list(self, filters: dict[str, Any], limit: int | None = None, page_cases: int = 500):
         found: list[dict[str, Any]] = []
-        query = _query(self._filters(filters), counts=False)
+        query = as_query(self._filters(filters), counts=False)
         while limit is None or len(found) < limit:
             query["limit"] = page_cases if limit is None else min(page_cases, limit - len(found))
             page = self._json("GET", "cases", params=query)
+            if "after" not in query:
+                warn_of_gaps(page.get("uncompared_series", 0), stacklevel=4)
             found += page["cases"]
             if not page["next"]:
                 break
@@ -433,18 +444,6 @@ class Archive:
             for piece in checked(response).iter_bytes():
                 bar.update(file.write(piece))
         return int(response.headers.get("Left-Out-Files", 0))
-
-
-def _query(filters: dict[str, Any], **more: Any) -> dict[str, Any]:
-    query = {name: value for name, value in (filters | more).items() if value is not None}
-    if isinstance(query.get("label"), dict):
-        query["label"] = [f"{key}={value}" for key, value in query["label"].items()]
-    for name, value in query.items():
-        if isinstance(value, Iterable) and not isinstance(value, str):
-            query[name] = [str(item) for item in value]
-            if not query[name]:
-                raise ValueError(f"{name} is empty, and would select all cases")
-    return query
 
 
 def _items(given: Any) -> list[Any]:

@@ -75,7 +75,7 @@ def _text(value: Any) -> str:
     return value.date().isoformat() if isinstance(value, pd.Timestamp) else str(value).strip()
 
 
-def case_table(cases: Iterable[dict[str, Any]], preview) -> Cases:
+def case_table(cases: Iterable[dict[str, Any]], preview, attributes: Iterable[str] = ()) -> Cases:
     """Each label is a column. One with the name of another column gets the prefix "label_"."""
     rows = []
     for case in cases:
@@ -84,7 +84,7 @@ def case_table(cases: Iterable[dict[str, Any]], preview) -> Cases:
             f"label_{key}" if key in fields else key: value
             for key, value in case["labels"].items() if key != "patient"}
         rows.append({key: fields[key] for key in FIRST_COLUMNS if key in fields} | labels | fields)
-    table = Cases(rows) if rows else Cases(columns=EMPTY_COLUMNS)
+    table = Cases(rows) if rows else Cases(columns=[*dict.fromkeys([*EMPTY_COLUMNS, *attributes])])
     first = [name for name in FIRST_COLUMNS if name in table.columns]
     table = table[first + [name for name in table.columns if name not in first]]
     table._preview = preview

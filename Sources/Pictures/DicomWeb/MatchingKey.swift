@@ -23,6 +23,9 @@ public struct MatchingKey: Sendable {
   /// The attribute whose digits follow those of this date.
   private var time: DicomTag?
 
+  /// A further rule by which a person's name matches, such as the family name alone.
+  public var acceptsName: (@Sendable (String) -> Bool)?
+
   public var tag: DicomTag { path[path.count - 1] }
   public private(set) var hasWildcard = false
   /// Whether the range can have a value.
@@ -122,6 +125,7 @@ public struct MatchingKey: Sendable {
       if !hasWildcard { return stated.contains(where: values.contains) }
       return stated.contains { text in values.contains { Self.matches(Array(text), Array($0)) } }
     }
+    if let acceptsName, stated.contains(where: acceptsName) { return true }
     stated += stated.flatMap { $0.split(separator: "=").map(String.init) }
     func letters(_ text: String) -> [Character] {
       text.lowercased().reversed().drop { $0 == "^" || $0 == "=" }.reversed()

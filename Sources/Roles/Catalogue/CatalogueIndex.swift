@@ -241,7 +241,7 @@ package actor CatalogueIndex {
     return records.flatMap(\.rows).allSatisfy { versions[$0.name] == $0.version }
   }
 
-  private func committed() throws -> SQLCatalogue {
+  func committed() throws -> SQLCatalogue {
     let catalogue = try catalogue
     if try catalogue.summariseChanges() { try (catalogue.engine as? EmbeddedEngine)?.commit() }
     return catalogue
@@ -405,8 +405,8 @@ package actor CatalogueIndex {
     try committed().series(meeting: condition, after: position, limit: limit)
   }
 
-  /// Returns how many of the series that meet the condition have each modality, plane, body part,
-  /// sex, site and label. Only the latest 50,000 such series are counted, and only the 12 most
+  /// Returns how many of the series that meet the condition have each value of an attribute, each
+  /// site and each label. Only the latest 50,000 such series are counted, and only the 12 most
   /// frequent values of each property are returned.
   package func counts(meeting condition: Condition) throws -> FilterCounts {
     try committed().counts(meeting: condition)

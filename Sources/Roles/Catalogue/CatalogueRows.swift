@@ -104,6 +104,7 @@ struct SeriesTerms {
     let common = object.common
     collections.insert(common.collection)
     facets.formUnion(Facet.all(of: common))
+    facets.formUnion(Facet.attributes(of: common, isOwn: object.isOwn))
     if common.withheld { facets.remove(Facet(.consented)) }
     for id in [common.patientID, common.studyID, common.seriesID] {
       facets.insert(Facet(object.isOwn ? .ownID : .foreignID, id.hex))

@@ -26,6 +26,9 @@ package struct Condition: Sendable {
   private(set) var planes: Set<UInt8>?
   /// The traits for which a ranking puts a picture last, unless it is alike enough.
   private(set) var penalisedTraits: Traits = []
+  /// The places in `groups` of the conditions on derived attributes, each with the facet of the
+  /// series whose value is not known.
+  private var derived: [(group: Int, uncompared: Facet)] = []
 
   static let lastDate: UInt32 = 99_999_999
   private static let maximumBytes = 4096
@@ -52,8 +55,7 @@ package struct Condition: Sendable {
       "a report can be found only by its words")
     if filter.modalities.contains("") { penalisedTraits = .noModality }
     let lists: [(Facet.Kind, [String])] = [
-      (.modality, filter.modalities), (.plane, filter.planes), (.bodyPart, filter.bodyParts),
-      (.sex, filter.sexes), (.collection, filter.collections), (.patient, filter.patients),
+      (.collection, filter.collections), (.patient, filter.patients),
       (.name, filter.names), (.site, filter.sites), (.site, site.map { [$0] } ?? []),
     ]
     groups = lists.map { kind, values in values.map { Facet(kind, $0) } }
@@ -65,6 +67,7 @@ package struct Condition: Sendable {
     if filter.consented { groups.append([Facet(.consented)]) }
     if filter.searchable { groups.append([Facet(.searchable)]) }
     groups.removeAll(where: \.isEmpty)
+    try addAttributes(of: filter)
     if !filter.planes.isEmpty { planes = Set(filter.planes.map(Self.number(ofPlane:))) }
     if filter.since > 0 || filter.until > 0 {
       let last = filter.until == 0 ? Self.lastDate : min(filter.until, Self.lastDate)
@@ -85,6 +88,37 @@ package struct Condition: Sendable {
       try require(!words.isEmpty, "the text has no letter and no digit")
       try require(words.count <= Self.maximumWords, "the text may have \(Self.maximumWords) words")
     }
+  }
+
+  private mutating func addAttributes(of filter: SeriesFilter) throws(RPCError) {
+    let ofFields = Attribute.all.filter { $0.field != nil }.map {
+      AttributeCondition(name: $0.name, values: filter[$0])
+    }
+    for condition in ofFields + filter.attributes where !condition.values.isEmpty {
+      guard let attribute = Attribute(named: condition.name) else {
+        if condition.admitsUncompared { continue }
+        throw SeriesFilter.unknown(condition.name)
+      }
+      var group = condition.values.map {
+        Facet(attribute, key: attribute.matching.key(ofTyped: $0))
+      }
+      let uncompared = Facet(.uncompared, attribute.name)
+      if condition.admitsUncompared {
+        group.append(uncompared)
+      } else if attribute.summary == nil {
+        derived.append((groups.count, uncompared))
+      }
+      groups.append(group)
+    }
+  }
+
+  /// The condition for the series that may meet this one, but whose attributes have not been read
+  /// yet. Nil if there can be no such series.
+  var uncompared: Condition? {
+    if derived.isEmpty { return nil }
+    var condition = narrowed(toAny: derived.map(\.uncompared))
+    for (group, facet) in derived { condition.groups[group].append(facet) }
+    return condition
   }
 
   /// Makes a search rank a picture last if its DICOM attributes state another region of the body

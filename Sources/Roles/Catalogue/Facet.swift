@@ -9,7 +9,9 @@ import Similarity
 /// A property of a series that a filter can ask for. Values are compared exactly.
 struct Facet: Hashable, Sendable {
   enum Kind: String, Sendable {
-    case everything, nothing, modality, plane, bodyPart, sex, age, ageDecade, site, collection
+    case everything, nothing, age, ageDecade, site, collection
+    /// A key of an attribute's value; and an attribute whose value has not been read yet.
+    case attribute, uncompared
     case patient, name, labelKey, label, consented, searchable, finding
     /// The id of a patient, a study or a series. Another site can claim any id, so own and foreign
     /// ids are different kinds.
@@ -24,10 +26,29 @@ struct Facet: Hashable, Sendable {
     switch kind {
     // Ids that differ in case belong to different patients.
     case .patient, .name: self.value = value
-    case .bodyPart: self.value = DicomAttributes(bodyPart: value).standardBodyPart
-    case .sex: self.value = DicomAttributes(sex: value).standardSex
     default: self.value = value.lowercased()
     }
+  }
+
+  init(_ attribute: Attribute, key: String) {
+    kind = .attribute
+    value = "\(attribute.name)=\(key)"
+  }
+
+  /// Returns the facets of the attributes that a file's series states.
+  static func attributes(of file: FileEntry, isOwn: Bool) -> [Facet] {
+    var facets = Attribute.all.flatMap { attribute -> [Facet] in
+      guard let values = attribute.values(of: file, isOwn: isOwn) else {
+        return [Facet(.uncompared, attribute.name)]
+      }
+      return values.flatMap { attribute.matching.keys(ofStated: $0).sorted() }
+        .map { Facet(attribute, key: $0) }
+    }
+    // A search also compares pictures that state no modality or no plane.
+    for kind in [Attribute.modality, .plane] where kind.values(of: file, isOwn: isOwn) == [] {
+      facets.append(Facet(kind, key: ""))
+    }
+    return facets
   }
 
   init(_ label: Label) {
@@ -36,18 +57,13 @@ struct Facet: Hashable, Sendable {
       ? Facet(.labelKey, label.key) : Facet(.label, "\(label.key)=\(label.value)")
   }
 
-  /// Returns the facets that a file gives its series, besides its labels and its consent.
+  /// Returns the facets that a file gives its series, besides attributes, labels and consent.
   static func all(of file: FileEntry) -> [Facet] {
     let metadata = file.metadata ?? FileMetadata()
     let dicom = metadata.dicom ?? DicomAttributes()
-    // A filter can ask for files that state no modality or no plane.
-    var facets = [
-      Facet(.everything), Facet(.modality, dicom.modality), Facet(.plane, dicom.plane),
-      Facet(.site, file.site),
-      Facet(.collection, file.collection),
-    ]
+    var facets = [Facet(.everything), Facet(.site, file.site), Facet(.collection, file.collection)]
     let stated: [(Kind, String)] = [
-      (.bodyPart, dicom.standardBodyPart), (.sex, dicom.standardSex), (.patient, dicom.patientID),
+      (.patient, dicom.patientID),
       (.patient, metadata.labels[Label.patient] ?? ""), (.name, dicom.studyUid),
       (.name, dicom.seriesUid), (.name, dicom.accession),
       (.name, metadata.labels[Label.study] ?? ""),

@@ -9,12 +9,14 @@ struct FilterTally {
     let filter: String
     /// The key of a label, or empty.
     let key: String
-    /// The value in lower case, as filters compare it.
+    /// The value as filters compare it.
     let text: String
   }
 
   private var series: UInt64 = 0
   private var counts: [Value: (written: String, series: UInt64)] = [:]
+  /// The key of each value that was seen, by attribute. Most values occur many times.
+  private var compared: [String: [String: String]] = [:]
 
   /// The most series that are counted, the latest first. This bounds the time for which searches
   /// wait.
@@ -29,25 +31,38 @@ struct FilterTally {
   ]
 
   /// Returns the values of a series, as a filter that has all of them.
-  static func values(of central: FileEntry, labels: [Label]) -> SeriesFilter {
-    let dicom = central.metadata?.dicom ?? DicomAttributes()
+  static func values(of central: FileEntry, isOwn: Bool, labels: [Label]) -> SeriesFilter {
     let short = labels.filter { !omittedKeys.contains($0.key) && $0.value.utf8.count <= 64 }
-    return SeriesFilter(
-      modalities: [dicom.modality], planes: [dicom.plane], bodyParts: [dicom.standardBodyPart],
-      sexes: [dicom.standardSex], sites: [central.site],
-      labels: short.prefix(16).map { Label(key: $0.key, value: $0.value) })
+    var values = SeriesFilter(
+      sites: [central.site], labels: short.prefix(16).map { Label(key: $0.key, value: $0.value) })
+    for attribute in Attribute.all {
+      let stated = attribute.values(of: central, isOwn: isOwn) ?? []
+      values[attribute] = stated.map(attribute.matching.normalForm)
+    }
+    return values
   }
 
   mutating func add(_ values: SeriesFilter, series count: UInt64) {
     series += count
-    let plain = [
-      ("modality", values.modalities), ("body_part", values.bodyParts), ("plane", values.planes),
-      ("sex", values.sexes), ("site", values.sites),
-    ].flatMap { filter, texts in texts.map { (filter, "", $0) } }
-    for (filter, key, text) in plain + values.labels.map({ ("label", $0.key, $0.value) })
-    where (1...64).contains(text.utf8.count) {
-      let value = Value(filter: filter, key: key, text: text.lowercased())
-      counts[value, default: (key.isEmpty ? text : "\(key)=\(text)", 0)].series += count
+    for attribute in Attribute.all {
+      for text in values[attribute] {
+        let key = compared[attribute.name]?[text] ?? attribute.matching.key(ofTyped: text)
+        compared[attribute.name, default: [:]][text] = key
+        add(Value(filter: attribute.name, key: "", text: key), written: text, count)
+      }
+    }
+    for site in values.sites {
+      add(Value(filter: "site", key: "", text: site), written: site, count)
+    }
+    for label in values.labels {
+      let value = Value(filter: "label", key: label.key, text: label.value.lowercased())
+      add(value, written: "\(label.key)=\(label.value)", count)
+    }
+  }
+
+  private mutating func add(_ value: Value, written: String, _ count: UInt64) {
+    if !value.text.isEmpty, value.text.utf8.count <= 128 {
+      counts[value, default: (written, 0)].series += count
     }
   }
 

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Messages
 import Words
 
@@ -10,7 +11,7 @@ enum IndexSchema {
 
   /// Returns a name that differs for indexes that the same records would fill differently.
   static func name(_ coding: Coding, _ lists: WordLists) -> String {
-    "\(format) \(coding.model) \(coding.encoder) \(lists.digest.hex)"
+    "\(format).\(Attribute.versionOfIndex) \(coding.model) \(coding.encoder) \(lists.digest.hex)"
   }
 
   /// Returns the SQL that creates the tables in one dialect.

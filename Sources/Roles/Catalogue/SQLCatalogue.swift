@@ -111,7 +111,8 @@ final class SQLCatalogue {
   private func variant(of object: CatalogueObject) -> Int64 {
     guard object.fileLabels.isEmpty else { return engine.hash([object.id.description]) }
     let common = object.common
-    let facets = Facet.all(of: common).flatMap { [$0.kind.rawValue, $0.value] }
+    let facets = (Facet.all(of: common) + Facet.attributes(of: common, isOwn: object.isOwn))
+      .flatMap { [$0.kind.rawValue, $0.value] }
     let labels = (common.metadata?.labels ?? []).flatMap { [$0.key, $0.value] }
     return engine.hash(facets + labels + [common.withheld.description])
   }
@@ -285,6 +286,7 @@ final class SQLCatalogue {
     if entry.slices > 0 { terms.facets.insert(Facet(.searchable)) }
     let date = min(UInt32(first.metadata?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
     let position = SeriesPosition.all(on: date).upperBound - number
+    let counted = FilterTally.values(of: first, isOwn: centralObject.isOwn, labels: terms.applying)
     try engine.run(
       """
       UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?,
@@ -295,7 +297,7 @@ final class SQLCatalogue {
         .integer(position), .integer(central.row), .blob(entry.encoded()),
         .text(terms.facets.map(engine.token).joined(separator: " ")),
         .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
-        .blob(FilterTally.values(of: first, labels: terms.applying).encoded()), .text(terms.names),
+        .blob(counted.encoded()), .text(terms.names),
         .blob(order.bytes), .integer(Int64(central.number)), .integer(unnamed?.row ?? 0),
         .integer(Int64(unnamed?.number ?? 0)), key,
       ])

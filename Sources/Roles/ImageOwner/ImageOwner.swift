@@ -44,6 +44,7 @@ public final class ImageOwner: Sendable {
   /// Wakes the rewriting worker when officers may have erased files.
   let erasures = Wakeup()
   let furtherSlices = FurtherSlices()
+  let outdatedSeries = OutdatedSeries()
   /// The files that wait for codes or embeddings, according to the masters' last count.
   let backlog = Locked(Backlog())
   /// The number of times that this process has sent new codes or embeddings for each object.
@@ -118,6 +119,7 @@ public final class ImageOwner: Sendable {
     Rewrapping(owner: self).start(on: workers, if: runsJobs)
     Rewriting(owner: self).start(on: workers, if: runsJobs)
     for job in Backfill.all { job.start(on: workers, at: self, if: runsJobs) }
+    outdatedSeries.start(on: workers, at: self)
     startRecoding(on: workers, if: runsJobs)
   }
 

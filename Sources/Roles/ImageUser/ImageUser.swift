@@ -375,6 +375,9 @@ public final class ImageUser: Sendable {
     if !reply.master.isEmpty {
       let snapshot = await index.current(timeout: .seconds(1))
       if models.encoder != nil { reply.heads = await heads(of: snapshot, waits: true).statuses }
+      if snapshot.isComplete, snapshot.problem.isEmpty {
+        reply.seriesToDerive = (try? await snapshot.index.seriesToDerive(at: site)) ?? 0
+      }
     }
     if reply.problem.isEmpty { reply.problem = await index.outage }
     if reply.problem.isEmpty { reply.problem = await index.unopenedText(of: site) ?? "" }

@@ -64,6 +64,8 @@ struct SeriesListing {
   private mutating func add(meeting condition: Condition) async throws {
     var left = request.limit == 0 ? Int.max - 1 : Int(request.limit)
     var position = Int64(min(request.after, 1 << 62))
+    if call.context.identity.isResearcher { try request.filter?.requireSharedAttributes() }
+    reply.coverage = try await index.coverage(of: request.filter, condition)
     while true {
       // One more row shows whether the limit cuts the list.
       let wanted = min(left + 1, CatalogueView.pageRows)
@@ -149,7 +151,7 @@ struct SeriesListing {
   private mutating func add(_ item: ListedItem.Item, naming file: FileEntry?) async throws {
     if replyBytes >= Self.maximumReplyBytes {
       try await call.send(reply)
-      reply = ListSeriesReply()
+      reply = ListSeriesReply(coverage: reply.coverage)
       replyBytes = 0
     }
     let listed = ListedItem(item: item)

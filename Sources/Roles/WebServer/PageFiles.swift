@@ -1,4 +1,5 @@
 import CPage
+import Cases
 import HTTP
 
 /// The files of the folder Page, which the build embeds.
@@ -15,6 +16,8 @@ enum PageFiles {
     else {
       return nil
     }
-    return HTTPResponse(type: type, text: String(cString: text))
+    let stored = String(cString: text)
+    return HTTPResponse(
+      type: type, text: name == "openapi.yaml" ? Attribute.describe(in: stored) : stored)
   }
 }

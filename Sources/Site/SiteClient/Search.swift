@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import DicomWeb
 import Messages
@@ -25,6 +26,8 @@ package struct Search {
   private let take: ([Match]) async throws -> Void
   /// The attributes that the query names.
   private let wanted: [DicomTag]
+  /// Those of them that the derived rows of series have.
+  private let derived: [Attribute]
   /// The patients that have matched, or the studies of the present page of the catalogue.
   private var answered: Set<[UInt8]> = []
   /// The matches so far, with those before the page.
@@ -48,6 +51,7 @@ package struct Search {
     self.query = query
     self.take = take
     wanted = query.fields + query.keys.map(\.path[0])
+    derived = Attribute.derived.filter { [wanted] in $0.tag.map(wanted.contains) == true }
     let named = Set(query.values(of: .studyUID)).sorted()
     if named.isEmpty { try await scan() }
     for start in stride(from: 0, to: named.count, by: Self.rowsAtOnce) where !isFull {
@@ -85,6 +89,8 @@ package struct Search {
       for series in study where !isFull {
         guard let central = Instance(series.central) else { continue }
         var set = totals.adding(series: series, central)
+        // Each instance has its own values.
+        if query.level < .instance { set.add(derived, of: series) }
         guard query.keys.filter({ set[$0.path[0]] != nil }).match(set) else { continue }
         if let patient = PatientID(series.central?.patientID ?? []) {
           try await addCounts(ofPatient: patient, to: &set)
@@ -125,7 +131,12 @@ package struct Search {
   }
 
   private mutating func add(_ candidates: [Match]) async throws {
-    let known = candidates.first?.attributes ?? DataSet()
+    var known = candidates.first?.attributes ?? DataSet()
+    // If the catalogue lacks an attribute of one series, the files are read.
+    for tag in derived.compactMap(\.tag)
+    where candidates.contains(where: { $0.attributes[tag] == nil }) {
+      known[tag] = nil
+    }
     let listed = query.keys.filter { known[$0.path[0]] != nil }
     let others = query.keys.filter { known[$0.path[0]] == nil && !$0.values.isEmpty }
     let missing = wanted.filter { known[$0] == nil }
@@ -213,6 +224,16 @@ extension DataSet {
       .seriesUID: dicom.seriesUid, .seriesNumber: dicom.seriesNumber, .bodyPart: dicom.bodyPart,
       .relatedInstances: "\(series.files)",
     ])
+  }
+
+  /// Adds the attributes whose values the catalogue knows.
+  fileprivate mutating func add(_ attributes: [Attribute], of series: SeriesEntry) {
+    for attribute in attributes {
+      guard let tag = attribute.tag, let file = series.central,
+        let values = attribute.values(of: file, isOwn: true)
+      else { continue }
+      set(tag, values.joined(separator: "\\"))
+    }
   }
 
   fileprivate mutating func removeSeries(keeping wanted: [DicomTag]) {

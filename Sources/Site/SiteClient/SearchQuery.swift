@@ -1,3 +1,4 @@
+import Cases
 import Dicom
 import DicomWeb
 import Messages
@@ -34,7 +35,7 @@ package struct SearchQuery: Sendable {
   ///   matched separately.
   package init(_ level: QueryLevel, keys: [MatchingKey], joinsTimes: Bool) throws(InvalidKey) {
     self.level = level
-    self.keys = try keys.checked(joinsTimes: joinsTimes)
+    self.keys = try keys.checked(joinsTimes: joinsTimes).map(\.acceptingTypedNames)
     for key in keys
     where level < .instance && !key.values.isEmpty
       && [.instanceUID, .instanceNumber].contains(key.path[0])
@@ -70,9 +71,40 @@ package struct SearchQuery: Sendable {
         filter.fragments += key.values[0].split { "*?^= ".contains($0) }.prefix(2).map {
           String($0.prefix(8))
         }
-      default: continue
+      default:
+        // Another series of the study may have the modality.
+        guard isPlain, values(of: .modalitiesInStudy).isEmpty else { continue }
+        if let condition = key.condition { filter.attributes.append(condition) }
       }
     }
     return filter
+  }
+}
+
+extension MatchingKey {
+  /// The searchable attribute that this key compares with literal values, if there is one.
+  private var attribute: Attribute? {
+    guard path.count == 1, !values.isEmpty, !hasWildcard, ends == nil, tag.vr.isText,
+      ![.is, .ds].contains(tag.vr)
+    else { return nil }
+    return Attribute.all.first { $0.tag == tag }
+  }
+
+  /// The condition by which the catalogue selects the series that can match.
+  fileprivate var condition: AttributeCondition? {
+    guard let attribute, attribute.field == nil,
+      values.allSatisfy({ !attribute.matching.key(ofTyped: $0).isEmpty })
+    else { return nil }
+    return AttributeCondition(name: attribute.name, values: values, admitsUncompared: true)
+  }
+
+  /// This key, which also matches a searchable name as the other doors do. PS3.4, section
+  /// C.2.2.2.1, leaves the matching of names to the implementation.
+  fileprivate var acceptingTypedNames: MatchingKey {
+    guard let matching = attribute?.matching, case .personName = matching else { return self }
+    let typed = matching.key(ofTyped: values[0])
+    var key = self
+    key.acceptsName = { matching.keys(ofStated: $0).contains(typed) }
+    return key
   }
 }

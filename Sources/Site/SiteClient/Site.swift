@@ -85,10 +85,18 @@ package struct Site: Sendable {
   /// Lists series or files through the user's daemon, and returns its reply messages merged into
   /// one. Patients who have objected to the use of their files are omitted. Throws if the list has
   /// more than 50,000 entries, or if it lacks files because the masters do not answer.
-  package func list(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
+  ///
+  /// - Parameter showsGaps: whether the caller tells its user of series that a filter by attributes
+  ///   could not compare. Otherwise such an answer is refused.
+  package func list(_ request: ListSeriesRequest, showsGaps: Bool = false) async throws
+    -> ListSeriesReply
+  {
     try await stream(ImageUserMethods.listSeries, request.consented) { call in
       var all = ListSeriesReply()
       while let reply = try await call.receiveMessage() {
+        try request.filter?.confirm(reply.coverage)
+        if !showsGaps { try reply.coverage?.requireComplete() }
+        all.coverage = reply.coverage
         all.items += reply.items
         all.next = reply.next
 

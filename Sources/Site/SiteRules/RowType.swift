@@ -64,7 +64,8 @@ public struct RowType: Sendable {
 
   /// All types that this version knows.
   public static let all: [RowType] = [
-    PatientRecord.rowType
+    PatientRecord.rowType,
+    DerivedAttributes.rowType,
   ]
 
   /// Returns the type of a row, or nil if the row is not typed, or is of a later version.

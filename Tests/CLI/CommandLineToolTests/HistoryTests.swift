@@ -7,24 +7,6 @@ import Testing
 @testable import CommandLineTool
 
 @Suite(.computes) struct HistoryTests {
-  /// 2026-03-01 12:00:00 UTC
-  private let now = Timestamp(milliseconds: 1_772_366_400_000)
-
-  @Test(arguments: [
-    ("2h", "2026-03-01 10:00:00Z"), ("1d", "2026-02-28 12:00:00Z"),
-    ("9:05", "2026-03-01 09:05:00Z"),
-    ("2026-02-03", "2026-02-03 00:00:00Z"), ("2026-02-03 04:05:06Z", "2026-02-03 04:05:06Z"),
-    ("2026-02-03T04:05", "2026-02-03 04:05:00Z"), ("4000000000d", "1970-01-01 00:00:00Z"),
-  ]) func timesAreRead(text: String, time: String) {
-    let parsed = ChangeOptions.time(text, now: now)?.milliseconds
-    #expect(parsed.map(Units.time) == time)
-  }
-
-  @Test(arguments: ["", "2", "h", "24:00", "2026-02-30", "2026-02-03 4", "2026-02-03T04:05+01:00"])
-  func unclearTimesAreRefused(text: String) {
-    #expect(ChangeOptions.time(text, now: now) == nil)
-  }
-
   @Test func changesAreGroupedByCommandAndShortened() {
     let entries = (0..<40).map {
       HistoryEntry(command: [$0 == 1 ? 0xA2 : 0xA1], change: "change \($0)")

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
@@ -116,9 +117,9 @@ import Testing
 
   @Test func theNameOfAPseudonymisedFileDescribesNoSeries() {
     var metadata = FileMetadata(fileName: "f1.dcm", dicom: DicomAttributes(bodyPart: "KNEE"))
-    #expect(CaseLine.description(metadata) == "f1.dcm")
+    #expect(metadata.title() == "f1.dcm")
     metadata.pseudonymised = true
-    #expect(CaseLine.description(metadata) == "KNEE")
+    #expect(metadata.title() == "KNEE")
   }
 
   @Test func aSeriesShowsNoLabelThatItOverrides() {
@@ -127,7 +128,8 @@ import Testing
       Label(key: "k", value: "hidden", level: .study),
     ]
     #expect(
-      CaseLine.line(of: SeriesEntry(labels: labels))["labels"]?.text == #"{"k":["own","slice"]}"#)
+      CaseSummary(SeriesEntry(labels: labels)).json(.commandLine, isOwn: true)["labels"]?.text
+        == #"{"k":["own","slice"]}"#)
   }
 
   @Test func clusterStatusHasStableKeys() {
@@ -136,8 +138,8 @@ import Testing
     #expect(
       ClusterReport.line(of: daemon).keys == [
         "type", "role", "address", "state", "node", "version", "master", "model_version",
-        "code_space", "encoder", "encoder_version", "files_to_recode", "files_to_embed",
-        "image_key_version",
+        "code_space", "encoder", "encoder_version", "files_to_recode", "series_to_derive",
+        "files_to_embed", "image_key_version",
         "index_key_version", "certificate_expires_milliseconds", "problem", "workers",
       ])
     var user = DaemonReport(role: .imageUser, address: "h:1")

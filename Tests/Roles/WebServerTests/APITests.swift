@@ -106,7 +106,7 @@ import Testing
 
   @Test(arguments: [
     "modalty=CT", "modality=", "age=x", "since=2026-13-01", "within=e1", "limit=0",
-    "limit=1&limit=2",
+    "limit=1&limit=2", "until=2026-02-31", "since=03/04/05", "plane=flat",
   ])
   func aMistypedFilterSelectsNothing(query: String) async throws {
     let site = try WebFixture()
@@ -148,6 +148,15 @@ import Testing
       }
     }
     #expect(described == Set(Route.all.map(\.name).filter { $0.contains(" /api/") }))
+  }
+
+  @Test(arguments: Attribute.all.map(\.name))
+  func theDocumentHasEachAttributeAsAFilterAndAsAKey(name: String) throws {
+    let text = String(
+      decoding: try #require(PageFiles.response(for: "/api/openapi.yaml")).bytes, as: UTF8.self)
+    #expect(text.ranges(of: "\n    - &\(name) {name: \(name), in: query").count == 1)
+    #expect(text.ranges(of: " *\(name),").count == text.ranges(of: " *find,").count)
+    #expect(text.contains("\n        \(name): {type: string, description: "))
   }
 
   @Test func aLinkKeepsAllOptionsOfItsSearch() throws {

@@ -14,7 +14,10 @@ package enum CaseLine {
     line["frames"] = JSONValue(metadata.frames)
     line["file_bytes"] = JSONValue(metadata.fileBytes)
     line["file_sha256"] = .string(metadata.fileDigest.hex)
-    addCase(metadata, labels: metadata.labels, to: &line)
+    line["modality"] = .string(metadata.dicom?.modality ?? "")
+    line["plane"] = .string(metadata.dicom?.plane ?? "")
+    line["patient"] = .string(metadata.shownPatient)
+    line["labels"] = .object(metadata.labels.json)
     if case let places = metadata.labels.filter(\.hasPlace), !places.isEmpty {
       line["places"] = .array(places.map { .object($0.json) })
     }
@@ -23,38 +26,6 @@ package enum CaseLine {
     if metadata.pseudonymised { line["pseudonymised"] = .bool(true) }
     if !metadata.staysAtSite.isEmpty { line["stays_at_site"] = .string(metadata.staysAtSite) }
     if !metadata.noCase.isEmpty { line["no_case"] = .string(metadata.noCase) }
-  }
-
-  package static func line(of series: SeriesEntry) -> JSONObject {
-    let central = series.central ?? FileEntry()
-    let metadata = central.metadata ?? FileMetadata()
-    let dicom = metadata.dicom ?? DicomAttributes()
-    var line: JSONObject = [
-      "type": "series", "central_file_id": .string(central.fileID.hex),
-      "site": .string(central.site),
-      "collections": JSONValue(series.collections),
-      "files": JSONValue(series.files), "slices": JSONValue(series.slices),
-      "bytes": JSONValue(series.bytes),
-    ]
-    add(ids: central.subjectIDs, to: &line)
-    addCase(metadata, labels: series.applyingLabels, to: &line)
-    let texts: KeyValuePairs<String, String> = [
-      "description": description(metadata, files: series.files), "body_part": dicom.bodyPart,
-      "age": dicom.age,
-      "sex": dicom.sex, "study_date": dicom.studyDate, "accession": dicom.accession,
-      "study_uid": dicom.studyUid, "series_uid": dicom.seriesUid,
-    ]
-    for (key, text) in texts { line[key] = .string(text) }
-    series.addClauses(to: &line)
-    return line
-  }
-
-  private static func addCase(_ metadata: FileMetadata, labels: [Label], to line: inout JSONObject)
-  {
-    line["modality"] = .string(metadata.dicom?.modality ?? "")
-    line["plane"] = .string(metadata.dicom?.plane ?? "")
-    line["patient"] = .string(metadata.shownPatient)
-    line["labels"] = .object(labels.json)
   }
 
   /// Adds `ids` to a line of JSON output as "patient_id", "study_id", "series_id" and "file_id".
@@ -83,15 +54,6 @@ package enum CaseLine {
       !$0.isEmpty
     }
     .joined(separator: ", ")
-  }
-
-  /// Returns a short text for a file in a table: the DICOM description of its series, or else of
-  /// its study. If it has neither, returns the body part if `files`, the number of files in the
-  /// series, is above 1 or the file is pseudonymised. Otherwise returns the file name.
-  package static func description(_ metadata: FileMetadata, files: UInt64 = 1) -> String {
-    let texts = [metadata.dicom?.seriesDescription, metadata.dicom?.studyDescription]
-    return texts.compactMap { $0 }.first { !$0.isEmpty }
-      ?? (files > 1 || metadata.pseudonymised ? metadata.dicom?.bodyPart ?? "" : metadata.fileName)
   }
 
   /// Returns the study date as YYYY-MM-DD, or an empty string if the file has none.

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
@@ -26,12 +27,14 @@ extension Remote {
   ///
   /// With `wholeSeries`, a file's id in the request also selects the other files of its series.
   /// `ifOld` is called with each reply that may be out of date because the masters do not answer;
-  /// by default it throws.
+  /// by default it throws. `covering` learns how many series a filter by attributes could not
+  /// compare; by default it throws unless there are none.
   ///
   /// - Returns: whether there are more series than the request's limit allows.
   @discardableResult package func listSeries(
     _ request: ListSeriesRequest, wholeSeries: Bool = false,
     ifOld: (ListSeriesReply) throws -> Void = { throw $0.outage },
+    covering: (AttributeCoverage) throws -> Void = { try $0.requireComplete() },
     _ handle: (ListedItem.Item) -> Void
   ) async throws -> Bool {
     let named = Set(wholeSeries ? [] : request.ids)
@@ -55,6 +58,8 @@ extension Remote {
       }
       while let reply = try await call.receiveMessage() {
         hasMore = reply.next != 0
+        try request.filter?.confirm(reply.coverage)
+        try reply.coverage.map(covering)
         if reply.asOfMilliseconds > 0 { try ifOld(reply) }
         for item in reply.items.compactMap(\.item) {
           // A file whose record does not open has no series, and must be reported.

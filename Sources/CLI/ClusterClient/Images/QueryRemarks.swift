@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import Terminal
@@ -57,6 +58,7 @@ package enum QueryRemarks {
           + "files were compared"
       )
     }
+    if let warning = summary.coverage?.warning { lines.append(warning) }
     if summary.filesToRecode > 0 {
       lines.append(
         "the search may have missed \(Units.count(summary.filesToRecode, "file")) with the codes"

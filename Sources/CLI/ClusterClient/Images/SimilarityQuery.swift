@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
@@ -134,7 +135,9 @@ package struct SimilarityQuery {
     var summary = QuerySummary()
     while let reply = try await call.receiveMessage() {
       switch reply.content {
-      case .summary(let received): summary = received
+      case .summary(let received):
+        try header.filter?.confirm(received.coverage)
+        summary = received
       case .result(let result): try await handle(result, call)
       case nil: break
       }
@@ -167,7 +170,7 @@ package struct QueryAnswer {
   package var labels: [Label] { result.series?.applyingLabels ?? metadata.labels }
 
   package var description: String {
-    CaseLine.description(metadata, files: result.series?.files ?? 1)
+    metadata.title(files: result.series?.files ?? 1)
   }
 
   /// The position of the found slice in its series and the series' number of slices, such as

@@ -68,9 +68,9 @@ struct RestoreCommand: ToolCommand {
   private static let workName = ".restore"
 
   private var time: Timestamp? {
-    guard let before else { return nil }
-    if before.count >= 12, let number = UInt64(before) { return Timestamp(milliseconds: number) }
-    return ChangeOptions.time(before, now: Runtime.clock.wallTime())
+    get throws {
+      try validated { try before.map { try TimeRange.start(of: $0, for: "--before") } }
+    }
   }
 
   func validate() throws {
@@ -86,10 +86,7 @@ struct RestoreCommand: ToolCommand {
     guard rekey == nil || kce != nil || install else {
       throw ValidationError("--rekey requires --kce or --install")
     }
-    if let before, time == nil {
-      throw ValidationError(
-        "--before must be like 2h, 2026-03-01 or '2026-03-01 14:05', not '\(before)'")
-    }
+    _ = try time
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -109,7 +106,7 @@ struct RestoreCommand: ToolCommand {
       let (node, directory) = FirstServer.master
       let archive = try Archive(
         server.archive.map(SlaveSource.init(store:)), key: options.recoveryKey(output),
-        before: time,
+        before: try time,
         workFolder: "\(directory)/\(Self.workName)", findings: findings)
       var keyStore = archive.keyStore
       reportLaterChanges(keyStore, findings)
@@ -149,7 +146,7 @@ struct RestoreCommand: ToolCommand {
     let workFolder = "\(home)/\(Self.workName)"
     try checkOutputs(keyControl, voter, continues: Runtime.disk.exists(workFolder))
     let archive = try Archive(
-      sources, key: key, before: time, workFolder: workFolder, findings: findings)
+      sources, key: key, before: try time, workFolder: workFolder, findings: findings)
     var keyStore = archive.keyStore
     if let keyControl { try keyStore.check(keyControl) }
     if let keyControl, rekey != nil, keyStore.rekeyLosesSecondOfficer(under: keyControl) {

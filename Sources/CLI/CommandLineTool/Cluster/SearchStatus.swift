@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ClusterClient
 import Messages
 import RPC
@@ -10,7 +11,17 @@ extension Role {
 
 /// What `status` says about a daemon's model, encoder and heads.
 extension NodeStatusReply {
-  var searchLines: [String] { recodingLines + encoderLines }
+  var searchLines: [String] { recodingLines + encoderLines + attributeLines }
+
+  private var attributeLines: [String] {
+    guard seriesToDerive > 0 else { return [] }
+    let options = Filter.all.filter { Attribute.derived.map(\.name).contains($0.name) }
+      .map { "--\($0.option ?? $0.name)" }
+    return [
+      "attributes of \(node): \(options.joined(separator: ", ")) cannot compare \(seriesToDerive)"
+        + " series yet; an owner reads them, after 'sfmedir admin upgrade' if that is due"
+    ]
+  }
 
   private var recodingLines: [String] {
     guard filesToRecode > 0 else { return [] }
@@ -49,6 +60,7 @@ extension NodeStatusReply {
     line["encoder_version"] = .string(encoderVersion)
     if !encoderProblem.isEmpty { line["encoder_problem"] = .string(encoderProblem) }
     line["files_to_recode"] = JSONValue(filesToRecode)
+    line["series_to_derive"] = JSONValue(seriesToDerive)
     line["files_to_embed"] = JSONValue(filesToEmbed)
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }

@@ -25,7 +25,8 @@ struct StatusCommand: ClusterCommand {
       problem, unused), node, version, master, model_version, image_key_version, \
       index_key_version, certificate_expires_milliseconds, problem, workers, \
       for owners and users encoder, encoder_problem, \
-      encoder_version, files_to_recode, files_to_embed and heads (key, classes, pictures, \
+      encoder_version, series_to_derive, \
+      files_to_recode, files_to_embed and heads (key, classes, pictures, \
       precision, precision_without, obstacle, campaign, by_descriptors), and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
       a line {"type":"alarm"} for each open alarm, and {"type":"acknowledged"} for each closed one \

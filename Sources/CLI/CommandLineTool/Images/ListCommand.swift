@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Cases
 import ClusterClient
 import ImagePipeline
 import Messages
@@ -29,14 +30,15 @@ struct ListCommand: ClusterCommand {
       JSON: all series, each as a line {"type":"series"} with series_id, study_id, patient_id, \
       file_id and central_file_id (both its central file), site, collections, files, slices, \
       bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
-      accession, study_uid, series_uid, with --text clauses and searched_literally, and then a \
-      line {"type":"file"} for each of its files \
+      accession, study_uid, series_uid, \(Self.furtherKeys)with --text clauses and \
+      searched_literally, and then a line {"type":"file"} for each of its files \
       with file_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
       frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
       cannot be decrypted; places (labels with a frame or a box), dicom, pseudonymised, \
       stays_at_site, damage and no_case if they apply; at last one {"type":"summary"} with \
-      patients, studies, series, files, bytes, and while the masters do not answer \
+      patients, studies, series, files, bytes, uncompared_series if a filter could not compare \
+      some, and while the masters do not answer \
       as_of_milliseconds and omitted_files.
 
       Exit codes: 0, also if no filter matches; 1 some records cannot be read; 66 an id is unknown.
@@ -52,6 +54,8 @@ struct ListCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
 
+  private static let furtherKeys = Attribute.all.filter { $0.field == nil }.map { "\($0.name), " }
+    .joined()
   private static let shownSeries: UInt32 = 100
 
   func validate() throws {
@@ -76,6 +80,7 @@ struct ListCommand: ClusterCommand {
     /// otherwise nil.
     var asOf: Timestamp?
     var omittedFiles: UInt64 = 0
+    var coverage: AttributeCoverage?
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -105,6 +110,8 @@ struct ListCommand: ClusterCommand {
         MasterLink.warning(asOf: time) + (listed.omittedFiles > 0 ? omitted : "")
       )
     }
+    listed.coverage?.add(to: &summary)
+    if let warning = listed.coverage?.warning { output.remark(warning) }
     output.emit(summary)
     if !listed.files.isEmpty {
       output.print(Self.table(listed.files, fullIDs: fullIds))
@@ -114,7 +121,8 @@ struct ListCommand: ClusterCommand {
     }
     if counts.files == 0, !filters.isEmpty {
       output.print("no series matches all filters; leave one out, or see 'sfmedir ls --all'")
-      if (filters.patient + filters.study).contains(where: { IDPrefix($0) != nil }) {
+      let filter = try filters.filter()
+      if (filter.patients + filter.names).contains(where: { IDPrefix($0) != nil }) {
         output.remark(Targets.idAdvice)
       }
     } else {
@@ -157,13 +165,16 @@ struct ListCommand: ClusterCommand {
     var listed = Listed()
     var old = ListSeriesReply()
     func note(_ reply: ListSeriesReply) { old = reply }
-    let hasMore = try await user.listSeries(request, ifOld: note) { item in
+    var coverage: AttributeCoverage?
+    func cover(_ stated: AttributeCoverage) { coverage = stated }
+    let hasMore = try await user.listSeries(request, ifOld: note, covering: cover) { item in
       switch item {
       case .file(let file): add(file, to: &listed, output)
       case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
       }
     }
     listed.hasMore = hasMore
+    listed.coverage = coverage
     listed.asOf = Timestamp(nonzero: old.asOfMilliseconds)
     listed.omittedFiles = old.omittedFiles
     return listed
@@ -182,7 +193,7 @@ struct ListCommand: ClusterCommand {
   {
     let central = series.central ?? FileEntry()
     if !central.seriesID.isEmpty, listed.subjects.contains(central.seriesID) { return }
-    output.emit(CaseLine.line(of: series))
+    output.emit(CaseSummary(series).json(.commandLine, isOwn: true))
     listed.subjects.formUnion(central.subjectIDs.dropLast())
     if hasFiles { return }
     listed.furtherFiles = listed.furtherFiles.addingClamped(series.files)
@@ -234,7 +245,7 @@ struct ListCommand: ClusterCommand {
       return (
         -(Int(metadata.dicom?.studyDate.prefix(8) ?? "") ?? 0), metadata.shownPatient,
         metadata.dicom?.studyUid ?? "",
-        CaseLine.description(metadata)
+        metadata.title()
       )
     }
     var table = Table([
@@ -250,7 +261,7 @@ struct ListCommand: ClusterCommand {
       table.add([
         shown(file.seriesID.isEmpty ? file.fileID : file.seriesID), CaseLine.date(metadata),
         CaseLine.kind(metadata), CaseLine.patient(metadata),
-        shortened(CaseLine.description(metadata, files: entry.files), to: 32),
+        shortened(metadata.title(files: entry.files), to: 32),
         entry.slices > 0 ? "\(entry.slices)" : "-",
         place(of: file, in: entry.collections), withUIDs ? shown(file.patientID) : "",
         withUIDs ? shown(file.studyID) : "", names.accession, names.studyUid, names.seriesUid,

@@ -59,6 +59,7 @@ struct QueryCommand: ClusterCommand {
       then one \
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
       ranked_files, stored_files, files_to_recode, files_to_embed, unreadable_pictures, \
+      uncompared_series if a filter could not compare some, \
       index_problem, montage, seconds, and during an outage as_of_milliseconds. With --open only \
       one line {"type":"page"} with link, valid_seconds.
 
@@ -255,6 +256,7 @@ struct QueryCommand: ClusterCommand {
     if querySummary.asOfMilliseconds > 0 {
       summary["as_of_milliseconds"] = JSONValue(querySummary.asOfMilliseconds)
     }
+    querySummary.coverage?.add(to: &summary)
     summary["files_to_recode"] = JSONValue(querySummary.filesToRecode)
     if !querySummary.byCode {
       summary["own_kind"] = .string(querySummary.ownKind?.kind ?? "")

@@ -36,7 +36,7 @@ extension CaseSheet {
   private static func card(of answer: QueryAnswer, isGrouped: Bool) -> Card {
     let diagnoses = answer.labels.filter { $0.key == Label.diagnosis }.map(\.value)
     let otherLabels = answer.labels.filter { $0.key != Label.diagnosis }.text
-    let description = CaseLine.description(answer.metadata, files: answer.result.series?.files ?? 1)
+    let description = answer.metadata.title(files: answer.result.series?.files ?? 1)
     var title = diagnoses.isEmpty && otherLabels.isEmpty ? [description] : diagnoses + [otherLabels]
     if let part = answer.result.part {
       title = [part.key.isEmpty ? "unmarked part" : "marked: \(part.value)"] + diagnoses

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Cases
 import ClusterClient
 import Dicom
 import Messages
@@ -207,10 +208,14 @@ struct PacsSyncCommand: ClusterCommand {
   private func days() throws -> ClosedRange<Int> {
     // The hospital's today may be tomorrow in UTC.
     let today = Int(Runtime.clock.wallMilliseconds() / 86_400_000) + 1
-    guard let first = CalendarDay(since)?.number,
-      let last = until == nil ? today : CalendarDay(until)?.number, first <= last
-    else { throw ValidationError("--since and --until must be dates such as 2026-03-01, in order") }
-    return first...last
+    let first = try validated { try TimeRange(since, of: "--since").days.lowerBound }
+    let last = try validated { try until.map { try TimeRange($0, of: "--until").days.upperBound } }
+    guard first <= last ?? today else { throw ValidationError("--since is after the last date") }
+    // The PACS is asked for each day.
+    guard CalendarDay(CalendarDay(number: first).text) != nil else {
+      throw ValidationError("--since must be in the years 1850 to 2199")
+    }
+    return first...max(first, min(last ?? today, today + 366))
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {

@@ -1,8 +1,8 @@
 import ArgumentParser
 import Audit
 import Base
+import Cases
 import ClusterClient
-import FoundationEssentials
 import Messages
 import RPC
 import Terminal
@@ -64,8 +64,8 @@ struct AuditShowCommand: ClusterCommand {
   var person: String?
   @Option(
     help: ArgumentHelp(
-      "Only entries from this time on, in UTC: 2026-03-01 or 2026-03-01T14:30:00Z.",
-      valueName: "date"))
+      "Only entries from this time on, in UTC: 2h, 2026-03-01 or 2026-03-01T14:30:00Z.",
+      valueName: "time"))
   var since: String?
   @Flag(help: "Only alarms.") var alarms = false
 
@@ -77,12 +77,8 @@ struct AuditShowCommand: ClusterCommand {
       throw ValidationError("--id must have an even number of digits")
     }
     if let since {
-      let text = since.count == 10 ? since + "T00:00:00Z" : since
-      let style = Date.ISO8601FormatStyle()
-      guard let date = try? style.parse(text), style.format(date) == text else {
-        throw ValidationError("--since must be a date such as 2026-03-01 or 2026-03-01T14:30:00Z")
-      }
-      filter.sinceMilliseconds = UInt64(max(0, date.timeIntervalSince1970) * 1000)
+      let start = try validated { try TimeRange.start(of: since, for: "--since") }
+      filter.sinceMilliseconds = start.milliseconds
     }
     return filter
   }

@@ -64,6 +64,7 @@ struct Committer: Sendable {
   /// draft has no changes.
   @discardableResult
   func commit(_ draft: Draft) async throws -> UInt32 {
+    draft.outdateDerivedRows()
     let rows = draft.changes.map { $0.next(by: command) }
     let conditions = draft.conditions(besides: rows)
     var undoDays: UInt32 = 0
@@ -88,6 +89,7 @@ struct Committer: Sendable {
   /// Stores an object together with the draft, which must have the object's row. Returns the size
   /// of the object's shadows in bytes.
   func commit(_ draft: Draft, with object: SealedObject) async throws -> UInt64 {
+    draft.outdateDerivedRows()
     let rows = draft.changes.map { $0.next(by: command) }
     var shadowBytes: UInt64 = 0
     _ = try await commit(
@@ -138,6 +140,7 @@ struct Committer: Sendable {
         SeriesID(row.facts.parent).map(owner.furtherSlices.noteChange)
         owner.newObjects.signal()
       }
+      owner.outdatedSeries.note(rows)
       try await owner.alarms.note(reply, of: command)
       try await owner.alarms.noteNewPatient(
         of: draft.studiesChangingPatient(by: rows, storing: record), by: command)

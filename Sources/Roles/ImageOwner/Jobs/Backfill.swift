@@ -20,9 +20,9 @@ struct Backfill: Sendable {
   let fill: @Sendable (Subject, Draft) async throws -> Void
 
   /// All jobs of this version.
-  static let all: [Backfill] = [PatientRegister.job]
+  static let all: [Backfill] = [PatientRegister.job, .attributes]
 
-  private static let subjectsAtOnce = 32
+  static let subjectsAtOnce = 32
   /// The pauses between passes. Later passes repeat what has failed, and find the uploads that
   /// began at a lower level, and what a restore has brought back.
   private static let pauses = Backoff(first: .seconds(10), longest: .hours(1))
@@ -67,7 +67,7 @@ struct Backfill: Sendable {
 
   /// Fills in the rows of these subjects in one commit. After a failure it halves the batch, so
   /// that one subject does not stop the others.
-  private func fill(_ subjects: [Subject], at owner: ImageOwner) async throws -> Int {
+  func fill(_ subjects: [Subject], at owner: ImageOwner) async throws -> Int {
     let committer = Committer(.derive, at: owner, .background())
     do {
       try await committer.attempting { draft in

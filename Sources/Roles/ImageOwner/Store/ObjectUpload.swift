@@ -104,6 +104,7 @@ struct ObjectUpload {
       try await committer.commit(draft)
       return replies
     }
+    placement.derive(from: new.map(\.file))
     guard files.count == 1 || committer.fitsObject(draft) else { throw TooManyRows() }
     let object = try await seal(new.map(\.file), reusing: sealed)
     sealed = object

@@ -161,6 +161,11 @@ struct SeriesPlacement {
     replaced.values.count { $0.object.lineage.series == named.series }
   }
 
+  /// Adds the attributes of the new files to the derived row of their series.
+  func derive(from files: [PreparedFile]) {
+    draft.derive(named.series, adding: files, replacing: replacedInSeries)
+  }
+
   /// Adds the row of the object. Returns why it is not shared with its series, if it is not.
   func place(_ object: SealedObject) -> String? {
     let collection = draft[.series(named.series)].facts.collection

@@ -107,6 +107,9 @@ struct ResultRelay: Sendable {
       let frame = Int(candidate.frame)
       let placeInFile = entry.metadata?.frameGeometry?.order.firstIndex(of: frame) ?? frame
       item.result.series = slice.series
+      if !entry.attributes.isEmpty {
+        item.result.series?.central = FileEntry(attributes: entry.attributes)
+      }
       item.result.slice = slice.slicesBefore + UInt64(placeInFile) + 1
       return item
     }

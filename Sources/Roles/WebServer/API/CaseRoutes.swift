@@ -25,12 +25,13 @@ struct CaseRoutes {
       ListSeriesRequest(
         filter: try parameters.filter(),
         limit: UInt32(try parameters.number("limit", in: 1...(withFeatures ? 50 : 500)) ?? 50),
-        after: after, withCounts: wantsCounts, withFeatures: withFeatures))
+        after: after, withCounts: wantsCounts, withFeatures: withFeatures), showsGaps: true)
     var json: JSONObject = [
       "cases": .list(reply.series.map { CaseSummary($0).json(at: context.web) }),
       "listed": .counts(reply.listed ?? SubjectCounts()),
       "next": reply.next == 0 ? .null : .string("\(reply.next)"),
     ]
+    reply.coverage?.add(to: &json)
     if let counts = reply.counts {
       json["total"] = JSONValue(counts.series)
       json["total_is_partial"] = .bool(counts.partial)
@@ -105,39 +106,9 @@ extension SliceFeatures {
 }
 
 extension CaseSummary {
-  /// The id of the series. A record that does not open names no series, so the id of its file is
-  /// used.
-  var id: [UInt8] { file.seriesID.isEmpty ? file.fileID : file.seriesID }
-
   func json(at web: WebContext, withReport: Bool = true) -> JSONObject {
-    let ownSite = web.identity.site
-    var json = JSONObject()
-    let texts: KeyValuePairs<String, String> = [
-      "id": id.hex, "file_id": file.fileID.hex, "study_id": file.studyID.hex,
-      "patient_id": file.patientID.hex,
-      "site": site, "patient": patient,
-      "patient_name": site == ownSite && !metadata.pseudonymised ? dicom.patientName : "",
-      "birth_date": site == ownSite ? dicom.birthDate : "", "age": dicom.age,
-      "sex": dicom.standardSex,
-      "date": date, "modality": dicom.modality, "plane": dicom.plane,
-      "body_part": dicom.standardBodyPart,
-      "study_description": dicom.studyDescription, "series_description": dicom.seriesDescription,
-      "accession": site == ownSite ? dicom.accession : "", "study_uid": dicom.studyUid,
-      "series_uid": dicom.seriesUid, "file_name": metadata.fileName, "format": metadata.format,
-    ]
-    for (key, text) in texts { json.append(new: key, .string(text)) }
-    let numbers: KeyValuePairs<String, UInt64> = [
-      "width": UInt64(metadata.width), "height": UInt64(metadata.height), "files": series.files,
-      "slices": series.slices, "bytes": series.bytes,
-      "display_width": UInt64(metadata.displayedSize.width),
-      "display_height": UInt64(metadata.displayedSize.height),
-    ]
-    for (key, number) in numbers { json.append(new: key, JSONValue(number)) }
-    json.append(new: "own", .bool(site == ownSite))
-    json.append(new: "labels", .object(labels))
-    json.append(new: "pseudonymised", .bool(metadata.pseudonymised))
+    var json = json(.http, isOwn: site == web.identity.site)
     if !series.features.isEmpty { json.append(new: "features", .list(series.features.map(\.json))) }
-    series.addClauses(to: &json)
     if withReport { json.append(new: "report", .string(series.labels[Label.report] ?? "")) }
     return json
   }

@@ -31,6 +31,7 @@ struct HealthRoutes {
       "shadows_without_slave": JSONValue(state.repair?.waitingShadows ?? 0),
       "files_to_embed": JSONValue(user.filesToEmbed),
       "files_to_recode": JSONValue(user.filesToRecode),
+      "series_to_derive": JSONValue(user.seriesToDerive),
       "files_to_index": JSONValue(user.storedFiles - min(user.storedFiles, user.indexedFiles)),
     ]
     return HTTPResponse(json: [

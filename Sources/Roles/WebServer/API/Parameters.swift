@@ -9,11 +9,7 @@ import RPC
 struct Parameters: Sendable {
   private let values: [String: [String]]
 
-  static let filters = [
-    "text", "find", "modality", "plane", "body_part", "sex", "age", "since", "until", "label",
-    "site",
-    "collection", "patient", "uid", "within", "searchable",
-  ]
+  static let filters = Filter.all.map(\.name)
 
   init(_ pairs: [(name: String, value: String)], known: [String]) throws(Problem) {
     for (name, value) in pairs {
@@ -53,12 +49,7 @@ struct Parameters: Sendable {
   }
 
   /// The labels of the parameter `label`, each given as "key" or "key=value".
-  var labels: [Label] {
-    all("label").map { text in
-      let key = text.prefix { $0 != "=" }
-      return Label(writtenKey: String(key), value: String(text.dropFirst(key.count + 1)))
-    }
-  }
+  var labels: [Label] { all("label").map(Label.init(pair:)) }
 
   func examples(_ name: String) throws(Problem) -> [QueryExample] {
     try all(name).map(QueryExample.split).map { text, frame throws(Problem) in
@@ -79,33 +70,14 @@ struct Parameters: Sendable {
 
   /// Returns the filter that the parameters describe. It always leaves out withheld patients.
   func filter() throws(Problem) -> SeriesFilter {
-    SeriesFilter(
-      modalities: all("modality"), planes: all("plane"), bodyParts: all("body_part"),
-      sexes: all("sex"), sites: all("site"), collections: all("collection"),
-      patients: all("patient"), names: all("uid"), labels: labels, ages: try ages(),
-      since: try date("since"), until: try date("until"), text: all("text").joined(separator: ", "),
-      consented: true, searchable: try flag("searchable"),
-      ids: try all("within").map { text throws(Problem) in try JSONFields.id(text, "within", 16) },
-      find: try text("find") ?? "")
-  }
-
-  private func ages() throws(Problem) -> AgeRange? {
-    guard let parts = try text("age")?.split(separator: "-", omittingEmptySubsequences: false)
-    else {
-      return nil
+    do {
+      var filter = try Filter.parse(.http) { all($0.name) }
+      filter.consented = true
+      return filter
+    } catch {
+      let cause = "\(error)"
+      throw Problem(400, cause.prefix(1).uppercased() + cause.dropFirst() + ".")
     }
-    guard parts.count <= 2, let least = UInt8(parts[0]),
-      let most = parts.last == "" ? .max : UInt8(parts[parts.count - 1])
-    else { throw Problem(400, "'age' must be like 54, 40-59 or 60-.") }
-    return AgeRange(least: UInt32(least), most: UInt32(most))
-  }
-
-  private func date(_ name: String) throws(Problem) -> UInt32 {
-    guard let digits = try text(name)?.filter({ $0 != "-" }) else { return 0 }
-    guard digits.count == 8, let number = UInt32(digits), (1...12).contains(number / 100 % 100),
-      (1...31).contains(number % 100)
-    else { throw Problem(400, "'\(name)' must be a date like 2026-03-01.") }
-    return number
   }
 }
 
@@ -143,7 +115,6 @@ enum SearchParameters {
 
   /// Returns the parameters with which the page shows this search.
   static func pairs(of header: QueryImagesHeader) -> [(String, String)] {
-    let filter = header.filter ?? SeriesFilter()
     let source =
       switch header.stored {
       case .id(let id): ("id", id.hex)
@@ -151,25 +122,15 @@ enum SearchParameters {
       case .queryID(let id): ("query", id.hex)
       case nil: ("query", "")
       }
-    let lists = [
-      ("modality", filter.modalities), ("plane", filter.planes), ("body_part", filter.bodyParts),
-      ("sex", filter.sexes), ("site", filter.sites), ("collection", filter.collections),
-      ("patient", filter.patients), ("uid", filter.names), ("within", filter.ids.map(\.hex)),
-      ("like", header.like.map(\.text)), ("unlike", header.unlike.map(\.text)),
-      ("label", filter.labels.map { $0.value.isEmpty ? $0.key : "\($0.key)=\($0.value)" }),
-    ]
-    let numbers = [("frame", header.frameNumber), ("since", filter.since), ("until", filter.until)]
+    let lists = [("like", header.like.map(\.text)), ("unlike", header.unlike.map(\.text))]
     let flags = [
       ("every_series", header.everySeries), ("any_kind", header.anyKind), ("robust", header.robust),
     ]
-    var pairs = [
-      source, ("text", filter.text), ("find", filter.find),
-      ("head", header.withoutHead ? noHead : header.head),
-    ]
+    var pairs = [source, ("head", header.withoutHead ? noHead : header.head)]
+    pairs += Filter.parameters(of: header.filter ?? SeriesFilter())
     pairs += lists.flatMap { name, values in values.map { (name, $0) } }
-    pairs +=
-      numbers.filter { $1 > 0 }.map { ($0, "\($1)") } + flags.filter(\.1).map { ($0.0, "true") }
-    if let ages = filter.ages { pairs.append(("age", "\(ages.least)-\(min(ages.most, 255))")) }
+    if header.frameNumber > 0 { pairs.append(("frame", "\(header.frameNumber)")) }
+    pairs += flags.filter(\.1).map { ($0.0, "true") }
     if let box = header.region {
       pairs.append(("region", "\(box.x),\(box.y),\(box.width),\(box.height)"))
     }

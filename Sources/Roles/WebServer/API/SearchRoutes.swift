@@ -22,7 +22,8 @@ struct SearchRoutes: Sendable {
     guard context.request.fields["content-type"]?.hasPrefix("application/json") == true else {
       header.fileBytes = try context.fileBytes()
       let answer = try await context.site.send(
-        ImageUserMethods.queryImages, header, pieces: context.request.body.next, answer)
+        ImageUserMethods.queryImages, header, pieces: context.request.body.next
+      ) { [header] in try await self.answer($0, to: header) }
       return HTTPResponse(json: ["searches": .list([answer])])
     }
     let keys = ["file", "id", "query", "series"]
@@ -79,12 +80,15 @@ struct SearchRoutes: Sendable {
         group.addTask {
           do {
             let method = ImageUserMethods.queryImages
-            return (
-              index, try await context.site.stream(method, query.header, bulk: query.file, answer)
-            )
+            let answer = try await context.site.stream(method, query.header, bulk: query.file) {
+              try await self.answer($0, to: query.header)
+            }
+            return (index, answer)
           } catch {
             let problem = Problem(error)
-            if problem.endsRequest || [.unusableFilter, .noSuchHead].contains(problem.reason) {
+            if problem.endsRequest
+              || [.unusableFilter, .unanswerableFilter, .noSuchHead].contains(problem.reason)
+            {
               throw problem
             }
             return (index, ["results": .list([]), "problem": .object(problem.json)])
@@ -96,7 +100,7 @@ struct SearchRoutes: Sendable {
     }
   }
 
-  private func answer(_ call: Call) async throws -> JSONObject {
+  private func answer(_ call: Call, to header: QueryImagesHeader) async throws -> JSONObject {
     var summary = QuerySummary()
     var results = [JSONObject]()
     while let reply = try await call.receiveMessage(), results.count <= Self.maximumResults {
@@ -106,6 +110,7 @@ struct SearchRoutes: Sendable {
       case nil: break
       }
     }
+    try header.filter?.confirm(summary.coverage)
     let metadata = summary.query ?? FileMetadata()
     let kind = summary.ownKind ?? SeriesFilter()
     context.site.noteOutage(asOf: Timestamp(nonzero: summary.asOfMilliseconds))
@@ -122,11 +127,13 @@ struct SearchRoutes: Sendable {
       "sex": .string(metadata.dicom?.sex ?? ""), "width": JSONValue(metadata.width),
       "height": JSONValue(metadata.height),
     ]
-    return [
+    var answer: JSONObject = [
       "results": .list(results), "query": .object(query), "compared_with": .string(kind.kind),
       "head": .string(summary.head?.key ?? ""),
       "remarks": JSONValue(remarks),
     ]
+    summary.coverage?.add(to: &answer)
+    return answer
   }
 
   private func json(of result: QueryResult) -> JSONObject {
@@ -134,6 +141,7 @@ struct SearchRoutes: Sendable {
     series.central = FileEntry(
       fileID: result.fileID, site: result.site, metadata: result.metadata,
       seriesID: result.seriesID, studyID: result.studyID, patientID: result.patientID)
+    series.central?.attributes = result.series?.central?.attributes ?? []
     var json = CaseSummary(series).json(at: context.web, withReport: false)
     json.append(new: "rank", JSONValue(result.rank))
     json.append(new: "likeness", .string(result.likeness.term))

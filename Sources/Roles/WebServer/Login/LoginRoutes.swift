@@ -1,4 +1,5 @@
 import Base
+import Cases
 import FoundationEssentials
 import HTTP
 import Messages
@@ -146,6 +147,7 @@ struct LoginRoutes {
       "roles": JSONValue(context.site.person.roles.map(\.rawValue)),
       "ends_at": .time(context.login.endsAt), "viewer": .bool(web.settings.viewerURL != nil),
       "stand_ins": JSONValue(web.standIns.withLock { $0 }),
+      "attributes": .list(Attribute.all.map(\.json)),
     ])
   }
 

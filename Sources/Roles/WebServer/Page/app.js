@@ -15,6 +15,7 @@ import {
   sentences,
   state,
 } from "/dom.js";
+import { addAttributes } from "/filters.js";
 import { followDrops } from "/drop.js";
 import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
@@ -55,6 +56,7 @@ let loginProblem = "";
 function setPerson(person, isNewLogin = false) {
   const isLogin = isNewLogin || person?.name !== session.person?.name;
   session.person = person;
+  addAttributes(person?.attributes ?? []);
   useStandIns();
   for (const node of document.querySelectorAll(".logged-in")) node.hidden = !person;
   const onlyResearches = `${person?.roles}` === "researcher";

@@ -16,7 +16,7 @@ import {
   loading,
   state,
 } from "/dom.js";
-import { FILTERS, Filters, only } from "/filters.js";
+import { FILTERS, Filters, only, uncomparedText } from "/filters.js";
 import { Linking } from "/linking.js";
 import { Stack, windowOfCT, windowText, withQuery } from "/stack.js";
 import { KEYS, Viewer } from "/viewer.js";
@@ -391,7 +391,8 @@ class Search {
     }
   }
 
-  async show({ query, results, remarks, compared_with: compared, head }) {
+  async show({ query, results, remarks, compared_with: compared, head, ...answer }) {
+    const uncompared = answer.uncompared_series;
     const { parameters, reading } = this;
     if (!this.query.slice) this.showQuery(`files/${query.file_id}`);
     this.query.isCT = query.modality === "CT";
@@ -411,7 +412,7 @@ class Search {
     const unstated = parameters.has("modality") ? "plane" : "modality, such as JPEG files";
     fill(
       this.notes,
-      h("b", remarks.map((remark) => REMARKS[remark]).join(" ")),
+      h("b", [...remarks.map((one) => REMARKS[one]), uncomparedText(uncompared) || ""].join(" ")),
       " ",
       results.length > 0 && "Similar in appearance; the disease may differ. ",
       parameters.has("region") &&

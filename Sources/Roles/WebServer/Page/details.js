@@ -13,6 +13,7 @@ import {
 } from "/cases.js";
 import { askToRemove, offerUndo, showHistory, undoCommand } from "/changes.js";
 import { ask, button, field, h, joined, link } from "/dom.js";
+import { attributes } from "/filters.js";
 import { askToSave } from "/lists.js";
 
 // `found` has a `report` once its series has been fetched. `entry` is that of a list. `marks` are
@@ -34,6 +35,10 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
     ["File", !isHidden && !found.modality && found.file_name],
     ["Date", studyDate(found)],
     ["Accession", found.accession],
+    ...attributes().map(({ name, title, is_text }) => [
+      title,
+      is_text && !isHidden && found[name]?.replace(/\^+/g, " ").replaceAll("\\", ", ").trim(),
+    ]),
     ["Site", !found.own && found.site],
     ...(isHidden ? [] : otherLabels(found)),
   ].filter(([, text]) => text);

@@ -1,14 +1,10 @@
 // The search box, and chips for filters. The parameters of the URL are the only state.
 import { session } from "/api.js";
-import { ask, button, changed, field, fill, h } from "/dom.js";
+import { ask, button, changed, counted, field, fill, h } from "/dom.js";
 
 export const FILTERS = {
   find: "Search",
   text: "Words",
-  modality: "Modality",
-  body_part: "Body part",
-  plane: "Plane",
-  sex: "Sex",
   site: "Site",
   label: "Label",
   age: "Age",
@@ -28,11 +24,26 @@ const TYPED = {
   uid: {},
 };
 
+// The searchable attributes that this person may filter by.
+export const attributes = () =>
+  session.person.attributes.filter((one) => one.for_researchers || !session.isResearcher());
+
+// Makes a filter of each attribute that the server has declared.
+export function addAttributes(declared) {
+  for (const { name, title } of declared) FILTERS[name] = title;
+}
+
+// The warning for the field `uncompared_series` of an answer.
+export const uncomparedText = (count) =>
+  count > 0 &&
+  `${counted(count, "case")} could not be compared with the filter, because the archive has ` +
+    "not read their attributes yet.";
+
 export const only = (parameters, names) =>
   new URLSearchParams([...parameters].filter(([name]) => names.includes(name)));
 
 function words(name, value) {
-  if (name !== "label") return [FILTERS[name], value];
+  if (name !== "label") return [FILTERS[name], value.replace(/\^+/g, " ").trim()];
   const [key, ...rest] = value.split("=");
   return [key[0].toUpperCase() + key.slice(1).replaceAll("_", " "), rest.join("=") || "any"];
 }
@@ -106,7 +117,7 @@ export class Filters {
       .filter(([name]) => name in FILTERS && name !== this.boxName)
       .filter(([name, value]) => !isCounted(name, value))
       .map(([filter, value]) => ({ filter, value }));
-    const order = Object.keys(FILTERS);
+    const order = ["find", "text", ...attributes().map(({ name }) => name), ...Object.keys(FILTERS)];
     const all = [...counts, ...rest].sort(
       (a, b) => order.indexOf(a.filter) - order.indexOf(b.filter),
     );
@@ -125,15 +136,19 @@ export class Filters {
   }
 
   askTyped() {
-    const inputs = Object.entries(TYPED).map(([name, more]) =>
-      h("input", { name, value: this.parameters.get(name) ?? "", ...more }),
+    const texts = attributes().flatMap(({ name, is_text }) => (is_text ? [[name, {}]] : []));
+    const given = (name) => this.parameters.get(name) ?? "";
+    const inputs = [...Object.entries(TYPED), ...texts].map(([name, more]) =>
+      h("input", { name, value: given(name), ...more }),
     );
+    // A field shows one value. Those that chips have added stay unless it is edited.
+    const edits = () =>
+      inputs.map(({ name, value }) => [name, value.trim()]).filter(([n, v]) => v !== given(n));
     ask(
       "More filters",
       inputs.map((input) => field(FILTERS[input.name], input)),
       "Apply",
-      () =>
-        this.change(Object.fromEntries(inputs.map((input) => [input.name, input.value.trim()]))),
+      () => this.change(Object.fromEntries(edits())),
     );
   }
 

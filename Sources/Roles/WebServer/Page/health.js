@@ -9,6 +9,7 @@ const BACKLOGS = {
   shadows_without_slave: "Shadows that wait for a slave",
   files_to_index: "Files to index",
   files_to_embed: "Files to embed",
+  series_to_derive: "Series whose attributes are not searchable yet",
   files_to_recode: "Files to code with the new model",
 };
 // What to do, and the runbook, for a state of a slave or an alarm.

@@ -3,7 +3,7 @@ import { get, pages, session } from "/api.js";
 import { patient, patientName } from "/cases.js";
 import { button, changed, counted, failed, fill, h, joined, link, loading, state } from "/dom.js";
 import { pickFiles } from "/drop.js";
-import { FILTERS, Filters, only } from "/filters.js";
+import { FILTERS, Filters, only, uncomparedText } from "/filters.js";
 import { Selection } from "/selection.js";
 import { sorted, studiesOf, studyGrid, studyTable, timeline } from "/studies.js";
 
@@ -86,6 +86,7 @@ class Library {
     for await (const page of pages(query, isSorted ? 500 : PAGE_CASES, this.signal)) {
       this.cases.push(...page.cases);
       this.next = page.next;
+      this.uncompared ??= page.uncompared_series;
       if (!isSorted || this.cases.length >= SORTED_CASES) return;
     }
   }
@@ -105,7 +106,12 @@ class Library {
     selection.update();
     const limit = `Only the latest ${counted(cases.length, "case")} are sorted. Add a filter.`;
     const warning = isSorted && this.next && h("p.literal", limit);
-    fill(this.body, cases.length ? [selection.element, warning, content] : empty(this.chosen));
+    const gap = uncomparedText(this.uncompared);
+    fill(
+      this.body,
+      gap && h("p.literal", gap),
+      cases.length ? [selection.element, warning, content] : empty(this.chosen),
+    );
     fill(this.end, hasMore && button("Show more", () => this.load()));
     const firstNew = this.shown > 0 && content.querySelectorAll(".patient")[this.shown];
     if (firstNew) firstNew.focus({ preventScroll: true });

@@ -27,15 +27,17 @@ x-shared:
     - &find {name: find, in: query, schema: {type: string, minLength: 1},
              description: "As `text`, or the beginnings of names, Patient IDs, accession numbers and words; or a UID."}
     - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
-                 description: "All filters must match, each with any one of its values."}
+                 description: "All filters must match, each with any one of its values. Commas separate codes."}
     - &plane {name: plane, in: query, schema: *texts, description: "axial, coronal, sagittal or oblique."}
     - &body_part {name: body_part, in: query, schema: *texts,
                   description: "The examined body part, such as HEAD. Case, spaces and punctuation do not count."}
     - &sex {name: sex, in: query, schema: *texts, description: "F, M or O."}
     - &age {name: age, in: query, schema: {type: string, pattern: "^[0-9]{1,3}(-[0-9]{0,3})?$"},
             description: "Years, such as 54, 40-59 or 60-."}
-    - &since {name: since, in: query, schema: {type: string, format: date}, description: The first study date.}
-    - &until {name: until, in: query, schema: {type: string, format: date}, description: The last study date.}
+    - &since {name: since, in: query, schema: {type: string, minLength: 1},
+              description: "The first study date, such as 2026-03-01, 2026-03, 2026 or 30d."}
+    - &until {name: until, in: query, schema: {type: string, minLength: 1},
+              description: "The last study date. A month or a year counts to its end."}
     - &label {name: label, in: query, schema: *texts, description: "key=value, or a key with any value."}
     - &site {name: site, in: query, schema: *texts, description: The name of a site.}
     - &collection {name: collection, in: query, schema: *texts, description: "The name of a collection."}
@@ -45,6 +47,7 @@ x-shared:
                description: "The id of a patient, a study or a series. A file stands for its series."}
     - &searchable {name: searchable, in: query, schema: {type: boolean},
                    description: "Omit series that no search finds, such as reports and localizers."}
+    # The server adds the further attributes as filters.
   selection: &selection
     [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
      *patient, *uid, *within, *searchable,
@@ -135,6 +138,9 @@ paths:
                   next: {type: [string, "null"], description: "The value of `after` for the next page. Null on the last page."}
                   listed: {<<: *counts, description: What this page covers.}
                   total: {type: integer, description: "The number of matching cases."}
+                  uncompared_series: &uncompared
+                    {type: integer, description: "The number of cases that may match, but whose attributes have not been
+                      read yet. Absent means 0."}
                   total_is_partial: {type: boolean, description: "Only the latest 50,000 were counted."}
                   counts:
                     type: array
@@ -656,6 +662,8 @@ paths:
                 required: [name, title, site, roles, ends_at]
                 properties: {name: {type: string, description: As in the audit.}, title: {type: string},
                              viewer: {type: boolean, description: The site has an OHIF.},
+                             attributes: {type: array, items: {type: object},
+                                          description: "The searchable attributes: name, title, is_text and for_researchers."},
                              stand_ins: {type: array, items: {type: string},
                                          description: The origins of the site's other web servers.},
                              site: {type: string}, roles: *roles, ends_at: &time {type: string, format: date-time}}
@@ -715,6 +723,7 @@ components:
         modality: {type: string, description: "As in DICOM, such as CT."}
         plane: {type: string, description: "axial, coronal, sagittal or oblique."}
         body_part: {type: string, description: "In capitals, such as HEAD."}
+        # The server adds the further attributes as keys.
         study_description: {type: string}
         series_description: {type: string}
         accession: {type: string, description: "The accession number. Only at the own site."}
@@ -769,6 +778,7 @@ components:
                        plane: {type: string}, age: {type: string}, sex: {type: string},
                        width: {type: integer}, height: {type: integer}}
         compared_with: {type: string, description: "The query's own kind, such as axial CT, or empty."}
+        uncompared_series: *uncompared
         head: {type: string, description: "The label that groups the results, or empty."}
         remarks:
           type: array

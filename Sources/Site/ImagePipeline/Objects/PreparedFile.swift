@@ -22,6 +22,8 @@ public struct PreparedFile: Sendable {
   /// DICOM rejection note (IHE IOCM) has any.
   public private(set) var rejectedInstances: [[UInt8]] = []
   public private(set) var statedIDs = StatedIDs()
+  /// The file's values for the derived row of its series.
+  public private(set) var attributes = DerivedAttributes(reading: nil)
   /// The rejected instances that must not return.
   private(set) var refusedInstances: [[UInt8]] = []
   /// The tokens of its Series Instance UID and its accession number.
@@ -189,6 +191,7 @@ public struct PreparedFile: Sendable {
     description.shared.dicom = DicomAttributes(summary)
     statedIDs = StatedIDs(object.dataSet)
     description.shared.places = SlicePlaces(of: object.dataSet)
+    attributes = DerivedAttributes(reading: object.dataSet)
     description.shared.burntInText = object.mayShowText
     description.shared.mayShowFace = summary.isHead && (isLarge || summary.hasPixels)
     description.identity = FileIdentity(

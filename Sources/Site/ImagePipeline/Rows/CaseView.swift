@@ -2,6 +2,7 @@ import Base
 import Cases
 import Keys
 import Messages
+import SiteRules
 
 /// A decrypted object record, joined with its rows. This is the one place that says what the
 /// object's files are, who their patient is, and which labels and consent apply
@@ -231,6 +232,7 @@ public final class CaseView: Sendable {
     var entry = FileEntry(of: file, in: record)
     entry.metadata = metadata(of: file)
     entry.problem = flaw?.description ?? ""
+    entry.attributes = values(DerivedAttributes.self).first?.attributes ?? []
     entry.collection = collection
     entry.withheld = isWithheld
     // Most files are stored on the true day of their study.

@@ -1,7 +1,5 @@
-import Messages
-
-/// Attributes as filters compare them: synonyms are one value, and an invalid value is empty.
-extension DicomAttributes {
+/// Values as filters compare them: synonyms are one value, and an invalid value is empty.
+enum StandardValues {
   /// Defined terms of PS3.16, annex L, with other words that scanners write for them.
   private static let bodyParts: [String: String] = [
     "CHEST": "THORAX TORAX TORACE", "HEAD": "KOPF TETE", "BRAIN": "GEHIRN CEREBRUM", "NECK": "HALS",
@@ -18,14 +16,14 @@ extension DicomAttributes {
 
   /// The body part as filters compare it: in capitals, without spaces and punctuation, and with
   /// synonyms replaced by DICOM's defined term. Empty if it is unknown.
-  package var standardBodyPart: String {
-    let word = bodyPart.uppercased().filter { $0.isLetter || $0.isNumber }
+  @Sendable static func bodyPart(_ text: String) -> String {
+    let word = text.uppercased().filter { $0.isLetter || $0.isNumber }
     return word.contains(where: \.isLetter) ? Self.bodyParts[word] ?? word : ""
   }
 
   /// The patient's sex as filters compare it: "F", "M", "O", or empty if it is unknown.
-  package var standardSex: String {
-    switch sex.uppercased() {
+  @Sendable static func sex(_ text: String) -> String {
+    switch text.uppercased() {
     case "F", "FEMALE", "W": "F"
     case "M", "MALE": "M"
     case "O", "OTHER": "O"

@@ -1,0 +1,39 @@
+import Cases
+import Messages
+import RPC
+
+extension CatalogueIndex {
+  /// Returns the confirmation for a filter with conditions on attributes, and otherwise nil.
+  ///
+  /// - Parameter condition: the condition that was made from the filter.
+  nonisolated package func coverage(of filter: SeriesFilter?, _ condition: Condition) async throws
+    -> AttributeCoverage?
+  {
+    guard filter?.attributes.isEmpty == false else { return nil }
+    guard let uncompared = condition.uncompared else { return AttributeCoverage() }
+    return AttributeCoverage(uncomparedSeries: try await count(meeting: uncompared))
+  }
+
+  /// Returns the number of a site's series with an attribute that has not been read yet.
+  package func seriesToDerive(at site: String) throws -> UInt64 {
+    let facets = Attribute.derived.map { Facet(.uncompared, $0.name) }
+    return try count(meeting: Condition(SeriesFilter(), site: site).narrowed(toAny: facets))
+  }
+
+  private func count(meeting condition: Condition) throws -> UInt64 {
+    UInt64(try committed().engine.numbers(meeting: condition).count)
+  }
+}
+
+extension SeriesFilter {
+  /// Throws if the filter asks for an attribute that researchers do not get. An empty answer would
+  /// claim that no series has the value.
+  package func requireSharedAttributes() throws(RPCError) {
+    for condition in attributes where !condition.admitsUncompared {
+      guard Attribute(named: condition.name)?.mayLeave == false else { continue }
+      throw RPCError(
+        .unanswerableFilter,
+        "researchers cannot filter by '\(condition.name)'; ask a reader to select these cases")
+    }
+  }
+}

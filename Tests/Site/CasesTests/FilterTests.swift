@@ -1,0 +1,85 @@
+import Base
+import Cases
+import Dicom
+import Messages
+import TestScheduling
+import Testing
+
+@Suite(.computes) struct FilterTests {
+  private func parse(_ pairs: [(String, String)], _ spelling: Spelling = .http) throws
+    -> SeriesFilter
+  {
+    try Filter.parse(spelling) { filter in pairs.filter { $0.0 == filter.name }.map(\.1) }
+  }
+
+  @Test(arguments: [Spelling.commandLine, .http]) func eachDoorReadsAllForms(door: Spelling) throws
+  {
+    let filter = try parse(
+      [
+        ("modality", "CT, MR"), ("modality", "PT"), ("plane", "Axial"), ("sex", "female,other"),
+        ("body_part", "chest"), ("age", "60-"), ("since", "1.3.2025"), ("until", "2026-02"),
+        ("label", "Tumour Grade=a=b"), ("label", "seen"), ("text", "a"), ("text", "no b"),
+        ("patient", "Doe, J"), ("uid", "1.2"),
+      ], door)
+    let expected = SeriesFilter(
+      modalities: ["CT", "MR", "PT"], planes: ["axial"], bodyParts: ["chest"], sexes: ["F", "O"],
+      patients: ["Doe, J"], names: ["1.2"],
+      labels: [Label(key: "tumour_grade", value: "a=b"), Label(key: "seen")],
+      ages: AgeRange(least: 60, most: 255), since: 20_250_301, until: 20_260_228, text: "a, no b")
+    #expect(filter == expected)
+    #expect(try parse(Filter.parameters(of: filter)) == filter)
+  }
+
+  @Test(arguments: [
+    ("since", "2026-02-31"), ("until", "03/04/05"), ("plane", "flat"), ("sex", "x"), ("age", "9-5"),
+    ("modality", ""), ("modality", ","), ("modality", "CT, "), ("within", "e1"), ("site", ""),
+  ]) func aWrongValueIsRefusedUnderTheNameOfItsDoor(name: String, value: String) {
+    for (door, named) in [(Spelling.commandLine, "--\(name)"), (.http, "'\(name)'")] {
+      let error = #expect(throws: InvalidText.self) { try parse([(name, value)], door) }
+      #expect(error?.description.hasPrefix(named) == true)
+    }
+  }
+
+  @Test func datesInTheWrongOrderAreRefused() {
+    #expect(throws: InvalidText.self) { try parse([("since", "2026"), ("until", "2025-12-31")]) }
+  }
+
+  private func matches(_ typed: String, _ stated: String, _ matching: Attribute.Matching) -> Bool {
+    matching.keys(ofStated: stated).contains(matching.key(ofTyped: typed))
+  }
+
+  @Test(arguments: [
+    "MÜLLER^ANNA", "müller anna", "Anna Muller", "Müller, Anna", "müller", "Dr. Müller",
+    "A. Müller", "Müller^Anna^Maria^Dr.^", "Anna Maria Müller",
+  ]) func aNameMatchesAsPeopleTypeIt(typed: String) {
+    #expect(matches(typed, "Müller^Anna^Maria^Dr.", .personName))
+  }
+
+  @Test(arguments: ["Anna", "Müll", "Müller Berta", "B. Müller", "Dr."])
+  func anotherNameDoesNotMatch(typed: String) {
+    #expect(!matches(typed, "Müller^Anna^Maria^Dr.", .personName))
+  }
+
+  @Test(arguments: [
+    ("smith", "Dr. John Smith"), ("van der Berg", "van der Berg^Jan"), ("obrien", "O'Brien^Pat"),
+    ("山田", "Yamada^Tarou=山田^太郎"), ("yamada", "Yamada^Tarou=山田^太郎"), ("jo", "^Jo"),
+    ("a b c d e f g", "a b c d e f g^h"),
+  ]) func aFamilyNameMatchesInEachForm(typed: String, stated: String) {
+    #expect(matches(typed, stated, .personName))
+  }
+
+  @Test func aTextMatchesByAllItsWords() {
+    #expect(matches("hopital st louis", "Hôpital St.-Louis", .words))
+    #expect(!matches("hopital", "Hôpital St.-Louis", .words))
+  }
+
+  @Test func aCaseHasTheFrozenValuesOfEachSpelling() {
+    let dicom = DicomAttributes(bodyPart: "Thorax", sex: "W", studyDate: "20260301")
+    let row = CaseSummary(SeriesEntry(central: FileEntry(metadata: FileMetadata(dicom: dicom))))
+    let line = row.json(.commandLine, isOwn: true)
+    let http = row.json(.http, isOwn: true)
+    let keys = ["body_part", "sex", "study_date", "date"]
+    #expect(keys.map { line[$0]?.text } == [#""Thorax""#, #""W""#, #""20260301""#, nil])
+    #expect(keys.map { http[$0]?.text } == [#""CHEST""#, #""F""#, nil, #""2026-03-01""#])
+  }
+}
