@@ -25,5 +25,12 @@ extension Attribute {
       matching: .choice(["F", "M", "O"], StandardValues.sex), mayLeave: true,
       summary: \DicomAttributes.sex,
       field: \SeriesFilter.sexes),
+    Attribute(
+      "referring_physician", title: "Referring physician",
+      help: "The family name, alone or with given names.", tag: .referringPhysician,
+      matching: .personName, mayLeave: false, summary: \DicomAttributes.referringPhysician),
+    Attribute(
+      "institution", title: "Institution", help: "The whole name of the place of the examination.",
+      tag: DicomTag(0x0008, 0x0080, .lo), matching: .words, mayLeave: false),
   ]
 }
