@@ -96,6 +96,7 @@ nav:
           - docs/runbooks/*.md
   - Reference:
       - docs/reference/command-line.md
+      - docs/reference/filters.md
       - docs/reference/commands.md
       - docs/reference/training-commands.md
       - docs/reference/daemons.md

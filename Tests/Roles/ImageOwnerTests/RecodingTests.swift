@@ -65,7 +65,7 @@ import Testing
     #expect(try await recode(to: other) == 2)
     try await fixture.network.publish(
       TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
-    #expect(try await owner.rewrap() == 12, "two codes and ten rows")
+    #expect(try await owner.rewrap() == 14, "two codes and twelve rows")
     #expect(try await recode(to: other) == 0)
     #expect(try await recode(to: TestImages.model()) == 2)
   }
@@ -104,7 +104,7 @@ import Testing
     #expect(await fixture.network.keyUsage()?.count { $0.records > 0 } == 3)
     // The owner learns of the new keys from the refusal of this upload.
     try await fixture.store(TestImages.png(2))
-    #expect(try await owner.rewrap() == 12, "two codes and ten rows")
+    #expect(try await owner.rewrap() == 14, "two codes and twelve rows")
     #expect(await fixture.network.keyUsage()?.filter { $0.records > 0 } == [])
     try await fixture.remove(ids[1], restores: true)
     let keys = TestImages.keys(imageVersions: 2, indexVersions: 2, older: .retired)

@@ -245,7 +245,8 @@ import Testing
   }
 
   @Test func aSpoiledRowIsRepaired() async throws {
-    for row in try await fixture.view(first.fileID).record.rows {
+    for row in try await fixture.view(first.fileID).record.rows
+    where row.facts?.hasNoHistory != true {
       try await fixture.network.site().change(row.name, .label) { _ in
       } forge: {
         $0.sealed[30] ^= 1
@@ -264,7 +265,7 @@ import Testing
     await #expect(throws: PipelineError.self) { try await fixture.fetch(first.fileID) }
     let keys = TestImages.keys(imageVersions: 2, older: .closed)
     try await fixture.network.publish(keys)
-    #expect(try await fixture.owner.rewrap() == 5)
+    #expect(try await fixture.owner.rewrap() == 6)
     try await fixture.undo(ChangeSelection(person: "test"))
     #expect(try await fixture.fetch(first.fileID, keys: keys).file == slice().file())
   }

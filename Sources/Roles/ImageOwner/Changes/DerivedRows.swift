@@ -38,11 +38,18 @@ extension Draft {
     }
   }
 
-  /// Forgets the attributes of each series that loses or regains files, if its files differ.
+  /// Forgets the attributes of each series that loses or regains files, if its files differ. It
+  /// also replaces the rows that do not open, because no undo can repair them.
   func outdateDerivedRows() {
     guard keepsTypedRows else { return }
     let rows = changes
     let drafted = Set(rows.map(\.name))
+    for name in damaged.subtracting(drafted) {
+      guard let series = SeriesID(before(name).facts.parent), name == .derived(series) else {
+        continue
+      }
+      set(DerivedAttributes(varies: true), of: series, isCurrent: false)
+    }
     for row in rows where row.name.kind == .object && row.version > 0 {
       guard row.facts.removed != before(row.name).facts.removed,
         let series = SeriesID(row.facts.parent), !drafted.contains(.derived(series)),
