@@ -317,7 +317,7 @@ package.targets += layer(
   .executableTarget(name: "sfmedir-web", dependencies: ["Base", "DaemonSupport", "WebServer",
     argumentParser]),
   .executableTarget(name: "sfmedir-reader", dependencies: ["Base", "CArchive", "CPoppler",
-    "CSandbox", "CSystem", "CZlib", "Messages", "PictureReading", argumentParser]),
+    "CSandbox", "CSystem", "CZlib", "Dicom", "Messages", "PictureReading", argumentParser]),
   .testTarget(name: "ClusterTests", dependencies: ["ArchiveReader", "Base", "ClusterClient",
     "Consensus", "DevCluster", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder",
     "ImagePipeline", "ImageTestSupport", "Imaging", "KeyControl", "Keys", "LearningMessages",

@@ -38,6 +38,8 @@ AUDIT_FACT = 12
 IMAGE_KEY, THRESHOLD_KEY = 1, 2
 ROW_FACT, OBJECT_FACT, SHARING_FACT, SLAVE_FACT = 1, 2, 3, 9
 CONSENT_ROW, STUDY_ROW, SERIES_ROW, OBJECT_ROW, LABELS_ROW = 1, 2, 3, 4, 5
+TYPED_ROW = 8
+REPORT_PART_BYTES = 60 << 10
 MANIFEST_BLOCK = 2
 
 Record = namedtuple("Record", "sequence is_value place")
@@ -232,7 +234,20 @@ class Archive:
         text = open_seal(key, row.sealed, additional, start=5)
         if kind == OBJECT_ROW:
             return Row(row.facts, parse("RowContent", unpad(text[64:])), text[:32])
-        return Row(row.facts, parse("RowContent", unpad(text)), b"")
+        content = parse("RowContent", unpad(text))
+        for label in content.labels:
+            if label.text_key:
+                label.value = self.long_report(site, label.text_key, label.text_bytes)
+        return Row(row.facts, content, b"")
+
+    def long_report(self, site: str, key: bytes, size: int) -> str:
+        """labels.md, Long reports."""
+        text = b""
+        for part in range(-(-size // REPORT_PART_BYTES)):
+            row_id = decoding.sha256(b"SFMedIR/typed/1 row 6 " + key + bytes([part]))[:16]
+            value = self.open_row(site, TYPED_ROW, row_id).content.value
+            text += open_seal(key, parse("ReportPart", value).sealed, row_id)
+        return text.decode()
 
 
 def read_parts(archive, record):

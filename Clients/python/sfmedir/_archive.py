@@ -89,7 +89,6 @@ class Archive:
 
     def cases(self, limit: int | None = None, **filters: Any) -> Cases:
         """A row for each series that matches, the latest studies first."""
-        self._warn_of_reports(filters)
         return self._table(self._list(filters, limit))
 
     def search(
@@ -109,7 +108,6 @@ class Archive:
         options |= {name: self._examples(given) or None for name, given in examples.items()}
         if "region" in options:
             options["region"] = ",".join(str(int(number)) for number in options["region"])
-        self._warn_of_reports(options)
         params = as_query(self._filters(options), k=k)
         if isinstance(queries, pd.DataFrame) and "file_id" in queries:
             queries = queries.file_id
@@ -350,14 +348,6 @@ class Archive:
 
     def _ids(self, cases: Named) -> list[str]:
         return list(dict.fromkeys(map(self._id, _items(cases))))
-
-    def _warn_of_reports(self, filters: dict[str, Any]) -> None:
-        roles = self.person.get("roles", ())
-        has_words = any(filters.get(name) is not None for name in ("text", "find"))
-        if has_words and "researcher" in roles and "reader" not in roles:
-            warnings.warn(
-                "reports are not searched for researchers, only descriptions and codes of "
-                "diagnoses; ask a reader to select cases by their findings", stacklevel=3)
 
     def _table(self, cases: list[dict[str, Any]]) -> Cases:
         attributes = [one["name"] for one in self.person.get("attributes", ())]

@@ -104,6 +104,7 @@ package final class ArchiveExport {
         file, in: CaseSummary(SeriesEntry(central: file)), path: "", problem: file.problem)
     }
     listedFiles += written.filter { FileID($0.fileID).map(listedIDs.contains) == true }
+    try await written.completeReports { try walk.text(ofReport: $0, at: site) }
     let own = SiteTables(
       written, objections: written.contains(where: \.withheld) ? objections : [], lists: [])
     try append(Array(manifest.bytes[headingBytes...]), to: ExportManifest.fileName)

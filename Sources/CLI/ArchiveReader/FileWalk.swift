@@ -203,6 +203,17 @@ struct FileWalk {
       ])
   }
 
+  /// Returns the whole text of a long report. If its rows are lost, reports that, and returns the
+  /// beginning that its label has.
+  func text(ofReport label: Label, at site: String) throws -> String {
+    let rows = try LongReport.rowNames(of: label).compactMap(state.rowTable(of: site).present)
+    let text = LongReport.text(of: label, in: rows, RowCipher(site: site, keys: archive.keys))
+    if text == nil {
+      findings.report("site \(site): the end of a long report is lost", ["site": .string(site)])
+    }
+    return text ?? label.value
+  }
+
   /// Decrypts the current version of each row of one kind, and passes it to `body`. Serves the
   /// kinds of rows that are not read with the files.
   func forEachRow(_ kind: RowKind, at site: String, _ body: (PlainRow) throws -> Void) throws {

@@ -83,11 +83,27 @@ private struct ClauseScanner {
   private mutating func denyPreceding(_ at: Int) {
     if affirmed.isEmpty || denial != nil { return }
     let comma = (start..<at).last { passage.gaps[$0].contains(.comma) } ?? start
+    if let subject = ownSubject(in: comma..<at) {
+      return affirmed.removeAll { $0 >= subject }
+    }
     let hasSubject = (comma..<at).contains { !passage.meanings[$0].isIn(.qualifiers) }
     let item = passage.meanings[comma..<at]
     let isEnumeration =
       item.contains(where: \.isConjunction) && item.contains { $0.isFinding || $0.isIn(.or) }
     affirmed.removeAll { $0 >= comma || isEnumeration || !hasSubject }
+  }
+
+  /// Returns where a further subject begins that is no finding, as in "a mass and the vein". Its
+  /// denial does not reach the finding before it.
+  private func ownSubject(in words: Range<Int>) -> Int? {
+    let meanings = passage.meanings
+    guard let and = words.dropLast().last(where: { meanings[$0].isIn(.and) }),
+      meanings[and + 1].isIn(.fillers), meanings[words.upperBound - 1].isIn(.fillers),
+      meanings[words.lowerBound..<and].contains(where: \.isFinding),
+      !meanings[and..<words.upperBound].contains(where: \.isFinding),
+      !passage.content(of: and + 1..<words.upperBound).isEmpty
+    else { return nil }
+    return and
   }
 
   /// Whether a value denies its field, as in "Hemorrhage: no acute hemorrhage".

@@ -18,6 +18,8 @@ public struct SearchTerms: Sendable {
     case unlisted = "u"
     /// A word of a patient's name, a Patient ID or an accession number.
     case named = "n"
+    /// A fact about the reports of a series.
+    case fact = "r"
 
     func line(_ words: some Sequence<String>) -> String {
       SearchTerms.line(words, prefix: rawValue)
@@ -33,6 +35,10 @@ public struct SearchTerms: Sendable {
   /// fracture". Each string has the terms of one clause, or of a part of a long clause, joined by
   /// ``line(_:)``. Invariant: each string has at most ``clauseTerms`` terms.
   public internal(set) var clauses: [String] = []
+
+  /// The term of a series whose reports were all read to their end, in languages with lists. Only
+  /// such a series can lack a finding.
+  static let understood = Source.fact.terms(["understood"])
 
   /// The most normalized words (search terms) that the full-text index keeps together as one clause
   /// of a report. A longer clause is split into several strings of ``clauses``.

@@ -51,6 +51,12 @@ public struct WordQuery {
     required.append(.any([.all(findings.required), beginnings]))
   }
 
+  /// Adds the condition that the reports of a series were understood, if a finding must be absent.
+  /// Nothing is known about the other series.
+  mutating func requireReportsForAbsence() {
+    if !excluded.isEmpty { required.append(.any([.phrase(SearchTerms.understood)])) }
+  }
+
   /// Adds the conditions of a text without quotation marks.
   ///
   /// - Parameter readings: the text as each language reads it.

@@ -17,16 +17,19 @@ public final class WordReader {
   private var foreignWords: Set<String> = []
   /// A cache of the meaning of each word in each language. Stemming takes longer than all else.
   private var meanings: [String: [Language.Meaning]] = [:]
-  private var recentReports: [String: SearchTerms] = [:]
+  private var recentReports: [String: (terms: SearchTerms, isListed: Bool)] = [:]
   private var recentDescriptions: [[String]: [String]] = [:]
   private var recentEvidence: [String: [Quotations]] = [:]
+
+  /// The end of a report of which a part is missing.
+  public static let cutMark = "[…]"
 
   private static let maximumRecent = 1000
   private static let maximumMeanings = 50_000
   /// The most words in one indexed part of a clause. A longer clause is indexed in overlapping
   /// parts. The remaining terms of a line are left for synonyms.
   private static let clauseWords = 16
-  /// The limit for the terms of one series. PostgreSQL accepts a megabyte of terms.
+  /// The limit for the different terms of one series. PostgreSQL accepts a megabyte of them.
   private static let maximumTermBytes = 600_000
   private static let quotedCharacters = 300
   /// A report counts as written in a language if the lists know at least one in this many of its
@@ -51,6 +54,7 @@ public final class WordReader {
   public func query(_ text: String, find: String = "") -> WordQuery {
     var query = WordQuery(text, self)
     if !find.isEmpty { query.add(find: find, self) }
+    query.requireReportsForAbsence()
     return query
   }
 
@@ -75,24 +79,46 @@ public final class WordReader {
       }
     }
     if recentReports.count + recentDescriptions.count > Self.maximumRecent { forgetTexts() }
+    var isUnderstood = !reports.isEmpty
     for text in reports {
-      let own =
-        recentReports[text]
-        ?? parts(of: text).reduce(into: SearchTerms()) { terms, report in
-          terms.runs.append(report.literal(report.passage.words.indices))
-          terms.clauses += report.clauses.flatMap { Self.terms(of: $0, in: report.passage) }
-        }
+      let own = recentReports[text] ?? self.terms(ofReport: text)
       recentReports[text] = own
-      terms.runs += own.runs
-      terms.clauses += own.clauses
+      terms.runs += own.terms.runs
+      terms.clauses += own.terms.clauses
+      if !own.isListed || text.hasSuffix(Self.cutMark) { isUnderstood = false }
     }
     terms.runs += runs(of: descriptions, hasReport: hasReport || !reports.isEmpty)
+    if let fitting = Self.fitted(terms) { return fitting }
+    if isUnderstood { terms.runs.append(SearchTerms.line(SearchTerms.understood)) }
+    return terms
+  }
+
+  private func terms(ofReport text: String) -> (terms: SearchTerms, isListed: Bool) {
+    let parts = parts(of: text)
+    var terms = SearchTerms()
+    for report in parts {
+      terms.runs.append(report.literal(report.passage.words.indices))
+      terms.clauses += report.clauses.flatMap { Self.terms(of: $0, in: report.passage) }
+    }
+    return (terms, parts.allSatisfy(\.isListed))
+  }
+
+  /// Returns the lines that stay within the limit of different terms, or nil if all do. No natural
+  /// language comes near that limit.
+  private static func fitted(_ terms: SearchTerms) -> SearchTerms? {
+    let lines = terms.runs + terms.clauses
+    guard lines.reduce(0, { $0 + $1.utf8.count }) > maximumTermBytes else { return nil }
+    var seen: Set<Substring> = []
     var size = 0
     func fits(_ line: String) -> Bool {
-      size += line.utf8.count
-      return size <= Self.maximumTermBytes
+      for term in line.utf8.split(separator: UInt8(ascii: " "))
+      where seen.insert(Substring(term)).inserted {
+        size += term.count + 1
+      }
+      return size <= maximumTermBytes
     }
-    return SearchTerms(runs: terms.runs.filter(fits), clauses: terms.clauses.filter(fits))
+    let fitting = SearchTerms(runs: terms.runs.filter(fits), clauses: terms.clauses.filter(fits))
+    return size > maximumTermBytes ? fitting : nil
   }
 
   /// Returns the passages of a series' reports that match the required conditions of a query.

@@ -217,7 +217,7 @@ struct SyntheticArchive {
       let sentences = stride(from: 0, to: words.count, by: 10).map {
         words[$0..<$0 + 10].joined(separator: " ")
       }
-      labels.append(Label(report: sentences.joined(separator: ". ")))
+      labels.append(Label(key: Label.report, value: sentences.joined(separator: ". ")))
     }
     return FileMetadata(
       fileName: "IM\(file).dcm", format: "dicom", width: 512, height: 512, frames: 1,

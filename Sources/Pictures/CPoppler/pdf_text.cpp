@@ -8,11 +8,6 @@
 #include <iconv.h>
 #include <memory>
 
-namespace {
-// A scanned document has many pages without text.
-constexpr int maximum_pages = 64;
-}
-
 void sfmedir_pdf_prepare(void) {
     // The converter stays open, and so its library stays loaded.
     iconv_open("UTF-16LE", "UTF-8");
@@ -25,7 +20,7 @@ size_t sfmedir_pdf_text(const uint8_t *file, size_t size, uint16_t *text, size_t
         poppler::document::load_from_raw_data(reinterpret_cast<const char *>(file), int(size)));
     if (!document || document->is_locked()) return 0;
     size_t written = 0;
-    for (int at = 0; at < std::min(document->pages(), maximum_pages) && written < capacity; at++) {
+    for (int at = 0; at < document->pages() && written < capacity; at++) {
         const std::unique_ptr<poppler::page> page(document->create_page(at));
         if (!page) continue;
         const poppler::ustring letters =

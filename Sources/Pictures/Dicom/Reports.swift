@@ -9,7 +9,9 @@ public struct RejectionNote: Sendable, Equatable {
 }
 
 extension DicomObject {
-  static let maximumTextBytes = 16 << 10
+  /// The size limit of the text of a report, in bytes.
+  public static let maximumReportBytes = 512 << 10
+  private static let maximumPredecessors = 64
   private static let keyObjectSelection = DicomUID.storage + "88.59"
 
   /// The content of this DICOM object if it is a rejection note, with which a PACS declares that
@@ -32,8 +34,15 @@ extension DicomObject {
     return RejectionNote(reason: reason, instanceUIDs: uids)
   }
 
-  /// The first 16 KiB of the text of a structured report, or nil if the object is no report of
-  /// findings.
+  /// The SOP Instance UIDs of the documents that this one replaces.
+  public var predecessors: [String] {
+    let uids = dataSet.items(.predecessors).flatMap { $0.items(.referencedSeries) }
+      .flatMap { $0.items(.referencedInstances) }.compactMap { $0.string(.referencedInstanceUID) }
+    return Array(uids.filter { (1...128).contains($0.utf8.count) }.suffix(Self.maximumPredecessors))
+  }
+
+  /// The text of a structured report, or nil if the object is no report of findings. A text above
+  /// ``maximumReportBytes`` is cut after that limit, and must be refused.
   public var reportText: String? {
     let classUID = dataSet.string(.classUID) ?? ""
     // Detections by software, key images and records of doses are no findings.
@@ -51,10 +60,10 @@ extension DicomObject {
     dataSet.bytes(.document).flatMap { $0.prefix(1024).contains("%PDF-".utf8) ? $0 : nil }
   }
 
-  /// Returns the first 16 KiB of a report's text without control characters, or nil if nothing is
-  /// left.
+  /// Returns a report's text without control characters, or nil if nothing is left. The result
+  /// exceeds ``maximumReportBytes`` by a few bytes if the text does.
   package static func report(from text: String) -> String? {
-    let text = text.printable(limit: maximumTextBytes)
+    let text = text.printable(limit: maximumReportBytes + 8)
     return text.isEmpty ? nil : text
   }
 }
@@ -69,6 +78,7 @@ extension DicomTag {
   static let conceptCode = DicomTag(0x0040, 0xA168, .sq)
   static let measuredValue = DicomTag(0x0040, 0xA300, .sq)
   static let numericValue = DicomTag(0x0040, 0xA30A, .ds)
+  static let predecessors = DicomTag(0x0040, 0xA360, .sq)
   static let evidence = DicomTag(0x0040, 0xA375, .sq)
   static let content = DicomTag(0x0040, 0xA730, .sq)
   static let document = DicomTag(0x0042, 0x0011, .ob)
@@ -93,15 +103,14 @@ extension DataSet {
 
   /// The text of an item, unless it is JSON or XML.
   private var prose: String? {
-    string(.textValue).flatMap { text in
-      ["{}", "[]", "<>"].contains("\(text.prefix(1))\(text.suffix(1))") || text.hasPrefix("{\"")
-        ? nil : text
-    }
+    let whole = text(.textValue).drop { $0 == " " }
+    let isData =
+      ["{}", "[]", "<>"].contains("\(whole.prefix(1))\(whole.suffix(1))") || whole.hasPrefix("{\"")
+    return whole.isEmpty || isData ? nil : String(whole)
   }
 
   fileprivate func appendContent(to text: inout String) {
     for item in items(.content) where item.string(.relationship) != "HAS OBS CONTEXT" {
-      guard text.utf8.count < DicomObject.maximumTextBytes else { return }
       let measured = item.items(.measuredValue).first.map {
         "\($0.string(.numericValue) ?? "") \($0.items(.units).first?.string(.codeValue) ?? "")"
       }

@@ -90,22 +90,10 @@ extension TextEncoding {
       upperHalf = term.contains("GB") ? "GB18030" : Self.sets[number]?.name
     }
   }
-
-  /// Creates the encoding that an HL7 message names.
-  ///
-  /// - Parameter name: the value of MSH-18 in HL7 v2 (table 0211).
-  init(hl7 name: String) {
-    let names = Self.sets.values.map(\.name)
-    upperHalf =
-      name.hasPrefix("GB")
-      ? "GB18030"
-      : name.hasPrefix("KS")
-        ? "CP949" : names.first { $0 == "ISO-" + name.replacing("/", with: "-") }
-  }
 }
 
 /// iconv. Its converters stay open, because opening one loads a library.
-private enum Converter {
+enum Converter {
   /// The addresses of the converters by name; -1 if one is missing.
   private static let converters = Locked<[String: Int]>([:])
 
@@ -119,6 +107,8 @@ private enum Converter {
       let address = converters[name] ?? Int(bitPattern: iconv_open("UTF-8", name))
       converters[name] = address
       guard address != -1 else { return -1 }
+      // The last text may have ended in another shift state.
+      iconv(iconv_t(bitPattern: address), nil, nil, nil, nil)
       return input.withUnsafeMutableBufferPointer { input in
         output.withUnsafeMutableBufferPointer { output in
           var from = input.baseAddress

@@ -28,7 +28,7 @@ package enum Vocabulary {
     THIN ROUTINE STANDARD SPINE BODY FDG 1H UNSPECIFIED
     """)
 
-  static let allowed = head.union(belowHead).union(technique)
+  package static let allowed = head.union(belowHead).union(technique)
 
   /// Splits a text into its runs of letters and digits, and returns them in capitals.
   package static func words(in text: String) -> [String] {

@@ -80,7 +80,7 @@ package struct PictureReader {
       answer.read(bulk)
       if request.choice == .indexed, answer.reply.hasNoPicture, let pdf = try? DicomObject(bulk).pdf
       {
-        answer.reply.documentText = textOfPDF(pdf)
+        answer.reply.documentText = DicomObject.report(from: textOfPDF(pdf)) ?? ""
       }
     case .samples:
       do throws(ImageError) {

@@ -3,6 +3,7 @@ import Base
 import CPoppler
 import CSandbox
 import CSystem
+import Dicom
 import Glibc
 import PictureReading
 
@@ -41,7 +42,8 @@ struct Reader: ParsableCommand {
   }
 
   private static func text(ofPDF file: ArraySlice<UInt8>) -> String {
-    var units = [UInt16](repeating: 0, count: 32 << 10)
+    // The limit of a report counts no repeated spaces.
+    var units = [UInt16](repeating: 0, count: 8 * DicomObject.maximumReportBytes)
     let count = sfmedir_pdf_text(Array(file), file.count, &units, units.count)
     return String(decoding: units[..<count], as: UTF16.self)
   }

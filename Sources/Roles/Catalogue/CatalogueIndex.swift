@@ -77,12 +77,16 @@ package actor CatalogueIndex {
   /// Applies a message of the masters' stream of changes to the index. Applying a message twice has
   /// no effect. In a database, a message is one transaction. `keys` decrypt its records, and
   /// `watch` is told if it has a row in an older version than the masters have sent before.
+  /// `reports` has the texts of its long reports by their keys.
   ///
   /// - Returns: the new progress, or nil if another daemon has changed the index in PostgreSQL
   ///   since ``refresh()``. Nothing was applied then.
-  package func apply(_ message: ObjectChanges, keys: KeyRing, watch: ReplayWatch = ReplayWatch())
-    throws -> IndexProgress?
-  {
+  package func apply(
+    _ message: ObjectChanges, keys: KeyRing, watch: ReplayWatch = ReplayWatch(),
+    reports: [[UInt8]: String] = [:]
+  ) throws -> IndexProgress? {
+    try catalogue.reports.longTexts = reports
+    defer { opened?.reports.longTexts = [:] }
     guard let shared = try engine as? PostgreSQLEngine else {
       try change(message, keys, watch)
       return progress

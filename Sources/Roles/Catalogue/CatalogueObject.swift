@@ -29,7 +29,7 @@ package struct CatalogueObject: Sendable {
     for file in view.labelledFiles {
       guard let fileID = FileID(file.fileID) else { continue }
       let own = view.storedLabels(of: fileID).filter { $0.level == .file }
-      fileLabels[fileID] = own.withoutReport
+      fileLabels[fileID] = own.valid(under: applying).withoutReport
     }
   }
 
@@ -199,13 +199,6 @@ extension CaseView {
   var labelledFiles: [ObjectFile] {
     let ids = Set(record.rows.lazy.filter { $0.kind == .labels }.map(\.id))
     return record.files.filter { ids.contains($0.fileID) && !hidden.contains($0.number) }
-  }
-
-  /// The first four reports that apply to the object's files, or an empty text.
-  var reports: String {
-    let own = labelledFiles.map { FileID($0.fileID) }
-    let labels = ((own.count < visibleFiles ? [nil] : []) + own).flatMap(labels(of:))
-    return labels.values(of: Label.report).prefix(4).joined(separator: "\n\n")
   }
 
   /// The versions of the record's rows, with as much of the record as `replayedRow(since:)` needs.

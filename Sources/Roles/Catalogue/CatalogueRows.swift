@@ -58,7 +58,8 @@ struct ObjectRow {
   let row: Int64
   let bytes: Int64
   let variant: Int64
-  let report: Int64
+  /// The hashes of the object's reports.
+  let reports: String
   let files: [SeriesOrder.File]
 }
 

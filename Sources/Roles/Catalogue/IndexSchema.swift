@@ -7,7 +7,7 @@ import Words
 enum IndexSchema {
   /// The version of the tables and their contents. Raise it when they change, so that each version
   /// fills its own index.
-  private static let format = 10
+  private static let format = 12
 
   /// Returns a name that differs for indexes that the same records would fill differently.
   static func name(_ coding: Coding, _ lists: WordLists) -> String {
@@ -36,14 +36,15 @@ enum IndexSchema {
     CREATE TABLE objects (
       OBJECT_ROW, id BLOB NOT NULL UNIQUE, series INTEGER NOT NULL, instance INTEGER NOT NULL,
       slices INTEGER NOT NULL, bytes INTEGER NOT NULL, variant INTEGER NOT NULL,
-      report INTEGER NOT NULL, own INTEGER NOT NULL, places BLOB NOT NULL, files BLOB NOT NULL,
+      reports TEXT NOT NULL, own INTEGER NOT NULL, places BLOB NOT NULL, files BLOB NOT NULL,
       entry BLOB NOT NULL, labels BLOB NOT NULL);
     CREATE INDEX objects_by_series ON objects (series, instance);
     -- The ids of the files that records name. Another site can claim any id.
     CREATE TABLE named (id BLOB, object INTEGER, PRIMARY KEY (id, object)) NO_ROW;
-    -- Each object of a study may carry the same report. It is stored once.
+    -- See StudyReports. stated is the date of a report.
     CREATE TABLE reports (
-      hash INTEGER PRIMARY KEY, study INTEGER NOT NULL, files INTEGER NOT NULL, text TEXT);
+      hash INTEGER PRIMARY KEY, study INTEGER NOT NULL, files INTEGER NOT NULL,
+      stated INTEGER NOT NULL, instance INTEGER NOT NULL, replaced TEXT NOT NULL, text TEXT);
     CREATE INDEX reports_by_study ON reports (study);
     CREATE INDEX unused_reports ON reports (files) WHERE files = 0;
     -- See RecordEntry.

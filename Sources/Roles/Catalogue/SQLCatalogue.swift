@@ -14,18 +14,16 @@ final class SQLCatalogue {
   let engine: any IndexEngine
   /// The series whose rows are outdated.
   private var changed: Set<Int64> = []
-  /// The studies that have gained or lost a report.
-  private var changedStudies: Set<Int64> = []
+  let reports: StudyReports
 
-  /// The most variants of objects and the most reports that a series' row considers. They bound the
-  /// work for one change, and the size of an entry.
+  /// The most variants of objects that a series' row considers. This bounds the work for one
+  /// change.
   private static let maximumVariants = 10_000
-  private static let maximumReports = 8
-  /// The number of a study's series that share its reports. Further series have only the reports of
-  /// their own files.
-  private static let seriesWithReports = 256
 
-  init(_ engine: any IndexEngine) { self.engine = engine }
+  init(_ engine: any IndexEngine) {
+    self.engine = engine
+    reports = StudyReports(engine)
+  }
 
   // MARK: Changes
 
@@ -40,14 +38,7 @@ final class SQLCatalogue {
     ])
     let study = view.map(studyHash) ?? name
     let series = try number(ofSeries: name, in: study, lastSeries: &lastSeries)
-    var report: Int64 = 0
-    if let text = view?.reports, !text.isEmpty {
-      report = engine.hash(["\(study)", text])
-      try engine.run(
-        "INSERT INTO reports VALUES (?, ?, 0, ?) ON CONFLICT DO NOTHING",
-        [.integer(report), .integer(study), .text(text)])
-      try count(report: report, by: 1)
-    }
+    let hashes = try view.map { try reports.add($0, in: study) } ?? ""
     let layout = object.layout
     let common = view?.summary.common ?? FileMetadata()
     let slices = view?.record.pictures.isEmpty == false ? max(1, common.frames) : 0
@@ -56,7 +47,7 @@ final class SQLCatalogue {
       common.fileBytes * UInt64(layout.visibleCount) / UInt64(max(1, layout.instanceNumbers.count))
     let numbers = [
       series, Int64(layout.instanceNumbers.first ?? 0), Int64(slices), Int64(clamping: bytes),
-      variant(of: object), report, object.isOwn ? 1 : 0,
+      variant(of: object), object.isOwn ? 1 : 0,
     ]
     let blobs = [
       object.id.bytes, layout.encodedPlaces, layout.encodedFiles, object.common.encoded(),
@@ -65,9 +56,9 @@ final class SQLCatalogue {
     try engine.run(
       """
       INSERT INTO objects (
-        series, instance, slices, bytes, variant, report, own, id, places, files, entry, labels)
+        series, instance, slices, bytes, variant, own, id, places, files, entry, labels, reports)
       VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
-      """, numbers.map(DatabaseValue.integer) + blobs.map(DatabaseValue.blob))
+      """, numbers.map(DatabaseValue.integer) + blobs.map(DatabaseValue.blob) + [.text(hashes)])
     for ids in Self.lists(of: layout) {
       try engine.run(
         """
@@ -133,8 +124,8 @@ final class SQLCatalogue {
     entry.add(to: &counts, -1)
     try engine.run("DELETE FROM records WHERE id = ?", [.blob(id.bytes)])
     let found = try engine.first(
-      "SELECT series, report, rowid FROM objects WHERE id = ?", [.blob(id.bytes)]
-    ) { (series: $0.integer(0), report: $0.integer(1), row: $0.integer(2)) }
+      "SELECT series, reports, rowid FROM objects WHERE id = ?", [.blob(id.bytes)]
+    ) { (series: $0.integer(0), reports: $0.text(1), row: $0.integer(2)) }
     guard let found else { return }
     for ids in Self.lists(of: try object(id)?.layout) {
       try engine.run(
@@ -143,19 +134,7 @@ final class SQLCatalogue {
     }
     try engine.run("DELETE FROM objects WHERE id = ?", [.blob(id.bytes)])
     changed.insert(found.series)
-    if found.report != 0 { try count(report: found.report, by: -1) }
-  }
-
-  /// Changes the number of objects that have a report. The report belongs to all series of its
-  /// study as long as one object has it.
-  private func count(report: Int64, by step: Int64) throws {
-    try engine.run(
-      "UPDATE reports SET files = files + ? WHERE hash = ?", [.integer(step), .integer(report)])
-    changedStudies.formUnion(
-      try engine.all(
-        "SELECT study FROM reports WHERE hash = ? AND files = ?",
-        [.integer(report), .integer(max(step, 0))]
-      ) { $0.integer(0) })
+    try reports.remove(found.reports)
   }
 
   /// Updates the rows of changed series, and returns whether there were any. Call it between a
@@ -163,7 +142,7 @@ final class SQLCatalogue {
   @discardableResult
   func summariseChanges() throws -> Bool {
     guard !changed.isEmpty else { return false }
-    for study in changedStudies { changed.formUnion(try seriesSharingReports(in: study)) }
+    for study in reports.changedStudies { changed.formUnion(try reports.series(sharingIn: study)) }
     // FTS5 starts a new segment whenever a row id falls, so both passes are sorted.
     var old: [Int64] = []
     for number in changed {
@@ -178,7 +157,7 @@ final class SQLCatalogue {
     try engine.run("DELETE FROM reports WHERE files = 0")
     engine.words.forgetTexts()
     changed = []
-    changedStudies = []
+    reports.changedStudies = []
     return true
   }
 
@@ -195,28 +174,6 @@ final class SQLCatalogue {
     engine.words.forgetTexts()
   }
 
-  private func seriesSharingReports(in study: Int64) throws -> [Int64] {
-    try engine.all(
-      "SELECT number FROM series WHERE study = ? ORDER BY number LIMIT \(Self.seriesWithReports)",
-      [.integer(study)]
-    ) { $0.integer(0) }
-  }
-
-  /// Returns the hashes of a series' reports: first those of its own files, then those of its
-  /// study.
-  private func reports(ofSeries number: Int64, own: [Int64]) throws -> [String] {
-    let others = try engine.all(
-      """
-      SELECT hash, study FROM series JOIN reports USING (study) WHERE number = ? AND files > 0
-      ORDER BY hash LIMIT \(Self.maximumReports)
-      """, [.integer(number)]
-    ) { (hash: $0.integer(0), study: $0.integer(1)) }
-    let shares = try others.first.map { try seriesSharingReports(in: $0.study).contains(number) }
-    var seen: Set<Int64> = [0]
-    return (own + (shares == true ? others.map(\.hash) : [])).filter { seen.insert($0).inserted }
-      .prefix(Self.maximumReports).map(String.init)
-  }
-
   private func texts(at position: Int64) throws -> SeriesTexts {
     try engine.first(
       "SELECT facets, words, reports, names FROM series WHERE number = ?",
@@ -227,7 +184,7 @@ final class SQLCatalogue {
         facets: row.text(0), names: Self.lines(row.text(3)).first ?? "",
         descriptions: Self.lines(row.text(1)), reportsName: hashes
       ) {
-        try self.reports(hashes)
+        try self.reports.texts(hashes)
       }
     } ?? SeriesTexts()
   }
@@ -239,14 +196,14 @@ final class SQLCatalogue {
   private func rows(ofSeries number: Int64) throws -> [ObjectRow] {
     try engine.all(
       """
-      SELECT rowid, slices, bytes, variant, report, places, files FROM objects
+      SELECT rowid, slices, bytes, variant, reports, places, files FROM objects
       WHERE series = ? ORDER BY instance, id
       """, [.integer(number)]
     ) {
       let files = ObjectLayout(places: $0.blob(5), files: $0.blob(6))?.visibleFiles(
         inRow: $0.integer(0), slices: UInt32(clamping: $0.integer(1)))
       return ObjectRow(
-        row: $0.integer(0), bytes: $0.integer(2), variant: $0.integer(3), report: $0.integer(4),
+        row: $0.integer(0), bytes: $0.integer(2), variant: $0.integer(3), reports: $0.text(4),
         files: files ?? [])
     }
   }
@@ -281,7 +238,7 @@ final class SQLCatalogue {
       slices: files.reduce(0) { $0 + UInt64($1.slices) }, labels: terms.labels,
       collections: Array(terms.collections.sorted().prefix(64)))
     let order = SeriesOrder(geometry.order.map { files[$0] })
-    let reports = try reports(ofSeries: number, own: rows.map(\.report))
+    let reports = try reports.hashes(ofSeries: number, own: rows.map(\.reports))
     if !reports.isEmpty { terms.facets.insert(Facet(.labelKey, Label.report)) }
     if entry.slices > 0 { terms.facets.insert(Facet(.searchable)) }
     let date = min(UInt32(first.metadata?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
@@ -296,7 +253,7 @@ final class SQLCatalogue {
       [
         .integer(position), .integer(central.row), .blob(entry.encoded()),
         .text(terms.facets.map(engine.token).joined(separator: " ")),
-        .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
+        .text(terms.texts.joined(separator: "\n")), .text(reports),
         .blob(counted.encoded()), .text(terms.names),
         .blob(order.bytes), .integer(Int64(central.number)), .integer(unnamed?.row ?? 0),
         .integer(Int64(unnamed?.number ?? 0)), key,
@@ -448,23 +405,15 @@ final class SQLCatalogue {
     }
     guard let found else { return nil }
     var entry = try SeriesEntry(decoding: found.entry)
-    let reports = try reports(found.reports)
+    let reports = try reports.texts(found.reports)
     if let query, !reports.isEmpty {
       let evidence = engine.words.evidence(
         for: query, descriptions: Self.lines(found.words), reports: reports)
       entry.clauses = evidence.clauses
       entry.searchedLiterally = evidence.isLiteral
     }
-    let text = reports.joined(separator: "\n\n")
+    let text = StudyReports.shown(reports)
     if !text.isEmpty { entry.labels.append(Label(key: Label.report, value: text, level: .study)) }
     return (entry, found.central, found.unnamed)
-  }
-
-  private func reports(_ hashes: String) throws -> [String] {
-    try hashes.split(separator: " ").compactMap {
-      try engine.first("SELECT text FROM reports WHERE hash = ?", [.integer(Int64($0) ?? 0)]) {
-        $0.text(0)
-      }
-    }
   }
 }

@@ -213,6 +213,9 @@ public final class ImageOwner: Sendable {
           subjectIDs: try await resolver.erasedIDs(of: request.target ?? SubjectTarget()))
       }
     }
+    if let label = request.longReport {
+      return ListEntriesReply(reportText: try await text(ofReport: label, context))
+    }
     if request.target != nil { try await link.require(context) }
     var names: [[UInt8]] = []
     if let target = request.target {

@@ -132,7 +132,7 @@ public final class ImageUser: Sendable {
       database: database,
       sources: sources, alarms: alarms, opener: opener,
       link: link,
-      logger: logger)
+      logger: logger, reports: LongReportSource(site: identity.site, rows: rows))
   }
 
   /// Creates the view for researchers. It shares connections and budgets with the main view, but

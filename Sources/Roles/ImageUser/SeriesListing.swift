@@ -19,7 +19,7 @@ struct SeriesListing {
   private var files: UInt64 = 0
   private var omittedFiles: UInt64 = 0
 
-  /// The size at which a message is sent. With one more item, it still fits into an RPC frame.
+  /// The size of a message with several items. A series with long reports gets one of its own.
   private static let maximumReplyBytes = 256 << 10
   private static let maximumFeatures = 256
 
@@ -40,7 +40,8 @@ struct SeriesListing {
     guard site == nil || !request.withFeatures else {
       throw RPCError(.permissionDenied, "embeddings need the role reader or researcher")
     }
-    let condition = try Condition(request.filter ?? SeriesFilter(), site: site)
+    var condition = try user.condition(request.filter ?? SeriesFilter())
+    if let site { condition = condition.narrowed(toSite: site) }
     let subjects = try CatalogueView.subjects(request.ids)
     let access = CaseAccess(
       user: user, context: call.context, showsWithheld: request.filter?.consented != true,
@@ -149,14 +150,21 @@ struct SeriesListing {
   }
 
   private mutating func add(_ item: ListedItem.Item, naming file: FileEntry?) async throws {
-    if replyBytes >= Self.maximumReplyBytes {
+    let listed = ListedItem(item: item)
+    if replyBytes > 0, replyBytes + listed.encodedByteCount > Self.maximumReplyBytes {
       try await call.send(reply)
       reply = ListSeriesReply(coverage: reply.coverage)
       replyBytes = 0
     }
-    let listed = ListedItem(item: item)
     reply.items.append(listed)
     replyBytes += listed.encodedByteCount
     if let file { call.context.audit(files: [file.fileID]) }
+  }
+}
+
+extension ImageUser {
+  /// Returns the condition for a caller's filter. Throws if this view's index cannot answer it.
+  func condition(_ filter: SeriesFilter) throws(RPCError) -> Condition {
+    try Condition(filter, askedAt: site, isPseudonymised: mainIndex != nil)
   }
 }

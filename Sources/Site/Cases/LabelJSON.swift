@@ -20,6 +20,7 @@ extension Label {
     if level != .unspecified { object["level"] = .string(level.name) }
     if frameNumber > 0 { object["frame"] = JSONValue(frameNumber) }
     if let box { object["box"] = .array(box.numbers.map { JSONValue($0) }) }
+    if isNamedReport, let edition { object["edition"] = .string(edition.text) }
     return object
   }
 

@@ -66,6 +66,7 @@ public struct RowType: Sendable {
   public static let all: [RowType] = [
     PatientRecord.rowType,
     DerivedAttributes.rowType,
+    ReportPart.rowType, ReportsExamined.rowType,
   ]
 
   /// Returns the type of a row, or nil if the row is not typed, or is of a later version.

@@ -12,15 +12,6 @@ import Testing
     return summary
   }
 
-  @Test func aResearcherWhoSearchesByWordsLearnsThatReportsAreOmitted() {
-    for filter in [SeriesFilter(text: "nodule"), SeriesFilter(find: "nod")] {
-      let warning = QueryRemarks.reportsWarning(filter, isResearcher: true)
-      #expect(warning?.hasPrefix("reports are not searched") == true)
-      #expect(QueryRemarks.reportsWarning(filter, isResearcher: false) == nil)
-    }
-    #expect(QueryRemarks.reportsWarning(SeriesFilter(sexes: ["F"]), isResearcher: true) == nil)
-  }
-
   @Test func completeResultsHaveNoWarnings() {
     #expect(QueryRemarks.warnings(Self.summary { _ in }, of: "a.png").isEmpty)
     // A search by code does not use the index.

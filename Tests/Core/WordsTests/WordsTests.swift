@@ -24,6 +24,7 @@ import Testing
     "Ein Pneumothorax ist nicht sicher auszuschließen.", "Kein Erguss re. Pneumothorax li.",
     "Effusion: no Pneumothorax: yes", "Removal of the tube with small pneumothorax.",
     "Nicht raumfordernder Pneumothorax", "History: cough.\nA pneumothorax.\nImpression: as above.",
+    "There is a pneumothorax and the vein is not seen.",
   ])
   func findsWhatAReportAffirms(report: String) {
     #expect(finds("pneumothorax", in: report) && !finds("no pneumothorax", in: report))
@@ -41,6 +42,8 @@ import Testing
     "The heart is normal and the lungs are clear.\n\nKein Pneumothorax.",
     "Pneumothorax: No evidence.", "NO EVIDENCE OF APICAL\nPNEUMOTHORAX.", "Pneumothorax? No.",
     "Kein Nachweis von Erguss, Pneumothorax.", "Kein frischer, relevanter Pneumothorax.",
+    "The pneumothorax and the effusion are not seen.",
+    "The pneumothorax was drained and is no longer seen.",
   ])
   func omitsWhatAReportDeniesOrAsks(report: String) {
     #expect(!finds("pneumothorax", in: report) && finds("no pneumothorax", in: report))

@@ -49,11 +49,15 @@ import Testing
       ids: ["7", "8"], issuers: ["A", ""], name: "Albers^Anna", birthDate: "19580714", sex: "F")
     let expected = [
       HL7Result(
-        accession: "A1", code: "C71.1", system: "ICD-10", meaning: "Glioma", isPathology: true,
+        accession: "A1", order: "A1",
+        codes: [.init(value: "C71.1", system: "ICD-10", meaning: "Glioma")], isPathology: true,
         date: "20240305120000",
-        text: "Glioma\nH&E stain\nGrade 4\nDone", patient: patient),
-      HL7Result(accession: "A2", patient: patient, skipped: "the result is not final"),
-      HL7Result(accession: "A3", text: "Normal", patient: patient),
+        reports: [.init(text: "Glioma\nH&E stain\nGrade 4\nDone", status: .corrected)],
+        patient: patient),
+      HL7Result(
+        accession: "A2", order: "A2", reports: [.init(text: "preliminary", status: .preliminary)],
+        patient: patient),
+      HL7Result(accession: "A3", order: "F3", reports: [.init(text: "Normal")], patient: patient),
       HL7Result(skipped: "the message is no result"),
     ]
     var results = try HL7Result.read(Array(hl7.replacing("\n", with: end).utf8)[...])

@@ -89,13 +89,13 @@ import Testing
     #expect(stored.files.map(\.metadata?.labels) == [[label], [label], [label]])
   }
 
-  @Test func filesKeepADiagnosisThatTheirSeriesWouldIgnore() async throws {
+  @Test func anOutdatedDiagnosisOfAnUploadLosesAtItsFilesToo() async throws {
     for (value, date) in [("normal", "20240101"), ("bleed", "20200101")] {
       let labels = [Label]([Label.diagnosis: value, Label.source: "pathology", Label.date: date])
       for number in 1...2 { try await fixture.store(slice(number).file(), labels: labels) }
     }
     let listed = try await fixture.ask(ImageOwnerMethods.listEntries, ListEntriesRequest())
-    #expect(listed.files.map { $0.metadata?.labels[Label.diagnosis] } == ["bleed", "bleed"])
+    #expect(listed.files.map { $0.metadata?.labels[Label.diagnosis] } == ["normal", "normal"])
   }
 
   @Test func onlyAFileTakesABoxAndABadRowStopsNoOther() async throws {

@@ -152,7 +152,7 @@ extension UserFixture {
     }
     for (text, patients) in [
       ("pneumothorax", "21"), ("left pneumothorax", "2"), ("pneumothorax, no effusion", "2"),
-      ("no left pneumothorax", "431"), ("\"pneumothorax\"", "321"), ("\"no effusion\"", "2"),
+      ("no left pneumothorax", "31"), ("\"pneumothorax\"", "321"), ("\"no effusion\"", "2"),
       ("\"effusion no\"", ""), ("结节 or erguss", "41"), ("节结", ""), ("png effusion", "1"),
     ] {
       #expect(

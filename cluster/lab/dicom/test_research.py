@@ -102,15 +102,18 @@ def test_no_guess_is_confirmed(sites, rita):
         "since=1991-02-03&until=1991-02-03"]
     for guess in guesses:
         assert sites.api("GET", f"cases?{guess}")["total"] > 0
-        assert rita.ask(f"api/cases?{guess}").json()["total"] == 0, guess
+        answer = rita.ask(f"api/cases?{guess}")
+        assert answer.status_code == 400 and "a researcher's cases have no" in answer.text, guess
     for guess in ["PatientName=Quen*", "PatientID=7712*", "AccessionNumber=ZZ9981",
                   "StudyDate=19910203", "PatientBirthDate=19400506"]:
         assert web.http(*sites.home).get(f"studies?{guess}").json()
-        assert rita.ask(f"dicomweb/studies?{guess}").content in (b"", b"[]"), guess
+        answer = rita.ask(f"dicomweb/studies?{guess}")
+        assert answer.status_code == 400 or answer.content in (b"", b"[]"), guess
     kept = sites.api("POST", "queries", content=encoded(one))["id"]
     for path in [f"api/files/{face}", f"api/files/{face}/preview", f"api/cases/{face}",
-                 f"api/queries/{kept}/preview", f"dicomweb/studies/{one.StudyInstanceUID}"]:
+                 f"api/queries/{kept}/preview"]:
         assert rita.ask(path).status_code == 404, path
+    assert rita.ask(f"dicomweb/studies/{one.StudyInstanceUID}").status_code == 400
     assert rita.ask(f"api/cases/{file}/history").status_code == 403
     assert rita.ask("api/removals", "POST", json={"cases": [file]}).status_code == 403
     rita.seen.clear()
@@ -129,8 +132,10 @@ def test_no_guess_is_confirmed(sites, rita):
 
 
 def test_a_researcher_learns_that_reports_are_not_searched(rita):
-    with pytest.warns(UserWarning, match="reports are not searched"):
-        rita.db.cases(text="nodule")
+    for words in ["nodule", "no effusion"]:
+        with pytest.raises(sfmedir.Error, match="cases have no reports"):
+            rita.db.cases(text=words)
+        assert rita.run("ls", "--text", words) != 0 and b"have no reports" in rita.seen[-1]
 
 
 def check_erasure(lab, server=None):
@@ -139,7 +144,7 @@ def check_erasure(lab, server=None):
     rita = Researcher(sites)
     gone, kept = sites.upload([scan(PatientName="Quendel^Ida"), scan()])
     pseudonym = rita.db.cases(within=gone).patient[0].encode()
-    assert rita.db.cases(find="quen").empty and len(sites.python.cases(find="quen")) == 1
+    assert len(rita.db.cases(find=pseudonym.decode())) == len(sites.python.cases(find="quen")) == 1
     saved = set(sites.cluster.folder.glob("state/mu-1/index-research/*.changes"))
     if server:
         server.sql("CHECKPOINT")

@@ -89,9 +89,8 @@ package struct SiteTables {
           continue
         }
         guard written.insert(id).inserted else { continue }
-        rows += metadata.labels.filter { $0.level == level }.sorted { $0.key < $1.key }.map {
-          [metadata.fileDigest.hex, level.name, $0.key, $0.value] + $0.placeCells
-        }
+        rows += metadata.labels.filter { $0.level == level }.sorted { $0.key < $1.key }
+          .flatMap(\.exportedCells).map { [metadata.fileDigest.hex, level.name] + $0 }
       }
     }
     return rows

@@ -37,14 +37,6 @@ package enum QueryRemarks {
     return "reports marked (literal) are in a language without word lists; they may deny the words"
   }
 
-  /// Returns a warning if a researcher searches by words, because that search omits reports.
-  /// Returns nil for other people, and for a filter without words.
-  package static func reportsWarning(_ filter: SeriesFilter, isResearcher: Bool) -> String? {
-    guard isResearcher, !filter.text.isEmpty || !filter.find.isEmpty else { return nil }
-    return "reports are not searched for researchers, only descriptions and codes of diagnoses;"
-      + " ask a reader to select cases by their findings"
-  }
-
   /// The caution below every list of results, because similar pictures may show different diseases.
   static let appearanceOnly = "Similar in appearance; the disease may differ."
 

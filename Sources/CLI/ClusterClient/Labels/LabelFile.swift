@@ -27,6 +27,8 @@ package struct LabelAssignment: Equatable, Sendable {
   /// The reason why this entry of a file of labels is ignored, or an empty string if its labels are
   /// to be set.
   package var skipped = ""
+  /// A sentence for each part of an HL7 result that cannot be read, with its line.
+  package var unread: [String] = []
 
   package init(target: LabelTarget, labels: [Label]) {
     self.target = target
@@ -80,26 +82,19 @@ package struct LabelFile {
         return table.rows.map { file.row(of: $0, isVerbatim: table.isVerbatim) }
       } catch { throw file.failure(line: error.line, printable(error.rule)) }
     }
-    do throws(HL7Error) {
-      return try HL7Result.read(start).map(file.row)
-    } catch {
+    let results: [HL7Result]
+    do { results = try HL7Result.read(start) } catch {
       throw file.failure(line: error.line, error.rule)
     }
+    return try results.map(file.row)
   }
 
-  private func row(of result: HL7Result) -> LabelAssignment {
-    let isCoded = !result.code.isEmpty
-    let pairs = [
-      (Label.diagnosis, result.code), (Label.system, isCoded ? result.system : ""),
-      (Label.source, result.isPathology ? "pathology" : "report"), (Label.date, result.date),
-      (Label.words, result.meaning.shortened(toBytes: 200)),
-      (Label.withdrawn, result.withdraws ? "yes" : ""),
-    ]
-    let labels = pairs.map { Label(key: $0, value: $1) } + [Label(report: result.text)]
-    // A withdrawal without a new text removes the report.
-    var row = LabelAssignment(
-      target: .accession(result.accession),
-      labels: labels.filter { !$0.value.isEmpty || $0.key == Label.report && result.withdraws })
+  private func row(of result: HL7Result) throws -> LabelAssignment {
+    var row = LabelAssignment(target: .accession(result.accession), labels: result.labels)
+    do { try row.labels.checkAsChange() } catch {
+      throw failure(line: result.line, error.description)
+    }
+    row.unread = result.unread
     row.origin = origin(line: result.line)
     let patient = result.patient
     row.patientIDs = patient.ids

@@ -74,4 +74,10 @@ package struct LabelSheet {
 extension Label {
   /// The cells of the columns `frame` and `box`.
   var placeCells: [String] { [frameNumber == 0 ? "" : "\(frameNumber)", box?.text ?? ""] }
+
+  /// The cells `key`, `value`, `frame` and `box` of the label's rows in an export's labels.csv.
+  var exportedCells: [[String]] {
+    (edition.map { [[ReportEdition.exportKey, $0.text, "", ""]] } ?? [])
+      + [[key, value] + placeCells]
+  }
 }

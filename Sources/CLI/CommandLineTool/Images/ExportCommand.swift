@@ -68,7 +68,6 @@ struct ExportCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let user = try await connection.remote(.imageUser, output)
-    try filters.remarkOnReports(to: user.cluster.person, output)
     var plan = try await all ? planSite(user) : planCases(user, output)
     if pseudonymised { plan = try await withoutNames(plan, user, output) }
     try OutputPaths.makeImageFolder(folder)
@@ -114,6 +113,12 @@ struct ExportCommand: ClusterCommand {
     let owner = try user.cluster.remote(.imageOwner)
     var files: [FileEntry] = []
     try await owner.listFiles(ListEntriesRequest(withStoredLabels: true)) { files += $0 }
+    try await files.completeReports {
+      let request = ListEntriesRequest(longReport: $0)
+      return try await owner.call(
+        ImageOwnerMethods.listEntries, request, during: "reading a report"
+      ).reportText
+    }
     let objections = try await owner.stream(
       ImageOwnerMethods.listObjections, Empty(), during: "listing the objections",
       timeout: owner.timeouts.transfer(sizeBytes: 0)

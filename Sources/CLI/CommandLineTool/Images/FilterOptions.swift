@@ -58,12 +58,6 @@ struct FilterOptions: ParsableArguments, CustomReflectable, Sendable {
   func filter() throws -> SeriesFilter {
     try validated { try Filter.parse(.commandLine) { values[$0.name] ?? [] } }
   }
-
-  /// Tells a researcher who searches by words that the search omits reports.
-  func remarkOnReports(to person: Identity, _ output: Output) throws {
-    let warning = QueryRemarks.reportsWarning(try filter(), isResearcher: person.isResearcher)
-    if let warning { output.remark(warning) }
-  }
 }
 
 /// Parses a filter or a time, and turns a refusal into an error of usage.

@@ -22,13 +22,14 @@ struct LabelCommand: ClusterCommand {
       A target is the id of a patient, study, series or file, a UID, an accession number, a stored \
       file, or a folder of them. A folder stands for each series that it has completely, and else \
       for its files. A label reaches all files below its target, also later ones, unless a \
-      narrower level has the same key. New values replace all values of their key.
+      narrower level has the same key. New values replace all values of their key. A diagnosis \
+      also replaces earlier ones below its target.
 
       In a CSV file, one column names the targets: path, id, sha256, uid, study_uid, series_uid, \
       instance_uid or accession. The columns level, frame and box work like the options. Each \
       other column is a key. Several rows of one target give several values. An empty cell changes \
       nothing, and (none) removes the label. HL7 results set, correct and withdraw the labels \
-      diagnosis and report. The latest statement wins.
+      diagnosis and report. The latest statement wins. A study keeps several reports and addenda.
 
       Labels stay at this site. Only a diagnosis of one word, such as C71.1, goes to the sites \
       that may open the series. docs/formats/labels.md has the details.
@@ -42,9 +43,9 @@ struct LabelCommand: ClusterCommand {
         sfmedir label --import labels.csv
 
       JSON: a line {"type":"label"} for each target with origin, target, status (changed, \
-      unchanged, skipped, unmatched, failed), ids, files, remark, error, advice, code, reason; \
-      then one {"type":"summary"} with the number for each status, and command_id. With --export \
-      only one {"type":"summary"} with path, files, patients.
+      unchanged, skipped, unmatched, failed), ids, files, remark, unread, error, advice, code, \
+      reason; then one {"type":"summary"} with the number for each status, and command_id. With \
+      --export only one {"type":"summary"} with path, files, patients.
 
       Exit codes: 0; 1 some targets are unmatched or failed; 65 a file is invalid; 66 the only \
       target is unmatched.
@@ -89,7 +90,7 @@ struct LabelCommand: ClusterCommand {
         }
         return Label(writtenKey: key, value: value)
       } + keys.map { Label(key: Label.key(from: $0)) }
-    do { try labels.check() } catch { throw ValidationError("\(error)") }
+    do { try labels.checkAsChange() } catch { throw ValidationError("\(error)") }
     return labels
   }
 
@@ -162,10 +163,13 @@ struct LabelCommand: ClusterCommand {
     for row in skipped.prefix(Self.namedSkips) {
       output.remark("\(row.origin): skipped, because \(row.skipped)")
     }
+    for row in rows {
+      for part in row.unread { output.remark("\(row.origin): not imported: \(part)") }
+    }
     guard rows.count > skipped.count else {
       throw CommandFailure(
         .badInput, "\(printable(imported.joined(separator: ", "))): no row has a label",
-        advice: "add a column such as diagnosis; HL7 results must be final or corrected")
+        advice: "add a column such as diagnosis; HL7 results need a text or a code")
     }
     let owner = try await connection.remote(.imageOwner, output)
     for index in rows.indices where imported.isEmpty {

@@ -25,6 +25,7 @@ struct LabelReport {
         "ids": JSONValue(result.ids.map(\.bytes.hex)),
       ]
       if status == .skipped { line["error"] = .string(row.skipped) }
+      if !row.unread.isEmpty { line["unread"] = JSONValue(row.unread) }
       if !result.remark.isEmpty {
         line["remark"] = .string(result.remark)
         output.remark("\(row.place): \(printable(result.remark))")

@@ -85,7 +85,6 @@ struct ListCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    try filters.remarkOnReports(to: cluster.person, output)
     // A site that only stores has no catalogue.
     let asksOwner = removed || (filters.isEmpty && cluster.configuration.imageUsers.isEmpty)
     let daemon = try cluster.remote(asksOwner ? .imageOwner : .imageUser)

@@ -168,7 +168,6 @@ struct QueryCommand: ClusterCommand {
     if let out { try OutputPaths.makeImageFolder(out) }
     try OutputPaths.check([montage], inputs: [source.name])
     let user = try await connection.remote(.imageUser, output)
-    try filters.remarkOnReports(to: user.cluster.person, output)
     let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
     if case .stored(.id) = source, let prefix = IDPrefix(query) {
       source = .stored(.id(try await complete(prefix)))

@@ -12,6 +12,8 @@ struct Labelling {
   /// Whether labels are set as given, as in an import. Otherwise a new diagnosis is ignored if the
   /// present one has later or stronger evidence.
   var isVerbatim = false
+  /// The id of the running command, if it may remove what its labels overrule.
+  var command: CommandID?
 
   /// The label keys that assign a file to a patient or a study if the file itself names none.
   static let placingKeys = [Label.patient, Label.study]
@@ -22,12 +24,16 @@ struct Labelling {
   static func answer(_ request: LabelRequest, at owner: ImageOwner, _ context: CallContext)
     async throws -> ChangeReply
   {
-    for change in request.changes { try change.labels.check() }
+    for change in request.changes {
+      // An export has the value of a withdrawal as it was stored.
+      try change.labels.filter { !request.verbatim || $0.key != Label.withdrawn }.checkAsChange()
+    }
     let keys = Set(request.changes.flatMap(\.labels).map(\.key))
     context.audit(detail: keys.sorted().prefix(Label.maximumCount).joined(separator: " "))
     let committer = Committer(.label, id: CommandID(request.command), at: owner, context)
     let reply = try await committer.run {
-      try await Labelling(draft: $0, isVerbatim: request.verbatim).plan(request.changes)
+      try await Labelling(draft: $0, isVerbatim: request.verbatim, command: committer.command.id)
+        .plan(request.changes)
     }
     context.audit(files: reply.outcomes.filter(\.changed).flatMap(\.ids))
     return reply
@@ -42,14 +48,26 @@ struct Labelling {
         .confirm(resolutions, of: targets)
     }
     try await draft.load(zip(changes, resolutions).flatMap(studiesNamed).map(\.bytes), .samples)
-    var outcomes = zip(changes, resolutions).map { change, resolution in
+    var shortened = changes
+    var overruling = Overruling(draft: draft, command: command)
+    for (index, resolution) in resolutions.enumerated() {
+      guard case .success(let subjects) = resolution else { continue }
+      let labels = changes[index].labels
+      if labels[Label.diagnosis] != nil || labels[Label.report] != nil {
+        overruling.stated.formUnion(subjects)
+      }
+      let stored = labels.storedForm(draft.naming)
+      if draft.keepsTypedRows { try await draft.owner.store(stored.reports, draft.context) }
+      shortened[index].labels = stored.labels
+    }
+    var outcomes = zip(shortened, resolutions).map { change, resolution in
       TargetOutcome(resolution) { subjects, outcome in
         let visible = subjects.filter { draft.found.counts($0.bytes).files > 0 }
         guard !visible.isEmpty else { throw TargetResolver.notStored }
         outcome.counts = counts(of: visible)
         // A change without labels only asks what its target names.
         for subject in visible where !change.labels.isEmpty {
-          try apply(change.labels, to: subject, &outcome)
+          try apply(change.labels, to: subject, overruling, &outcome)
         }
       }
     }
@@ -84,8 +102,10 @@ struct Labelling {
     }
   }
 
-  private func apply(_ changes: [Label], to subject: Subject, _ outcome: inout TargetOutcome) throws
-  {
+  private func apply(
+    _ changes: [Label], to subject: Subject, _ overruling: Overruling,
+    _ outcome: inout TargetOutcome
+  ) throws {
     let objects = draft.found.objects(of: subject).filter { $0.view != nil }
     guard let object = objects.first(where: { $0.view?.visibleFiles != 0 }) ?? objects.first else {
       throw PipelineError.sealBroken("its record")
@@ -110,14 +130,20 @@ struct Labelling {
     if subject.level == .file { draft.depend(on: object.row) }
     let names = [RowName.labels(subject), .labels(.series(series))]
     let before = names.map { draft[$0].content.labels }
-    try draft.atomically(touching: names) {
+    let states = changes.contains { $0.isReport || Label.statementKeys.contains($0.key) }
+    let narrower = states && !isVerbatim ? overruling.holders(below: subject) : []
+    var overruled: [Subject] = []
+    try draft.atomically(touching: names + narrower.map { .labels($0.subject) }) {
       for (level, labels) in levels(of: changes, for: subject, in: object) where !labels.isEmpty {
-        try set(labels, of: level, in: series, describedBy: object.common)
+        try set(
+          labels, of: level, in: series, describedBy: object.common,
+          above: narrower.map(\.subject))
       }
+      overruled = try overruling.apply(changes, of: subject, before: before[0], to: narrower)
       try follow(changes, of: subject, in: object)
     }
     let after = names.map { draft[$0].content.labels }
-    if after != before { outcome.changed = true }
+    if after != before || !overruled.isEmpty { outcome.changed = true }
     var holders = [subject]
     if subject.level == .file, after != before {
       if after[0] == before[0] { holders = [] }
@@ -125,7 +151,7 @@ struct Labelling {
     } else if subject.level == .file, object.common.isSeriesOfItsOwn, !isVerbatim {
       if !changes.contains(where: \.hasPlace) { holders = [.series(series)] }
     }
-    outcome.holderIDs += holders.map(\.bytes)
+    outcome.holderIDs += (holders + overruled).map(\.bytes)
     for object in objects where object.view?.visibleFiles != 0 && outcome.remark.isEmpty {
       outcome.remark = remark(on: changes, of: subject, in: object) ?? ""
     }
@@ -162,23 +188,40 @@ struct Labelling {
     }
     let cleared = Set(raised.map(\.key))
     let own = changes.filter { !cleared.contains($0.key) } + cleared.map { Label(key: $0) }
-    return [(series, raised.map { Label(key: $0.key, value: $0.value) }), (subject, own)]
+    return [(series, raised.map(\.unplaced)), (subject, own)]
   }
 
   /// Changes the row of labels of one subject.
   ///
-  /// - Parameter file: any file of the subject, for the name of its patient.
+  /// - Parameters:
+  ///   - file: any file of the subject, for the name of its patient.
+  ///   - narrower: the subjects below it whose diagnoses the change may overrule.
   func set(
-    _ changes: [Label], of subject: Subject, in series: SeriesID, describedBy file: FileMetadata
+    _ changes: [Label], of subject: Subject, in series: SeriesID, describedBy file: FileMetadata,
+    above narrower: [Subject] = []
+  )
+    throws(PipelineError)
+  {
+    let present = draft.labels(of: subject)
+    var labels = present.replaced(by: changes.map { $0.at(.unspecified) })
+    if !isVerbatim {
+      let wider = Overruling(draft: draft).labels(above: subject, in: series)
+      let isSame = present.values(of: Label.diagnosis) == changes.values(of: Label.diagnosis)
+      let rivals = isSame ? [] : [wider, present] + narrower.map(draft.labels)
+      labels = present.valid(under: wider).changed(by: changes.correcting(rivals))
+        .valid(under: wider)
+    }
+    try write(labels, of: subject, in: series, describedBy: file)
+  }
+
+  /// Gives a subject exactly these labels. Throws if they exceed a limit.
+  func write(
+    _ labels: [Label], of subject: Subject, in series: SeriesID, describedBy file: FileMetadata
   )
     throws(PipelineError)
   {
     var row = draft[.labels(subject)]
-    let present = row.content.labels
-    row.content.labels =
-      isVerbatim
-      ? present.overridden(by: changes.map { $0.at(.unspecified) }) : present.changed(by: changes)
-    try row.content.labels.checkInPipeline()
+    row.content.labels = try labels.fittingRow(hasTypedRows: draft.keepsTypedRows)
     var named = file
     named.labels = joined(in: series).overridden(by: row.content.labels)
     row.content.namesPatient = row.content.labels.codes.contains { named.namesPatient($0.value) }
@@ -253,8 +296,9 @@ struct Labelling {
     let files =
       subject.level == .file
       ? [] : draft.visibleFiles(of: object).compactMap { Subject($0.file.fileID) }
-    let isWithdrawal = changes[Label.withdrawn] != nil
-    var keys = Set(changes.map(\.key)).subtracting(Label.singleValued.union([Label.words]))
+    let isWithdrawal = changes.isWithdrawal
+    var keys = Set(changes.map(\.key))
+      .subtracting(Label.singleValued.union([Label.words, Label.report]))
     if isWithdrawal { keys.insert(Label.diagnosis) }
     for key in keys.sorted() {
       let differing = files.first {
@@ -263,10 +307,14 @@ struct Labelling {
       }
       guard let holder = differing ?? levels.last(where: { draft.labels(of: $0)[key] != nil })
       else { continue }
-      let shown = draft.labels(of: holder).values(of: key)
-      guard shown != changes.values(of: key) || isWithdrawal && key == Label.diagnosis else {
-        continue
-      }
+      let shown = draft.labels(of: holder).values(of: key).filter { !$0.isEmpty }
+      let wanted = changes.values(of: key).filter { !$0.isEmpty }
+      // An addendum adds its codes to those of its report.
+      let isMet =
+        key == Label.diagnosis && isWithdrawal
+        ? shown.isEmpty || !wanted.isEmpty && !wanted.contains(where: shown.contains)
+        : shown == wanted || !wanted.isEmpty && wanted.allSatisfy(shown.contains)
+      if isMet { continue }
       if holder == subject
         || holder.level == .series && subject.level == .file && object.common.isSeriesOfItsOwn
       {
@@ -275,7 +323,18 @@ struct Labelling {
       let id = holder.bytes.hex.prefix(IDPrefix.shownDigits)
       return "the \(holder.level.name) \(id) has its own \(key), which stays"
     }
-    return nil
+    let stored = levels.flatMap(draft.labels).values(of: Label.report)
+    let isIgnored = changes.values(of: Label.report).contains {
+      !$0.isEmpty && !stored.contains($0)
+    }
+    return isIgnored ? "it keeps a later version of this report" : nil
+  }
+}
+
+extension Label {
+  /// The label without its level, frame and box.
+  fileprivate var unplaced: Label {
+    Label(key: key, value: value, edition: edition, textKey: textKey, textBytes: textBytes)
   }
 }
 

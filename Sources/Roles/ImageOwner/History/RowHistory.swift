@@ -123,7 +123,8 @@ enum RowField: Hashable {
     let fields: [RowField] =
       switch after.name.kind {
       case .labels:
-        Set((before.content.labels + after.content.labels).map(group)).sorted().map { .label($0) }
+        Set((before.content.labels + after.content.labels).compactMap(group)).sorted()
+          .map { .label($0) }
       case .consent: [.withheld]
       case .list: [.list]
       case .typed: after.typedChange(from: before) == nil ? [] : [.value]
@@ -138,12 +139,14 @@ enum RowField: Hashable {
     return fields.filter { !$0.isEqual(before, after) }
   }
 
-  private static func group(of label: Label) -> String {
-    Label.statementKeys.contains(label.key) ? Label.diagnosis : label.key
+  /// Returns nil for the text of a file, which follows from that file.
+  private static func group(of label: Label) -> String? {
+    if label.isTextOfFile { return nil }
+    return Label.statementKeys.contains(label.key) ? Label.diagnosis : label.key
   }
 
   private func labels(in row: PlainRow) -> [Label] {
-    row.content.labels.filter { self == .label(Self.group(of: $0)) }
+    row.content.labels.filter { self == Self.group(of: $0).map(Self.label) }
   }
 
   func isEqual(_ one: PlainRow, _ other: PlainRow) -> Bool {
@@ -234,7 +237,7 @@ extension PlainRow {
 
 extension Label {
   fileprivate var shownValue: String {
-    if key == Label.withdrawn { return "withdrawn" }
+    if key == Label.withdrawn || edition?.status == .withdrawn { return "withdrawn" }
     return value + (frameNumber > 0 ? " in frame \(frameNumber)" : "")
       + (box.map { " at \($0.x),\($0.y),\($0.width),\($0.height)" } ?? "")
   }

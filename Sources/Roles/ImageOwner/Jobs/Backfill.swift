@@ -20,7 +20,7 @@ struct Backfill: Sendable {
   let fill: @Sendable (Subject, Draft) async throws -> Void
 
   /// All jobs of this version.
-  static let all: [Backfill] = [PatientRegister.job, .attributes]
+  static let all: [Backfill] = [PatientRegister.job, .attributes, .reports]
 
   static let subjectsAtOnce = 32
   /// The pauses between passes. Later passes repeat what has failed, and find the uploads that

@@ -51,7 +51,10 @@ struct SeriesPlacement {
   func load(_ files: [PreparedFile], expectsNew: Bool = false) async throws {
     let isAlone = metadata.dicom == nil && consents.isEmpty && metadata.labels[Label.study] == nil
     let mayBeShared = !requested.isEmpty || !draft.owner.rules.isEmpty
-    if expectsNew, isAlone, !mayBeShared, metadata.fileBytes <= Self.unaskedBytes {
+    // Only a lookup tells whether the cluster's level allows long or several reports.
+    if expectsNew, isAlone, !mayBeShared, metadata.fileBytes <= Self.unaskedBytes,
+      labels.count(where: \.isReport) <= 1, !labels.contains(where: \.isLongReport)
+    {
       return draft.assumeAbsent([.series(named.series), .study(named.study)])
     }
     var names: [[UInt8]] = files.flatMap { [$0.id.bytes, $0.instanceToken?.bytes ?? []] }

@@ -198,6 +198,7 @@ struct StoreStream: Sendable {
     guard !slot.header.onlyIntact || result.metadata.damage.isEmpty else {
       throw RPCError(.damagedObject, "the object is damaged: \(result.metadata.damage)")
     }
+    try await owner.store(result.longReports, call.context)
     return result
   }
 

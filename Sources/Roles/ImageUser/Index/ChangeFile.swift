@@ -15,7 +15,8 @@ final class ChangeFile {
   /// Whether a change after `end` could not be written. Later changes must not follow a gap.
   private var hasGap = false
   private static let headerBytes = 8
-  private static let maximumRecordBytes = 1 << 20
+  /// The size limit of a record: one message of the masters, and the texts of its long reports.
+  private static let maximumRecordBytes = 128 << 20
   /// The largest size of the file, which is enough for the largest index. Changes beyond this size
   /// are fetched again at each start.
   private static let maximumBytes: UInt64 = 32 << 30
@@ -97,10 +98,10 @@ final class ChangeFile {
   }
 
   /// Fills a message with zeros in a field that decoders skip. Its number is 2047, and its length
-  /// always takes three bytes. The id of one omitted change leaves room for these five bytes.
+  /// always takes four bytes. The id of one omitted change leaves room for these six bytes.
   private static func padded(_ message: [UInt8], to size: Int) -> [UInt8] {
-    let count = size - message.count - 5
-    let length = [count & 0x7f | 0x80, count >> 7 & 0x7f | 0x80, count >> 14].map { UInt8($0) }
+    let count = size - message.count - 6
+    let length = [0, 7, 14].map { UInt8(count >> $0 & 0x7f) | 0x80 } + [UInt8(count >> 21)]
     return message + [0xfa, 0x7f] + length + [UInt8](repeating: 0, count: count)
   }
 

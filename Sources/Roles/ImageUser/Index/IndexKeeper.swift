@@ -35,6 +35,7 @@ actor IndexKeeper {
   private let link: MasterLink
   private let contact: LastContact
   private let logger: Logger
+  private let reports: LongReportSource?
 
   private var latest: Filling
   /// The previous index. Searches use it while a complete listing is fetched again.
@@ -71,7 +72,8 @@ actor IndexKeeper {
   init(
     models: ModelSet, lists: WordLists, keys: KeySource, site: String, path: String?,
     database: IndexDatabase?,
-    sources: [Source], alarms: RecordAlarms, opener: ObjectOpener?, link: MasterLink, logger: Logger
+    sources: [Source], alarms: RecordAlarms, opener: ObjectOpener?, link: MasterLink,
+    logger: Logger, reports: LongReportSource? = nil
   ) {
     self.models = models
     self.keys = keys
@@ -82,6 +84,7 @@ actor IndexKeeper {
     self.opener = opener
     self.lists = lists
     self.link = link
+    self.reports = reports
     contact = LastContact(path: path.map { $0 + ".time" })
     saved = database != nil ? nil : path.map { SavedIndex(path: $0, site: site, logger: logger) }
     latest = Filling(
@@ -298,7 +301,8 @@ actor IndexKeeper {
     let listsAgain = isLeader && mustListAgain
     try await source(
       StreamChangesRequest(position: listsAgain ? ChangePosition() : position), timeout
-    ) { changes in
+    ) { message in
+      let changes = try await self.reports?.completed(message, keys: self.keys) ?? message
       let hasNews = await self.hasNews(changes)
       // This daemon's own listing follows an update, so its objects need not be opened again.
       if !listsAgain { await self.queueForOpening(changes) }
@@ -449,10 +453,12 @@ actor IndexKeeper {
   /// Applies a message. Applying it twice has no effect.
   private func apply(_ message: ObjectChanges) async throws {
     let ring = await keys.ring(opening: message.changes.compactMap(\.record))
+    let texts = await reports?.texts(in: message, keys: keys) ?? [:]
     if database != nil {
       if message.startsAgain { completedAt = nil }
-      guard let progress = try await latest.index.apply(message, keys: ring, watch: watch(message))
-      else {
+      let progress = try await latest.index.apply(
+        message, keys: ring, watch: watch(message), reports: texts)
+      guard let progress else {
         wasOvertaken = true
         throw RPCError(.catalogueBehind, Self.catchingUp)
       }
@@ -471,7 +477,8 @@ actor IndexKeeper {
     let isListed = hasReadFile && next.index > 0
     do {
       if !message.changes.isEmpty {
-        let progress = try await index.apply(message, keys: ring, watch: watch(message))
+        let progress = try await index.apply(
+          message, keys: ring, watch: watch(message), reports: texts)
         latest.progress = progress ?? latest.progress
       }
       if isListed, next.listedThrough.isEmpty, hasNews(message) { try await index.commit() }

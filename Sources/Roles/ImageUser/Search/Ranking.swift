@@ -107,7 +107,7 @@ extension ImageUser {
     let kind = query.ownKind(for: header)
     filter.modalities += kind.modalities
     filter.planes += kind.planes
-    var condition = try Condition(filter)
+    var condition = try self.condition(filter)
     if !header.anyKind, let dicom = query.metadata.dicom { condition.prefer(regionOf: dicom) }
     let snapshot = try await searchedIndex(access)
     ranking.summary.asOfMilliseconds = access.asOf?.milliseconds ?? 0

@@ -82,7 +82,9 @@ struct RowCalls: Sendable {
       try await call.send(ReadRowsReply(rows: rows, undoDays: days, isCut: isCut))
     }
     var seen: Set<RowName> = []
-    let names = selected.filter { permits($0.kind, context) && seen.insert($0).inserted }
+    let names = selected.filter {
+      (permits($0.kind, context) || request.namesTypedRow) && seen.insert($0).inserted
+    }
     switch request.selection {
     case .kind, .outdated, .type:
       try await queries.stream(names, context, { try $0.row($1, at: site) }, send: send)
@@ -159,7 +161,7 @@ struct RowCalls: Sendable {
     let site = context.identity.site
     switch request.selection {
     case .kind(let kind):
-      guard permits(kind, context) else {
+      guard permits(kind, context) || request.namesTypedRow else {
         throw RPCError(.permissionDenied, "a user's daemon reads only lists and settings")
       }
       return request.id.isEmpty ? try await names(of: kind, context) : [RowName(kind, request.id)]
@@ -248,4 +250,9 @@ struct RowCalls: Sendable {
     }
     return names
   }
+}
+
+extension ReadRowsRequest {
+  /// Whether the request names one typed row. A user's daemon reads long reports in this way.
+  fileprivate var namesTypedRow: Bool { selection == .kind(.typed) && !id.isEmpty }
 }

@@ -78,7 +78,7 @@ struct JSONFields {
       labels = try pairs.members.flatMap { try Self.labels(key: $0.key, $0.value) }
     } else {
       labels = try objects(
-        "labels", count: 1...Label.maximumCount, keys: ["key", "value", "frame", "box"]
+        "labels", count: 1...Label.maximumCount, keys: ["key", "value", "frame", "box", "edition"]
       ).map { try $0.label() }
     }
     try labels.check()
@@ -96,6 +96,10 @@ struct JSONFields {
     var label = Label(
       writtenKey: try text("key", bytes: 1...1024), value: try text("value", bytes: 0...1 << 20))
     label.frameNumber = UInt32(try number("frame", in: 0...1_000_000))
+    if has("edition") {
+      label.edition = ReportEdition(text: try text("edition", bytes: 1...1024))
+      guard label.edition != nil else { throw Problem(400, "'edition' must be as in an export.") }
+    }
     guard let box = object["box"] else { return label }
     label.box = PictureRegion(text: box.text)
     guard label.box != nil else {

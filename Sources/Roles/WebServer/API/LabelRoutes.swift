@@ -28,7 +28,7 @@ struct LabelRoutes {
       var sizeBytes = 0
       let changes = rest.prefix(RowLimits.targets).prefix { change in
         defer { sizeBytes += change.encodedByteCount }
-        return sizeBytes < Self.callBytes
+        return sizeBytes == 0 || sizeBytes + change.encodedByteCount <= Self.callBytes
       }
       rest = rest.dropFirst(changes.count)
       let reply = try await context.site.call(

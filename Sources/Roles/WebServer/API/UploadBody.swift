@@ -6,7 +6,7 @@ struct UploadBody {
   private let body: HTTPBody
   private var buffered: ArraySlice<UInt8> = []
 
-  private static let maximumLineBytes = 128 << 10
+  private static let maximumLineBytes = 4 << 20
   private static let cutOff = Problem(
     400, "The body ends inside a file.", advice: "The files before it may be stored.")
 

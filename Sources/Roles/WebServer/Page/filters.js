@@ -58,7 +58,7 @@ export class Filters {
       value: parameters.get(boxName) ?? "",
       "aria-label": FILTERS[boxName],
       placeholder: session.isResearcher()
-        ? "Description, or code of a diagnosis"
+        ? "Pseudonym, or description: T1 axial"
         : boxName === "find"
           ? "Patient, accession number, or findings: left effusion, no pneumothorax"
           : "left effusion, no pneumothorax",
@@ -70,15 +70,7 @@ export class Filters {
       event.preventDefault();
       this.change({ [boxName]: box.value.trim() });
     };
-    const omitsReports =
-      session.isResearcher() && (parameters.has("text") || parameters.has("find"));
-    this.form = h(
-      "form.words",
-      { role: "search", onsubmit },
-      box,
-      h("button", "Find"),
-      omitsReports && h("small.literal", "Reports are not searched for researchers."),
-    );
+    this.form = h("form.words", { role: "search", onsubmit }, box, h("button", "Find"));
   }
 
   change(changes) {

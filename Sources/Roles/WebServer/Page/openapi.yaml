@@ -22,8 +22,8 @@ x-shared:
   filters:
     - &text {name: text, in: query, schema: {type: string, minLength: 1},
              description: "Findings that reports, labels or descriptions affirm, with commas between them.
-               `no X` excludes, and quotation marks search literally.
-               Reports are not searched for researchers."}
+               `no X` needs a report that does not affirm X, and quotation marks search literally.
+               A researcher's filter that needs reports, names, true ids or true dates is refused."}
     - &find {name: find, in: query, schema: {type: string, minLength: 1},
              description: "As `text`, or the beginnings of names, Patient IDs, accession numbers and words; or a UID."}
     - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
@@ -749,6 +749,7 @@ components:
         key: {type: string}
         value: {type: string}
         level: {<<: *level, readOnly: true}
+        edition: {type: string, description: "Only for a report from HL7: its id, date and status, as an export has them."}
         frame: {type: integer, description: "Only for a label of a file, from 1."}
         box: {type: array, items: {type: integer}, minItems: 4, maxItems: 4, description: "x, y, width and height in displayed pixels."}
     Search:

@@ -166,13 +166,13 @@ extension Label {
   /// Returns a copy of the label that marks a place in a file: a frame, or a rectangle on a frame.
   ///
   /// Two kinds of labels cannot have a place, and are returned unchanged: a label with an empty
-  /// value, which asks to remove its key, and a label whose key is in `Label.singleValued`.
+  /// value, which asks to remove its key, and a report or a label of `Label.singleValued`.
   ///
   /// - Parameters:
   ///   - frameNumber: the frame, counted from 1, or 0 to name no frame.
   ///   - box: the rectangle in pixels, or nil to mark no rectangle.
   package func placed(frameNumber: UInt32, box: PictureRegion?) -> Label {
-    if value.isEmpty || Self.singleValued.contains(key) { return self }
+    if value.isEmpty || isReport || Self.singleValued.contains(key) { return self }
     return Label(key: key, value: value, frameNumber: frameNumber, box: box)
   }
 }

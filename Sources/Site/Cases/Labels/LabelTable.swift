@@ -51,8 +51,15 @@ package struct LabelTable {
     let columns = try LabelColumns(reader.next())
     isVerbatim = columns.layout != .sheet
     var cells = 0
+    var edition: ReportEdition?
     for line in reader {
-      for row in try columns.rows(of: line) {
+      for var row in try columns.rows(of: line) {
+        if columns.layout == .exact, row.labels[0].key == ReportEdition.exportKey {
+          edition = ReportEdition(text: row.labels[0].value)
+          if edition != nil { continue }
+        } else if let edition = edition.take() {
+          row.labels[0].edition = edition
+        }
         cells += 1 + row.labels.count
         guard cells <= maximumCells else {
           throw TableError(line: line.line, "a table may have \(maximumCells) cells; split it")
@@ -77,7 +84,9 @@ package struct LabelTable {
       changed.insert(index)
     }
     for index in changed {
-      do { try rows[index].labels.check() } catch {
+      do throws(UnusableLabels) {
+        try isVerbatim ? rows[index].labels.check() : rows[index].labels.checkAsChange()
+      } catch {
         throw TableError(line: row.line, "\(error)")
       }
     }
@@ -92,7 +101,11 @@ package struct LabelTable {
   }
 
   private mutating func add(_ label: Label, line: Int, toRow index: Int) throws(TableError) {
-    if let earlier = rows[index].labels.firstIndex(where: { $0.key == label.key }) {
+    if label.edition == nil,
+      let earlier = rows[index].labels.firstIndex(where: {
+        $0.key == label.key && $0.edition == nil
+      })
+    {
       let removes = label.value.isEmpty || rows[index].labels[earlier].value.isEmpty
       guard !removes, !Label.singleValued.contains(label.key) else {
         throw TableError(

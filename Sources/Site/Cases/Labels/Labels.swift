@@ -30,18 +30,15 @@ extension Label {
   public static let maximumCount = 64
   public static let maximumKeyBytes = 64
   public static let maximumValueBytes = 1024
-  /// The size limit for the text of the label `report`, in bytes. Longer reports are cut, because
-  /// masters send a study's labels with the record of each of its objects.
-  public static let maximumReportBytes = 8 << 10
   /// The size limit of all labels of a subject. The masters accept 64 KiB for them after padding.
-  static let maximumTotalBytes = 52 << 10
+  public static let maximumTotalBytes = 52 << 10
 
   /// The keys of the labels that together state a diagnosis: the diagnosis itself and its details,
   /// such as its source and date. These labels change together.
   public static var statementKeys: [String] { Statement.keys }
 
   /// The label keys that cannot have several values.
-  public static let singleValued = Set([patient, study, report, system, source, date, withdrawn])
+  public static let singleValued = Set([patient, study, system, source, date, withdrawn])
 
   /// Whether the label marks a frame or a part of one.
   public var hasPlace: Bool { frameNumber > 0 || box != nil }
@@ -78,24 +75,14 @@ extension Label {
 
   /// Creates a label from a key and a value as a person has written them. The key is normalized:
   /// lower case, with underscores for spaces. The value is normalized if it is the source or the
-  /// date of a diagnosis, and cut if it is a long medical report.
+  /// date of a diagnosis.
   public init(writtenKey: String, value: String) {
     switch Self.key(from: writtenKey) {
-    case Self.report: self.init(report: value)
     case Self.source: self.init(key: Self.source, value: value.lowercased())
     case Self.date where !Self.isDate(value):
       self.init(key: Self.date, value: CalendarDay(value)?.text ?? value)
     case let key: self.init(key: key, value: value)
     }
-  }
-
-  /// Creates the label with the key `report`, which holds the text of a medical report. A text
-  /// longer than ``maximumReportBytes`` is cut.
-  public init(report text: String) {
-    // Leave room for the mark of the cut, so that the text is cut only once.
-    let fits = text.utf8.count <= Self.maximumReportBytes
-    self.init(
-      key: Self.report, value: fits ? text : text.shortened(toBytes: Self.maximumReportBytes - 64))
   }
 }
 
@@ -107,18 +94,6 @@ extension [Label] {
   public func values(of key: String) -> [String] {
     var seen: Set<String> = []
     return filter { $0.key == key && seen.insert($0.value).inserted }.map(\.value)
-  }
-
-  /// Returns these labels merged with those of a narrower level, such as a study's labels with
-  /// those of one of its series, sorted by key. If both have a key, only the narrower values
-  /// remain. A narrower diagnosis also hides the wider one's text, coding system, source and date.
-  /// A narrower label without a value only hides its key.
-  public func overridden(by narrower: [Label]) -> [Label] {
-    if narrower.isEmpty { return self }
-    var keys = Set(narrower.map(\.key))
-    if keys.contains(Label.diagnosis) { keys.formUnion(Statement.keys) }
-    let joined = filter { !keys.contains($0.key) } + narrower.filter { !$0.value.isEmpty }
-    return joined.sorted { $0.key < $1.key }
   }
 
   /// The labels that other sites may get: the diagnoses that are codes (one word such as C71.1),
@@ -142,8 +117,9 @@ extension [Label] {
   /// Checks that the labels can be stored, and throws the reason if not.
   ///
   /// There may be 64 labels with 52 KiB in total. A key has 1 to 64 bytes, without capitals, spaces
-  /// and "=". A value has at most 1 KiB, or 8 KiB for a medical report. Boxes must not be empty,
-  /// and the source and the date of a diagnosis must be valid.
+  /// and "=". A value has at most 1 KiB. Reports may have 512 KiB together, and a long one counts
+  /// only with its beginning. Boxes must not be empty, and the source and the date of a diagnosis
+  /// must be valid.
   public func check() throws(UnusableLabels) {
     func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(UnusableLabels) {
       guard holds else { throw UnusableLabels(rule()) }
@@ -151,6 +127,7 @@ extension [Label] {
     try require(
       count <= Label.maximumCount, "there are \(count) labels; the limit is \(Label.maximumCount)")
     var total = 0
+    var reportBytes = 0
     var keys = Set<String>()
     for label in self {
       let key = label.key
@@ -173,11 +150,33 @@ extension [Label] {
       try require(
         key != Label.date || label.value.isEmpty || Label.isDate(label.value),
         "\(key) must be a date like 2026-03-01")
-      total += key.utf8.count + size
+      try require(label.hasValidEdition, "the edition of a report is invalid")
+      if label.isReport { reportBytes += size }
+      total += key.utf8.count + (label.isReport ? Swift.min(size, Label.reportHeadBytes) : size)
     }
+    try require(
+      reportBytes <= Label.maximumReportBytes,
+      "the reports have \(reportBytes) bytes; the limit is \(Label.maximumReportBytes)")
     try require(
       total <= Label.maximumTotalBytes,
       "the labels have \(total) bytes; the limit is \(Label.maximumTotalBytes)")
+  }
+
+  /// Checks labels that a person or a program sends, and throws the reason if they cannot be stored
+  /// or are ambiguous.
+  public func checkAsChange() throws(UnusableLabels) {
+    try check()
+    guard !contains(where: { $0.isLongReport || $0.isTextOfFile }) else {
+      throw UnusableLabels("a report must be sent with its whole text")
+    }
+    guard Statement.isYes(self[Label.withdrawn] ?? "") != nil else {
+      throw UnusableLabels("\(Label.withdrawn) must be yes or no")
+    }
+  }
+
+  /// The size of the keys and values, with the editions of reports, in bytes.
+  public var sizeBytes: Int {
+    reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count + $1.detailBytes }
   }
 }
 

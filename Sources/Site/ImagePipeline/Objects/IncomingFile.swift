@@ -38,6 +38,7 @@ public struct IncomingFile: Sendable {
     fileName = try FileName.last(in: path)
     try labels.checkInPipeline()
     self.labels = labels.filter { !$0.value.isEmpty }.map { Label(key: $0.key, value: $0.value) }
+    do { try self.labels.checkAsChange() } catch { throw .unusableLabels(error.description) }
     self.bytes = bytes
     self.spooled = spooled
     digest = spooled?.file.digest ?? sha256(bytes)

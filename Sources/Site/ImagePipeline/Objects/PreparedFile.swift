@@ -15,6 +15,8 @@ public struct PreparedFile: Sendable {
   public let id: FileID
   /// The labels that were given with the file's upload.
   public let labels: [Label]
+  /// The long reports of the file and of its labels. Their rows must be stored before the file.
+  public private(set) var longReports: [LongReport] = []
   /// A keyed hash of the file's SOP Instance UID, by which masters find the file without learning
   /// the UID. It is nil if the file has no such UID.
   public private(set) var instanceToken: InstanceToken?
@@ -99,7 +101,9 @@ public struct PreparedFile: Sendable {
         fileBytes: UInt64(file.file.byteCount), fileDigest: file.digest,
         frameSpacingMicrometres: reading.frameCount > 1 ? reading.frameSpacingMicrometres : 0))
     id = naming.fileID(fileDigest: file.digest)
-    labels = file.labels
+    let stored = file.labels.storedForm(naming)
+    labels = stored.labels
+    longReports = stored.reports
     spooled = file.spooled
     pictures = reading.pictures.filter { $0.exclusion == nil }.map { ($0.frame, $0.description) }
 
@@ -217,7 +221,11 @@ public struct PreparedFile: Sendable {
         refusedInstances = Array(rejectedInstances.prefix(Self.maximumRejected))
       }
     } else if let text = whole?.reportText ?? reading.documentText {
-      description.identity?.metadata?.labels = text.isEmpty ? [] : [Label(report: text)]
+      let label = try Label(
+        textOfFile: text, instanceUID: summary.instanceUID, predecessors: whole?.predecessors ?? [])
+      let stored = [label].storedForm(naming)
+      description.identity?.metadata?.labels = stored.labels
+      longReports += stored.reports
     }
   }
 

@@ -30,7 +30,7 @@ public final class CaseView: Sendable {
   /// files then count as withheld and hidden.
   private let isLeftOut: Bool
   /// The study's Patient ID as a label, if the files state none.
-  private let patientLabels: [Label]
+  let patientLabels: [Label]
 
   /// Decrypts and verifies a record and its rows. This is fast enough for an event loop.
   public init(_ record: ObjectRecord, keys ring: KeyRing) throws(PipelineError) {
@@ -170,27 +170,8 @@ public final class CaseView: Sendable {
 
   // MARK: Labels
 
-  /// Returns the stored labels of the patient, the study and the series, and those of `file` if it
-  /// is given, each with its level.
-  public func storedLabels(of file: FileID? = nil) -> [Label] { levels(of: file).flatMap { $0 } }
-
-  /// Returns the labels that an export writes for a file: the stored labels of all levels. If the
-  /// file itself names no patient, a label `patient` with the Patient ID of its study is added.
-  public func exportedLabels(of file: FileID?) -> [Label] {
-    labels().filter { $0.key == Label.patient && $0.level == .unspecified } + storedLabels(of: file)
-  }
-
-  /// Returns the labels that apply to `file`, or to the series if `file` is nil. If several levels
-  /// have a key, the narrowest one wins: file before series, series before study, and study before
-  /// patient.
-  public func labels(of file: FileID? = nil) -> [Label] {
-    var levels = levels(of: file)
-    // A report of the whole study must not hide the text of a file that is a report itself.
-    levels.insert(summary.common?.labels ?? [], at: levels.count - (file == nil ? 0 : 1))
-    return levels.reduce(patientLabels) { $0.overridden(by: $1) }
-  }
-
-  private func levels(of file: FileID?) -> [[Label]] {
+  /// Returns the stored labels of patient, study and series, and of `file` if it is given.
+  func levels(of file: FileID?) -> [[Label]] {
     (lineage.subjects + (file.map { [.file($0)] } ?? [])).map { joined.labels[$0] ?? [] }
   }
 

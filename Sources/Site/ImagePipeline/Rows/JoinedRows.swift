@@ -145,9 +145,19 @@ struct JoinedRows: Sendable {
 
   /// Forgets all that other sites do not learn from the rows.
   private mutating func keepSharedParts() {
-    for subject in labels.keys {
-      let row = subject.level == .patient ? nil : plain[RowName(.labels, subject.bytes)]
-      labels[subject] = row?.content.sharedLabels.map { $0.at(subject.level) }
+    let stored = labels
+    for (subject, own) in stored {
+      let above = lineage.subjects.prefix { $0 != subject }
+      var content = plain[RowName(.labels, subject.bytes)]?.content ?? RowContent()
+      content.labels = own.valid(under: above.reduce([]) { $0.overridden(by: stored[$1] ?? []) })
+      // A withdrawal of one code repeats the other codes of the wider level.
+      if !content.labels.allSatisfy({ $0.value.isEmpty || own.contains($0) }) {
+        content.namesPatient = above.contains {
+          plain[RowName(.labels, $0.bytes)]?.content.namesPatient == true
+        }
+      }
+      labels[subject] =
+        subject.level == .patient ? nil : content.sharedLabels.map { $0.at(subject.level) }
     }
     patient = ""
     plain = [:]

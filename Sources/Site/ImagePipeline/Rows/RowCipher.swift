@@ -190,6 +190,7 @@ public struct RowCipher: Sendable {
     content.namesPatient = true
     let needed = labels.reduce(content.encodedByteCount) {
       $0 + ($1.hasPlace ? 48 : 12) + $1.key.utf8.count + $1.value.utf8.count.roundedUp(to: 64)
+        + $1.detailBytes
     }
     if row.name.kind == .typed { return needed.roundedUp(to: 128) }
     guard [.labels, .list].contains(row.name.kind) else { return needed.roundedUp(to: 32) }

@@ -132,6 +132,13 @@ public struct SiteNaming: Sendable {
     labelRoot.derived(for: "SFMedIR/labels/1 \(subject.hex)")
   }
 
+  /// Derives the key of a long report. Equal texts have one key, and so are stored once.
+  func key(ofReport text: String) -> [UInt8] {
+    labelRoot.derived(for: "SFMedIR/report/1").withBytes {
+      hmacSHA256(key: $0, parts: [Array(text.utf8)])
+    }
+  }
+
   func pseudonymiser(allowing risks: Set<BurnedInRisk> = []) -> Pseudonymiser {
     pseudonymKey.withBytes { Pseudonymiser(secret: $0, allowing: risks) }
   }

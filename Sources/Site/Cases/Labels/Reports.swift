@@ -1,0 +1,198 @@
+import Base
+import Dicom
+import Messages
+
+/// The label `report` (docs/formats/labels.md#reports).
+extension Label {
+  /// The size limit of a report, and of all reports in one change, in bytes.
+  public static let maximumReportBytes = DicomObject.maximumReportBytes
+  /// The size limit of a text in a stored label. A longer one has rows of its own, because masters
+  /// send a study's labels with the record of each of its objects.
+  public static let inlineReportBytes = 8 << 10
+  /// The size of the beginning that the label of a long report keeps.
+  public static let reportHeadBytes = 1 << 10
+  /// What follows the beginning of a long report in its label.
+  public static let reportHeadMark = " […]"
+
+  public var isReport: Bool { key == Self.report }
+
+  /// Whether the label has the text of its own file, a structured report or a PDF.
+  public var isTextOfFile: Bool { edition?.status == .ofFile }
+
+  /// Whether the label is a version of a report that its sender has identified, as in HL7.
+  var isNamedReport: Bool { edition != nil && !isTextOfFile }
+
+  /// Whether the label is a report from a table or from a person.
+  var isUnnamedReport: Bool { isReport && edition == nil }
+
+  /// Whether the label has only the beginning of its report, and names the rows with all of it.
+  public var isLongReport: Bool { !textKey.isEmpty }
+
+  /// Whether the report has the size to which format 1 has cut longer ones.
+  public var mayBeCut: Bool { isUnnamedReport && (8125...8128).contains(value.utf8.count) }
+
+  /// An upper bound for the encoded size of a report's edition and key.
+  public var detailBytes: Int {
+    (edition.map { $0.encodedByteCount + 4 } ?? 0) + (isLongReport ? 48 : 0)
+  }
+
+  var hasValidEdition: Bool {
+    guard let edition else { return true }
+    return isReport && (edition.date.isEmpty || Self.isDate(edition.date))
+      && edition.id.utf8.count <= Self.maximumValueBytes / 4
+      && (isTextOfFile || edition.replaces.isEmpty)
+  }
+
+  /// Whether this report has all the text of another one.
+  fileprivate func includes(_ other: Label) -> Bool {
+    if other.isLongReport { return textKey == other.textKey }
+    let head = value.utf8.dropLast(Self.reportHeadMark.utf8.count)
+    if isLongReport, other.mayBeCut { return other.value.utf8.starts(with: head) }
+    return value.utf8.contains(other.value.utf8)
+  }
+
+  /// Whether this version of a report takes the place of another one.
+  fileprivate func supersedes(_ other: Label) -> Bool {
+    guard isNamedReport, other.isNamedReport, let own = edition, let former = other.edition else {
+      return false
+    }
+    if own.revokes(former) { return true }
+    guard own.id == former.id else { return false }
+    if former.status == .preliminary {
+      return [.final, .corrected].contains(own.status) || !own.precedes(former)
+    }
+    // Only a correction changes a final report, so a further final text is one more report.
+    return own.status == .final && former.status == .final && !own.precedes(former)
+      && includes(other)
+  }
+}
+
+extension ReportEdition {
+  private static let addendumMark = " +addendum"
+
+  /// Returns the id that the addenda of a report have.
+  static func addendumID(of report: String) -> String { report + addendumMark }
+
+  var isAddendum: Bool { id.hasSuffix(Self.addendumMark) }
+
+  /// The id of the report itself, also for an addendum.
+  var reportID: String { isAddendum ? String(id.dropLast(Self.addendumMark.count)) : id }
+
+  func adds(to report: ReportEdition) -> Bool { isAddendum && reportID == report.id }
+
+  /// Whether this version corrects or withdraws another one. A withdrawal takes the addenda too.
+  func revokes(_ other: ReportEdition) -> Bool {
+    [.corrected, .withdrawn].contains(status) && !precedes(other)
+      && (id == other.id || status == .withdrawn && other.adds(to: self))
+  }
+
+  fileprivate func precedes(_ other: ReportEdition) -> Bool {
+    let count = min(date.count, other.date.count)
+    return (date.prefix(count), status.rawValue) < (other.date.prefix(count), other.status.rawValue)
+  }
+
+  private static let statusNames: [(status: ReportStatus, name: String)] = [
+    (.preliminary, "preliminary"), (.final, "final"), (.corrected, "corrected"),
+    (.withdrawn, "withdrawn"),
+  ]
+
+  /// The key of the row of labels.csv that describes the report in the next row. No label has it.
+  package static let exportKey = "report edition"
+
+  /// The edition as a JSON object, for an export.
+  package var text: String {
+    let name = Self.statusNames.first { $0.status == status }?.name ?? ""
+    let object: JSONObject = ["id": .string(id), "date": .string(date), "status": .string(name)]
+    return object.line
+  }
+
+  /// Parses the ``text`` of an edition.
+  package init?(text: String) {
+    guard let object = JSONObject(parsing: Array(text.utf8)), let id = object.string("id"),
+      let date = object.string("date"),
+      let named = Self.statusNames.first(where: { $0.name == object.string("status") })
+    else { return nil }
+    self.init(id: id, date: date, status: named.status)
+  }
+}
+
+extension [Label] {
+  /// Returns the reports of these stored labels after a change, in the order of their dates.
+  func reports(after changes: [Label]) -> [Label] {
+    var reports = filter(\.isReport)
+    let unnamed = changes.filter(\.isUnnamedReport)
+    if !unnamed.isEmpty, acceptsUnnamedReports(in: changes) {
+      // A statement replaces only its own kind of report, and a person replaces all.
+      let isStated = Statement(changes).rank != nil
+      reports.removeAll { $0.edition == nil || !isStated && $0.isNamedReport && !$0.value.isEmpty }
+      reports += [Label]().replacingValues(by: unnamed)
+    }
+    for new in changes where new.isNamedReport && !reports.contains(new) {
+      let isOlder = reports.contains { $0.supersedes(new) && !new.supersedes($0) }
+      if isOlder || hasUnnamedSuccessor(of: new, in: changes) { continue }
+      reports.removeAll { new.supersedes($0) || isUnnamedVersion($0, of: new, in: changes) }
+      reports.append(new)
+    }
+    return reports.sorted { $0.edition?.date ?? "" < $1.edition?.date ?? "" }
+  }
+
+  private func acceptsUnnamedReports(in changes: [Label]) -> Bool {
+    let new = Statement(changes)
+    let present = Statement(self)
+    if new.isOutdated(by: present) { return !contains(where: \.isReport) && !present.isWithdrawal }
+    // The present report belongs to another diagnosis than the withdrawn one.
+    let missesDiagnosis =
+      new.isWithdrawal && present.isDiagnosis && new.withdrawnCodes(of: present).isEmpty
+    return !missesDiagnosis || new.source != present.source || changes[Label.report] != ""
+  }
+
+  /// Whether a stored report without an id counts as an earlier version of a new one.
+  private func isUnnamedVersion(_ stored: Label, of new: Label, in changes: [Label]) -> Bool {
+    guard stored.isUnnamedReport, let edition = new.edition else { return false }
+    if new.includes(stored) { return true }
+    let stated = Statement(changes)
+    let present = Statement(self)
+    return [.corrected, .withdrawn].contains(edition.status) && !edition.isAddendum
+      && (present.rank == nil || present.source == stated.source && !stated.isOutdated(by: present))
+  }
+
+  /// Whether a later result of the same source was stored without an id, as format 1 has done. A
+  /// repeated import must not bring back what that result has corrected.
+  private func hasUnnamedSuccessor(of new: Label, in changes: [Label]) -> Bool {
+    let stated = Statement(changes)
+    let present = Statement(self)
+    return !contains(where: \.isNamedReport) && present.source == stated.source
+      && (contains(where: \.isUnnamedReport) || present.isWithdrawal)
+      && new.edition?.isAddendum == false && stated.isOutdated(by: present)
+  }
+
+  /// Returns the reports that apply below a narrower level, those of that level first. Its reports
+  /// without an id hide those of these labels, unless only these have a source.
+  func reports(joinedWith narrower: [Label]) -> [Label] {
+    let own = narrower.filter(\.isReport)
+    let hides =
+      own.contains { !$0.isNamedReport }
+      && (Statement(self).rank == nil || Statement(narrower).rank != nil
+        || contains(where: \.isTextOfFile))
+    let wider = filter { label in
+      label.isReport && (label.isNamedReport || !hides) && !own.contains { $0.supersedes(label) }
+    }
+    return (own + wider).filter { !$0.value.isEmpty }
+  }
+}
+
+extension [FileEntry] {
+  /// Gives each long report in the files' labels its whole text, which `read` gets once for each.
+  package mutating func completeReports(reading read: (Label) async throws -> String) async rethrows
+  {
+    var texts: [[UInt8]: String] = [:]
+    for file in indices {
+      for (at, label) in (self[file].metadata?.labels ?? []).enumerated() where label.isLongReport {
+        if texts[label.textKey] == nil { texts[label.textKey] = try await read(label) }
+        self[file].metadata?.labels[at] = Label(
+          key: label.key, value: texts[label.textKey] ?? "", level: label.level,
+          edition: label.edition)
+      }
+    }
+  }
+}

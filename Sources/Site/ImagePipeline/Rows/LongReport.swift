@@ -1,0 +1,157 @@
+import Base
+import Cases
+import ImageCipher
+import Keys
+import Messages
+import RPC
+import SiteRules
+
+/// The text of a report that is too long for a label (docs/formats/labels.md#long-reports).
+///
+/// The text has typed rows of its own, which come with no record. Only its label has the key that
+/// names and opens them, so an erasure of the label destroys the text.
+public struct LongReport: Sendable {
+  /// The label that stands for the text.
+  public let label: Label
+  private let text: String
+
+  /// The size of the text in one row. All rows of a report fit into one commit.
+  private static let partBytes = 60 << 10
+
+  /// Creates the stored form of a label. Returns nil if the label can hold its value itself.
+  public init?(_ whole: Label, naming: SiteNaming) {
+    guard whole.isReport, whole.value.utf8.count > Label.inlineReportBytes else { return nil }
+    var label = whole
+    label.value = whole.value.shortened(toBytes: Label.reportHeadBytes) + Label.reportHeadMark
+    label.textKey = naming.key(ofReport: whole.value)
+    label.textBytes = UInt32(clamping: whole.value.utf8.count)
+    self.label = label
+    text = whole.value
+  }
+
+  /// Returns the first versions of the rows with the text.
+  public func rows() -> [PlainRow] {
+    let bytes = Array(text.utf8)
+    let key = SecretBytes(label.textKey)
+    return Self.rowNames(of: label).enumerated().map { number, name in
+      let part = Array(bytes.dropFirst(number * Self.partBytes).prefix(Self.partBytes))
+      let sealed = SealedRecord.seal(
+        part, key: key, authenticating: name.id, entropy: Runtime.entropy)
+      var row = PlainRow(name)
+      row.set(ReportPart(sealed: sealed), parent: nil)
+      return row
+    }
+  }
+
+  /// Returns the names of the rows with the text of a label, in order.
+  public static func rowNames(of label: Label) -> [RowName] {
+    guard label.textKey.count == KeyRing.keyBytes, label.textBytes <= Label.maximumReportBytes
+    else { return [] }
+    return (0..<Int(label.textBytes).roundedUp(to: partBytes) / partBytes).map {
+      ReportPart.rowType.name(for: label.textKey + [UInt8($0)])
+    }
+  }
+
+  /// Returns the whole text of a label, or nil if one of its rows is missing or does not open.
+  public static func text(of label: Label, in rows: [SealedRow], _ cipher: RowCipher) -> String? {
+    var bytes: [UInt8] = []
+    for name in rowNames(of: label) {
+      guard let row = rows.first(where: { $0.name == name }),
+        let sealed = (try? cipher.open(row))?.value(ReportPart.self)?.sealed,
+        let part = SealedRecord.open(
+          sealed, key: SecretBytes(label.textKey), authenticating: name.id)
+      else { return nil }
+      bytes += part
+    }
+    return bytes.isEmpty || bytes.count != label.textBytes
+      ? nil : String(validating: bytes, as: UTF8.self)
+  }
+
+  /// Returns the labels of the long reports in records of the own site, each text once. It opens
+  /// only the rows and summaries that are large enough for the beginning of such a report.
+  public static func labels(in records: [ObjectRecord], at site: String, keys: KeyRing) -> [Label] {
+    guard !keys.opensOnlyPseudonymised else { return [] }
+    let cipher = RowCipher(site: site, keys: keys)
+    var labels: [Label] = []
+    var seen: Set<[UInt8]> = []
+    for record in records where record.site == site {
+      for row in record.rows
+      where row.kind == .labels && row.sealed.count > Label.reportHeadBytes
+        && seen.insert(row.sealed).inserted
+      {
+        labels += (try? cipher.open(row))?.content.labels.filter(\.isLongReport) ?? []
+      }
+      guard record.pictures.isEmpty, record.sealedSummary.count > Label.reportHeadBytes else {
+        continue
+      }
+      let own = (try? CaseView(record, keys: keys))?.summary.common?.labels ?? []
+      labels += own.filter(\.isLongReport)
+    }
+    return labels.filter { seen.insert($0.textKey).inserted }
+  }
+
+  /// The error for a report whose rows cannot be read.
+  public static let unreadable = PipelineError.sealBroken("the text of a long report")
+  /// The refusal of a long report at level 1.
+  public static let needsUpgrade = PipelineError.needsUpgrade(
+    "a report of more than \(Label.inlineReportBytes) bytes")
+}
+
+extension [Label] {
+  /// Returns the labels as they are stored, and the long reports whose rows must be stored first.
+  public func storedForm(_ naming: SiteNaming) -> (labels: [Label], reports: [LongReport]) {
+    let reports = map { LongReport($0, naming: naming) }
+    return (zip(self, reports).map { $1?.label ?? $0 }, reports.compactMap { $0 })
+  }
+
+  /// Returns the labels for a row. Throws if they exceed its limits, which at level 1 are those
+  /// that the daemons of that level can open.
+  public func fittingRow(hasTypedRows: Bool) throws(PipelineError) -> [Label] {
+    var labels = self
+    if !hasTypedRows {
+      if contains(where: \.isLongReport) { throw LongReport.needsUpgrade }
+      // A withdrawn report only keeps its former versions from returning.
+      while labels.count(where: \.isReport) > 1 {
+        guard let at = labels.firstIndex(where: { $0.isReport && $0.value.isEmpty }) else {
+          throw .needsUpgrade("a second report or an addendum")
+        }
+        labels.remove(at: at)
+      }
+    }
+    try labels.checkInPipeline()
+    guard labels.sizeBytes <= Label.maximumTotalBytes else {
+      throw .unusableLabels(
+        "labels and short reports have \(labels.sizeBytes) bytes; the limit is "
+          + "\(Label.maximumTotalBytes)")
+    }
+    return labels
+  }
+}
+
+extension Label {
+  /// Creates the label with the text of a structured report or a PDF. Throws if it is too long.
+  ///
+  /// - Parameter predecessors: the SOP Instance UIDs of the reports that this one replaces.
+  public init(textOfFile text: String, instanceUID: String, predecessors: [String])
+    throws(PipelineError)
+  {
+    guard text.utf8.count <= Self.maximumReportBytes else {
+      throw .unusableLabels("the report has more than \(Self.maximumReportBytes) bytes of text")
+    }
+    let edition = ReportEdition(
+      id: instanceUID.shortened(toBytes: 256), status: .ofFile, replaces: predecessors)
+    self.init(key: Self.report, value: text, edition: edition)
+  }
+}
+
+extension SiteRows {
+  /// Reads the rows with the text of a long report from the leader. Missing rows are left out.
+  public func rows(ofReport label: Label, _ context: CallContext) async throws -> [SealedRow] {
+    var rows: [SealedRow] = []
+    for name in LongReport.rowNames(of: label) {
+      let request = ReadRowsRequest(selection: .kind(.typed), id: name.id)
+      rows += try await read(request, context).rows.filter { $0.name == name }.prefix(1)
+    }
+    return rows
+  }
+}
