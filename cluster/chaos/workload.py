@@ -171,6 +171,9 @@ class Caller:
         if is_stored:
             file.id = line["file_id"]
             file.is_stored = True
+        if line.get("reason") == "InstanceRemoved":
+            # Another client has removed the file during this upload.
+            call = (75, *call[1:])
         return self._record(
             f"upload {line.get('status')}",
             call,

@@ -156,7 +156,9 @@ class Archive:
 
         `labels` is as for `label`. Returns path, outcome, detail and the ids of all levels for each
         file, also for those in archives. The outcome is stored, already_stored, unpacked, dropped,
-        skipped (no picture), damaged or failed. `attrs["counts"]` counts what is stored.
+        skipped (no picture), damaged or failed. `attrs["counts"]` counts what is stored. Files
+        that stay out because they are erased, removed or replaced are dropped with a warning;
+        the column `reason` and `attrs["dropped"]` say why.
 
         If a file has failed or is damaged, the others are stored and labelled, and then
         `IncompleteUpload` is raised. Its `table` is this result.
@@ -175,8 +177,9 @@ class Archive:
         table = pd.DataFrame(results, columns=COLUMNS)
         counts = table[table.id != ""][["patient_id", "study_id", "series_id", "id"]].nunique()
         table.attrs.update(command_id=command, counts=dict(zip(LEVELS, counts)))
-        erased = table[(table.outcome == "dropped") & table.detail.str.contains("erased")]
-        _warn("files were left out", dict(zip(erased.path, erased.detail)))
+        dropped = table[(table.outcome == "dropped") & (table.reason != "")]
+        table.attrs["dropped"] = dropped.reason.value_counts().to_dict()
+        _warn("files were left out", dict(zip(dropped.path, dropped.detail)))
         failed = table[table.outcome.isin(["failed", "damaged"])]
         problems = dict(zip(failed.path, failed.detail))
         try:

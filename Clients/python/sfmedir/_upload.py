@@ -9,7 +9,7 @@ from typing import Any
 from sfmedir._http import Connection, checked
 from sfmedir._tables import LabelRow
 
-COLUMNS = ["path", "id", "outcome", "detail", "series_id", "study_id", "patient_id"]
+COLUMNS = ["path", "id", "outcome", "detail", "series_id", "study_id", "patient_id", "reason"]
 # Progress is shown, and work is repeated, request by request. A request ends with a folder once it
 # has this size, and inside a folder at ten times the size.
 REQUEST_FILES, REQUEST_BYTES = 200, 64_000_000
@@ -114,4 +114,5 @@ def _may_be_dicom(path: Path) -> bool:
 def _row(path: Path, answer: dict[str, Any]) -> dict[str, Any]:
     inner = answer.get("inner_path")
     detail = answer.get("problem", {}).get("detail") or "; ".join(answer.get("remarks", []))
-    return answer | {"path": f"{path}/{inner}" if inner else str(path), "detail": detail}
+    return {"reason": ""} | answer | {
+        "path": f"{path}/{inner}" if inner else str(path), "detail": detail}

@@ -9,7 +9,12 @@ extension AuditEntry {
   public static let begun = "BEGUN"
 
   /// The entry's action in plain words, such as "searched".
-  public var verb: String { AuditPolicy.actions[action]?.verb ?? methodInWords ?? action }
+  public var verb: String {
+    // The files that an upload has not kept have entries of their own.
+    let hasKeptNothing = files.isEmpty && detail.isEmpty && outcome == "OK"
+    if action == ImageOwnerMethods.store.name, hasKeptNothing { return "sent files" }
+    return AuditPolicy.actions[action]?.verb ?? methodInWords ?? action
+  }
 
   /// The name of the action's method as words, such as "put shadow"; nil if it is an event.
   private var methodInWords: String? {

@@ -115,6 +115,9 @@ enum AuditPolicy {
     WebServerMethods.admit.name: ("admitted logins", .security),
     WebServerMethods.endLogins.name: ("ended logins", .security),
     WebServerMethods.webStatus.name: ("listed logins", .security),
+    // Events of the owner.
+    "dropped files": ("dropped", .received),
+    "refused files": ("refused", .received),
     // Events of the gateway.
     "received objects": ("received objects", .received),
     "sent objects": ("sent objects", .sent),

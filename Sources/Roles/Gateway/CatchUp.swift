@@ -52,7 +52,9 @@ struct CatchUp {
         ])
         let list = try await Matches(of: .seriesUID, keys, over: peer)
         let isCut = list.isCut(of: match.integer(.relatedSeries), limit: day.limit)
-        if isCut { try await report(fetchAll(study, series: nil, listed: [], peer)) }
+        if isCut, try await !context.site.isRemoved(study: study, series: nil) {
+          try await report(fetchAll(study, series: nil, listed: [], peer))
+        }
         // Summary pictures are never stored, so they would be missing every time.
         for (uid, match) in list.found.sorted(by: { $0.key < $1.key })
         where match.string(.seriesDescription) != DataSet.answerDescription {
@@ -137,6 +139,9 @@ struct CatchUp {
     let keys = DataSet([.level: "IMAGE", .studyUID: study, .seriesUID: series])
     let list = try await Matches(of: .instanceUID, keys, over: peer)
     let instances = list.found.keys.sorted()
+    if try await context.site.isRemoved(study: study, series: series) {
+      return try await reportRemoved(instances, of: study, to: report)
+    }
     // Without a stated number, any list may be cut. Moving a new series whole costs nothing more.
     var isNew = count == nil && !request.compare
     if isNew { isNew = try await missing(among: instances).count == instances.count }
@@ -145,10 +150,10 @@ struct CatchUp {
     }
     for start in stride(from: 0, to: instances.count, by: Self.batch) {
       let some = Array(instances[start...].prefix(Self.batch))
-      let (wanted, erased) = try await absent(among: some)
+      let (wanted, erased, removed) = try await absent(among: some)
       var result = SyncedInstances(
         studyUid: study, instances: UInt32(some.count), missing: UInt32(wanted.count),
-        instanceUids: request.compare ? some : [], erased: erased)
+        instanceUids: request.compare ? some : [], erased: erased, removed: removed)
       if !request.compare, !wanted.isEmpty {
         _ = try await move(wanted, study, series, peer, noting: &result)
         result.fetched = UInt32(wanted.count - (try await missing(among: wanted)).count)
@@ -157,14 +162,28 @@ struct CatchUp {
     }
   }
 
+  /// Counts the instances of a series that a person has removed, also those that never arrived.
+  private func reportRemoved(
+    _ instances: [String], of study: String, to report: (SyncedInstances) async throws -> Void
+  ) async throws {
+    for start in stride(from: 0, to: instances.count, by: Self.batch) {
+      let some = Array(instances[start...].prefix(Self.batch))
+      let erased = try await absent(among: some).erased
+      try await report(
+        SyncedInstances(
+          studyUid: study, instances: UInt32(some.count), instanceUids: request.compare ? some : [],
+          erased: erased, removed: UInt32(some.count) - erased))
+    }
+  }
+
   /// Moves a whole study or series whose list is cut. Unlisted instances count as missing.
   private func fetchAll(_ study: String, series: String?, listed: [String], _ peer: Association)
     async throws -> SyncedInstances
   {
-    let (wanted, erased) = try await absent(among: listed)
+    let (wanted, erased, removed) = try await absent(among: listed)
     var result = SyncedInstances(
       studyUid: study, instances: UInt32(listed.count), missing: UInt32(wanted.count),
-      erased: erased)
+      erased: erased, removed: removed)
     guard !request.compare else {
       result.problem = "the PACS has cut a list of this study"
       result.isCut = true
@@ -200,14 +219,19 @@ struct CatchUp {
     try await absent(among: instances).missing
   }
 
-  /// Returns the instances to fetch, and the number of those that officers have erased.
-  private func absent(among instances: [String]) async throws -> (missing: [String], erased: UInt32)
-  {
+  /// Returns the instances to fetch, and the numbers of those that are erased or removed.
+  private func absent(among instances: [String]) async throws -> (
+    missing: [String], erased: UInt32, removed: UInt32
+  ) {
     // The spool comes first, because objects move from there to the masters.
     let rest = instances.filter { !forwarder.isSpooled($0) }
     let states = try await context.site.states(of: rest)
     let kept = rest.filter { states[$0]?.erased != true }
-    return (kept.filter { states[$0]?.intact != true }, UInt32(rest.count - kept.count))
+    let wanted = kept.filter { states[$0]?.removed != true }
+    return (
+      wanted.filter { states[$0]?.intact != true }, UInt32(rest.count - kept.count),
+      UInt32(kept.count - wanted.count)
+    )
   }
 }
 

@@ -136,9 +136,10 @@ final class Commitments: Sendable {
     }
     let committed = try await context.backoff.run {
       // Each attempt asks again, because files may be removed meanwhile.
-      var report = try await examine(references, waitingUntil: asked.waitsForOwner ? end : .now)
+      var report = try await examine(
+        references, of: pacs, waitingUntil: asked.waitsForOwner ? end : .now)
       if !report.items(.referencedInstances).isEmpty, try await waitForBuckets(),
-        try await examine(references, waitingUntil: .now).difference(in: report) != nil
+        try await examine(references, of: pacs, waitingUntil: .now).difference(in: report) != nil
       {
         throw RPCError(.aborted, "the objects have changed during the wait for the buckets")
       }
@@ -175,7 +176,8 @@ final class Commitments: Sendable {
     return hasWaited
   }
 
-  private func examine(_ references: [Reference], waitingUntil end: Instant) async throws -> DataSet
+  private func examine(_ references: [Reference], of pacs: PACSPeer, waitingUntil end: Instant)
+    async throws -> DataSet
   {
     // If a copy is in the spool, the masters have an older one at most.
     let asked = Set(references.map(\.instanceUID).filter { !forwarder.isSpooled($0) })
@@ -189,7 +191,7 @@ final class Commitments: Sendable {
       let status: Status =
         switch states?[uid] {
         case let state? where !state.stored: .noSuchInstance
-        case let state? where state.intact:
+        case let state? where state.intact && !context.unkept.has(uid, from: pacs.title):
           state.classUid == reference.classUID ? .success : .otherClass
         default: .processingFailure
         }

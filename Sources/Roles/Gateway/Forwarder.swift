@@ -22,6 +22,10 @@ final class Forwarder: Sendable {
   /// memory.
   private static let largeBytes: UInt64 = 256 << 20
 
+  /// The refusal of an object whose retry would undo a correction, unless a person names it.
+  private static let outdated =
+    "a later copy of this instance is stored; discard this one, or retry it by its number"
+
   init(_ context: GatewayContext) {
     self.context = context
     backlog = Locked(Backlog(spoolBytes: context.spool.quotaBytes))
@@ -96,11 +100,15 @@ final class Forwarder: Sendable {
     defer { startMore() }
     return backlog.withLock { backlog in
       let entries = backlog.takeRefused(Set(numbers))
+      var count = 0
       for var entry in entries {
-        entry.refusal = nil
+        if !numbers.isEmpty || entry.refusal != Self.outdated {
+          entry.refusal = nil
+          count += 1
+        }
         backlog.add(entry)
       }
-      return entries.count
+      return count
     }
   }
 
@@ -125,7 +133,13 @@ final class Forwarder: Sendable {
       return backlog.takePending { ended[$0] != nil } + backlog.takeRefused(chosen)
     }
     defer { startMore() }
-    do { try await blocking { [context, entries] in try context.spool.remove(entries) } } catch {
+    do {
+      try await blocking { [context, entries] in
+        // A full disk must not prevent a discard, which frees it.
+        try? context.unkept.record(entries, [:])
+        try context.spool.remove(entries)
+      }
+    } catch {
       add(entries.map { ($0, $0.series) })
       throw error
     }
@@ -192,7 +206,7 @@ final class Forwarder: Sendable {
         }
       }
       delivery.finish(finished)
-      if !finished.isEmpty { try await finish(finished) }
+      if !finished.isEmpty { try await finish(finished, replies) }
       guard finished.count < entries.count else { continue }
       failedStreams += 1
       try await Runtime.clock.sleep(for: context.backoff.delay(afterFailures: failedStreams))
@@ -226,9 +240,8 @@ final class Forwarder: Sendable {
   }
 
   private func note(_ reply: StoreReply, for entry: SpoolEntry) {
-    context.counters.withLock {
-      if reply.dropped.isEmpty { $0.stored += 1 } else { $0.dropped += 1 }
-    }
+    guard reply.dropped.isEmpty else { return context.unkept.count(entry, droppedBy: reply) }
+    context.counters.withLock { $0.stored += 1 }
     guard let damage = reply.metadata?.damage, !damage.isEmpty else {
       return damaged.withLock { $0.removeAll { $0.entry.instance == entry.instance } }
     }
@@ -243,9 +256,13 @@ final class Forwarder: Sendable {
     }
   }
 
-  private func finish(_ entries: [SpoolEntry]) async throws {
+  private func finish(_ entries: [SpoolEntry], _ replies: [UInt64: StoreReply]) async throws {
     try await context.backoff.run {
-      try await blocking { try self.record(entries) }
+      try await blocking {
+        try self.context.unkept.record(entries.filter { $0.refusal == nil }, replies)
+        try self.markOutdated(by: entries.filter { replies[$0.number]?.fileID.isEmpty == false })
+        try self.record(entries)
+      }
     } shouldRetry: {
       logFailure($0, entries[0])
       return true
@@ -257,6 +274,22 @@ final class Forwarder: Sendable {
       }
     }
     startMore()
+  }
+
+  /// Marks the refused objects that have arrived before these stored ones. Blocks on the disk.
+  private func markOutdated(by stored: [SpoolEntry]) throws {
+    for entry in stored {
+      for var older in backlog.withLock({ $0.refused[entry.instance] ?? [] })
+      where older.number < entry.number && older.refusal != Self.outdated {
+        try context.spool.refuse(older, because: Self.outdated)
+        older.refusal = Self.outdated
+        // No call takes a refused object while another copy of its instance is pending.
+        backlog.withLock { backlog in
+          backlog.forget(refused: older)
+          backlog.add(older)
+        }
+      }
+    }
   }
 
   /// Writes the outcome to the spool. Blocks on the disk.

@@ -10,7 +10,6 @@ final class GatewayContext: Sendable {
     var received: UInt64 = 0
     var turnedAway: UInt64 = 0
     var stored: UInt64 = 0
-    var dropped: UInt64 = 0
     var answers: UInt64 = 0
     var rejectedAssociations: UInt64 = 0
   }
@@ -18,6 +17,7 @@ final class GatewayContext: Sendable {
   let settings: GatewaySettings
   let spool: Spool
   let openRequests: CommitmentFolder
+  let unkept: UnkeptObjects
   let site: any Daemons
   let loop: EventLoop
   let logger: Logger
@@ -55,6 +55,7 @@ final class GatewayContext: Sendable {
     spool = try Spool(
       folder, quotaBytes: settings.quotaBytes, reserveBytes: settings.reserveBytes, disk: disk)
     openRequests = try CommitmentFolder(folder + "-commitments", disk: disk)
+    unkept = try UnkeptObjects(folder + "-unkept", disk: disk)
   }
 
   /// Runs work that ``stop()`` cancels and waits for. Returns nil after the stop.

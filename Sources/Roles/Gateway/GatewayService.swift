@@ -1,4 +1,5 @@
 import Base
+import Cases
 import DaemonSupport
 import Dicom
 import DicomNetwork
@@ -110,7 +111,10 @@ package final class GatewayService: NodeService {
       associations: UInt32(context.associations.withLock { $0 }),
       spoolBytes: context.spool.usedBytes,
       quotaBytes: context.spool.quotaBytes, receivedObjects: counters.received,
-      storedObjects: counters.stored, answers: counters.answers, droppedObjects: counters.dropped)
+      storedObjects: counters.stored, answers: counters.answers)
+    status.droppedCounts = context.unkept.counts
+    status.droppedObjects = status.droppedCounts.map(\.objects).reduce(0, +)
+    status.dropped = context.unkept.latest
     status.problems = context.spoolProblem.withLock { $0.map { ["last object: \($0)"] } ?? [] }
     services.forwarder.report(into: &status)
     services.queries.report(into: &status)
@@ -140,6 +144,11 @@ package final class GatewayService: NodeService {
       ("sfmedir_gateway_answers_total", "Answers sent to a PACS.", counters.answers),
       ("sfmedir_gateway_rejections_total", "Associations rejected.", counters.rejectedAssociations),
     ] { page.counter(name, help, value) }
+    for reason in Reason.ofDrops.map(\.rawValue) {
+      page.counter(
+        "sfmedir_gateway_dropped_total", "Objects that the owner left out on purpose.",
+        status.droppedCounts.first { $0.reasonName == reason }?.objects ?? 0, [("reason", reason)])
+    }
   }
 
   // MARK: calls

@@ -13,6 +13,8 @@ protocol Daemons: Sendable {
   ) async throws
 
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
+  /// Returns whether a person has removed the study, or this series of it, as a whole.
+  func isRemoved(study: String, series: String?) async throws -> Bool
   /// Returns how far the buckets lag. All that was stored longer ago survives the loss of the
   /// server that runs the slaves.
   func bucketLag() async throws -> Duration
@@ -63,6 +65,14 @@ struct SiteDaemons: Daemons {
       states.merge(zip(batch, reply.instances)) { $1 }
     }
     return states
+  }
+
+  func isRemoved(study: String, series: String?) async throws -> Bool {
+    try await owner.unary(
+      ImageOwnerMethods.checkInstances,
+      CheckInstancesRequest(studyUid: study, seriesUid: series ?? ""),
+      CallOptions(timeout: .seconds(60))
+    ).removed
   }
 
   func bucketLag() async throws -> Duration {

@@ -22,8 +22,10 @@ public final class ImageOwner: Sendable {
   let entropy: any Entropy
   let logger: Logger
   let uploads = UploadActivity()
+  let uploadStarts = UploadStarts()
   let rows: SiteRows
   let alarms: ChangeAlarms
+  let audit: (any AuditTrail)?
   let damage: DamageAlarm
   private let link = MasterLink()
   /// Limits the files that arrive or are prepared.
@@ -72,6 +74,7 @@ public final class ImageOwner: Sendable {
     self.rules = rules
     self.pseudonymises = pseudonymises
     self.headApproval = headApproval
+    self.audit = audit
     alarms = ChangeAlarms(audit: audit)
     damage = DamageAlarm(audit: audit)
     self.entropy = entropy
@@ -120,6 +123,7 @@ public final class ImageOwner: Sendable {
     Rewriting(owner: self).start(on: workers, if: runsJobs)
     for job in Backfill.all { job.start(on: workers, at: self, if: runsJobs) }
     outdatedSeries.start(on: workers, at: self)
+    TombstoneFilling(owner: self).start(on: workers, if: runsJobs)
     startRecoding(on: workers, if: runsJobs)
   }
 

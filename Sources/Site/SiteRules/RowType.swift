@@ -66,6 +66,7 @@ public struct RowType: Sendable {
   public static let all: [RowType] = [
     PatientRecord.rowType,
     DerivedAttributes.rowType,
+    Tombstones.rowType,
     ReportPart.rowType, ReportsExamined.rowType,
   ]
 

@@ -16,6 +16,10 @@ import Testing
 final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
   struct State {
     var erased: Set<String> = []
+    /// The UIDs of removed instances, series and studies.
+    var removed: Set<String> = []
+    /// The instances of which the owner drops the next copies as replaced versions.
+    var corrected: Set<String> = []
     var damaged: Set<String> = []
     var siteError: RPCError?
     var stored: [String: [UInt8]] = [:]
@@ -173,12 +177,16 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
       return StoreReply(failure: ItemFailure(error))
     }
     if state.erased.contains(header.dataSet.string(.instanceUID)!) {
-      return StoreReply(dropped: "erased")
+      return StoreReply(dropped: "erased", droppedReason: "InstanceErased")
+    }
+    if state.corrected.contains(header.dataSet.string(.instanceUID)!) {
+      return StoreReply(dropped: "replaced", droppedReason: "InstanceReplaced")
     }
     let bytes = try file.file.read(at: UInt64(header.dataSetOffset), count: Int(file.sizeBytes))
     change { $0.stored[header.dataSet.string(.instanceUID)!] = bytes }
     let isDamaged = state.damaged.contains(header.dataSet.string(.instanceUID)!)
-    return StoreReply(metadata: FileMetadata(damage: isDamaged ? "pixels are missing" : ""))
+    return StoreReply(
+      fileID: [1], metadata: FileMetadata(damage: isDamaged ? "pixels are missing" : ""))
   }
 
   func states(of instanceUIDs: [String]) throws -> [String: InstanceState] {
@@ -187,9 +195,13 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
       let isStored = state.stored[uid] != nil
       return InstanceState(
         stored: isStored, intact: isStored && !state.damaged.contains(uid), classUid: privateClass,
-        erased: state.erased.contains(uid))
+        erased: state.erased.contains(uid), removed: state.removed.contains(uid))
     }
     return Dictionary(zip(instanceUIDs, states)) { $1 }
+  }
+
+  func isRemoved(study: String, series: String?) -> Bool {
+    !state.removed.isDisjoint(with: [study, series ?? study])
   }
 
   /// The next answers about the buckets. Afterwards they have everything.

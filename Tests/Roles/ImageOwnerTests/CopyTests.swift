@@ -34,7 +34,6 @@ import Testing
       let refusal = await fixture.refusal(slice(shade: 2, changes).file())
       #expect(refusal?.reason == .instanceConflict)
     }
-    #expect(try await fixture.store(slice(1, [.issuer: "PACS"])).existed)
   }
 
   @Test func aDamagedInstanceIsNotIntactUntilAGoodCopyReplacesIt() async throws {
@@ -64,17 +63,16 @@ import Testing
 
   @Test func copiesOfAnInstanceAreStoredOnceAndCorrectionsReplaceThem() async throws {
     let first = try await fixture.store(slice()).fileID
-    let lossy = DicomTag(0x0028, 0x2110, .cs)
     for copy in [
       slice().file(transferSyntax: TransferSyntax.implicitLittleEndian),
-      slice(shade: 2, [lossy: "01"]).file(),
+      slice().compressedWithLoss.file(),
       Array(slice().file().dropLast(100)),
     ] {
       let reply = try await fixture.store(copy)
       #expect(reply.existed && reply.fileID == first)
     }
     #expect(
-      await fixture.refusal(slice(shade: 2, [lossy: "01", .patientID: "2"]).file())?.reason
+      await fixture.refusal(slice(1, [.patientID: "2"]).compressedWithLoss.file())?.reason
         == .lossyCorrection)
     let object = try await fixture.view(first).id.bytes
     let position = try await changes(since: nil).position
@@ -106,8 +104,8 @@ import Testing
     }
     #expect(try await fixture.listed().count == 2)
     #expect(
-      try await fixture.listed(removed: true).map(\.metadata?.dicom?.instanceUid)
-        == .init(repeating: "1.2.3.2", count: 3))
+      try await fixture.listed(removed: true).compactMap(\.metadata?.dicom?.instanceUid).sorted()
+        == ["1.2.3.1", "1.2.3.2"].flatMap { Array(repeating: $0, count: 3) })
   }
 
   @Test func notesCopiesAndLabelsDoNotReachOtherPatients() async throws {

@@ -26,6 +26,17 @@ func slice(
   return set
 }
 
+extension DataSet {
+  /// The picture with small errors, and the attributes that a lossy compression writes.
+  var compressedWithLoss: DataSet {
+    var copy = self
+    copy.set(.pixelData, bytes: (bytes(.pixelData) ?? []).map { $0 & ~1 })
+    copy.set(DicomTag(0x0028, 0x2110, .cs), "01")
+    copy.set(DicomTag(0x0008, 0x2111, .st), "Lossy compression")
+    return copy
+  }
+}
+
 func report(_ text: String) -> DataSet {
   var set = object(90, kind: "88.11")
   set.set(DicomTag(0x0040, 0xA730, .sq), items: [DataSet([DicomTag(0x0040, 0xA160, .ut): text])])

@@ -95,7 +95,7 @@ import Testing
     #expect(try await fixture.withhold("ID-1").files == 39)
     try await fixture.network.publish(
       TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
-    #expect(try await fixture.owner.rewrap() == 7, "the codes and six rows")
+    #expect(try await fixture.owner.rewrap() == 8, "the codes and seven rows")
     #expect(try await fixture.restarted(with: TestImages.model(seed: 8)).recode().done == 1)
     try await fixture.remove(ids[number], restores: true)
     let stored = try await fixture.fetch(

@@ -78,8 +78,9 @@ def test_no_door_stores_an_erased_file_again(own, lab):
     own.cluster.command("upload", path, picture, "--label", f"patient={one.PatientID}")
     own.cluster.command("rm", "--erase", "--patient", one.PatientID)
 
-    *files, summary = own.cluster.command("upload", path, picture, *own.write([scan()]))
-    assert (summary["stored"], summary["skipped"]) == (1, 2)
+    code, (*files, summary), _ = own.run("upload", path, picture, *own.write([scan()]))
+    assert (code, summary["stored"], summary["skipped"]) == (1, 1, 2)
+    assert summary["dropped_by_reason"] == {"InstanceErased": 2}
     assert {line["path"] for line in files if "erased" in line.get("remark", "")} == {
         str(path),
         str(picture),

@@ -113,20 +113,22 @@ def test_all_transfer_syntaxes_come_back_byte_for_byte(hospital, gateway, sample
     # The gateway refuses a data set whose UID is not the one in the request.
     files = [file for file in files
              if header(file).file_meta.MediaStorageSOPInstanceUID == header(file).SOPInstanceUID]
-    # Some files are copies of one instance, and only one copy is stored at a time.
-    copies = {}
-    for file in files:
-        copies.setdefault(header(file).SOPInstanceUID, []).append(file)
-    for turn in reversed(range(max(map(len, copies.values())))):
-        batch = [group[turn] for group in copies.values() if turn < len(group)]
-        before = hospital.file_ids()
-        send_unchanged(gateway, batch)
-        gateway.drain()
-        added = hospital.file_ids() - before
-        fetched = {data_set(hospital.fetch(file_id)) for file_id in added}
-        assert [file.name for file in batch if data_set(file) not in fetched] == []
-        if turn:
-            hospital.cluster.command("rm", *added)
+    # Some files are copies of one instance, of which only one is stored. They get other UIDs.
+    seen = set()
+    batch = []
+    for number, file in enumerate(files):
+        instance = header(file).SOPInstanceUID
+        if instance in seen:
+            other = f"{instance[:-4]}9{number:03}"
+            content = file.read_bytes().replace(instance.encode(), other.encode())
+            (file := hospital.folder / f"copy-{number}.dcm").write_bytes(content)
+        seen.add(instance)
+        batch.append(file)
+    before = hospital.file_ids()
+    send_unchanged(gateway, batch)
+    gateway.drain()
+    fetched = {data_set(hospital.fetch(file_id)) for file_id in hospital.file_ids() - before}
+    assert [file.name for file in batch if data_set(file) not in fetched] == []
     assert dcmsend(gateway.port, *folders) == len(files)
     assert gateway.drain()["refused"] == 0
     print(f"  {len(files)} data sets from pynetdicom are identical, and accepted from dcmsend")
@@ -322,3 +324,30 @@ def test_silent_connections_and_a_gibibyte_cost_little_time_and_memory(hospital,
     assert status["spool_bytes"] == 0
     assert peak <= 64
     assert max(echoes) < 1
+
+
+def test_a_pacs_returns_neither_a_second_version_nor_a_removed_study(hospital, gateway):
+    hospital.start_pacs()
+    study, (known, unseen) = hospital.new_study(2, date="20260405")
+    cluster = hospital.cluster
+    first = cluster.command("upload", known)[0]["file_id"]
+    implicit = hospital.folder / "implicit.dcm"
+    run("/usr/bin/dcmconv", "+ti", known, implicit)
+    ids = hospital.archive([implicit])
+    assert hospital.push(ids) == 1 and gateway.drain(received=1)["stored"] == 1
+    lines = cluster.command("ls", "--files", "--study", study)
+    assert [line["file_id"] for line in lines if "file_id" in line] == [first]
+
+    cluster.command("rm", study)
+    hospital.archive([unseen])
+    sync = ["admin", "pacs", "sync", "--since", "2026-04-05", "--until", "2026-04-05"]
+    summary = cluster.command(*sync)[-1]
+    assert (summary["fetched"], summary["removed"]) == (0, 2)
+    assert hospital.push(ids) == 1
+    assert gateway.drain(received=2)["dropped_by_reason"] == {"InstanceRemoved": 1}
+    assert hospital.commitment(ids) == (0, 1)
+
+    cluster.command("rm", "--restore", study)
+    assert cluster.command(*sync)[-1]["fetched"] == 1
+    gateway.drain(received=3)
+    assert hospital.instances(study) == 2

@@ -16,8 +16,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cluster.lab.dicom.objects import encoded, picture, scan
-from cluster.lab.harness import PROGRAMS, ROOT, DevCluster, run, wait_for
+from cluster.lab.dicom.objects import changed, encoded, picture, scan, tiny_series
+from cluster.lab.dicom.sites import Archive
+from cluster.lab.harness import PROGRAMS, ROOT, DevCluster, free_port, run, wait_for
+from cluster.lab.pacs.gateway import Gateway
 
 RELEASE = "69a3c003"
 NODES = "scs-1 scs-2 scs-3 scs-4 mo-1 mu-1 witness-1 mcs-2 web-1 gateway-1 kce-1 mcs-1 mo-2 mu-2"
@@ -187,3 +189,51 @@ def test_a_released_cluster_is_upgraded_under_load_and_can_return_until_the_swit
     assert cluster.sfmedir(*reading)[-1]["files"] == len(people.originals)
     figures = {"files": len(people.originals), "calls": people.calls, "slowest": people.slowest}
     print(json.dumps(figures | {"failed": len(people.outages), "outages": people.outages}))
+
+
+@pytest.mark.timeout(2 * 3600)
+def test_corrections_and_removals_of_the_release_stay_in_force(lab, released):
+    options = ("--slaves", 3, "--masters", 1, "--wait", 300)
+    cluster = lab.enter_context(DevCluster(released, lab.folder(), *options))
+
+    def upload(*objects):
+        folder = lab.folder()
+        for number, one in enumerate(objects):
+            (folder / f"{number}.dcm").write_bytes(encoded(one))
+        return cluster.attempt("upload", folder)[1][-1]
+
+    def recoded(one):
+        return changed(one, RetrieveAETitle="PACS")
+
+    def expect_in_force(number):
+        assert upload(recoded(right))["already_stored"] == 1
+        assert upload(recoded(wrong))["dropped_by_reason"] == {"InstanceReplaced": 1}
+        unseen = changed(series[0], SOPInstanceUID=f"2.25.{number}")
+        assert Archive(lab, gateway).send([series[0], unseen]) == [0, 0]
+        assert gateway.drain(received=2)["dropped_by_reason"] == {"InstanceRemoved": 2}
+        gateway.pacs_port = free_port()
+
+    series = tiny_series(2)
+    upload(wrong := scan(Laterality="L"), plain := scan(PatientWeight=7), *series)
+    upload(right := changed(wrong, Laterality="R"))
+    cluster.command("rm", series[0].StudyInstanceUID)
+    cluster.dev("down")
+    cluster.programs = PROGRAMS
+    cluster.up()
+    gateway = Gateway(cluster)
+    assert upload(changed(plain, PatientWeight=70))["stored"] == 1
+    expect_in_force(1)
+
+    cluster.command("admin", "upgrade")
+    wait_for("the tombstones", lambda: tombstones(cluster) == 4)
+    (cluster.folder / "config/mcs.add.toml").write_text("undo_days = 0\n")
+    cluster.dev("down")
+    cluster.up(check=False)
+    wait_for("the expiry", lambda: cluster.attempt("ls", "--removed")[1][-1].get("files", 0) == 0)
+    expect_in_force(2)
+    assert upload(plain)["dropped_by_reason"] == {"InstanceReplaced": 1}
+
+
+def tombstones(cluster):
+    """The number of rows of the type 3."""
+    return sum("typed_keys" in line and "X'0300000003'" in line for line in state(cluster, "mcs-1"))

@@ -18,10 +18,17 @@ package protocol UploadTarget: Sendable {
 package struct ImageOwnerTarget: UploadTarget {
   private let owner: Remote
   private let collection: String
+  private let bringsBack: Bool
+  private let start = Instant.now
+  /// When this upload has begun by the owner's clock, as the first check has shown.
+  private let began = Locked<Timestamp?>(nil)
 
   /// Creates a target that uploads files to the owner's daemon, and puts new series into
   /// `collection`. If that is empty, rules in the daemon's configuration choose the collection.
-  package init(_ owner: Remote, collection: String = "") {
+  ///
+  /// - Parameter bringsBack: whether to store also versions that a correction has replaced.
+  package init(_ owner: Remote, collection: String = "", bringsBack: Bool = false) {
+    self.bringsBack = bringsBack
     self.owner = owner
     self.collection = collection
   }
@@ -35,6 +42,8 @@ package struct ImageOwnerTarget: UploadTarget {
         throw RPCError(.internalError, "expected \(part.count) results, got \(reply.files.count)")
       }
       files += reply.files
+      let time = Timestamp(nonzero: reply.timeMilliseconds).map { $0 - (.now - start) }
+      began.withLock { $0 = $0 ?? time }
     }
     return files
   }
@@ -65,7 +74,8 @@ package struct ImageOwnerTarget: UploadTarget {
     let reader = try FileReader(item.path)
     let header = StoreHeader(
       fileName: item.name, fileBytes: item.sizeBytes, labels: item.labels, collection: collection,
-      command: owner.cluster.command.bytes, namesFormerPatient: item.namesFormerPatient)
+      command: owner.cluster.command.bytes, namesFormerPatient: item.namesFormerPatient,
+      bringsBack: bringsBack, beganAtMilliseconds: began.withLock { $0?.milliseconds ?? 0 })
     var remaining = item.sizeBytes
     try await client.send(index, header) { limit in
       try Task.checkCancellation()

@@ -17,6 +17,9 @@ struct UploadCommand: ClusterCommand {
       them, and answers for each file. On a patient's CD, which has a DICOMDIR, the viewer and the \
       copies for browsers are left out.
 
+      A corrected DICOM file replaces the stored one. A version that was replaced before is \
+      skipped, and so is an erased file.
+
       Searches find a picture at once. They rank it better after the owner's daemon has embedded \
       it in the background; --wait waits for that.
 
@@ -28,10 +31,10 @@ struct UploadCommand: ClusterCommand {
       patient_id, sealed_bytes, shadow_bytes, remarks (nearly_constant), duplicate_of, remark, \
       error, advice, code, reason; then one {"type":"summary"} with files, stored, already_stored, \
       duplicates, without_picture, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, \
-      seconds, patients, studies, series, command_id.
+      seconds, patients, studies, series, command_id, dropped_by_reason.
 
-      Exit codes: 0 all pictures are stored; 1 some files failed, are damaged or were not tried; \
-      65 no file is a picture.
+      Exit codes: 0 all pictures are stored; 1 some files failed, are damaged, were not tried, or \
+      stay out as erased, removed or replaced; 65 no file is a picture, or all stay out.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -56,6 +59,8 @@ struct UploadCommand: ClusterCommand {
 
   @Flag(help: "Return only when the owner has embedded all files of the site.") var wait = false
 
+  @Flag(help: "Store DICOM files even if a correction has replaced them.") var bringBack = false
+
   func validate() throws {
     guard !paths.isEmpty else { throw ValidationError("give at least one file or folder") }
     try (1...64).check(parallel, of: "--parallel")
@@ -75,7 +80,7 @@ struct UploadCommand: ClusterCommand {
     let progress = ProgressReporter(output: output)
     progress.start()
     let uploader = Uploader(
-      target: ImageOwnerTarget(owner, collection: collection ?? ""),
+      target: ImageOwnerTarget(owner, collection: collection ?? "", bringsBack: bringBack),
       concurrency: parallel, progress: { progress.update($0) })
     var items = collector.items
     for index in items.indices { items[index].labels = labels }
@@ -106,7 +111,8 @@ struct UploadCommand: ClusterCommand {
         advice: "supported are \(ImageFormat.list) files; --json says why each file was skipped")
     }
     if wait { try await EmbeddingWait(owner: owner, output: output).run() }
-    return report.allStored ? .success : report.onlyFailure?.status ?? .someFailed
+    return report.allStored && !report.hasOverruled
+      ? .success : report.onlyFailure?.status ?? .someFailed
   }
 
   /// The stored files of each series that has a file which was not sent, and so has no labels yet.

@@ -15,6 +15,9 @@ struct UploadReport {
   private(set) var notTried = 0
   /// Files that the owner has left out on purpose. They count as skipped.
   private(set) var dropped = 0
+  private var drops = DropCounts()
+  /// Whether an erasure, a removal or a correction has kept a file out.
+  private(set) var hasOverruled = false
   /// Files that were stored with damage.
   private var damaged = 0
   /// The pictures among `notImages` that lie beside a DICOMDIR.
@@ -53,7 +56,10 @@ struct UploadReport {
         if reply.damageNote != nil { damaged += 1 }
       }
       switch outcome.result {
-      case .stored(let reply) where !reply.dropped.isEmpty: dropped += 1
+      case .stored(let reply) where !reply.dropped.isEmpty:
+        dropped += 1
+        drops.add(reply)
+        hasOverruled = hasOverruled || reply.isOverruled
       // The file was stored by an earlier attempt whose reply was lost, or by someone else in the
       // meantime.
       case .stored(let reply) where reply.existed: alreadyStored += 1
@@ -137,6 +143,7 @@ struct UploadReport {
     case .stored(let reply) where !reply.dropped.isEmpty:
       line["status"] = "skipped"
       line["remark"] = .string(reply.dropped)
+      if !reply.droppedReason.isEmpty { line["reason"] = .string(reply.droppedReason) }
     case .stored(let reply):
       line["status"] = reply.existed ? "already_stored" : "stored"
       CaseLine.add(ids: reply.subjectIDs, to: &line)
@@ -191,6 +198,9 @@ struct UploadReport {
     if folders > 0 { output.remark("\(Units.count(folders, "subfolder")) skipped") }
     output.print(summary)
     if counts.files > 0 { output.print("stored as \(counts.text)") }
+    if drops.has(.instanceReplaced) {
+      output.remark("to make a replaced version the present one again, add --bring-back")
+    }
     if notTried > 0 {
       output.print("run the command again to upload the rest; stored files are not sent again")
     }
@@ -207,6 +217,7 @@ struct UploadReport {
       "bytes": JSONValue(bytes),
       "sealed_bytes": JSONValue(sealedBytes), "shadow_bytes": JSONValue(shadowBytes),
       "seconds": JSONValue(seconds), "command_id": .string(command.description),
+      "dropped_by_reason": drops.json,
     ]
     counts.add(to: &line)
     return line
@@ -217,7 +228,7 @@ struct UploadReport {
     if damaged > 0 { parts.append("\(damaged) of them damaged") }
     if alreadyStored > 0 { parts.append("\(alreadyStored) already stored") }
     if duplicates > 0 { parts.append("\(duplicates) duplicates") }
-    if dropped > 0 { parts.append("\(dropped) skipped") }
+    if dropped > 0 { parts.append("\(dropped) skipped" + (drops.isEmpty ? "" : " (\(drops))")) }
     if notImages > 0 { parts.append("\(notImages) without a picture") }
     if !failures.isEmpty { parts.append("\(failures.count) failed") }
     if notTried > 0 { parts.append("\(notTried) not tried") }

@@ -24,11 +24,12 @@ struct PacsStatusCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin pacs status
 
-      JSON: a line {"type":"refused"} for each of the oldest 100 refused objects, and \
-      {"type":"waiting"} for each of the oldest 100 waiting ones, with number, calling_title, \
-      file_bytes, reason; then one {"type":"gateway"} with node, title, purpose, \
+      JSON: a line {"type":"refused"} for each of the oldest 100 refused objects, \
+      {"type":"waiting"} for each of the oldest 100 waiting ones, and {"type":"dropped"} for each \
+      of the latest 100 dropped ones, with number, calling_title, file_bytes, reason; then \
+      one {"type":"gateway"} with node, title, purpose, \
       associations, waiting, oldest_waiting_seconds, waiting_queries, refused, spool_bytes, \
-      quota_bytes, received, stored, answers, dropped, problems.
+      quota_bytes, received, stored, answers, dropped, dropped_by_reason, problems.
 
       Exit codes: 0; 1 there are problems or refused objects.
       """)
@@ -50,7 +51,7 @@ struct PacsStatusCommand: ClusterCommand {
           ? "off" : "for \(status.purpose), \(status.waitingQueries) waiting"),
       "since start  \(status.receivedObjects) received, \(status.storedObjects) stored, "
         + (status.droppedObjects > 0
-          ? "\(status.droppedObjects) dropped (erased, rejected or an answer), " : "")
+          ? "\(status.droppedObjects) dropped (\(DropCounts(status.droppedCounts))), " : "")
         + "\(status.answers) answered",
     ]
     for line in lines + status.problems.map({ "problem      \($0)" }) {
@@ -61,6 +62,7 @@ struct PacsStatusCommand: ClusterCommand {
       next: "'sfmedir admin pacs retry' or 'sfmedir admin pacs discard'", output)
     list(
       status.waiting, as: "waiting", next: "wait, or 'sfmedir admin pacs discard NUMBER'", output)
+    list(status.dropped.reversed(), as: "dropped", next: nil, output)
     output.emit([
       "type": "gateway", "node": .string(status.node), "title": .string(status.title),
       "purpose": .string(status.purpose), "associations": JSONValue(status.associations),
@@ -71,15 +73,16 @@ struct PacsStatusCommand: ClusterCommand {
       "quota_bytes": JSONValue(status.quotaBytes), "received": JSONValue(status.receivedObjects),
       "stored": JSONValue(status.storedObjects), "answers": JSONValue(status.answers),
       "dropped": JSONValue(status.droppedObjects), "problems": JSONValue(status.problems),
+      "dropped_by_reason": DropCounts(status.droppedCounts).json,
     ])
     return status.problems.isEmpty && status.refused.isEmpty ? .success : .someFailed
   }
 
-  private func list(_ objects: [SpooledObject], as state: String, next: String, _ output: Output) {
+  private func list(_ objects: [SpooledObject], as state: String, next: String?, _ output: Output) {
     var table = Table([.init(state), .init("from"), .init("size", .right), .init("reason")])
     for (index, object) in objects.enumerated() {
       // A healthy backlog needs no long list.
-      if index < 10 || !object.reason.isEmpty {
+      if index < 10 || !object.reason.isEmpty && next != nil {
         table.add([
           "\(object.number)", object.callingTitle, Units.bytes(object.fileBytes), object.reason,
         ])
@@ -89,7 +92,7 @@ struct PacsStatusCommand: ClusterCommand {
     guard !objects.isEmpty else { return }
     output.print()
     output.print(table)
-    output.print("next: \(next)")
+    if let next { output.print("next: \(next)") }
   }
 }
 
@@ -160,15 +163,16 @@ struct PacsSyncCommand: ClusterCommand {
     abstract: "Fetch the instances that a PACS has and SFMedIR lacks.",
     discussion: """
       Asks the PACS for each study date. Fetched instances go through the gateway's spool. Files \
-      that were removed here come back if the PACS still has them. Erased ones are counted, and \
-      stay out. Nothing is ever deleted.
+      that were removed or erased here are counted, and stay out. So do further instances of a \
+      removed study or series. Nothing is ever deleted.
 
       EXAMPLE
         sfmedir admin pacs sync --since 2026-03-01
 
       JSON: a line {"type":"study"} for each study that differs with study_uid, study_date, \
-      in_pacs, missing, fetched, erased, problem, and with --compare not_in_pacs (file ids); then \
-      one {"type":"summary"} with in_pacs, missing, fetched, erased, and with --compare not_in_pacs.
+      in_pacs, missing, fetched, erased, removed, problem, and with --compare not_in_pacs (file \
+      ids); then one {"type":"summary"} with in_pacs, missing, fetched, erased, removed, and with \
+      --compare not_in_pacs.
 
       Exit codes: 0; 1 differences remain, or the PACS has cut a list.
       """)
@@ -186,6 +190,7 @@ struct PacsSyncCommand: ClusterCommand {
     var missing = 0
     var fetched = 0
     var erased = 0
+    var removed = 0
     var problem = ""
     var isCut = false
     var notInPacs: [String] = []
@@ -195,6 +200,7 @@ struct PacsSyncCommand: ClusterCommand {
       missing += Int(part.missing)
       fetched += Int(part.fetched)
       erased += Int(part.erased)
+      removed += Int(part.removed)
       isCut = isCut || part.isCut
       if !part.problem.isEmpty { problem = part.problem }
     }
@@ -249,7 +255,9 @@ struct PacsSyncCommand: ClusterCommand {
       }
       total.notInPacs += unseen.values.map(\.id)
       for (uid, study) in studies.sorted(by: { $0.key < $1.key })
-      where study.missing > 0 || study.erased > 0 || study.isCut || !study.notInPacs.isEmpty {
+      where study.missing > 0 || study.erased + study.removed > 0 || study.isCut
+        || !study.notInPacs.isEmpty
+      {
         var line: JSONObject = [
           "type": "study", "study_uid": .string(uid), "study_date": .string(date),
           "problem": .string(study.problem),
@@ -286,10 +294,12 @@ struct PacsSyncCommand: ClusterCommand {
     line["missing"] = JSONValue(found.missing)
     line["fetched"] = JSONValue(found.fetched)
     line["erased"] = JSONValue(found.erased)
+    line["removed"] = JSONValue(found.removed)
     output.emit(line)
     var text = "\(name): \(found.inPacs) in the PACS, \(found.missing) missing here, "
     text += compare ? "\(found.notInPacs.count) only here" : "\(found.fetched) fetched"
     if found.erased > 0 { text += ", \(found.erased) erased by officers" }
+    if found.removed > 0 { text += ", \(found.removed) removed here" }
     if found.isCut, found.inPacs == 0 { text = name }
     output.print(printable(found.problem.isEmpty ? text : "\(text); \(found.problem)"))
   }

@@ -3,6 +3,7 @@ import ImagePipeline
 import Keys
 import Messages
 import RPC
+import SiteRules
 
 /// A change in preparation: what was read from the leader, and the rows to write.
 ///
@@ -26,6 +27,8 @@ final class Draft {
   private(set) var found = FoundObjects()
   private var stored: [RowName: PlainRow] = [:]
   private var storedByToken: [[UInt8]: Set<RowName>] = [:]
+  /// The ids and tokens of typed rows that were looked up.
+  private(set) var typedNames: Set<[UInt8]> = []
   /// The rows that do not open. `stored` has harmless values in their place.
   private(set) var damaged: Set<RowName> = []
   /// The ids of visible files that have lost their shadows or their key. An upload of the same file
@@ -62,6 +65,7 @@ final class Draft {
     var parts = [Set(names), Set(typed), Set(surveyed)].map {
       Array($0.subtracting([[]])).parts(of: RowLimits.lookupNames)[...]
     }
+    typedNames.formUnion(typed)
     while !parts.allSatisfy(\.isEmpty) {
       let part = parts[0].popFirst() ?? []
       var request = LookupRequest(
@@ -132,6 +136,11 @@ final class Draft {
 
   /// Whether typed rows may be written. It is known after the first lookup.
   var keepsTypedRows: Bool { level >= ClusterLevel.ofTypedRows }
+
+  /// Returns the loaded rows of a type as they are stored.
+  func storedRows(of type: RowType) -> [PlainRow] {
+    stored.values.filter { $0.facts.type == type.number }
+  }
 
   /// Returns the loaded typed rows that will have this token after the commit, in order.
   func rows(withToken token: [UInt8]) -> [PlainRow] {

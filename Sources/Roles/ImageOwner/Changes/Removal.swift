@@ -32,7 +32,7 @@ struct Removal {
       resolutions = try await PersonCheck(draft: draft, purpose: .destruction)
         .confirm(resolutions, of: request.targets)
     }
-    return resolutions.map { resolution in
+    let outcomes = resolutions.map { resolution in
       TargetOutcome(resolution) { subjects, outcome in
         let files = try request.restores ? restore(subjects, &outcome) : remove(subjects)
         reached += files.map(\.file.fileID)
@@ -41,6 +41,9 @@ struct Removal {
         outcome.changed = !files.isEmpty || subjects.contains(where: isDone)
       }
     }
+    let targets = request.restores ? [] : resolutions.flatMap { (try? $0.get()) ?? [] }
+    try await TombstoneLedger(draft).record(of: targets)
+    return outcomes
   }
 
   private func isDone(_ subject: Subject) -> Bool {

@@ -53,6 +53,7 @@ struct UndoPlan {
         .map { $0.name.kind == .series ? $0.name.id : $0.facts.parent }
       series.formUnion(ids.compactMap { SeriesID($0) })
       call.context.audit(files: Array(plan.report.subjects))
+      try await TombstoneLedger(draft).record()
       try await committer.commit(draft)
       if !changes.isEmpty { reply.command = committer.command.id.bytes }
       return plan.report

@@ -33,9 +33,7 @@ struct Backfill: Sendable {
     workers.start(Worker(name, every: .seconds(2), priority: .utility)) {
       guard runsJobs() else { return .idle }
       do {
-        let probe = try Draft(at: owner, .background())
-        try await probe.load([], .samples, typed: [[UInt8](repeating: 0, count: mark.count)])
-        guard probe.keepsTypedRows else { return .after(.seconds(5)) }
+        guard try await owner.keepsTypedRows else { return .after(.seconds(5)) }
         try await pass(at: owner)
         passes += 1
         return .after(Self.pauses.delay(afterFailures: passes))
@@ -91,6 +89,18 @@ struct Backfill: Sendable {
         "rows not derived",
         metadata: ["job": "\(name)", "subject": "\(subjects[0].bytes.hex)", "error": "\(error)"])
       return 1
+    }
+  }
+}
+
+extension ImageOwner {
+  /// Whether the cluster's level allows typed rows. Each use asks the leader.
+  var keepsTypedRows: Bool {
+    get async throws {
+      let probe = try Draft(at: self, .background())
+      let name = [UInt8](repeating: 0, count: ObjectLimits.tokenBytes)
+      try await probe.load([], .samples, typed: [name])
+      return probe.keepsTypedRows
     }
   }
 }

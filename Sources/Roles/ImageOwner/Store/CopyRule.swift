@@ -1,9 +1,12 @@
 import Base
+import DicomWeb
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
-/// Decides between an arriving file and the stored copy of its instance (docs/design/studies.md).
+/// Decides about arriving files of one series. It reads what `VersionRule` and the tombstones need
+/// to know (docs/design/studies.md).
 struct CopyRule {
   enum Verdict {
     /// The stored copy stays, and the upload has succeeded.
@@ -11,11 +14,43 @@ struct CopyRule {
     case store(replacing: FileCopy?)
   }
 
-  let draft: Draft
+  private let draft: Draft
+  private let ledger: TombstoneLedger
+  private let sender: Sender
+  /// The series and the study that the files name.
+  private let place: Lineage
+
+  /// Reads the stored copies and the tombstones of the files, which the draft has looked up.
+  init(for files: [PreparedFile], from sender: Sender, in draft: Draft) async throws {
+    self.draft = draft
+    self.sender = sender
+    ledger = TombstoneLedger(draft)
+    place = draft.naming.lineage(of: files[0].labelledMetadata)
+    let unstored = files.filter {
+      !draft.found.copies($0.id.bytes).contains(where: draft.isVisible)
+    }
+    let instances = unstored.compactMap(\.instanceToken?.bytes)
+    let subjects = instances.isEmpty ? [] : place.removable
+    try await ledger.load(instances, in: subjects)
+    let known = unstored.map(\.instanceName).filter { !draft.found.copies($0).isEmpty }
+    let removed = try await ledger.findKeptCopies(of: known, in: subjects)
+    let compared = instances.compactMap(comparedCopy)
+    try await ledger.files.open(compared)
+    for copy in compared where copy.opened != nil && !ledger.files.has(copy) {
+      // The listing leaves out a file that was removed or restored since the lookup.
+      let again = try Draft(at: draft.owner, draft.context)
+      try await again.load([copy.object.id.bytes], .samples)
+      guard again.before(copy.object.row).version == draft.before(copy.object.row).version else {
+        throw RPCError(.rowChanged, "the copies of an instance have changed")
+      }
+      break
+    }
+    await ledger.addVersions(of: instances, from: removed)
+  }
 
   /// Decides whether to store the file or to keep the stored copy. Throws if the file is refused or
   /// dropped.
-  func verdict(on file: PreparedFile) throws -> Verdict {
+  func verdict(on file: PreparedFile) async throws -> Verdict {
     if let same = draft.found.copies(file.id.bytes).first(where: draft.isVisible) {
       return draft.lost.contains(file.id) ? .store(replacing: same) : .keep(same)
     }
@@ -25,87 +60,163 @@ struct CopyRule {
       throw RPCError(.instanceErased, "officers have erased this file")
     }
     if match.rejected { throw RPCError(.instanceRejected, "a rejection note names this instance") }
-    let copies = draft.found.copies(instance)
-    guard let stored = copies.first(where: draft.isVisible) else {
-      // A removed copy counts too. Otherwise a rejection note would make room for forged pixels.
-      if draft.context.hasRemovalBudget,
-        !copies.contains(where: { $0.file.fileID == file.id.bytes })
-      {
-        for removed in copies where try !supersedes(file, removed, isRemoved: true) {
-          throw RPCError(
-            .lossyCorrection, "a better copy of this instance is removed; restore that")
-        }
-      }
-      return .store(replacing: nil)
+    if let stored = draft.found.copies(instance).first(where: draft.isVisible) {
+      return try await verdict(on: file, beside: stored)
     }
-    return try supersedes(file, stored, isRemoved: false)
-      ? .store(replacing: stored) : .keep(stored)
+    // Another picture is not what a person has removed, so its sender must keep it.
+    let refusal = try await refusalBesideRemovedCopy(of: file)
+    if let refusal, refusal.reason == .instanceConflict { throw refusal }
+    let isKnown = ledger.tombstones(of: instance).contains { $0.version != nil }
+    try checkTombstones(of: file, as: isKnown ? try await read(file) : nil, present: nil)
+    for subject in place.removable.reversed() where !instance.isEmpty {
+      guard let time = ledger.removal(of: subject),
+        sender.isBound(byRemovalAt: time, now: Runtime.clock.wallTime())
+      else { continue }
+      throw removal(of: "its \(subject.level == .study ? "study" : "series") \(subject.bytes.hex)")
+    }
+    if let refusal { throw refusal }
+    return .store(replacing: nil)
   }
 
-  /// Whether a new copy of an instance takes the place of the stored one.
-  private func supersedes(_ file: PreparedFile, _ stored: FileCopy, isRemoved: Bool) throws -> Bool
-  {
+  /// Compares a file of a gateway or of the web with the last removed copy of its instance.
+  /// Otherwise a rejection note would make room for forged pixels.
+  private func refusalBesideRemovedCopy(of file: PreparedFile) async throws -> RPCError? {
+    guard let removed = comparedCopy(of: file.instanceToken?.bytes ?? []),
+      removed.file.fileID != file.id.bytes, ledger.files.has(removed)
+    else { return nil }
+    let new = try await read(file)
+    let old = try await ledger.files.read(removed, withTrailer: new.hasTrailer)
+    do {
+      guard try await relation(of: file, new, to: removed, old) == .lesser else { return nil }
+      return RPCError(.lossyCorrection, "a better copy of this instance is removed; restore that")
+    } catch let refusal as RPCError where refusal.code == .invalidArgument {
+      return refusal
+    }
+  }
+
+  /// Drafts the tombstones for storing these files. The commit then fails if a removal comes first.
+  func admit(_ files: [PreparedFile]) async throws {
+    try await ledger.record(arriving: (files, place))
+    if draft.keepsTypedRows, files.contains(where: { $0.instanceToken != nil }) {
+      ledger.depend(on: place)
+    } else if draft.before(.series(place.series)).version == 0 {
+      // There will be no tombstone, but the row of a series stays as long as its removed copies.
+      draft.assumeAbsent([.series(place.series)])
+    }
+  }
+
+  private func verdict(on file: PreparedFile, beside stored: FileCopy) async throws -> Verdict {
+    let name = "the file \(stored.file.fileID.hex)"
     // Refuse if the stored copy cannot be read. Otherwise any copy could replace the original while
     // its slaves are unreachable.
-    guard stored.file.sealed != nil || isRemoved else {
+    guard stored.file.sealed != nil else {
       throw RPCError(
         .notEnoughShadows,
-        "the file \(stored.file.fileID.hex) has the same instance UID, and cannot be read now;"
-          + " try again, or remove it if it is lost")
+        "\(name) has the same instance UID, and cannot be read now; try again, or remove it if it"
+          + " is lost")
     }
+    let new = try await read(file)
     // A copy that cannot be opened is of no use, and its removal can be undone.
-    guard let old = stored.opened?.identity, let before = old.metadata else { return true }
-    guard before.dicom?.instanceUid == file.metadata.dicom?.instanceUid else {
+    guard stored.opened?.identity?.metadata != nil else {
+      try checkTombstones(of: file, as: new, present: VersionDigest())
+      return .store(replacing: stored)
+    }
+    let old = try await ledger.files.read(stored, withTrailer: new.hasTrailer)
+    let present = old.version(key: draft.naming.versionKey)
+    let found: VersionRule.Relation
+    do { found = try await relation(of: file, new, to: stored, old) } catch {
+      // A replaced version is dropped also in an encoding that would be refused.
+      if RPCError(answering: error).reason == .lossyCorrection {
+        try checkTombstones(of: file, as: new, present: present)
+      }
+      throw error
+    }
+    if found == .same || found == .lesser { return .keep(stored) }
+    try checkTombstones(of: file, as: new, present: present)
+    guard found == .newer || sender.bringsBack && !file.identity.lossy else {
+      throw RPCError(.instanceReplaced, "its attributes show that \(name) is a newer version")
+    }
+    return .store(replacing: stored)
+  }
+
+  /// Returns the stored copy with which a new file of this instance is compared, if there is one.
+  private func comparedCopy(of instance: [UInt8]) -> FileCopy? {
+    let copies = draft.found.copies(instance)
+    return copies.first(where: draft.isVisible)
+      ?? (draft.context.hasRemovalBudget ? copies.last : nil)
+  }
+
+  private func read(_ file: PreparedFile) async throws -> VersionRule.Copy {
+    VersionRule.Copy(
+      file.identity, InstanceContent(try await file.original().attributes().explicit))
+  }
+
+  private func checkTombstones(
+    of file: PreparedFile, as copy: VersionRule.Copy?, present: VersionDigest?
+  ) throws {
+    guard
+      let tombstone = sender.obstacle(
+        among: ledger.tombstones(of: file.instanceName), to: file.id,
+        of: copy?.version(key: draft.naming.versionKey), present: present,
+        now: Runtime.clock.wallTime())
+    else { return }
+    let name = "the file \(tombstone.fileID.hex)"
+    guard tombstone.departure == .replaced else { throw removal(of: name) }
+    throw RPCError(.instanceReplaced, "a correction has replaced this version, \(name)")
+  }
+
+  private func removal(of name: String) -> RPCError {
+    let time = draft.context.isFromGateway ? "" : " after this upload had begun"
+    return RPCError(.instanceRemoved, "a person has removed \(name)\(time)")
+  }
+
+  /// Relates a file to a stored copy of its instance. Throws if the file must be refused.
+  private func relation(
+    of file: PreparedFile, _ new: VersionRule.Copy, to stored: FileCopy, _ old: VersionRule.Copy
+  ) async throws -> VersionRule.Relation {
+    guard old.identity.metadata?.dicom?.instanceUid == file.metadata.dicom?.instanceUid else {
       throw RPCError(.internalError, "the master has listed another instance")
     }
-    let new = file.identity
-    let isCorrected = new.subjectDigest != old.subjectDigest
-    if new.contentDigest == old.contentDigest { return isCorrected || isRemoved }
-    let isShorter = file.metadata.fileBytes < before.fileBytes
-    let isLesser = (new.lossy && !old.lossy) || (new.isDamaged && (!old.isDamaged || isShorter))
-    let isWorse = isLesser || (!file.metadata.noCase.isEmpty && before.noCase.isEmpty)
-    let name = "the \(isRemoved ? "removed " : "")file \(stored.file.fileID.hex)"
+    var pictures: VersionRule.Pictures?
+    if VersionRule.needsPictures(new.identity, old.identity) {
+      let shape = file.metadata
+      pictures = try await file.original().pictures(
+        comparedWith: ledger.files.content(of: stored), frames: shape.frames,
+        side: max(shape.width, shape.height), isRescaled: new.content.isRescaled(from: old.content),
+        by: draft.owner.readers, for: draft.context.caller)
+    }
+    do throws(VersionRule.Refusal) {
+      return try VersionRule.relation(of: new, to: old, pictures: pictures)
+    } catch {
+      throw Self.refusal(error, by: stored.file.fileID, isRemoved: !draft.isVisible(stored))
+    }
+  }
+
+  private static func refusal(_ cause: VersionRule.Refusal, by file: [UInt8], isRemoved: Bool)
+    -> RPCError
+  {
+    let name = "the \(isRemoved ? "removed " : "")file \(file.hex)"
     let advice = isRemoved ? "store it with 'sfmedir upload'" : "remove that file first"
-    if let difference = new.conflict(with: old, isLesser: isLesser) {
-      throw RPCError(
+    return switch cause {
+    case .conflict(let difference):
+      RPCError(
         .instanceConflict,
         "\(name) has the same instance UID, but \(difference); correct the UID, or \(advice)")
+    case .lossyCorrection:
+      RPCError(
+        .lossyCorrection,
+        "this lossy or damaged copy changes the description of \(name); send a lossless copy, or"
+          + " \(advice)")
+    case .divergence:
+      RPCError(
+        .lossyCorrection,
+        "this copy adds attributes to \(name), but lacks private ones of it; send a complete copy,"
+          + " or \(advice)")
     }
-    guard isWorse, isCorrected else { return !isWorse }
-    // Either choice would lose something, so a person must decide.
-    throw RPCError(
-      .lossyCorrection,
-      "this lossy or damaged copy changes the description of \(name); send a lossless copy, or"
-        + " \(advice)")
   }
 }
 
-extension FileIdentity {
-  fileprivate var isDamaged: Bool { metadata?.damage != "" }
-
-  /// Returns why a copy with other content may be another instance. Returns nil for a better or a
-  /// worse copy of the same picture, and for a new version of a document.
-  fileprivate func conflict(with old: FileIdentity, isLesser: Bool) -> String? {
-    let before = old.metadata?.dicom ?? DicomAttributes()
-    let after = metadata?.dicom ?? DicomAttributes()
-    func differs(_ value: KeyPath<DicomAttributes, String>) -> Bool {
-      // A damaged copy may have lost the value.
-      let values = [before[keyPath: value], after[keyPath: value]]
-      return values[0] != values[1] && !((isDamaged || old.isDamaged) && values.contains(""))
-    }
-    if differs(\.studyUid) { return "other content in another study" }
-    if differs(\.classUid) { return "another class" }
-    if differs(\.seriesUid) { return "other content in another series" }
-    if !lossy, !old.lossy, metadata?.width == 0, old.metadata?.width == 0 { return nil }
-    // A lesser copy never replaces the stored one.
-    if differs(\.patientID), !isLesser { return "other pixels and another patient" }
-    if isDamaged || old.isDamaged { return nil }
-    let shapes = [self, old].map { identity in
-      identity.metadata.map {
-        [$0.width, $0.height, $0.frames, $0.dicom?.instanceNumber]
-      }
-    }
-    let isInPlace = metadata?.filePlace.position == old.metadata?.filePlace.position
-    return shapes[0] == shapes[1] && isInPlace && lossy != old.lossy ? nil : "other pixels"
-  }
+extension PreparedFile {
+  /// The token of the file's instance, or its id if it has none.
+  fileprivate var instanceName: [UInt8] { instanceToken?.bytes ?? id.bytes }
 }

@@ -2,19 +2,23 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// Stores files of one kind as an object, in one commit with all rows that they change.
 struct ObjectUpload {
   private let committer: Committer
   /// Whether the files are probably not stored yet.
   private let expectsNew: Bool
+  /// When the upload has begun, by this daemon's clock.
+  private let began: Timestamp
   private var owner: ImageOwner { committer.owner }
 
   /// The error of an attempt whose rows do not fit into one commit.
   private struct TooManyRows: Error {}
 
-  init(_ committer: Committer, expectsNew: Bool) {
+  init(_ committer: Committer, expectsNew: Bool, began: Timestamp) {
     self.committer = committer
+    self.began = began
     self.expectsNew = expectsNew
   }
 
@@ -56,7 +60,7 @@ struct ObjectUpload {
     } catch let spent as RPCError where spent.reason == .tooManyRemovals && refusal == nil {
       return await store(distinct: files, refusal: spent)
     } catch {
-      var replies = files.map { $0.slot.reply(error) }
+      var replies = files.map { $0.reply(error) }
       replies[0].removedIDs = rejected.map(\.bytes)
       return replies
     }
@@ -71,19 +75,20 @@ struct ObjectUpload {
   ) async throws -> [StoreReply] {
     var placement = SeriesPlacement(of: files[0], in: draft)
     try await placement.load(files.map(\.file), expectsNew: expectsNew && sealed == nil)
+    let rule = try await copyRule(for: files, in: draft)
     var replies: [StoreReply] = []
     var present: [(arrival: Arrival, copy: FileCopy)] = []
     var new: [Arrival] = []
     for arrival in files {
       do {
-        switch try CopyRule(draft: draft).verdict(on: arrival.file) {
+        switch try await rule.verdict(on: arrival.file) {
         case .keep(let copy): present.append((arrival, copy))
         case .store(let replaced):
           if replaced != nil, let refusal { throw refusal }
           placement.replaced[arrival.file.id] = replaced
           new.append(arrival)
         }
-      } catch { replies.append(arrival.slot.reply(error)) }
+      } catch { replies.append(arrival.reply(error)) }
     }
     if !new.isEmpty { try await placement.placeSeries() }
     try await placement.label(new.map(\.file), present.map(\.copy))
@@ -105,6 +110,7 @@ struct ObjectUpload {
       return replies
     }
     placement.derive(from: new.map(\.file))
+    try await rule.admit(new.map(\.file))
     guard files.count == 1 || committer.fitsObject(draft) else { throw TooManyRows() }
     let object = try await seal(new.map(\.file), reusing: sealed)
     sealed = object
@@ -117,6 +123,13 @@ struct ObjectUpload {
     let collection = draft[RowName(.object, object.record.objectID)].facts.collection
     committer.context.audit(detail: "in \(collection.isEmpty ? "default" : collection)")
     return replies + answers(for: new, in: object, placement, shadowBytes, objection ?? "")
+  }
+
+  private func copyRule(for files: [Arrival], in draft: Draft) async throws -> CopyRule {
+    let sender = Sender(
+      isGateway: draft.context.isFromGateway, began: began,
+      bringsBack: files.allSatisfy(\.slot.header.bringsBack))
+    return try await CopyRule(for: files.map(\.file), from: sender, in: draft)
   }
 
   private func seal(_ files: [PreparedFile], reusing earlier: SealedObject?) async throws
@@ -164,7 +177,7 @@ struct ObjectUpload {
     let trial = try Draft(at: owner, committer.context)
     let placement = SeriesPlacement(of: arrival, in: trial)
     try await placement.load([note])
-    if case .store(nil) = try CopyRule(draft: trial).verdict(on: note) {
+    if case .store(nil) = try await copyRule(for: [arrival], in: trial).verdict(on: note) {
       try await placement.placeSeries()
     }
     return try await committer.attempting { draft in
@@ -173,6 +186,7 @@ struct ObjectUpload {
       let files = Set(note.rejectedInstances).flatMap(draft.found.copies)
         .filter { $0.object.view?.lineage.study == study && draft.isVisible($0) }
       draft.set(files, removed: true)
+      try await TombstoneLedger(draft).record(.rejected)
       try await committer.commit(draft)
       return files.compactMap { FileID($0.file.fileID) }
     }

@@ -61,9 +61,12 @@ struct SeriesPlacement {
     names += [named.series.bytes, named.study.bytes]
     // Consent matters only for files that may be shared, and a patient may have many studies.
     if mayBeShared { names += consents.map(\.bytes) }
+    let instances = files.compactMap(\.instanceToken?.bytes)
+    let tombstones = TombstoneLedger.names(
+      of: instances, in: instances.isEmpty ? [] : named.removable)
     let (typed, surveyed) = person.names(for: named.study)
     try await draft.load(
-      names, .descriptions, study: named.study, typed: typed,
+      names, .descriptions, study: named.study, typed: typed + tombstones,
       surveyed: surveyed + consents.map(\.bytes))
     try await draft.findLost(
       among: files.map(\.id).filter {

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Enrollment
 import ImagePipeline
 import Messages
@@ -12,10 +13,14 @@ final class StoreAnswers: Sendable {
   }
 
   private let call: StoreStream.Call
+  private let audit: (any AuditTrail)?
   private let turn = AdmissionGate(name: "answers", places: 1, bytes: 1, queueLimit: 256)
   private let archives = Locked<[UInt32: Archive]>([:])
 
-  init(_ call: StoreStream.Call) { self.call = call }
+  init(_ call: StoreStream.Call, audit: (any AuditTrail)?) {
+    self.call = call
+    self.audit = audit
+  }
 
   /// Holds back the answer for an archive until one more of its files is answered.
   func expectFile(in archive: UInt32) {
@@ -25,17 +30,41 @@ final class StoreAnswers: Sendable {
   func send(_ replies: [StoreReply]) async throws {
     let pass = try await turn.enter()
     defer { pass.leave() }
+    let kept = replies.filter { $0.obstacle == nil }
     // All replies share one entry of the audit.
-    let notes = replies.compactMap { reply -> String? in
-      if let failure = reply.failure { return "refused: \(failure.reasonName)" }
-      if !reply.dropped.isEmpty { return "dropped: \(reply.dropped)" }
+    let notes = kept.compactMap { reply -> String? in
+      if !reply.dropped.isEmpty { return "skipped: \(reply.dropped)" }
       return reply.existed
         ? "was stored already" : reply.removedIDs.isEmpty ? nil : "removes other files"
     }
     call.context.audit(
-      files: replies.flatMap { [$0.fileID] + $0.removedIDs }.filter { !$0.isEmpty },
+      files: (kept.map(\.fileID) + replies.flatMap(\.removedIDs)).filter { !$0.isEmpty },
       detail: Set(notes).sorted().joined(separator: "; "))
-    for reply in replies.flatMap(due) { try await call.send(reply) }
+    await record(replies.filter { $0.obstacle != nil })
+    for var reply in replies.flatMap(due) {
+      // Clients take an id for the sign of a stored file.
+      if reply.obstacle != nil { reply.fileID = [] }
+      try await call.send(reply)
+    }
+  }
+
+  /// Gives the files that were not kept entries of their own, so that none appears as stored.
+  private func record(_ replies: [StoreReply]) async {
+    let context = call.context
+    let groups = Dictionary(grouping: replies) {
+      [$0.failure == nil ? "dropped" : "refused", $0.obstacle ?? ""]
+    }
+    for (names, group) in groups {
+      let count = SubjectLevel.file.text(count: group.count)
+      var event = AuditEvent(
+        action: "\(names[0]) files", person: context.person?.uri ?? "",
+        files: group.map(\.fileID).filter { !$0.isEmpty },
+        detail: ["\(count): \(names[1])", context.purpose].compactMap { $0 }.joined(separator: "; ")
+      )
+      event.outcome = group[0].failure?.error.code ?? .failedPrecondition
+      // The audit reports and counts the entries that it cannot write.
+      try? await audit?.record(event)
+    }
   }
 
   private func due(with reply: StoreReply) -> [StoreReply] {
@@ -69,14 +98,32 @@ struct FileSlot: Sendable {
   /// because a PACS would keep such a file in its queue for ever.
   func reply(_ error: any Error) -> StoreReply {
     let refusal = RPCError(answering: error)
-    let isDropped = [.ownAnswer, .instanceRejected, .instanceErased].contains(refusal.reason)
+    let isDropped = refusal.reason.map(Reason.ofDrops.contains) == true
+    let failure = ItemFailure(error)
+    guard isDropped else { return reply { $0.failure = failure } }
     return reply {
-      if isDropped { $0.dropped = refusal.message } else { $0.failure = ItemFailure(error) }
+      $0.dropped = refusal.message
+      $0.droppedReason = failure.reasonName
     }
   }
 }
 
+extension Arrival {
+  /// Returns the answer for a refused or dropped file, with its id for the audit.
+  func reply(_ error: any Error) -> StoreReply {
+    var reply = slot.reply(error)
+    reply.fileID = file.id.bytes
+    return reply
+  }
+}
+
 extension StoreReply {
+  /// The name of the reason or the status for which the file was refused or dropped, or nil.
+  fileprivate var obstacle: String? {
+    guard let failure else { return droppedReason.isEmpty ? nil : droppedReason }
+    return failure.reasonName.isEmpty ? "\(failure.error.code)" : failure.reasonName
+  }
+
   /// Sets the ids of the file and its place, and whether the draft withholds its patient.
   mutating func identify(_ file: FileID, in lineage: Lineage, _ draft: Draft) {
     withheld = draft.isWithheld(lineage.study)

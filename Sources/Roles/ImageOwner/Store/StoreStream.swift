@@ -19,6 +19,8 @@ struct StoreStream: Sendable {
   private let call: Call
   private let committer: Committer
   private let answers: StoreAnswers
+  /// When the upload has begun. It may have begun before this call.
+  private let began: Timestamp
   private let waiting = Locked(WaitingFiles())
   private let turns = SeriesTurns()
   /// Whether no file of this stream was stored already. A sender who repeats one file usually
@@ -28,11 +30,13 @@ struct StoreStream: Sendable {
   private static let tasksAtOnce = 6
 
   static func answer(_ call: Call, at owner: ImageOwner) async throws {
+    let now = Runtime.clock.wallTime()
     guard let first = try await nextHeader(of: call) else { return }
     let stream = StoreStream(
       owner: owner, call: call,
       committer: Committer(.store, id: CommandID(first.command), at: owner, call.context),
-      answers: StoreAnswers(call))
+      answers: StoreAnswers(call, audit: owner.audit),
+      began: owner.uploadStarts.start(of: first, arrivingAt: now))
     try await computeStream { try await stream.run(from: first) }
   }
 
@@ -46,6 +50,9 @@ struct StoreStream: Sendable {
     }
     guard !header.namesFormerPatient || !call.context.hasRemovalBudget else {
       throw RPCError(.permissionDenied, "only an import may add a file of a former patient")
+    }
+    guard !header.bringsBack || !call.context.hasRemovalBudget else {
+      throw RPCError(.permissionDenied, "only 'sfmedir upload' may bring a replaced version back")
     }
     guard header.fileBytes <= StripeCipher.maximumFileBytes else {
       throw PipelineError.fileTooLarge(
@@ -213,7 +220,8 @@ struct StoreStream: Sendable {
         if number >= Self.tasksAtOnce { try await tasks.next() }
         tasks.addTask {
           for group in groups {
-            let upload = ObjectUpload(committer, expectsNew: expectsNew.withLock { $0 })
+            let upload = ObjectUpload(
+              committer, expectsNew: expectsNew.withLock { $0 }, began: began)
             let replies = try await turns.run(series) { await upload.store(group) }
             if replies.contains(where: \.existed) { expectsNew.withLock { $0 = false } }
             for arrival in group { arrival.memory.leave() }

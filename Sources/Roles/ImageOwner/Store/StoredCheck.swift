@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// Tells senders which files are stored and intact.
 struct StoredCheck {
@@ -31,7 +32,7 @@ struct StoredCheck {
       }
       return reply
     }
-    return CheckFilesReply(files: replies)
+    return CheckFilesReply(files: replies, timeMilliseconds: Runtime.clock.wallMilliseconds())
   }
 
   /// Answers `CheckInstances`. An instance is intact only if its description opens from the
@@ -40,19 +41,44 @@ struct StoredCheck {
     guard request.instanceUids.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) instances")
     }
-    if request.instanceUids.isEmpty {
+    if request.instanceUids.isEmpty, request.studyUid.isEmpty {
       let state = try await owner.ask(MasterCloudMethods.clusterStatus, Empty(), context)
       return CheckInstancesReply(bucketLagMilliseconds: state.bucketLagMilliseconds)
     }
     let tokens = request.instanceUids.map { draft.naming.token(.instance, $0) }
-    try await draft.load(tokens, .descriptions)
+    let wholes = wholes(in: request)
+    try await draft.load(
+      tokens + wholes.map(\.bytes), .descriptions,
+      typed: TombstoneLedger.names(of: tokens, in: wholes))
+    let ledger = TombstoneLedger(draft)
+    try await ledger.load(tokens, in: wholes)
+    let unexplained = tokens.filter { token in
+      let copies = draft.found.copies(token)
+      let known = ledger.written(of: token).map(\.fileID)
+      return !copies.contains(where: draft.isVisible)
+        && copies.contains { !known.contains($0.file.fileID) }
+    }
+    try await ledger.findKeptCopies(of: unexplained, in: wholes)
+    let isRemoved = wholes.contains { ledger.removal(of: $0) != nil }
     let states = zip(request.instanceUids, tokens).map { uid, token in
-      let copy = draft.found.copies(token).first(where: draft.isVisible)
-      guard let metadata = copy?.opened?.metadata, let dicom = metadata.dicom,
+      guard let copy = draft.found.copies(token).first(where: draft.isVisible) else {
+        let erased = draft.found.match(token).erased
+        let removed = isRemoved || ledger.tombstones(of: token).lastRemoval != nil
+        return InstanceState(erased: erased, removed: removed && !erased)
+      }
+      guard let metadata = copy.opened?.metadata, let dicom = metadata.dicom,
         dicom.instanceUid == uid
-      else { return InstanceState(stored: copy != nil, erased: draft.found.match(token).erased) }
+      else { return InstanceState(stored: true, erased: draft.found.match(token).erased) }
       return InstanceState(stored: true, intact: metadata.damage.isEmpty, classUid: dicom.classUid)
     }
-    return CheckInstancesReply(instances: states)
+    return CheckInstancesReply(instances: states, removed: isRemoved)
+  }
+
+  /// Returns the study and the series that the request names.
+  private func wholes(in request: CheckInstancesRequest) -> [Subject] {
+    if request.studyUid.isEmpty { return [] }
+    let dicom = DicomAttributes(studyUid: request.studyUid, seriesUid: request.seriesUid)
+    let place = draft.naming.lineage(of: FileMetadata(dicom: dicom))
+    return request.seriesUid.isEmpty ? [.study(place.study)] : place.removable
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Enrollment
 import HTTP
 import ImagePipeline
@@ -38,6 +39,7 @@ struct UploadAnswer {
   private var rows: [(index: Int, json: String)] = []
   private var sizeBytes = 0
   private var outcomes: Set<Outcome> = []
+  private var hasOverruled = false
   private var subjects: Set<Subject> = []
   /// A failure that is not the fault of its file.
   private var refusal: Problem?
@@ -51,6 +53,8 @@ struct UploadAnswer {
     json["outcome"] = .string(outcome.rawValue)
     json["no_case"] = .string(reply.noCase)
     json["remarks"] = JSONValue(Self.remarks(on: reply))
+    json["reason"] = .string(reply.failure?.reasonName ?? reply.droppedReason)
+    hasOverruled = hasOverruled || reply.isOverruled
     if let failure = reply.failure {
       let problem = Problem(failure.error)
       json["problem"] = .object(problem.json)
@@ -73,7 +77,7 @@ struct UploadAnswer {
   func response(command: CommandID) throws(Problem) -> HTTPResponse {
     if let refusal { throw refusal }
     let hasSucceeded =
-      outcomes.isDisjoint(with: [.damaged, .failed])
+      outcomes.isDisjoint(with: [.damaged, .failed]) && !hasOverruled
       && !outcomes.isSubset(of: [.skipped, .unpacked])
     let counts = SubjectCounts(
       patients: count(.patient), studies: count(.study), series: count(.series), files: count(.file)

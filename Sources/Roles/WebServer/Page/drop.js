@@ -321,7 +321,7 @@ class Upload {
   show() {
     const { counts, table } = this;
     for (const { row, outcome } of this.unshown.splice(0)) {
-      if (["failed", "damaged"].includes(outcome)) table.prepend(row);
+      if (["failed", "damaged", "dropped"].includes(outcome)) table.prepend(row);
       else if (this.group?.children.length < GROUP_ROWS) this.group.append(row);
       else table.append((this.group = h("div", row)));
     }

@@ -349,10 +349,11 @@ paths:
                         name: {type: string, description: "The name of the file in the request."}
                         inner_path: {type: string, description: "The path in the archive, or empty."}
                         outcome: {enum: [stored, already_stored, unpacked, dropped, skipped, damaged, failed]}
+                        reason: {type: string, description: "Why the file was dropped or has failed, such as InstanceReplaced, or empty."}
                         no_case: {type: string, description: "Why library and searches leave the file out, or empty."}
                         remarks: {type: array, items: {type: string}}
                         problem: *problem
-        "422": {description: "A file is damaged or has failed, or all were skipped. The others are stored.", content: *upload}
+        "422": {description: "A file is damaged, has failed, or was dropped as erased, removed or replaced, or all were skipped. The others are stored.", content: *upload}
   /api/files/{id}:
     get:
       operationId: getFile

@@ -204,15 +204,7 @@ public final class OpenedFile: Sendable {
       return header
     }
     guard storedHeader.isEmpty else { return storedHeader }
-    let stored = try stored(at: source)
-    var header: [UInt8] = []
-    var end = StripeCipher.stripeBytes
-    while header.count < min(fileBytes, Self.maximumHeaderBytes) {
-      header += try await stored.bytes(header.count..<min(end, fileBytes))
-      if let count = DicomObject.headerBytes(of: header) { return Array(header.prefix(count)) }
-      end *= 4
-    }
-    return header
+    return try await stored(at: source).header(within: fileBytes)
   }
 
   private func stored(at source: @escaping SealedSource) throws(PipelineError) -> LargeFile {

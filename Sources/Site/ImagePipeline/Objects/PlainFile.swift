@@ -91,6 +91,19 @@ public struct LargeFile: Sendable {
     SingleFrames(fileBytes: cipher.fileBytes, locator: outline.frames, read: bytes)
   }
 
+  /// Returns the start of a DICOM file up to its pixels, which lie within `limit` bytes.
+  func header(within limit: Int = .max) async throws -> [UInt8] {
+    let fileBytes = min(limit, cipher.fileBytes)
+    var header: [UInt8] = []
+    var end = StripeCipher.stripeBytes
+    while header.count < min(fileBytes, OpenedFile.maximumHeaderBytes) {
+      header += try await bytes(header.count..<min(end, fileBytes))
+      if let count = DicomObject.headerBytes(of: header) { return Array(header.prefix(count)) }
+      end *= 4
+    }
+    return header
+  }
+
   /// Returns the decrypted bytes of a range, which must lie within the file.
   func bytes(_ range: Range<Int>) async throws -> [UInt8] {
     var result: [UInt8] = []

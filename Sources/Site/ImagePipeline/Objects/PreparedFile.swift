@@ -203,7 +203,6 @@ public struct PreparedFile: Sendable {
       contentDigest: pixels
         ?? (isLarge
           ? description.shared.fileDigest : sha256(Array(bytes[object.dataSetOffset...]))),
-      subjectDigest: naming.token(.description, object.dataSet.correctableValues),
       // A damaged copy has lost something too.
       lossy: summary.isLossy || damage != nil
         || (pixels == nil && (whole == nil || summary.hasPixels)))
@@ -289,30 +288,6 @@ extension [UInt8] {
   /// Compares bytes with memcmp(3), because `==` compares byte by byte.
   fileprivate func isEqual(to other: [UInt8]) -> Bool {
     count == other.count && memcmp(self, other, count) == 0
-  }
-}
-
-extension DataSet {
-  /// The values of the attributes that a correction may change. A copy that differs in one of them
-  /// is a correction, even if its pixels are the same.
-  fileprivate var correctableValues: [String] {
-    let laterality = [DicomTag(0x0020, 0x0060, .cs), DicomTag(0x0020, 0x0062, .cs)]
-    let orientation = [
-      DicomTag(0x0018, 0x5100, .cs), DicomTag(0x0018, 0x5101, .cs), DicomTag(0x0020, 0x0020, .cs),
-      DicomTag(0x0020, 0x0037, .ds),
-    ]
-    let rescale = [DicomTag(0x0028, 0x1052, .ds), DicomTag(0x0028, 0x1053, .ds)]
-    let named: [DicomTag] = [
-      .patientID, .patientName, .birthDate, .sex, .accession, .studyUID, .seriesUID,
-      .studyDate, .bodyPart, .burnedInAnnotation,
-    ]
-    return [named, laterality, orientation, rescale].joined().map { tag in
-      let text = string(tag) ?? ""
-      guard tag.vr == .ds else { return text }
-      // Archives write the same number in different ways.
-      let numbers = text.split { $0 == "\\" || $0 == " " }
-      return numbers.map { Double($0)?.description ?? String($0) }.joined(separator: " ")
-    }
   }
 }
 

@@ -21,9 +21,8 @@ public struct SiteNaming: Sendable {
     case instance = 3
     case accession = 4
     case caller = 5
-    /// The kind of keyed hash that covers the DICOM attributes that may change when a corrected
-    /// version of a file is sent.
-    case description = 6
+    /// The versions of an instance, which differ in their DICOM attributes.
+    case version = 6
     case pixels = 7
     /// A Patient ID together with other values of a patient.
     case alias = 8
@@ -94,6 +93,9 @@ public struct SiteNaming: Sendable {
   /// The site's key for hashing the pixels of uploaded files. It decrypts nothing, so the sandboxed
   /// processes that decode files may get it.
   public var pixelDigestKey: [UInt8] { token(.pixels, "key") }
+
+  /// The site's key for the digests that tombstones keep of versions.
+  public var versionKey: [UInt8] { token(.version, "key") }
 
   /// Returns the id of the row that records the consent or objection of the patients with the DICOM
   /// Patient ID `id`.
