@@ -40,6 +40,16 @@ import Testing
     expectNone(manifest.upwardDependencies)
   }
 
+  /// A door only translates. Daemons with keys seal, and decide by the site's rules.
+  @Test(arguments: ["WebServer", "Gateway", "ClusterClient", "CommandLineTool", "SiteClient"])
+  func noDoorImportsTheSealsOrTheRules(door: String) throws {
+    let manifest = Manifest(try #require(Repository.sources.first { $0.path == "Package.swift" }))
+    let target = try #require(manifest.targets.first { $0.name == door })
+    #expect(
+      Set(target.dependencies).isDisjoint(with: ["ImagePipeline", "SiteRules"]),
+      "move what \(door) needs to Cases or SiteClient")
+  }
+
   @Test func noProgramOfTheArchiveLinksTraining() throws {
     let manifest = Manifest(try #require(Repository.sources.first { $0.path == "Package.swift" }))
     // No layer imports from a later one, so this order leaves Learning to the lab.

@@ -82,7 +82,7 @@ struct BenchAuditCommand: ToolCommand {
   {
     try await cluster.restart(cluster.plan.nodes, with: setting)
     let connection = try await cluster.connect()
-    let target = ImageOwnerTarget(try connection.remote(.imageOwner))
+    let target = ImageOwnerTarget(try connection.site(.imageOwner))
     let stored = await Uploader(target: target, concurrency: Self.clients).run(items).compactMap {
       outcome -> UploadItem? in
       guard case .stored = outcome.result else { return nil }
@@ -101,7 +101,7 @@ struct BenchAuditCommand: ToolCommand {
       for client in 0..<Self.clients {
         group.addTask {
           let query = SimilarityQuery(
-            try connection.remote(.imageUser),
+            try connection.site(.imageUser),
             QueryImagesHeader(count: 10, withFiles: originals, everySeries: true))
           for number in 0..<Self.queriesOfClient {
             let item = items[(client * Self.queriesOfClient + number) % items.count]
@@ -109,7 +109,7 @@ struct BenchAuditCommand: ToolCommand {
               guard result.fileStatus == 0 else {
                 throw CommandFailure(.unavailable, result.problem)
               }
-              try await call.receiveFile(count: result.fileBytes) { _ in }
+              try await call.copy(count: result.fileBytes) { _ in }
             }
           }
         }

@@ -5,6 +5,7 @@ import Histogram
 import Messages
 import RPC
 import SearchBench
+import SiteClient
 import Terminal
 
 /// The results of `sfmedir-lab bench e2e`.
@@ -82,7 +83,7 @@ struct EndToEndBench: Sendable {
     let stored = try await upload(over: connection, &figures)
     output.remark("querying with \(min(stored.count, Self.maximumQueries)) of them")
     for item in stored.prefix(Self.maximumQueries) {
-      try await query(item, over: try connection.remote(.imageUser), &figures)
+      try await query(item, over: try connection.site(.imageUser), &figures)
     }
     for slave in cluster.plan.nodes(.slave) {
       let status = try await connection.channel(to: slave.address, role: .slave).unary(
@@ -98,7 +99,7 @@ struct EndToEndBench: Sendable {
   ) async throws -> [UploadItem] {
     output.remark("uploading \(Units.count(items.count, "file"))")
     let uploader = Uploader(
-      target: ImageOwnerTarget(try connection.remote(.imageOwner)),
+      target: ImageOwnerTarget(try connection.site(.imageOwner)),
       concurrency: Self.concurrency, retryWindow: .zero)
     let before = processorSeconds()
     let start = SystemClock().monotonicNanoseconds()
@@ -137,7 +138,7 @@ struct EndToEndBench: Sendable {
   }
 
   private func query(
-    _ item: UploadItem, over user: Remote, _ figures: inout EndToEndFigures
+    _ item: UploadItem, over user: Site, _ figures: inout EndToEndFigures
   ) async throws {
     let query = try await TimedQuery(item, over: user, count: Self.resultCount)
     figures.queryTimes.record(query.nanoseconds / 1000)

@@ -6,6 +6,7 @@ import Imaging
 import Messages
 import RPC
 import SearchBench
+import SiteClient
 import Terminal
 
 /// The results of `sfmedir-lab bench repair`.
@@ -110,7 +111,7 @@ struct RepairBench: Sendable {
     figures.files = ids.count
     let before = try await shadowCounts(ids, master, verify: false)
     output.remark("querying before the failures")
-    let user = try connection.remote(.imageUser)
+    let user = try connection.site(.imageUser)
     for number in 0..<quietQueries {
       await query(items[number % items.count], over: user, &figures.quiet)
     }
@@ -175,7 +176,7 @@ struct RepairBench: Sendable {
   ) async throws -> [FileID] {
     output.remark("uploading \(Units.count(items.count, "file"))")
     let uploader = Uploader(
-      target: ImageOwnerTarget(try connection.remote(.imageOwner)),
+      target: ImageOwnerTarget(try connection.site(.imageOwner)),
       concurrency: Self.concurrency)
     var ids: [FileID] = []
     for outcome in await uploader.run(items) {
@@ -255,14 +256,13 @@ struct RepairBench: Sendable {
   }
 
   /// Fetches the bytes of a stored file through the user's daemon.
-  static func original(of id: FileID, over user: Remote) async throws -> [UInt8] {
-    try await user.stream(
-      ImageUserMethods.getFile, GetFileRequest(fileID: id.bytes), timeout: .seconds(120)
-    ) { try await $0.receiveBulk(count: $0.receiveHeader().fileBytes, maximum: 1 << 30) }
+  static func original(of id: FileID, over user: Site) async throws -> [UInt8] {
+    let (call, header) = try await user.file(GetFileRequest(fileID: id.bytes))
+    return try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 30)
   }
 
   private func query(
-    _ item: UploadItem, over user: Remote, _ queries: inout RepairFigures.Queries
+    _ item: UploadItem, over user: Site, _ queries: inout RepairFigures.Queries
   ) async {
     do {
       let query = try await TimedQuery(item, over: user, count: Self.resultCount)

@@ -2,6 +2,7 @@ import Base
 import ClusterClient
 import ImagePipeline
 import Messages
+import SiteClient
 import Terminal
 
 /// Measures a query whose originals are received, verified and discarded.
@@ -14,7 +15,7 @@ struct TimedQuery {
 
   /// Runs a query for `count` results with a file. Throws if there are no results, or if an
   /// original is missing.
-  init(_ item: UploadItem, over user: Remote, count: Int) async throws {
+  init(_ item: UploadItem, over user: Site, count: Int) async throws {
     let clock = SystemClock()
     let query = SimilarityQuery(user, QueryImagesHeader(count: UInt32(count), withFiles: true))
     let start = clock.monotonicNanoseconds()
@@ -25,7 +26,7 @@ struct TimedQuery {
       let sink = try OriginalSink(
         .nowhere, metadata: result.metadata ?? FileMetadata(),
         fileID: FileID(received: result.fileID))
-      try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
+      try await call.copy(count: result.fileBytes) { try sink.append($0) }
       try sink.finish()
       if results == 0 { firstNanoseconds = clock.monotonicNanoseconds() - start }
       results += 1

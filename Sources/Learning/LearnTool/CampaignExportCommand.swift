@@ -7,6 +7,7 @@ import Messages
 import ModelCommands
 import RPC
 import Similarity
+import SiteClient
 import Terminal
 
 struct CampaignExportCommand: ClusterCommand {
@@ -107,7 +108,7 @@ struct CampaignExportCommand: ClusterCommand {
       during: "exporting \(printable(name))",
       timeout: coordinator.timeouts.transfer(sizeBytes: UInt64(4 * count))
     ) { call in
-      let header = try await call.receiveHeader()
+      let header = try await call.header()
       let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: 4 * count)
       guard try await call.receive() == nil, sha256(bytes) == header.digest else {
         throw RPCError(.dataLoss, "the parameters have another digest")

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import SiteClient
 
 /// Hands spooled objects to the owner's daemon until they are stored or refused.
 final class Forwarder: Sendable {
@@ -240,7 +241,7 @@ final class Forwarder: Sendable {
   }
 
   private func note(_ reply: StoreReply, for entry: SpoolEntry) {
-    guard reply.dropped.isEmpty else { return context.unkept.count(entry, droppedBy: reply) }
+    guard reply.verdict.isKept else { return context.unkept.count(entry, droppedBy: reply) }
     context.counters.withLock { $0.stored += 1 }
     guard let damage = reply.metadata?.damage, !damage.isEmpty else {
       return damaged.withLock { $0.removeAll { $0.entry.instance == entry.instance } }

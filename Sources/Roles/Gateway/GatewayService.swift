@@ -8,6 +8,7 @@ import Logging
 import Messages
 import Monitoring
 import RPC
+import SiteClient
 
 /// The gateway of a site: the DICOM node that receives objects and queries from a PACS. It has no
 /// keys, and hands all objects to the site's owner and user daemons.
@@ -24,7 +25,7 @@ package final class GatewayService: NodeService {
   ) throws {
     let context = try GatewayContext(
       settings, folder: node.settings.stateDirectory + "/spool",
-      site: SiteDaemons(owner: owner, user: user), audit: node.audit, loop: node.group.nextLoop(),
+      site: Site((owner, user)), audit: node.audit, loop: node.group.nextLoop(),
       logger: node.logger)
     try self.init(context, identity: node.identity, readers: readers)
   }

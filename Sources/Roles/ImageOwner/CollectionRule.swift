@@ -3,6 +3,7 @@ import Enrollment
 import ImagePipeline
 import Keys
 import Messages
+import SiteRules
 
 /// A rule of the owner's configuration that puts new files into a collection if they have its
 /// label, modality and body part. A condition that is nil matches every file.
@@ -11,8 +12,7 @@ public struct CollectionRule: Sendable {
   private let modality: String?
   private let bodyPart: String?
   fileprivate let collection: String
-  fileprivate let allowsBurntInText: Bool
-  fileprivate let allowsFaces: Bool
+  fileprivate let accepted: [Gate.PixelRisk]
 
   /// Creates a rule that puts matching files into `collection`.
   ///
@@ -28,8 +28,7 @@ public struct CollectionRule: Sendable {
     self.modality = modality?.uppercased()
     self.bodyPart = bodyPart?.uppercased()
     self.collection = collection
-    self.allowsBurntInText = allowsBurntInText
-    self.allowsFaces = allowsFaces
+    accepted = (allowsBurntInText ? [.text] : []) + (allowsFaces ? [.face] : [])
   }
 
   fileprivate func matches(_ file: FileMetadata) -> Bool {
@@ -46,22 +45,23 @@ extension [CollectionRule] {
     first { $0.matches(file) }?.collection ?? CollectionName.defaultName
   }
 
-  /// Returns why the file must not be in the collection, or nil if it may.
-  ///
-  /// - Parameter collection: its name as rows state it, which is empty for the default collection.
-  func objection(to file: FileMetadata, in collection: String) -> String? {
-    if collection.isEmpty { return nil }
-    if !file.staysAtSite.isEmpty { return file.staysAtSite }
-    let rules = filter { $0.collection == collection && $0.matches(file) }
-    func advice(_ setting: String) -> String {
-      "to share it, add a rule for '\(collection)' with \(setting) = true to the owner's file"
-    }
-    if file.burntInText, !rules.contains(where: \.allowsBurntInText) {
-      return "its pixels may show text; \(advice("allow_burnt_in_text"))"
-    }
-    if file.mayShowFace, !rules.contains(where: \.allowsFaces) {
-      return "a face may be rebuilt from its series; \(advice("allow_faces"))"
-    }
-    return nil
+  /// Asks the gate whether files may be in a collection that other sites can get. The rules for
+  /// that collection say which risks of their pixels the site accepts.
+  func decide(_ files: FileMetadata, isWithheld: Bool, in collection: String)
+    -> Result<Permit, Gate.Refusal>
+  {
+    let accepted = filter { $0.collection == collection && $0.matches(files) }.flatMap(\.accepted)
+    return Gate.decide(
+      Gate.Case(files, isWithheld: isWithheld, accepted: Set(accepted)), for: .research)
+  }
+}
+
+extension Gate.Refusal {
+  /// Returns why a file is not in the collection, with what would admit it.
+  func text(for collection: String) -> String {
+    guard case .pixels(let risks) = self, let risk = risks.first else { return description }
+    return (risk == .text ? "its pixels may show text" : "a face may be rebuilt from its series")
+      + "; to share it, add a rule for '\(collection)' with \(risk.setting) = true to the "
+      + "owner's file"
   }
 }

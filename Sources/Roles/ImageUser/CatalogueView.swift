@@ -75,7 +75,7 @@ struct CatalogueView: Sendable {
   private func fetch(_ id: FileID) async throws -> (CaseView, ObjectFile)? {
     do {
       let fetched = try await access.reader.batch([id], withContents: false).files[0]
-      return (try await access.admit(fetched), fetched.file)
+      return (try await access.admit(fetched).view, fetched.file)
     } catch let error as RPCError where error.code == .notFound { return nil }
   }
 

@@ -43,8 +43,7 @@ struct FrameService {
   {
     let isThumbnail =
       !request.withValues && request.windowWidth == 0 && request.side <= Self.largestThumbnail
-    let access = CaseAccess(
-      user: user, context: context, showsWithheld: false, use: isThumbnail ? .glance : .viewer)
+    let access = CaseAccess(user: user, context: context, use: isThumbnail ? .glance : .viewer)
     let id = try await CatalogueView.file(standingFor: subject, access)
     context.audit(files: [id.bytes])
     let cache = user.cache

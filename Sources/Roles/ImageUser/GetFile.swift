@@ -20,9 +20,8 @@ extension ImageUser {
     call.context.audit(files: [fileID.bytes])
     let further = request.furtherIDs.map(FileID.init).prefix { $0 != nil }
     var rest = ([fileID] + further.compactMap { $0 })[...]
-    // An objection stops research and sharing, not the care of the patient.
     let access = CaseAccess(
-      user: self, context: call.context, showsWithheld: !request.recent,
+      user: self, context: call.context, purpose: request.purpose,
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, use: request.recent ? .export : .exact
     )
     while !rest.isEmpty {

@@ -268,7 +268,7 @@ public final class ImageUser: Sendable {
     if request.maximumAgeMilliseconds == 0,
       let prefix = IDPrefix(request.digits)
     {
-      let index = try await CaseAccess(user: self, context: context, showsWithheld: true)
+      let index = try await CaseAccess(user: self, context: context)
         .offlineIndex().index
       let ids = Set(
         try await index.ownIDs(startingWith: prefix)
@@ -349,8 +349,8 @@ public final class ImageUser: Sendable {
     }
     router.streaming(ImageUserMethods.getFile) { [self] call in
       let request = try await call.receiveMessage()
-      try await (request.pseudonymised ? pseudonymised : view(for: call.context)).getFile(
-        request, call)
+      let isResearch = request.pseudonymised || request.purpose == .research
+      try await (isResearch ? pseudonymised : view(for: call.context)).getFile(request, call)
     }
     router.streaming(ImageUserMethods.listSeries) { [self] in
       try await SeriesListing.run($0, at: view(for: $0.context))

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Glibc
 import ImagePipeline
 
@@ -25,7 +26,7 @@ public struct ImageUserLimits: Sendable {
   /// Number of results of a query that are decrypted or sent at the same time.
   static let resultsInWork = 3
   /// The time for which the index serves without a leading master.
-  static let outageMilliseconds = MasterLink.longestOutage.wholeNanoseconds / 1_000_000
+  static let outageMilliseconds = Outage.longest.wholeNanoseconds / 1_000_000
   /// Largest number of results in a request.
   static let maximumCount: UInt32 = 1000
 

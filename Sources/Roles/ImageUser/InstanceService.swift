@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import DicomWeb
 import ImagePipeline
@@ -20,7 +21,7 @@ struct InstanceService {
   init(user: ImageUser, context: CallContext, use: CaseAccess.Use = .exact) {
     self.user = user
     self.context = context
-    access = CaseAccess(user: user, context: context, showsWithheld: false, use: use)
+    access = CaseAccess(user: user, context: context, use: use)
   }
 
   // MARK: Attributes
@@ -82,9 +83,10 @@ struct InstanceService {
         throw PipelineError.objectUnreadable.rpcError
       }
       let view = try await CaseView(record, keys: user.keys)
+      guard let permit = await access.permit(for: view) else { continue }
       files += try await compute {
         record.files.filter { !view.hidden.contains($0.number) }.compactMap {
-          try? CaseFile(view: view, description: view.open($0))
+          try? CaseFile(view: view, permit: permit, description: view.open($0))
         }
       }
     }
@@ -94,12 +96,12 @@ struct InstanceService {
   private func sendHeader(of opened: CaseFile, to call: HeadersCall) async throws {
     let file = opened.description
     guard file.metadata.dicom != nil else { return }
-    let limit = OpenedFile.maximumHeaderBytes
+    let limit = FileMetadata.maximumHeaderBytes
     let memory = try await user.filesInMemory.enter(
       sizeBytes: 2 * min(Int(file.metadata.fileBytes), limit), for: context.caller)
     defer { memory.leave() }
-    let header = try await file.header(from: access.reader.source(of: file, in: opened.view))
-      .prefix(limit)
+    let source = access.reader.source(of: file, in: opened.view, opened.permit)
+    let header = try await file.header(from: source).prefix(limit)
     context.audit(files: [file.id.bytes])
     try await call.send(GetFileHeader(fileID: file.id.bytes, fileBytes: UInt64(header.count)))
     try await call.send(bulk: Array(header))

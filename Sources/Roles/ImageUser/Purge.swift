@@ -44,7 +44,7 @@ extension ImageUser {
       throw RPCError(.catalogueBehind, "the catalogue is being filled")
     }
     if dropsQueries { try await queries.removeAll() }
-    let access = CaseAccess(user: self, context: .background(seconds: 600), showsWithheld: true)
+    let access = CaseAccess(user: self, context: .background(seconds: 600), purpose: .care)
     try await lists.purge(keeping: CatalogueView(index: snapshot.index, access: access))
     return remarks.map { "\(identity.node): \($0)" }
   }

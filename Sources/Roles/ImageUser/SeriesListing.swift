@@ -3,6 +3,7 @@ import Catalogue
 import Messages
 import RPC
 import Similarity
+import SiteRules
 
 /// Answers `ListSeries` from the catalogue.
 struct SeriesListing {
@@ -14,6 +15,7 @@ struct SeriesListing {
   private var replyBytes = 0
   /// The listed series by their numbers, and their patients and studies.
   private var numbers: Set<UInt32> = []
+  private var omitted: Set<UInt32> = []
   private var patients: Set<PatientID> = []
   private var studies: Set<StudyID> = []
   private var files: UInt64 = 0
@@ -37,32 +39,49 @@ struct SeriesListing {
   {
     let request = try await call.receiveMessage()
     let site = call.context.identity.opensFiles ? nil : user.site
+    guard !request.withOmissions || !request.withCounts else {
+      throw RPCError(.invalidArgument, "a listing has either counts or omissions")
+    }
     guard site == nil || !request.withFeatures else {
       throw RPCError(.permissionDenied, "embeddings need the role reader or researcher")
     }
-    var condition = try user.condition(request.filter ?? SeriesFilter())
-    if let site { condition = condition.narrowed(toSite: site) }
     let subjects = try CatalogueView.subjects(request.ids)
-    let access = CaseAccess(
-      user: user, context: call.context, showsWithheld: request.filter?.consented != true,
-      maximumAgeMilliseconds: request.maximumAgeMilliseconds, use: request.recent ? .glance : .exact
-    )
-    let view = try await CatalogueView(current: access)
+    func access(_ purpose: Purpose) -> CaseAccess {
+      CaseAccess(
+        user: user, context: call.context, purpose: purpose,
+        maximumAgeMilliseconds: request.maximumAgeMilliseconds,
+        use: request.recent ? .glance : .exact)
+    }
+    func condition(_ access: CaseAccess) throws -> Condition {
+      var filter = request.filter ?? SeriesFilter()
+      filter.consented = access.purpose != .care
+      let condition = try user.condition(filter)
+      return site.map { condition.narrowed(toSite: $0) } ?? condition
+    }
+    let own = access(request.purpose.ofSelection(by: request.filter))
+    let admitted = try condition(own)
+    let view = try await CatalogueView(current: own)
+    // A caller learns of an omission only if it could list those files for another purpose.
+    let scope =
+      request.withOmissions && !own.isOffline
+      ? CatalogueView(index: view.index, access: access(.care)) : view
     var listing = SeriesListing(call: call, request: request, view: view)
     if request.ids.isEmpty {
-      try await listing.add(meeting: view.narrowed(condition, to: request.filter?.ids ?? []))
+      let ids = request.filter?.ids ?? []
+      let met = request.withOmissions ? try condition(scope.access) : admitted
+      try await listing.add(meeting: scope.narrowed(met, to: ids), in: scope)
     } else {
-      try await listing.add(subjects, at: site)
+      try await listing.add(subjects, at: site, in: scope)
     }
     listing.reply.listed = SubjectCounts(
       patients: UInt64(listing.patients.count), studies: UInt64(listing.studies.count),
       series: UInt64(listing.numbers.count), files: listing.files)
-    listing.reply.asOfMilliseconds = access.asOf?.milliseconds ?? 0
+    listing.reply.asOfMilliseconds = own.asOf?.milliseconds ?? 0
     listing.reply.omittedFiles = listing.omittedFiles
     try await call.send(listing.reply)
   }
 
-  private mutating func add(meeting condition: Condition) async throws {
+  private mutating func add(meeting condition: Condition, in scope: CatalogueView) async throws {
     var left = request.limit == 0 ? Int.max - 1 : Int(request.limit)
     var position = Int64(min(request.after, 1 << 62))
     if call.context.identity.isResearcher { try request.filter?.requireSharedAttributes() }
@@ -70,7 +89,7 @@ struct SeriesListing {
     while true {
       // One more row shows whether the limit cuts the list.
       let wanted = min(left + 1, CatalogueView.pageRows)
-      let rows = try await view.series(meeting: condition, after: position, limit: wanted)
+      let rows = try await scope.series(meeting: condition, after: position, limit: wanted)
       for row in rows.prefix(left) {
         try await add(row.entry, number: row.number)
         position = row.position
@@ -85,12 +104,13 @@ struct SeriesListing {
   /// Lists the series of these subjects.
   ///
   /// - Parameter site: admits only the series of this site.
-  private mutating func add(_ subjects: [Subject], at site: String?) async throws {
-    let view = view
+  private mutating func add(_ subjects: [Subject], at site: String?, in scope: CatalogueView)
+    async throws
+  {
     for subject in subjects {
-      try await view.forEachSeries(of: subject) { entry, number in
+      try await scope.forEachSeries(of: subject) { entry, number in
         guard site == nil || site == entry.central?.site,
-          subject.level == .file || !numbers.contains(number)
+          subject.level == .file || !numbers.contains(number) && !omitted.contains(number)
         else { return }
         try await add(entry, number: number)
       }
@@ -98,39 +118,70 @@ struct SeriesListing {
   }
 
   private mutating func add(_ entry: SeriesEntry, number: UInt32) async throws {
+    let central = entry.central ?? FileEntry()
+    let permit: Permit
+    do { permit = try view.access.decide(central).get() } catch {
+      omitted.insert(number)
+      return try await omit(central, files: entry.files, because: error)
+    }
     if numbers.insert(number).inserted { files += entry.files }
-    if let patient = PatientID(entry.central?.patientID ?? []) { patients.insert(patient) }
-    if let study = StudyID(entry.central?.studyID ?? []) { studies.insert(study) }
-    if request.pseudonymised {
-      return try await add(pseudonymised: number, central: entry.central?.fileID)
+    if let patient = PatientID(central.patientID) { patients.insert(patient) }
+    if let study = StudyID(central.studyID) { studies.insert(study) }
+    if request.pseudonymised || request.purpose == .research {
+      return try await add(pseudonymised: entry, number: number)
     }
     var entry = entry
     if request.withFeatures { entry.features = try await features(ofSeries: number) }
-    try await add(.series(entry), naming: request.withFiles ? nil : entry.central)
+    try await add(.series(entry), naming: request.withFiles ? nil : entry.central, permit)
     guard request.withFiles else { return }
     let isNamed = !request.ids.isEmpty || request.filter?.names.isEmpty == false
     let found = try await view.files(ofSeries: number, isBrief: !isNamed)
     if view.access.isOffline { omittedFiles += entry.files - min(entry.files, UInt64(found.count)) }
-    for file in found { try await add(.file(file), naming: file) }
+    for file in found { try await add(.file(file), naming: file, permit) }
   }
 
   /// Lists a series with its pseudonymised files. Only ids come from the catalogue, which has
   /// names.
-  private mutating func add(pseudonymised number: UInt32, central: [UInt8]?) async throws {
+  private mutating func add(pseudonymised series: SeriesEntry, number: UInt32) async throws {
     let access = CaseAccess(
-      user: view.access.user.pseudonymised, context: call.context, showsWithheld: false)
-    var found: [FileEntry] = []
+      user: view.access.user.pseudonymised, context: call.context, purpose: .research)
+    var found: [(file: FileEntry, permit: Permit)] = []
     var seen: Set<[UInt8]> = []
     try await view.forEachObject(ofSeries: number) { [index] object in
       let all = try await CatalogueView(index: index, access: access).descriptions(in: object.id)
-      found += all.filter {
-        !object.common.withheld && access.admits($0) && seen.insert($0.fileID).inserted
+      for file in all where !object.common.withheld {
+        guard let permit = access.permit(for: file), seen.insert(file.fileID).inserted else {
+          continue
+        }
+        found.append((file, permit))
       }
       return all.count
     }
-    guard let first = found.first(where: { $0.fileID == central }) ?? found.first else { return }
-    try await add(.series(SeriesEntry(central: first, files: UInt64(found.count))), naming: nil)
-    for file in found { try await add(.file(file), naming: file) }
+    if let first = found.first(where: { $0.file.fileID == series.central?.fileID }) ?? found.first {
+      let entry = SeriesEntry(central: first.file, files: UInt64(found.count))
+      try await add(.series(entry), naming: nil, first.permit)
+    }
+    for (file, permit) in found { try await add(.file(file), naming: file, permit) }
+    guard request.withOmissions, found.count < series.files else { return }
+    for file in try await view.files(ofSeries: number) where !seen.contains(file.fileID) {
+      // The original's entry does not say whether the file has a pseudonymised form.
+      let known = Gate.Case(file.metadata, isWithheld: file.withheld, hasSharedForm: false)
+      guard case .failure(let refusal) = Gate.decide(known, for: .research) else { continue }
+      try await omit(file, files: 1, because: refusal)
+    }
+  }
+
+  private mutating func omit(_ file: FileEntry, files: UInt64, because refusal: Gate.Refusal)
+    async throws
+  {
+    guard request.withOmissions, view.access.purpose != .research else { return }
+    let isReadable = file.problem.isEmpty
+    let omission = Omission(
+      reason: isReadable ? refusal.reason : .unreadable,
+      cause: isReadable ? refusal.description : file.problem, patientID: file.patientID,
+      studyID: file.studyID, seriesID: file.seriesID, fileID: file.fileID, files: files)
+    try await makeRoom(forBytes: omission.encodedByteCount)
+    reply.omissions.append(omission)
   }
 
   private func features(ofSeries number: UInt32) async throws -> [SliceFeatures] {
@@ -149,16 +200,23 @@ struct SeriesListing {
     return all
   }
 
-  private mutating func add(_ item: ListedItem.Item, naming file: FileEntry?) async throws {
+  private mutating func add(_ item: ListedItem.Item, naming file: FileEntry?, _: Permit)
+    async throws
+  {
     let listed = ListedItem(item: item)
-    if replyBytes > 0, replyBytes + listed.encodedByteCount > Self.maximumReplyBytes {
+    try await makeRoom(forBytes: listed.encodedByteCount)
+    reply.items.append(listed)
+    if let file { call.context.audit(files: [file.fileID]) }
+  }
+
+  /// Sends the reply if it is full, and counts the bytes of its next item.
+  private mutating func makeRoom(forBytes count: Int) async throws {
+    if replyBytes > 0, replyBytes + count > Self.maximumReplyBytes {
       try await call.send(reply)
       reply = ListSeriesReply(coverage: reply.coverage)
       replyBytes = 0
     }
-    reply.items.append(listed)
-    replyBytes += listed.encodedByteCount
-    if let file { call.context.audit(files: [file.fileID]) }
+    replyBytes += count
   }
 }
 

@@ -19,6 +19,8 @@ extension DicomAttributes {
 extension FileMetadata {
   /// The value of `noCase` for a note that rejects instances (IHE IOCM).
   package static let rejectionNote = "it is a rejection note"
+  /// The most bytes of a DICOM file that are read to find the start of its pixels.
+  package static let maximumHeaderBytes = 32 << 20
 
   /// Whether the file is a DICOM rejection note (IHE IOCM): a document that asks an archive to
   /// withdraw other DICOM instances. Other sites than the file's own always see false.

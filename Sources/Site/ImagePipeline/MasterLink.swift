@@ -15,8 +15,6 @@ public final class MasterLink: Sendable {
   private static let failing = Duration.seconds(3)
   /// How long the user's daemon trusts its cache without hearing from the masters what has changed.
   public static let silence = Duration.seconds(5)
-  /// The longest outage of the masters during which a site serves the data that it has.
-  public static let longestOutage = Duration.seconds(24 * 3600)
   /// How long after its arrival a call waits for the end of an outage, because the masters may have
   /// just returned.
   private static let maximumWait = Duration.seconds(1)
@@ -106,24 +104,5 @@ public final class MasterLink: Sendable {
       for try await case let value? in group { return value }
       throw CancellationError()
     }
-  }
-
-  /// Returns the warning for a person that an answer shows the state before an outage of the
-  /// masters. `time` is the time of that state.
-  public static func warning(asOf time: Timestamp) -> String {
-    "the masters do not answer, so this has only your site's own cases, as they were at "
-      + timeText(time)
-  }
-}
-
-extension ListSeriesReply {
-  /// The error to throw if this list of series was made during an outage of the masters, and the
-  /// caller cannot use an outdated or incomplete list. It is `MastersUnreachable`, with the time of
-  /// the masters' last answer. This property does not check whether there was an outage.
-  public var outage: RPCError {
-    RPCError(
-      .mastersUnreachable,
-      "no leading master has answered since \(timeText(milliseconds: asOfMilliseconds))"
-        + (omittedFiles > 0 ? ", and the cache lacks some of the files" : ""))
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Messages
 import RPC
 
@@ -102,7 +103,7 @@ public struct MasterReads: Sendable {
     guard let master = any else { return false }
     let request = CompletionRequest(
       digits: String(repeating: "0", count: 32),
-      maximumAgeMilliseconds: MasterLink.longestOutage.wholeMilliseconds)
+      maximumAgeMilliseconds: Outage.longest.wholeMilliseconds)
     do {
       _ = try await master.unary(
         MasterCloudMethods.completeID, request, CallOptions(within: context, atMost: .seconds(1)))

@@ -11,7 +11,8 @@ package final class FileStream: @unchecked Sendable {
 
   private let site: Site
   private var rest: ArraySlice<File>
-  private var call: ClientCall<GetFileRequest, GetFileHeader>?
+  private let maximumAgeMilliseconds: UInt64
+  private var call: Site.FileCall?
   private var buffer: ArraySlice<UInt8> = []
   /// The number of unread bytes of the file that the stream is delivering now.
   package private(set) var leftBytes: UInt64 = 0
@@ -22,8 +23,9 @@ package final class FileStream: @unchecked Sendable {
   /// The size of a copied piece. It is even, as DICOM's fragments need.
   private static let pieceBytes: UInt64 = 512 << 10
 
-  package init(_ files: [File], from site: Site) {
+  package init(_ files: [File], from site: Site, maximumAgeMilliseconds: UInt64 = 0) {
     self.site = site
+    self.maximumAgeMilliseconds = maximumAgeMilliseconds
     rest = files[...]
   }
 
@@ -32,24 +34,23 @@ package final class FileStream: @unchecked Sendable {
   /// Moves on to the next of the requested files, whose bytes can then be read. If this throws,
   /// that file is skipped, and calling it again moves to the file after it. At least one file must
   /// be left.
-  package func next() async throws {
+  @discardableResult package func next() async throws -> GetFileHeader {
     let wanted = rest
     guard let file = rest.popFirst() else { preconditionFailure("there is no further file") }
     var header = leftBytes == 0 ? try? await call?.receiveMessage() : nil
-    if header == nil {
+    if header?.fileID != file.id.bytes {
       call.take()?.cancel()
       let ids = wanted.prefix(Self.filesPerCall).prefix { $0.converts == file.converts }.map(
         \.id.bytes)
       let request = GetFileRequest(
-        fileID: file.id.bytes, furtherIDs: Array(ids.dropFirst()), uncompressed: file.converts,
-        recent: true)
-      (call, header) = try await site.stream(ImageUserMethods.getFile, request, seconds: 3600) {
-        ($0, try await $0.header())
-      }
+        fileID: file.id.bytes, maximumAgeMilliseconds: maximumAgeMilliseconds,
+        furtherIDs: Array(ids.dropFirst()), uncompressed: file.converts)
+      (call, header) = try await site.file(request)
     }
     buffer = []
     storedSyntax = header?.metadata?.dicom?.transferSyntax
     leftBytes = header?.fileBytes ?? 0
+    return header ?? GetFileHeader()
   }
 
   /// Waits until the user's daemon has ended the RPC that sent the files, provided that all of them
@@ -95,6 +96,13 @@ package final class FileStream: @unchecked Sendable {
       left -= UInt64(piece.count)
       try await write(piece)
     }
+  }
+
+  /// Passes the present file to `write` in the pieces in which it arrives. None of it must have
+  /// been read or peeked.
+  package func copyWhole(to write: ([UInt8]) async throws -> Void) async throws {
+    try await call?.copy(count: leftBytes, to: write)
+    leftBytes = 0
   }
 
   /// Returns the start of the DICOM file up to the value of its pixel data, without consuming it.

@@ -1,6 +1,6 @@
 import Base
+import Cases
 import Dicom
-import ImagePipeline
 import Messages
 import RPC
 
@@ -40,7 +40,7 @@ package struct HeaderReader: Sendable {
         sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: library.site.person)
       defer { memory.leave() }
       let bytes = try await call.receiveBulk(
-        count: header.fileBytes, maximum: OpenedFile.maximumHeaderBytes)
+        count: header.fileBytes, maximum: FileMetadata.maximumHeaderBytes)
       if let object = try? DicomObject(prefix: bytes) {
         try await take(FileID(received: header.fileID), object)
       }

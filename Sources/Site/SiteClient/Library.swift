@@ -1,7 +1,6 @@
 import Base
 import Cases
 import Dicom
-import ImagePipeline
 import Messages
 import RPC
 

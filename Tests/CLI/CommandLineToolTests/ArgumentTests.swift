@@ -1,6 +1,7 @@
 import ArgumentParser
 import Messages
 import RPC
+import SiteClient
 import Terminal
 import TestScheduling
 import Testing

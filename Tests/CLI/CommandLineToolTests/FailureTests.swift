@@ -2,6 +2,7 @@ import Base
 import Foundation
 import Messages
 import RPC
+import SiteClient
 import TestScheduling
 import Testing
 

@@ -88,20 +88,6 @@ import Testing
     #expect(ExportManifest.names(ofLeftOut: ids).hasSuffix(", 090909090909 and 2 more"))
   }
 
-  @Test func eachFileWithoutAPseudonymisedFormHasItsCause() {
-    let report = FileMetadata(staysAtSite: "the object is a report", mayShowFace: true)
-    let head = FileMetadata(mayShowFace: true)
-    let all = [report, head, head, FileMetadata(burntInText: true), FileMetadata()]
-    let id = [UInt8](repeating: 1, count: 16)
-    let files = all.map { LeftOutFile(FileEntry(fileID: id, metadata: $0)) }
-    #expect(files[0].cause == "the object is a report")
-    #expect(files[3].cause.hasSuffix("allow_burnt_in_text"))
-    #expect(files[4].cause.contains("pseudonymise = false"))
-    let lines = LeftOutFile.lines(for: files)
-    #expect(lines.count == 4 && lines[0].hasPrefix("2 files: the series may show a face"))
-    #expect(lines[0].hasSuffix("allow_faces (010101010101, 010101010101)"))
-  }
-
   @Test func aStudyWithoutACorrectedFileIsLeftOut() throws {
     let export = try exported(isFormer: true)
     #expect(export.items.isEmpty && export.uncorrected.isEmpty && export.missing.count == 1)

@@ -297,6 +297,13 @@ private struct InterruptedOwner: UploadTarget {
     #expect(!UploadReport(outcomes: outcomes, unreadable: [], seconds: 1).allStored)
   }
 
+  @Test func aFileOfAnArchiveWithoutAPictureIsSkippedAsOnThePage() async throws {
+    let owner = FakeOwner(failures: ["y": [RPCError(.noPicture, "it is a waveform")]])
+    let outcomes = await uploader(owner).run(try items(["a.zip": "1"]))
+    let report = UploadReport(outcomes: outcomes, unreadable: [], seconds: 1)
+    #expect(report.allStored && report.stored == 1 && report.notImages == 1)
+  }
+
   @Test func batchesAreLimitedAndEndWithAFolder() {
     func items(_ count: Int, in folder: String, bytes: UInt64 = 1) -> [UploadItem] {
       Array(repeating: UploadItem(path: "\(folder)/p", sizeBytes: bytes), count: count)

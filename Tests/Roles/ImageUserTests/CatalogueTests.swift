@@ -25,6 +25,8 @@ extension UserFixture {
     -> (items: [ListedItem], more: Bool)
   {
     let call = try await (channel ?? client).open(ImageUserMethods.listSeries, options)
+    var request = request
+    request.purpose = .care
     try await call.sendLast(request)
     var items = [ListedItem]()
     var more = false

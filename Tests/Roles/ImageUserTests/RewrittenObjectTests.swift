@@ -28,7 +28,7 @@ import Testing
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
       limits: limits, logger: network.logger)
     let view = try await CatalogueView(
-      current: CaseAccess(user: fixture.user, context: .background(), showsWithheld: false))
+      current: CaseAccess(user: fixture.user, context: .background()))
     let before = try await view.files(ofSeries: 1).map(\.fileID)
     try #require(before.count == 6)
 

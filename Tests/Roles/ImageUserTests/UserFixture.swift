@@ -121,6 +121,7 @@ final class UserFixture: Sendable {
     var header = QueryImagesHeader(
       count: count, withFiles: withFiles, fileBytes: UInt64(query.count))
     change(&header)
+    if header.purpose == .unspecified { header.purpose = .care }
     try await call.send(header)
     try await call.send(bulk: query)
     try await call.finishSending()
@@ -162,7 +163,7 @@ final class UserFixture: Sendable {
 
   func get(_ id: [UInt8]) async throws -> (header: GetFileHeader, file: [UInt8]) {
     let call = try await client.open(ImageUserMethods.getFile, options)
-    try await call.sendLast(GetFileRequest(fileID: id))
+    try await call.sendLast(GetFileRequest(fileID: id, purpose: .care))
     let header = try #require(try await call.receiveMessage())
     let file = try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 30)
     #expect(try await call.receiveMessage() == nil)

@@ -36,6 +36,8 @@ extension UserFixture {
 
   func listing(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
     let call = try await client.open(ImageUserMethods.listSeries, options)
+    var request = request
+    request.purpose = .care
     try await call.sendLast(request)
     return try await call.receiveOnly()
   }

@@ -38,9 +38,9 @@ final class WebFixture: Sendable {
         note(call.context)
         try await call.send(ListSeriesReply())
       }
-      router.unary(ImageOwnerMethods.checkFiles) { _, call in
+      router.unary(ImageOwnerMethods.checkFiles) { request, call in
         note(call)
-        return CheckFilesReply()
+        return CheckFilesReply(files: request.fileDigests.map { _ in StoreReply() })
       }
       router.unary(ImageOwnerMethods.move) { _, _ in ChangeReply() }
       daemons.register(on: &router)

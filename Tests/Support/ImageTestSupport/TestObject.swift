@@ -7,6 +7,7 @@ import Messages
 import PictureReading
 import RPC
 import Similarity
+import SiteRules
 
 /// An object with the first versions of its rows, sealed without an owner and without a master.
 public struct TestObject: Sendable {
@@ -64,7 +65,8 @@ public struct TestObject: Sendable {
     collection: String
   ) -> [PlainRow] {
     var object = PlainRow(RowName(.object, sealed.record.objectID))
-    object.facts = RowFacts(parent: lineage.series.bytes, collection: collection)
+    object.facts = RowFacts(parent: lineage.series.bytes)
+    object.shareUnchecked(in: collection)
     object.objectKey = sealed.key
     var series = PlainRow(RowName(.series, lineage.series.bytes))
     series.facts = RowFacts(parent: lineage.study.bytes, collection: collection)
@@ -105,4 +107,13 @@ public struct TestObject: Sendable {
 extension String {
   /// A row states the default collection as an empty text.
   var asInRow: String { self == CollectionName.defaultName ? "" : self }
+}
+
+extension PlainRow {
+  /// Puts the row into a collection whatever its files are, as a careless owner would.
+  mutating func shareUnchecked(in collection: String) {
+    let harmless = SiteRules.Gate.Case(FileMetadata(), isWithheld: false)
+    guard let permit = try? SiteRules.Gate.decide(harmless, for: .research).get() else { return }
+    share(in: collection, permit)
+  }
 }

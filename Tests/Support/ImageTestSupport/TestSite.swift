@@ -81,7 +81,7 @@ public struct TestSite: Sendable {
   public func move(_ subject: Subject, to collection: String) async throws {
     for view in try await views(of: subject) {
       for name in [RowName(.series, view.lineage.series.bytes), RowName(.object, view.id.bytes)] {
-        try await change(name, .move) { $0.facts.collection = collection.asInRow }
+        try await change(name, .move) { $0.shareUnchecked(in: collection.asInRow) }
       }
     }
   }

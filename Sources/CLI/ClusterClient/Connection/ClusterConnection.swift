@@ -4,6 +4,7 @@ import Enrollment
 import Logging
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 /// The connection to a cluster: a person's identity, and one channel for each daemon.
@@ -102,6 +103,17 @@ package final class ClusterConnection: Sendable {
   /// The executor of the event loop that serves this connection's channels. A task that mostly
   /// makes RPC calls is fastest if it runs on this executor.
   package var executor: any TaskExecutor { group.nextLoop() }
+
+  /// Returns the site's daemons, as the person calls them for the care of patients. Throws if no
+  /// daemon of this role is known.
+  package func site(_ needed: Role) throws -> Site {
+    let channel: @Sendable (Role) throws -> Channel = { [self] in
+      try $0 == .imageOwner ? imageOwner() : imageUser()
+    }
+    _ = try channel(needed)
+    return Site(of: person, timeouts: timeouts, channel: channel)
+      .with(purpose: .care).with(command: command)
+  }
 
   /// Returns a ``Remote`` for calls to the daemon of this role that the configuration names. For
   /// the role of a master, the calls go to the leader. Throws if no such daemon is known.

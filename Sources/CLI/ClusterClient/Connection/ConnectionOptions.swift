@@ -2,6 +2,7 @@ import ArgumentParser
 import Logging
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 /// Options for every command that calls a cluster.
@@ -59,6 +60,11 @@ package struct ConnectionOptions: ParsableArguments, Sendable {
   /// Connects to the cluster, and returns the daemon of this role or the leading master.
   package func remote(_ role: Role, _ output: Output) async throws -> Remote {
     try await connect(output).remote(role)
+  }
+
+  /// Connects to the cluster, and returns the site's daemons. One of this role must be known.
+  package func site(_ needed: Role, _ output: Output) async throws -> Site {
+    try await connect(output).site(needed)
   }
 }
 

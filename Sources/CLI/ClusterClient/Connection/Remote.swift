@@ -1,10 +1,12 @@
 import Base
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 /// A handle with which a command calls one daemon, or the leading master. It applies the
-/// `--timeout` option, and can turn RPC errors into messages that name the failed action.
+/// `--timeout` option, and can turn RPC errors into messages that name the failed action. For the
+/// owner's and the user's daemon, commands have a `Site`.
 package struct Remote: Sendable {
   enum Route {
     case channel(Channel)
@@ -27,7 +29,7 @@ package struct Remote: Sendable {
     _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
     seconds: Int = CallTimeouts.smallSeconds
   ) async throws -> Reply {
-    let options = CallOptions(timeout: .seconds(timeouts.chosenSeconds ?? seconds))
+    let options = CallOptions(timeout: timeouts.seconds(seconds))
     return try await run(during: action, isRepeatable: method.idempotency != .unknown) {
       switch route {
       case .channel(let channel): try await channel.unary(method, request, options)
@@ -66,8 +68,7 @@ package struct Remote: Sendable {
     }
   }
 
-  /// Runs `body`, which makes an RPC call to this daemon. If an owner's or user's daemon is
-  /// unavailable and has not begun that call, retries for up to 10 seconds.
+  /// Runs `body`, which makes an RPC call to this daemon.
   ///
   /// - Parameters:
   ///   - action: a phrase such as "listing the keys". If it is given, an `RPCError` is thrown as a
@@ -75,14 +76,11 @@ package struct Remote: Sendable {
   ///   - isRepeatable: whether the call may safely run twice. If so, and the daemon is lost during
   ///     the call, `body` runs again with another daemon of the same role.
   ///   - body: makes the call, and returns the result.
-  package func run<Value>(
+  private func run<Value>(
     during action: String?, isRepeatable: Bool, _ body: () async throws -> Value
   ) async throws
     -> Value
   {
-    // A site may have no second owner's or user's daemon, so wait for a restart.
-    let retryWindow = Duration.seconds(role == .imageOwner || role == .imageUser ? 10 : 0)
-    let deadline = Instant.now + min(retryWindow, timeouts.small)
     var takeovers = if case .channel(let channel) = route, channel.hasStandIns { 2 } else { 0 }
     while true {
       do { return try await body() } catch let error as RPCError {
@@ -92,13 +90,8 @@ package struct Remote: Sendable {
           takeovers -= 1
           continue
         }
-        guard error.code == .unavailable, error.wasNotStarted,
-          !error.isAnswer || error.reason == .draining, Instant.now < deadline
-        else {
-          guard let action else { throw error }
-          throw CommandFailure(error, during: action)
-        }
-        try await Runtime.clock.sleep(for: .milliseconds(100))
+        guard let action else { throw error }
+        throw CommandFailure(error, during: action)
       }
     }
   }

@@ -193,7 +193,7 @@ package struct TrustCalls: Sendable {
         since = .now
       }
       let isHeld = state.contains(NodeReport.heldPurge)
-      guard .now < since + .seconds(remote.timeouts.chosenSeconds ?? (isHeld ? 60 : 600)) else {
+      guard .now < since + remote.timeouts.seconds(isHeld ? 60 : 600) else {
         let steps: [String?] = [isHeld ? Self.adviceIfHeld : advice, lastStep]
         throw CommandFailure(
           .temporary, "no progress: \(state)",

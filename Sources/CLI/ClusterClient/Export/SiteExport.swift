@@ -2,7 +2,6 @@ import Base
 import Cases
 import Dicom
 import Glibc
-import ImagePipeline
 import Messages
 import Terminal
 

@@ -1,7 +1,6 @@
 import Base
 import Cases
 import Dicom
-import ImagePipeline
 import Messages
 
 /// The CSV tables of a site's export: its labels, its lists of cases, and the patients who have

@@ -1,6 +1,6 @@
 import Base
 import Messages
-import RPC
+import SiteClient
 import Terminal
 
 /// The result of looking up a saved list of cases (files that a person has collected) by its name
@@ -11,19 +11,9 @@ package struct CaseLists {
 
   /// Fetches lists of cases from the user's daemon: one list if `wanted` is its id, otherwise all
   /// lists of the person. If `wanted` is a name, ``named`` and ``only()`` select by it.
-  package init(at user: Remote, for wanted: String) async throws {
+  package init(at site: Site, for wanted: String) async throws {
     self.wanted = wanted
-    let request = GetListsRequest(listID: ListID(hex: wanted)?.bytes ?? [])
-    all = try await Self.lists(request, at: user)
-  }
-
-  package static func lists(_ request: GetListsRequest, at user: Remote) async throws -> [CaseList]
-  {
-    try await user.stream(ImageUserMethods.getLists, request, during: "getting the lists") {
-      var lists: [CaseList] = []
-      while let next = try await $0.receiveMessage() { lists.append(next) }
-      return lists
-    }
+    all = try await during("getting the lists") { try await site.lists(ListID(hex: wanted)) }
   }
 
   /// The saved lists of cases that match the name or id given to ``init(at:for:)``. Several lists

@@ -1,17 +1,18 @@
 import Base
 import Messages
+import SiteClient
 import Terminal
 
 /// Waits until an owner's daemon has computed the embeddings of all files of its site.
 package struct EmbeddingWait {
-  let owner: Remote
+  let owner: Site
   let output: Output
 
   /// How long to wait without progress. The slowest series has 32 key slices, and its embedding
   /// waits for uploads.
   private static let stallTimeout = Duration.seconds(300)
 
-  package init(owner: Remote, output: Output) {
+  package init(owner: Site, output: Output) {
     self.owner = owner
     self.output = output
   }
@@ -23,7 +24,7 @@ package struct EmbeddingWait {
     var changedAt = Instant.now
     while .now < changedAt + Self.stallTimeout {
       // The daemon or its master may be restarting.
-      let status = try? await owner.call(ImageOwnerMethods.ownerStatus, Empty(), seconds: 10)
+      let status = try? await owner.ownerStatus()
       if let status, !status.master.isEmpty {
         guard !status.encoderName.isEmpty else {
           return output.remark(

@@ -1,7 +1,6 @@
 import Base
 import Cases
 import Glibc
-import ImagePipeline
 import Messages
 import Terminal
 

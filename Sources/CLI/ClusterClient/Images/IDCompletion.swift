@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 extension IDPrefix: ExpressibleByArgument {
@@ -26,21 +27,18 @@ package struct IDCompletion: Sendable {
     self.ask = ask
   }
 
-  /// Creates a lookup of abbreviated ids that asks the daemon `remote`. An owner knows its site's
-  /// ids, including removed ones. A user knows the ids that its site may open. A master knows all
-  /// ids.
+  /// Creates a lookup that asks the site's daemon of this role.
   ///
   /// - Parameter maximumAgeMilliseconds: how outdated the masters' data behind an answer may be. 0
   ///   demands current data.
-  package init(_ remote: Remote, maximumAgeMilliseconds: UInt64 = 0) {
-    let method =
-      switch remote.role {
-      case .imageOwner: ImageOwnerMethods.completeID
-      case .imageUser: ImageUserMethods.completeID
-      default: MasterCloudMethods.completeID
-      }
-    ask = { try await remote.call(method, $0) }
+  package init(_ site: Site, at role: Role, maximumAgeMilliseconds: UInt64 = 0) {
+    ask = { CompletionReply(ids: try await site.complete($0, at: role)) }
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
+  }
+
+  /// Creates a lookup that asks the leading master, which knows all ids.
+  package init(master: Remote) {
+    ask = { try await master.call(MasterCloudMethods.completeID, $0) }
   }
 
   /// Returns the whole id that begins with `prefix`. Throws NOT_FOUND if no id does, and a usage

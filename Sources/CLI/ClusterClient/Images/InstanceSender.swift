@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 /// Sends stored files to a PACS: fetches each from the user's daemon with the person's permissions,
@@ -31,7 +32,7 @@ package struct InstanceSender: Sendable {
 
   private func send(_ request: GetFileRequest) async throws -> SendInstanceReply {
     var call: ClientCall<SendInstanceHeader, SendInstanceReply>?
-    _ = try await cluster.remote(.imageUser).download(request, to: .nowhere) {
+    _ = try await cluster.site(.imageUser).download(request, to: .nowhere) {
       header, piece in
       if call == nil {
         guard header.metadata?.pseudonymised == false else {

@@ -1,6 +1,5 @@
 import Base
 import Cases
-import ImagePipeline
 import Messages
 import Terminal
 
@@ -68,7 +67,7 @@ package enum QueryRemarks {
       )
     }
     if let time = Timestamp(nonzero: summary.asOfMilliseconds) {
-      lines.append(MasterLink.warning(asOf: time))
+      lines.append(Outage.warning(asOf: time))
     }
     if !summary.problem.isEmpty {
       lines.append("recently stored files may be missing: \(printable(summary.problem))")

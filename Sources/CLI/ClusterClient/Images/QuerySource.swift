@@ -1,6 +1,5 @@
 import Base
 import Dicom
-import ImagePipeline
 import Imaging
 import Messages
 import Terminal

@@ -1,5 +1,4 @@
 import Cases
-import ImagePipeline
 
 /// Makes file names from untrusted metadata.
 enum SafeName {

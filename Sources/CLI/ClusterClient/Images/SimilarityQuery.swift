@@ -1,13 +1,13 @@
 import Base
 import Cases
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 /// A search through the image user's daemon.
 package struct SimilarityQuery {
-  private let user: Remote
+  private let user: Site
   /// The request, without the size of the picture.
   private let header: QueryImagesHeader
 
@@ -15,13 +15,13 @@ package struct SimilarityQuery {
   /// because it lacks their files.
   private let examples: [String]
 
-  package init(_ user: Remote, _ header: QueryImagesHeader, examples: [String] = []) {
+  package init(_ user: Site, _ header: QueryImagesHeader, examples: [String] = []) {
     self.examples = examples
     self.user = user
     self.header = header
   }
 
-  package typealias Call = ClientCall<QueryImagesHeader, QueryReply>
+  package typealias Call = Site.SearchCall
 
   /// Searches for cases that resemble `source`, and passes each result to `handle` in the order of
   /// the ranking. If a result's `fileBytes` is not 0, the bytes of its file follow, and `handle`
@@ -31,51 +31,44 @@ package struct SimilarityQuery {
   @discardableResult package func run(
     _ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void
   ) async throws -> QuerySummary {
-    var handled: [[UInt8]] = []
-    var isFirstAttempt = true
-    return try await user.run(during: "querying with \(printable(source.name))", isRepeatable: true)
-    {
-      if !exchange(&isFirstAttempt, with: false) { try await sendExamplesAgain() }
-      // A daemon that takes over sends all results again.
-      var repeated = handled[...]
-      return try await attempt(source) { result, call in
-        guard let expected = repeated.popFirst() else {
-          try await handle(result, call)
-          return handled.append(result.fileID)
-        }
-        guard result.fileID == expected else {
-          throw CommandFailure(
-            .temporary, "the user's daemon was lost, and the ranking has changed since",
-            advice: "run the query again")
-        }
-        try await call.receiveFile(count: result.fileBytes) { _ in }
-      }
+    var request = header
+    var file: Bulk?
+    switch source {
+    case .stored(let stored): request.stored = stored
+    case .file(let path, let sizeBytes):
+      request.fileBytes = sizeBytes
+      file = .file(path, sizeBytes: sizeBytes)
+    }
+    return try await during("querying with \(printable(source.name))") {
+      try await user.search(request, query: file, beforeRepeating: sendExamplesAgain, handle)
     }
   }
 
   private func sendExamplesAgain() async throws {
-    for text in examples { _ = try await Self.example(text, at: user, IDCompletion(user)) }
+    let complete = IDCompletion(user, at: .imageUser)
+    for text in examples { _ = try await Self.example(text, at: user, complete) }
   }
 
   /// Returns a link that shows the results of this search on the web page. A local file is first
   /// sent to the user's daemon, which keeps it.
-  package func link(to source: QuerySource) async throws -> PageLink {
+  package func link(to source: QuerySource, in cluster: ClusterConnection) async throws -> PageLink
+  {
     // Fail before a file is kept, if the configuration has no web server.
-    _ = try user.cluster.remote(.web)
+    _ = try cluster.remote(.web)
     var search = header
     switch source {
     case .stored(let stored): search.stored = stored
     case .file(let path, let sizeBytes):
       search.stored = .queryID(try await Self.keep(path, sizeBytes: sizeBytes, at: user))
     }
-    return try await PageLink(user.cluster, search: search)
+    return try await PageLink(cluster, search: search)
   }
 
   /// Turns the command-line argument `text` into an example: a further picture that the results of
   /// a search should, or should not, resemble. The argument is an id, a file or a folder,
   /// optionally followed by ":FRAME", a frame number. A local file is sent to the user's daemon,
   /// which keeps it for the search. `complete` looks up an abbreviated id.
-  package static func example(_ text: String, at user: Remote, _ complete: IDCompletion)
+  package static func example(_ text: String, at user: Site, _ complete: IDCompletion)
     async throws
     -> QueryExample
   {
@@ -96,53 +89,12 @@ package struct SimilarityQuery {
     }
   }
 
-  private static func keep(_ path: String, sizeBytes: UInt64, at user: Remote) async throws
+  private static func keep(_ path: String, sizeBytes: UInt64, at user: Site) async throws
     -> [UInt8]
   {
-    try await user.run(during: "sending \(printable(path))", isRepeatable: true) {
-      let call = try await user.open(
-        ImageUserMethods.keepQuery, timeout: user.timeouts.transfer(sizeBytes: sizeBytes))
-      try await call.send(KeepQueryHeader(fileBytes: sizeBytes))
-      try await call.sendFile(path, sizeBytes: sizeBytes)
-      return try await call.receiveOnly().queryID
+    try await during("sending \(printable(path))") {
+      try await user.keep(query: .file(path, sizeBytes: sizeBytes), sizeBytes: sizeBytes)
     }
-  }
-
-  private func start(_ source: QuerySource, originals: Int) async throws -> Call {
-    var request = header
-    switch source {
-    case .file(_, let sizeBytes): request.fileBytes = sizeBytes
-    case .stored(let stored): request.stored = stored
-    }
-    // The sizes of the originals are not known yet: allow 16 MiB for each.
-    let expected = request.fileBytes + UInt64(originals) << 24
-    let call = try await user.open(
-      ImageUserMethods.queryImages, timeout: user.timeouts.transfer(sizeBytes: expected))
-    if case .file(let path, let sizeBytes) = source {
-      try await call.send(request)
-      try await call.sendFile(path, sizeBytes: sizeBytes)
-    } else {
-      try await call.sendLast(request)
-    }
-    return call
-  }
-
-  private func attempt(_ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void)
-    async throws -> QuerySummary
-  {
-    let originals = header.withFiles || header.withPreviews ? Int(header.count) : 0
-    let call = try await start(source, originals: originals)
-    var summary = QuerySummary()
-    while let reply = try await call.receiveMessage() {
-      switch reply.content {
-      case .summary(let received):
-        try header.filter?.confirm(received.coverage)
-        summary = received
-      case .result(let result): try await handle(result, call)
-      case nil: break
-      }
-    }
-    return summary
   }
 }
 

@@ -1,5 +1,4 @@
 import Cases
-import ImagePipeline
 import Messages
 import Terminal
 
@@ -26,7 +25,7 @@ package struct UploadOutcome: Sendable {
   /// The owner's reply if the file is stored now, by this upload or an earlier one; otherwise nil.
   package var stored: StoreReply? {
     switch result {
-    case .stored(let reply), .alreadyStored(let reply): reply.dropped.isEmpty ? reply : nil
+    case .stored(let reply), .alreadyStored(let reply): reply.verdict.isKept ? reply : nil
     case .duplicate, .noPicture, .failed, .notTried: nil
     }
   }

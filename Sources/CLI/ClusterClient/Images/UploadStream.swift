@@ -85,6 +85,8 @@ package final class UploadStream: Sendable {
   /// The files that the owner has refused for now, in the present call.
   private let refusals = Locked<[Int: RPCError]>([:])
 
+  private static let noPicture = "the file contains no picture"
+
   init(_ indices: [Int], of ledger: UploadLedger) {
     self.indices = indices
     self.ledger = ledger
@@ -119,13 +121,13 @@ package final class UploadStream: Sendable {
     guard reply.innerPath.isEmpty else {
       let inner = UploadItem(
         path: "\(item.path)/\(reply.innerPath)", sizeBytes: reply.metadata?.fileBytes ?? 0)
-      let outcome = UploadOutcome(item: inner, result: error.map(inner.failed) ?? .stored(reply))
+      var result = error.map(inner.failed) ?? .stored(reply)
+      if case .noPicture = reply.verdict { result = .noPicture(Self.noPicture) }
+      let outcome = UploadOutcome(item: inner, result: result)
       return begun.withLock { $0[index, default: []].append(outcome) }
     }
     if refusals.withLock({ $0[index] != nil }) { return }
-    if error?.reason == .noPicture {
-      return ledger.finish(index, item.skipped("the file contains no picture"))
-    }
+    if case .noPicture = reply.verdict { return ledger.finish(index, item.skipped(Self.noPicture)) }
     if let error {
       if error.code == .unavailable { ledger.stop() }
       return fail(index, error)

@@ -1,7 +1,7 @@
 import Base
-import Enrollment
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 /// The calls that an upload makes to an owner's daemon.
@@ -16,7 +16,7 @@ package protocol UploadTarget: Sendable {
 
 /// The target of an upload that calls an owner's daemon over the network.
 package struct ImageOwnerTarget: UploadTarget {
-  private let owner: Remote
+  private let owner: Site
   private let collection: String
   private let bringsBack: Bool
   private let start = Instant.now
@@ -27,35 +27,21 @@ package struct ImageOwnerTarget: UploadTarget {
   /// `collection`. If that is empty, rules in the daemon's configuration choose the collection.
   ///
   /// - Parameter bringsBack: whether to store also versions that a correction has replaced.
-  package init(_ owner: Remote, collection: String = "", bringsBack: Bool = false) {
+  package init(_ owner: Site, collection: String = "", bringsBack: Bool = false) {
     self.bringsBack = bringsBack
     self.owner = owner
     self.collection = collection
   }
 
   package func check(_ digests: [[UInt8]]) async throws -> [StoreReply] {
-    var files: [StoreReply] = []
-    for part in digests.calls() {
-      let reply = try await owner.call(
-        ImageOwnerMethods.checkFiles, CheckFilesRequest(fileDigests: part))
-      guard reply.files.count == part.count else {
-        throw RPCError(.internalError, "expected \(part.count) results, got \(reply.files.count)")
-      }
-      files += reply.files
-      let time = Timestamp(nonzero: reply.timeMilliseconds).map { $0 - (.now - start) }
-      began.withLock { $0 = $0 ?? time }
+    try await owner.storedFiles(withDigests: digests) { now in
+      began.withLock { $0 = $0 ?? now - (.now - start) }
     }
-    return files
   }
 
   package func store(_ stream: UploadStream) async throws {
     let files = stream.unanswered
-    // Count at least 128 KiB for each file, because a file also has a fixed cost.
-    let bytes = files.reduce(UInt64(0)) { $0.addingClamped(max($1.item.sizeBytes, 128 << 10)) }
-    let call = try await owner.open(
-      ImageOwnerMethods.store, timeout: owner.timeouts.transfer(sizeBytes: bytes))
-    defer { call.cancel() }
-    let client = StoreClient<Int>(call)
+    let client: Upload<Int> = try await owner.upload(sizes: files.map(\.item.sizeBytes))
     try await client.run {
       for (index, item) in files where stream.begins(index) {
         do { try await send(item, at: index, of: stream, over: client) } catch {
@@ -69,12 +55,12 @@ package struct ImageOwnerTarget: UploadTarget {
   }
 
   private func send(
-    _ item: UploadItem, at index: Int, of stream: UploadStream, over client: StoreClient<Int>
+    _ item: UploadItem, at index: Int, of stream: UploadStream, over client: Upload<Int>
   ) async throws {
     let reader = try FileReader(item.path)
     let header = StoreHeader(
       fileName: item.name, fileBytes: item.sizeBytes, labels: item.labels, collection: collection,
-      command: owner.cluster.command.bytes, namesFormerPatient: item.namesFormerPatient,
+      command: owner.command.bytes, namesFormerPatient: item.namesFormerPatient,
       bringsBack: bringsBack, beganAtMilliseconds: began.withLock { $0?.milliseconds ?? 0 })
     var remaining = item.sizeBytes
     try await client.send(index, header) { limit in

@@ -1,6 +1,5 @@
 import Base
 import Cases
-import ImagePipeline
 import Messages
 
 /// The CSV file that `label --export` writes. Each labelled file has separate rows for the labels

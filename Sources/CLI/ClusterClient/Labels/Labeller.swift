@@ -1,9 +1,9 @@
 import Base
 import Cases
 import Enrollment
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 /// The outcome of setting the labels of one ``LabelAssignment``: the ids of the patients, studies,
@@ -44,13 +44,8 @@ package struct Labeller: Sendable {
     self.call = call
   }
 
-  package init(_ owner: Remote) {
-    call = {
-      var request = $0
-      request.command = owner.cluster.command.bytes
-      return try await owner.change(
-        ImageOwnerMethods.setLabels, request, count: request.changes.count)
-    }
+  package init(_ site: Site) {
+    call = { try await site.label($0.changes, verbatim: $0.verbatim) }
   }
 
   /// Sets the labels of all rows, and returns a result for each row. Throws if a call fails, and

@@ -4,7 +4,6 @@ import Base
 import Cases
 import ClusterClient
 import Glibc
-import ImagePipeline
 import Installation
 import KeyControl
 import Keys

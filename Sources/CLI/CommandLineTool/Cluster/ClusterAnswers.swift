@@ -1,6 +1,5 @@
 import Base
 import Cases
-import ImagePipeline
 import Messages
 import Terminal
 

@@ -3,6 +3,7 @@ import Base
 import ClusterClient
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 struct RPCCommand: AsyncParsableCommand {
@@ -93,7 +94,7 @@ struct RPCCallCommand: ClusterCommand {
         CallOptions(timeout: streams ? timeouts.transfer(sizeBytes: size ?? 0) : timeouts.small))
       if let bulkIn, let size {
         try await call.send(request)
-        try await call.sendFile(bulkIn, sizeBytes: size)
+        try await Bulk.file(bulkIn, sizeBytes: size).send(over: call)
       } else {
         try await call.sendLast(request)
       }

@@ -1,5 +1,4 @@
 import ClusterClient
-import ImagePipeline
 import Messages
 
 extension ClusterReport {

@@ -1,7 +1,6 @@
 import Audit
 import Base
 import ClusterClient
-import ImagePipeline
 import Installation
 import Keys
 import Messages

@@ -1,4 +1,3 @@
-import ImagePipeline
 import Messages
 
 enum SlaveText {

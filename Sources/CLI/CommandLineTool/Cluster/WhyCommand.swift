@@ -3,6 +3,7 @@ import Base
 import ClusterClient
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 struct WhyCommand: ClusterCommand {
@@ -47,7 +48,7 @@ struct WhyCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     guard let prefix = self.id else { return try await listEndangered(master, output) }
-    let id = try await IDCompletion(master)(prefix)
+    let id = try await IDCompletion(master: master)(prefix)
     let request = ExplainObjectRequest(id: id, verify: verify)
     let reply = try await master.call(
       MasterCloudMethods.explainObject, request, during: "explaining \(id.hex)",

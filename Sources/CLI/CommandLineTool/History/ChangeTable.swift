@@ -1,7 +1,6 @@
 import Base
 import ClusterClient
 import Messages
-import RPC
 import Terminal
 
 /// Shows changes grouped by their command, the oldest first.
@@ -79,25 +78,5 @@ extension HistoryEntry {
       "level": .string(Subject(subject)?.level.name ?? ""), "id": .string(subject.hex),
       "change": .string(change),
     ]
-  }
-}
-
-extension Remote {
-  /// Joins the replies of `History` or `Undo`.
-  func changes<Request>(
-    _ method: Method<Request, HistoryReply>, _ request: Request, during action: String
-  )
-    async throws -> HistoryReply
-  {
-    try await stream(method, request, during: action, timeout: timeouts.transfer(sizeBytes: .max)) {
-      call in
-      var whole = try await call.receiveHeader()
-      while let next = try await call.receiveMessage() {
-        whole.entries += next.entries
-        if !next.plan.isEmpty { whole.plan = next.plan }
-        if !next.command.isEmpty { whole.command = next.command }
-      }
-      return whole
-    }
   }
 }

@@ -36,18 +36,18 @@ struct HistoryCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     var selection = try options.selection()
-    let owner = try await connection.remote(.imageOwner, output)
+    let owner = try await connection.site(.imageOwner, output)
     // Accession numbers such as A20260301001 begin with a capital.
     if let word = targets.words.first, let prefix = IDPrefix(word), prefix.isOfCommand,
       word == prefix.digits
     {
       selection.commandDigits = prefix.digits
     } else {
-      selection.target = try await targets.resolved(by: IDCompletion(owner)).first?.target
+      selection.target = try await targets.resolved(by: IDCompletion(owner, at: .imageOwner)).first?
+        .target
     }
     if !all, !output.json { selection.latestCommands = UInt32(ChangeTable.shownCommands) }
-    let reply = try await owner.changes(
-      ImageOwnerMethods.history, selection, during: "reading the history")
+    let reply = try await during("reading the history") { try await owner.history(selection).reply }
     for entry in reply.entries { output.emit(entry.line) }
     output.emit([
       "type": "summary", "changes": JSONValue(reply.entries.count),

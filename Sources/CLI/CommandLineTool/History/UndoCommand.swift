@@ -51,10 +51,10 @@ struct UndoCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    var request = UndoRequest(selection: try options.selection())
-    request.selection?.commandDigits = command?.digits ?? ""
-    let owner = try await connection.remote(.imageOwner, output)
-    let plan = try await owner.changes(ImageOwnerMethods.undo, request, during: "planning the undo")
+    var selection = try options.selection()
+    selection.commandDigits = command?.digits ?? ""
+    let owner = try await connection.site(.imageOwner, output)
+    let plan = try await during("planning the undo") { try await owner.undo(selection).reply }
     guard !plan.entries.isEmpty else {
       throw CommandFailure(
         .notFound, "there is no such change, or it is taken back already",
@@ -79,9 +79,9 @@ struct UndoCommand: ClusterCommand {
         .usage, "nothing was changed", advice: "to carry out this plan, add --yes",
         code: "NOT_CONFIRMED")
     }
-    request.plan = plan.plan
-    let done = try await owner.changes(
-      ImageOwnerMethods.undo, request, during: "taking the changes back")
+    let done = try await during("taking the changes back") {
+      try await owner.undo(selection, plan: plan.plan).reply
+    }
     let blocked = done.entries.filter(\.isBlocked)
     if blocked.count > plan.entries.count(where: \.isBlocked) {
       show(blocked, as: "Not taken back", output)

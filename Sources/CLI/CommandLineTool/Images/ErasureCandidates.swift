@@ -1,7 +1,7 @@
 import Base
 import ClusterClient
-import ImagePipeline
 import Messages
+import SiteClient
 import Terminal
 
 /// The people whom a refused erasure may mean, so that an officer can choose among their studies.
@@ -13,7 +13,7 @@ struct ErasureCandidates {
   private static let shownStudies = 50
 
   /// Lists the visible and the removed files of the target. The caller must be an uploader.
-  init(of target: SubjectTarget, at owner: Remote) async throws {
+  init(of target: SubjectTarget, at owner: Site) async throws {
     var people: [String: [String: String]] = [:]
     for removed in [false, true] {
       let known = Set(people.values.flatMap(\.keys))

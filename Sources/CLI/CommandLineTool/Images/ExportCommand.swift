@@ -2,8 +2,8 @@ import ArgumentParser
 import Base
 import Cases
 import ClusterClient
-import ImagePipeline
 import Messages
+import SiteClient
 import Terminal
 
 struct ExportCommand: ClusterCommand {
@@ -48,15 +48,6 @@ struct ExportCommand: ClusterCommand {
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var connection: ConnectionOptions
 
-  private struct Plan {
-    /// The files to export, ordered by series.
-    var files: [(row: CaseSummary, file: FileEntry)] = []
-    var listEntries: [CaseListEntry] = []
-    var withheld = 0
-    var notPseudonymised = 0
-    var tables: SiteTables?
-  }
-
   func validate() throws {
     guard [all, list != nil, !filters.isEmpty, !ids.isEmpty].count(where: { $0 }) == 1 else {
       throw ValidationError("give either ids, filters, --list or --all")
@@ -67,166 +58,106 @@ struct ExportCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let user = try await connection.remote(.imageUser, output)
-    var plan = try await all ? planSite(user) : planCases(user, output)
-    if pseudonymised { plan = try await withoutNames(plan, user, output) }
+    let cluster = try await connection.connect(output)
+    let site = try cluster.site(.imageUser)
+    var tables: SiteTables?
+    let export: Export
+    if all {
+      for role in [Role.uploader, .reader, .admin] { try cluster.require(role) }
+      let files = try await site.allFiles()
+      tables = try await SiteTables(files, objections: site.objections(), lists: site.allLists())
+      export = Export(ofSite: files)
+    } else {
+      export = try await plan(at: site)
+      try check(export, output)
+    }
     try OutputPaths.makeImageFolder(folder)
-    var manifest = ExportManifest(entries: plan.listEntries)
-    let names = plan.files.map { manifest.path(of: $0.file, in: $0.row) }
-    for parent in Set(names.map { "\(folder)/\($0)".parentFolder }) {
-      try Runtime.disk.createDirectories(parent, mode: 0o700)
+    var sink = FolderSink(folder, files: export.fileCount, tables: tables, output)
+    let gone = try await export.write(to: &sink, from: site)
+    var failures = sink.failures + gone.map(Self.failure(ofGone:))
+    let failed = failures.count
+    failures += export.withheld.filter { $0.reason == .unreadable }.lines.map {
+      CommandFailure(.someFailed, "left out: \(printable($0))", advice: "'sfmedir ls' says more")
     }
-    let ids = plan.files.map { FileID($0.file.fileID) }
-    var downloads = Downloads(zip(ids, names).map { ($0, "\(folder)/\($1)") }, from: user)
-    downloads.isPseudonymised = pseudonymised
-    var failures: [CommandFailure] = []
-    var written: [FileEntry] = []
-    try await downloads.run(on: output) { index, failure in
-      let (row, file) = plan.files[index]
-      var line: JSONObject = ["type": "file", "path": .string(names[index])]
-      CaseLine.add(ids: file.subjectIDs, to: &line)
-      if !file.problem.isEmpty { line["error"] = .string(file.problem) }
-      // Without its metadata, the manifest cannot state the digest that an import needs.
-      let problem = failure?.message ?? (file.metadata == nil ? file.problem : "")
-      manifest.add(file, in: row, path: names[index], problem: problem)
-      failure?.add(to: &line)
-      if let failure { failures.append(failure) } else { written.append(file) }
-      output.emit(line)
-    }
-    try plan.tables?.write(to: folder)
-    try Runtime.disk.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
-    let uncorrected = (plan.tables?.uncorrectedStudies ?? []).map { study in
+    for study in tables?.uncorrectedStudies ?? [] {
       output.emit(["type": "uncorrected", "study_id": .string(study.description)])
-      return CommandFailure(
-        .someFailed, "no file of the study \(study.shortID) has its corrected patient",
-        advice: "upload or restore a corrected file of it, then export again")
+      failures.append(
+        CommandFailure(
+          .someFailed, "no file of the study \(study.shortID) has its corrected patient",
+          advice: "upload or restore a corrected file of it, then export again"))
     }
-    output.fail(items: failures + uncorrected)
-    reportLeftovers(besides: Set(names), output)
-    let status = ListCommand.reportProblems(of: written.filter { !$0.problem.isEmpty }, output)
-    report(plan, SubjectCounts(of: written.flatMap(\.subjectIDs)), failed: failures.count, output)
-    return failures.isEmpty && uncorrected.isEmpty ? status : .someFailed
+    output.fail(items: failures)
+    reportLeftovers(besides: sink.paths, output)
+    let status = ListCommand.reportProblems(of: sink.flawed, output)
+    report(export, sink, failed: failed, output)
+    return failures.isEmpty ? status : .someFailed
   }
 
-  private func planSite(_ user: Remote) async throws -> Plan {
-    for role in [Role.uploader, .reader, .admin] { try user.cluster.require(role) }
-    let owner = try user.cluster.remote(.imageOwner)
-    var files: [FileEntry] = []
-    try await owner.listFiles(ListEntriesRequest(withStoredLabels: true)) { files += $0 }
-    try await files.completeReports {
-      let request = ListEntriesRequest(longReport: $0)
-      return try await owner.call(
-        ImageOwnerMethods.listEntries, request, during: "reading a report"
-      ).reportText
-    }
-    let objections = try await owner.stream(
-      ImageOwnerMethods.listObjections, Empty(), during: "listing the objections",
-      timeout: owner.timeouts.transfer(sizeBytes: 0)
-    ) { call in
-      var patients: [String] = []
-      while let next = try await call.receiveMessage() { patients += next.patients }
-      return patients
-    }
-    let lists = try await CaseLists.lists(GetListsRequest(ofSite: true), at: user)
-    var plan = Plan(tables: SiteTables(files, objections: objections, lists: lists))
-    for (_, series) in Dictionary(grouping: files, by: \.seriesID.hex).sorted(by: {
-      $0.key < $1.key
-    }) {
-      let opened = series.filter { $0.metadata != nil }
-      let central = opened.first { !$0.namesFormerPatient } ?? opened.first ?? series[0]
-      let row = CaseSummary(SeriesEntry(central: central))
-      plan.files += series.map { (row, $0) }
-    }
-    return plan
+  private static func failure(ofGone id: [UInt8]) -> CommandFailure {
+    CommandFailure(
+      .notFound, "\(id.shortID) was removed or withheld during the export",
+      advice: "run the command again", code: "NOT_FOUND")
   }
 
-  private func planCases(_ user: Remote, _ output: Output) async throws -> Plan {
-    var plan = Plan()
-    var request = ListSeriesRequest(filter: try filters.filter(), withFiles: true)
-    for id in ids { request.ids.append(try await IDCompletion(user)(id)) }
+  private func plan(at site: Site) async throws -> Export {
+    var selection = Export.Selection.filter(try filters.filter())
     if let list {
-      plan.listEntries = try await CaseLists(at: user, for: list).only().entries
-      request.ids = plan.listEntries.map(\.fileID)
+      selection = .list(try await CaseLists(at: site, for: list).only())
+    } else if !ids.isEmpty {
+      var whole: [[UInt8]] = []
+      for id in ids { whole.append(try await IDCompletion(site, at: .imageUser)(id)) }
+      selection = .ids(whole)
     }
-    var unknown = Set(request.ids)
-    var layout = ExportManifest()
-    var withheld: Set<String> = []
-    var row = CaseSummary(SeriesEntry())
-    var seen: Set<[UInt8]> = []
-    if list == nil || !request.ids.isEmpty {
-      try await user.listSeries(request, wholeSeries: list != nil) { item in
-        if case .series(let series) = item { row = CaseSummary(series) }
-        guard case .file(let file) = item, seen.insert(file.fileID).inserted else { return }
-        unknown.subtract(file.subjectIDs)
-        if file.withheld {
-          withheld.insert(Self.ending(of: layout.path(of: file, in: row)))
-          plan.withheld += 1
-        } else {
-          plan.files.append((row, file))
-        }
+    do {
+      return try await during("listing the series") {
+        let export = try await Export(selection, pseudonymised: pseudonymised, at: site)
+        try site.requireCurrent()
+        return export
       }
-    }
-    if let id = unknown.first { throw CommandFailure.unknown(id.hex) }
-    if !withheld.isEmpty,
-      let path = presentPaths.first(where: { withheld.contains(Self.ending(of: $0)) })
-    {
+    } catch let unknown as Export.UnknownID { throw CommandFailure.unknown(unknown.id.hex) }
+  }
+
+  /// Says what the export leaves out. Throws if nothing is left, or if the folder has files that
+  /// must not be passed on with it.
+  private func check(_ export: Export, _ output: Output) throws {
+    let present = presentPaths
+    let withheld = export.withheld.filter { $0.reason == .withheld }
+    // The folder of a series ends with its short id, which stays when a patient is corrected.
+    let series = Set(withheld.map(\.seriesID.shortID))
+    if let path = present.first(where: { series.contains(String($0.parentFolder.suffix(12))) }) {
       throw CommandFailure(
         .someFailed,
         "\(printable(folder + "/" + path)) from an earlier export belongs to a withheld patient",
         advice: "delete the folder of this study, then run the command again")
     }
-    if plan.withheld > 0 {
-      output.remark("left out: \(Units.count(plan.withheld, "file")) of withheld patients")
+    if !withheld.isEmpty {
+      output.remark("left out: \(Units.count(withheld.files, "file")) of withheld patients")
     }
-    guard !plan.files.isEmpty else {
+    guard export.fileCount > 0 || !export.notPseudonymised.isEmpty else {
       throw CommandFailure(
         .notFound, "there is no such case that you may export",
         advice: "withheld patients are left out, and researchers see only what can be "
           + "pseudonymised; a reader's 'sfmedir ls --all' shows all series", code: "NOT_FOUND")
     }
-    return plan
-  }
-
-  /// Returns the plan for a pseudonymised export. Takes only the ids from `named`, because its
-  /// order would reveal the order of the true dates.
-  private func withoutNames(_ named: Plan, _ user: Remote, _ output: Output) async throws -> Plan {
-    if let path = presentPaths.first(where: {
-      FileID(hex: String($0.lastPathPart.prefix(32))) == nil
-    }) {
+    if pseudonymised,
+      let path = present.first(where: { FileID(hex: String($0.lastPathPart.prefix(32))) == nil })
+    {
       throw CommandFailure(
         .inputOutput, "\(printable(folder + "/" + path)) is not pseudonymised",
         advice: "use an empty folder")
     }
-    var wanted = Set(named.files.map(\.file.fileID))
-    var plan = Plan(withheld: named.withheld)
-    var row = CaseSummary(SeriesEntry())
-    for ids in Set(named.files.compactMap { SeriesID($0.file.seriesID) }).sorted().map(\.bytes)
-      .calls()
-    {
-      try await user.listSeries(ListSeriesRequest(ids: ids, pseudonymised: true)) { item in
-        if case .series(let series) = item { row = CaseSummary(series) }
-        if case .file(let file) = item, wanted.remove(file.fileID) != nil {
-          plan.files.append((row, file))
-        }
-      }
-    }
-    plan.notPseudonymised = wanted.count
-    var leftOut: [LeftOutFile] = []
-    for (_, file) in named.files where wanted.contains(file.fileID) {
-      let omitted = LeftOutFile(file)
-      leftOut.append(omitted)
-      var line: JSONObject = ["type": "not_pseudonymised", "cause": .string(omitted.cause)]
-      CaseLine.add(ids: file.subjectIDs, to: &line)
+    for omission in export.notPseudonymised {
+      var line: JSONObject = ["type": "not_pseudonymised", "cause": .string(omission.cause)]
+      CaseLine.add(ids: omission.subjectIDs, to: &line)
       output.emit(line)
     }
-    for line in LeftOutFile.lines(for: leftOut) { output.remark("left out: \(printable(line))") }
-    guard !plan.files.isEmpty else {
+    for line in export.notPseudonymised.lines { output.remark("left out: \(printable(line))") }
+    guard export.fileCount > 0 else {
       throw CommandFailure(
         .notFound, "all files are left out, because they cannot be pseudonymised",
         advice: "an owner's rule with allow_faces or allow_burnt_in_text can admit some pictures",
         code: "NOT_FOUND")
     }
-    return plan
   }
 
   /// The paths of the files that are already in the export's series folders, relative to the
@@ -242,11 +173,6 @@ struct ExportCommand: ClusterCommand {
       .filter { $0.suffix(12).allSatisfy(\.isHexDigit) }.flatMap(children)
   }
 
-  /// Returns the end SERIES/FILE of a path, which stays the same when a patient is corrected.
-  private static func ending(of path: String) -> String {
-    path.split(separator: "/").suffix(2).joined(separator: "/")
-  }
-
   /// Names the files that the manifest lacks, such as removed ones.
   private func reportLeftovers(besides paths: Set<String>, _ output: Output) {
     let leftovers = presentPaths.filter { !paths.contains($0) }
@@ -257,13 +183,15 @@ struct ExportCommand: ClusterCommand {
         + "\(printable(first)); use an empty folder for an export that you pass on")
   }
 
-  private func report(_ plan: Plan, _ counts: SubjectCounts, failed: Int, _ output: Output) {
+  private func report(_ export: Export, _ sink: FolderSink, failed: Int, _ output: Output) {
+    let counts = SubjectCounts(of: sink.written)
     var summary: JSONObject = [
       "type": "summary", "exported": JSONValue(counts.files), "failed": JSONValue(failed),
-      "withheld": JSONValue(plan.withheld), "not_pseudonymised": JSONValue(plan.notPseudonymised),
+      "withheld": JSONValue(export.withheld.files),
+      "not_pseudonymised": JSONValue(export.notPseudonymised.files),
     ]
     counts.add(to: &summary)
-    if let omitted = plan.tables?.foreignEntries {
+    if let omitted = sink.tables?.foreignEntries {
       summary["omitted_list_entries"] = JSONValue(omitted)
       if omitted > 0 {
         output.remark(
@@ -274,7 +202,7 @@ struct ExportCommand: ClusterCommand {
     output.emit(summary)
     let tables = all ? "tables of files, labels, objections and lists" : ExportManifest.fileName
     output.print("\(printable(folder)): \(counts.text); \(tables)")
-    if case let count = plan.files.count(where: \.file.withheld), count > 0 {
+    if case let count = sink.withheldFiles, count > 0 {
       output.remark(
         "the folder has \(Units.count(count, "file")) of withheld patients; do not pass it on")
     }

@@ -2,9 +2,9 @@ import ArgumentParser
 import Base
 import Cases
 import ClusterClient
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 struct GetCommand: ClusterCommand {
@@ -63,9 +63,9 @@ struct GetCommand: ClusterCommand {
       if !force, Runtime.disk.exists(path) { throw CommandFailure.taken(path, hasForce: true) }
       try OutputPaths.check([path])
     }
-    let user = try await connection.remote(.imageUser, output)
+    let user = try await connection.site(.imageUser, output)
     let named = try await targets.resolved(
-      by: IDCompletion(user, maximumAgeMilliseconds: age.milliseconds))
+      by: IDCompletion(user, at: .imageUser, maximumAgeMilliseconds: age.milliseconds))
     var only: Subject?
     if !isFolder, named.count == 1, case .id(let id) = named[0].target.name { only = Subject(id) }
     if case .file(let id) = only { return try await write(id, from: user, output) }
@@ -82,19 +82,13 @@ struct GetCommand: ClusterCommand {
   }
 
   private static func warn(asOf time: Timestamp, _ output: Output) {
-    output.remark(MasterLink.warning(asOf: time))
+    output.remark(Outage.warning(asOf: time))
     output.emit(["type": "outage", "as_of_milliseconds": JSONValue(time.milliseconds)])
   }
 
-  private func files(of targets: [Targets.Named], at user: Remote, _ output: Output) async throws
+  private func files(of targets: [Targets.Named], at user: Site, _ output: Output) async throws
     -> [FileEntry]
   {
-    var outage: RPCError?
-    func accept(_ old: ListSeriesReply) throws {
-      if old.omittedFiles > 0 { throw old.outage }
-      outage = old.outage
-      Self.warn(asOf: Timestamp(milliseconds: old.asOfMilliseconds), output)
-    }
     var files: [FileEntry] = []
     for named in targets {
       var request = ListSeriesRequest(withFiles: true, maximumAgeMilliseconds: age.milliseconds)
@@ -104,17 +98,20 @@ struct GetCommand: ClusterCommand {
       default: request.filter = SeriesFilter(names: [named.text])
       }
       let before = files.count
-      try await user.listSeries(request, ifOld: accept) {
-        if case .file(let file) = $0 { files.append(file) }
+      let end = try await during("listing the series") {
+        try await user.forEach(in: request) { if case .file(let file) = $0 { files.append(file) } }
       }
-      if files.count == before, let outage { throw outage }
+      if let time = Timestamp(nonzero: end.asOfMilliseconds) {
+        if end.omittedFiles > 0 || files.count == before { throw end.outage }
+        Self.warn(asOf: time, output)
+      }
       guard files.count > before else { throw CommandFailure.unknown(named.text) }
     }
     var seen: Set<[UInt8]> = []
     return files.filter { seen.insert($0.fileID).inserted }
   }
 
-  private func write(_ id: FileID, from user: Remote, _ output: Output) async throws -> ExitStatus {
+  private func write(_ id: FileID, from user: Site, _ output: Output) async throws -> ExitStatus {
     do {
       let request = GetFileRequest(fileID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
       let header = try await user.download(
@@ -135,17 +132,19 @@ struct GetCommand: ClusterCommand {
     }
   }
 
-  private func write(_ files: [FileEntry], from user: Remote, _ output: Output) async throws
+  private func write(_ files: [FileEntry], from user: Site, _ output: Output) async throws
     -> ExitStatus
   {
     try OutputPaths.makeImageFolder(path)
     let folder = path.hasSuffix("/") ? path : path + "/"
     let planned = files.map { (id: FileID($0.fileID), path: folder + Self.name(of: $0)) }
-    var downloads = Downloads(
-      planned, from: user, replacing: force, maximumAgeMilliseconds: age.milliseconds)
+    let progress = ProgressLine(output)
+    defer { progress.end() }
     var failures: [CommandFailure] = []
     var written: [[UInt8]] = []
-    try await downloads.run(on: output) { index, failure in
+    try await user.download(planned, replacing: force, maximumAgeMilliseconds: age.milliseconds) {
+      index, failure in
+      progress.show("\(index + 1) of \(files.count) files")
       var line = Self.line(of: files[index], at: planned[index].path)
       CaseLine.add(ids: files[index].subjectIDs, to: &line)
       line["status"] = failure == nil ? "downloaded" : "failed"
@@ -153,6 +152,7 @@ struct GetCommand: ClusterCommand {
       if let failure { failures.append(failure) } else { written += files[index].subjectIDs }
       output.emit(line)
     }
+    progress.end()
     output.fail(items: failures)
     let counts = SubjectCounts(of: written)
     var summary: JSONObject = [

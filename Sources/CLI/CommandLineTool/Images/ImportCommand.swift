@@ -3,9 +3,9 @@ import Base
 import Cases
 import ClusterClient
 import Enrollment
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 struct ImportCommand: ClusterCommand {
@@ -40,7 +40,7 @@ struct ImportCommand: ClusterCommand {
     for role in export.lists.isEmpty ? [Role.uploader] : [.uploader, .admin] {
       try cluster.require(role)
     }
-    let owner = try cluster.remote(.imageOwner)
+    let owner = try cluster.site(.imageOwner)
     // No file of a patient who has objected may be stored without the objection.
     if let failure = try await withhold(export.withheldPatients.map { .patient($0) }, at: owner)
       .first
@@ -88,31 +88,20 @@ struct ImportCommand: ClusterCommand {
 
   /// Restores the imported files that a rejection note has just removed. They were visible at the
   /// time of the export in spite of the note, so they must stay visible.
-  private func restoreRejected(among stored: [StoreReply], at owner: Remote) async throws
+  private func restoreRejected(among stored: [StoreReply], at owner: Site) async throws
     -> [CommandFailure]
   {
     let ids = Set(stored.flatMap(\.removedIDs)).intersection(stored.map(\.fileID))
-    var failures: [ItemFailure] = []
-    for targets in ids.map({ SubjectTarget(name: .id($0)) }).calls() {
-      let request = RemoveRequest(
-        command: owner.cluster.command.bytes, targets: targets, restores: true)
-      failures += try await owner.change(ImageOwnerMethods.remove, request, count: targets.count)
-        .compactMap(\.failure)
-    }
+    let failures = try await owner.remove(ids.map { SubjectTarget(name: .id($0)) }, restoring: true)
+      .compactMap(\.failure)
     return failures.map { CommandFailure($0.error, during: "restoring a rejected file") }
   }
 
-  private func withhold(_ names: [SubjectTarget.Name], at owner: Remote) async throws
+  private func withhold(_ names: [SubjectTarget.Name], at owner: Site) async throws
     -> [CommandFailure]
   {
-    var failures: [ItemFailure] = []
-    for targets in names.map({ SubjectTarget(name: $0) }).calls(sizeBytes: { $0.encodedByteCount })
-    {
-      let request = WithholdRequest(
-        command: owner.cluster.command.bytes, targets: targets, withheld: true)
-      failures += try await owner.change(ImageOwnerMethods.withhold, request, count: targets.count)
-        .compactMap(\.failure)
-    }
+    let failures = try await owner.withhold(names.map { SubjectTarget(name: $0) })
+      .compactMap(\.failure)
     return failures.map { CommandFailure($0.error, during: "recording an objection") }
   }
 
@@ -138,11 +127,9 @@ struct ImportCommand: ClusterCommand {
         failures.append(CommandFailure(.notFound, "\(name) lacks the files that are not stored"))
       }
       let request = ChangeListRequest(
-        listID: list.listID, create: true, name: list.name, put: entries, author: list.author,
-        command: cluster.command.bytes)
+        listID: list.listID, create: true, name: list.name, put: entries, author: list.author)
       do {
-        _ = try await cluster.remote(.imageUser).call(
-          ImageUserMethods.changeList, request, seconds: 600)
+        try await cluster.site(.imageUser).changeList(request)
       } catch {
         let failure = CommandFailure(error, during: "making \(name)")
         if failure.isUnanswered { throw failure }

@@ -3,7 +3,6 @@ import Base
 import Cases
 import ClusterClient
 import Dicom
-import ImagePipeline
 import Imaging
 import Messages
 import RPC
@@ -171,14 +170,15 @@ struct LabelCommand: ClusterCommand {
         .badInput, "\(printable(imported.joined(separator: ", "))): no row has a label",
         advice: "add a column such as diagnosis; HL7 results need a text or a code")
     }
-    let owner = try await connection.remote(.imageOwner, output)
+    let owner = try await connection.site(.imageOwner, output)
     for index in rows.indices where imported.isEmpty {
       guard case .accession(let word) = rows[index].target,
-        let subject = try await Subject(IDCompletion(owner).id(beginning: word) ?? [])
+        let subject = try await Subject(
+          IDCompletion(owner, at: .imageOwner).id(beginning: word) ?? [])
       else { continue }
       rows[index].target = .id(subject)
     }
-    let command = owner.cluster.command
+    let command = owner.command
     do {
       let report = LabelReport(rows: rows, results: try await Labeller(owner).apply(rows))
       return report.print(noun: imported.isEmpty ? "target" : "row", as: command, to: output)
@@ -194,7 +194,7 @@ struct LabelCommand: ClusterCommand {
     try OutputPaths.check([path])
     var sheet = LabelSheet()
     var unreadable: [FileEntry] = []
-    try await connection.remote(.imageOwner, output).listFiles { page in
+    try await connection.site(.imageOwner, output).listFiles { page in
       unreadable += page.filter { !$0.problem.isEmpty }
       for file in page { sheet.add(file) }
     }

@@ -2,8 +2,8 @@ import ArgumentParser
 import Base
 import Cases
 import ClusterClient
-import ImagePipeline
 import Messages
+import SiteClient
 import Terminal
 
 struct ListCommand: ClusterCommand {
@@ -87,13 +87,16 @@ struct ListCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     // A site that only stores has no catalogue.
     let asksOwner = removed || (filters.isEmpty && cluster.configuration.imageUsers.isEmpty)
-    let daemon = try cluster.remote(asksOwner ? .imageOwner : .imageUser)
-    let complete = IDCompletion(daemon, maximumAgeMilliseconds: age.milliseconds)
+    let role: Role = asksOwner ? .imageOwner : .imageUser
+    let daemon = try cluster.site(role)
+    let complete = IDCompletion(daemon, at: role, maximumAgeMilliseconds: age.milliseconds)
     var named: [[UInt8]] = []
     for id in ids { named.append(try await complete(id)) }
     let listed =
-      try await asksOwner
-      ? listFiles(of: named, at: daemon, output) : listSeries(of: named, at: daemon, output)
+      try await during(asksOwner ? "listing the files" : "listing the series") {
+        try await asksOwner
+          ? listFiles(of: named, at: daemon, output) : listSeries(of: named, at: daemon, output)
+      }
     var counts = SubjectCounts(of: listed.subjects)
     counts.files = counts.files.addingClamped(listed.furtherFiles)
     var summary: JSONObject = [
@@ -106,7 +109,7 @@ struct ListCommand: ClusterCommand {
       let omitted =
         "; \(Units.count(listed.omittedFiles, "file")) outside the cache cannot be listed"
       output.remark(
-        MasterLink.warning(asOf: time) + (listed.omittedFiles > 0 ? omitted : "")
+        Outage.warning(asOf: time) + (listed.omittedFiles > 0 ? omitted : "")
       )
     }
     listed.coverage?.add(to: &summary)
@@ -138,7 +141,7 @@ struct ListCommand: ClusterCommand {
     return status
   }
 
-  private func listFiles(of ids: [[UInt8]], at owner: Remote, _ output: Output) async throws
+  private func listFiles(of ids: [[UInt8]], at owner: Site, _ output: Output) async throws
     -> Listed
   {
     var listed = Listed()
@@ -153,7 +156,7 @@ struct ListCommand: ClusterCommand {
     return listed
   }
 
-  private func listSeries(of ids: [[UInt8]], at user: Remote, _ output: Output) async throws
+  private func listSeries(of ids: [[UInt8]], at user: Site, _ output: Output) async throws
     -> Listed
   {
     let request = ListSeriesRequest(
@@ -162,20 +165,16 @@ struct ListCommand: ClusterCommand {
       withFiles: files || outputOptions.json || ids.contains { Subject($0)?.level == .file },
       maximumAgeMilliseconds: age.milliseconds, ids: ids)
     var listed = Listed()
-    var old = ListSeriesReply()
-    func note(_ reply: ListSeriesReply) { old = reply }
-    var coverage: AttributeCoverage?
-    func cover(_ stated: AttributeCoverage) { coverage = stated }
-    let hasMore = try await user.listSeries(request, ifOld: note, covering: cover) { item in
+    let end = try await user.forEach(in: request, showsGaps: true) { item in
       switch item {
       case .file(let file): add(file, to: &listed, output)
       case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
       }
     }
-    listed.hasMore = hasMore
-    listed.coverage = coverage
-    listed.asOf = Timestamp(nonzero: old.asOfMilliseconds)
-    listed.omittedFiles = old.omittedFiles
+    listed.hasMore = end.next != 0
+    listed.coverage = end.coverage
+    listed.asOf = Timestamp(nonzero: end.asOfMilliseconds)
+    listed.omittedFiles = end.omittedFiles
     return listed
   }
 

@@ -1,9 +1,9 @@
 import ArgumentParser
 import Base
 import ClusterClient
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 struct ListsCommand: ClusterCommand {
@@ -52,7 +52,7 @@ struct ListsCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let user = try await connection.remote(.imageUser, output)
+    let user = try await connection.site(.imageUser, output)
     let lists = try await CaseLists(at: user, for: list ?? "")
     guard let list else { return show(lists.all, output) }
     let found = lists.named.isEmpty && !add.isEmpty ? nil : try lists.only()
@@ -60,8 +60,8 @@ struct ListsCommand: ClusterCommand {
     if changes { result = try await change(found, named: list, at: user) }
     if delete { output.print("the list is deleted") } else { await show(result, at: user, output) }
     if result != found {
-      output.emit(["type": "summary", "command_id": .string(user.cluster.command.description)])
-      output.printUndo(of: user.cluster.command)
+      output.emit(["type": "summary", "command_id": .string(user.command.description)])
+      output.printUndo(of: user.command)
     } else if changes {
       output.print("nothing has changed")
     }
@@ -70,7 +70,7 @@ struct ListsCommand: ClusterCommand {
 
   /// Returns the metadata of the list's files by their ids. A failure is only reported, because the
   /// command may have changed the list already.
-  private func describeFiles(of list: CaseList, at user: Remote, _ output: Output) async
+  private func describeFiles(of list: CaseList, at user: Site, _ output: Output) async
     -> [FileID: FileMetadata]
   {
     // A request without ids would list the whole archive.
@@ -78,7 +78,7 @@ struct ListsCommand: ClusterCommand {
     let request = ListSeriesRequest(ids: list.entries.map(\.fileID))
     var files: [FileID: FileMetadata] = [:]
     do {
-      try await user.listSeries(request) { item in
+      try await user.forEach(in: request) { item in
         guard case .series(let series) = item, let file = series.central,
           let id = FileID(file.fileID)
         else { return }
@@ -90,7 +90,7 @@ struct ListsCommand: ClusterCommand {
     return files
   }
 
-  private func show(_ list: CaseList, at user: Remote, _ output: Output) async {
+  private func show(_ list: CaseList, at user: Site, _ output: Output) async {
     let files = await describeFiles(of: list, at: user, output)
     var table = Table([
       .init("file id"), .init("patient"), .init("title"), .init("note", isCut: true),
@@ -106,19 +106,19 @@ struct ListsCommand: ClusterCommand {
     output.print(table)
   }
 
-  private func change(_ list: CaseList?, named name: String, at user: Remote) async throws
+  private func change(_ list: CaseList?, named name: String, at user: Site) async throws
     -> CaseList
   {
     var request = ChangeListRequest(
       listID: list?.listID ?? Runtime.entropy.bytes(16), create: list == nil, deleteList: delete,
-      name: list == nil ? name : "", command: user.cluster.command.bytes)
-    let complete = IDCompletion(user)
+      name: list == nil ? name : "")
+    let complete = IDCompletion(user, at: .imageUser)
     for prefix in add {
       request.put.append(
         CaseListEntry(fileID: try await complete(prefix), label: label, note: note))
     }
     for prefix in remove { request.remove.append(try await complete(prefix)) }
-    return try await user.call(ImageUserMethods.changeList, request, during: "changing the list")
+    return try await during("changing the list") { try await user.changeList(request) }
   }
 
   private func show(_ lists: [CaseList], _ output: Output) -> ExitStatus {

@@ -26,13 +26,12 @@ struct CollectionMoveCommand: ClusterCommand {
   func validate() throws { try targets.requireOne() }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let owner = try await connection.remote(.imageOwner, output)
-    let command = owner.cluster.command
+    let owner = try await connection.site(.imageOwner, output)
+    let command = owner.command
     return try await ChangeBatch.move.run(
-      targets.resolved(by: IDCompletion(owner)), as: command, output
+      targets.resolved(by: IDCompletion(owner, at: .imageOwner)), as: command, output
     ) {
-      let request = MoveRequest(command: command.bytes, targets: $0, collection: collection)
-      return try await owner.change(ImageOwnerMethods.move, request, count: $0.count)
+      try await owner.move($0, to: collection)
     }
   }
 }

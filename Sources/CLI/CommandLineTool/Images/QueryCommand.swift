@@ -2,7 +2,6 @@ import ArgumentParser
 import Base
 import Cases
 import ClusterClient
-import ImagePipeline
 import Imaging
 import Messages
 import RPC
@@ -167,8 +166,9 @@ struct QueryCommand: ClusterCommand {
     var source = try QuerySource(query)
     if let out { try OutputPaths.makeImageFolder(out) }
     try OutputPaths.check([montage], inputs: [source.name])
-    let user = try await connection.remote(.imageUser, output)
-    let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
+    let cluster = try await connection.connect(output)
+    let user = try cluster.site(.imageUser)
+    let complete = IDCompletion(user, at: .imageUser, maximumAgeMilliseconds: age.milliseconds)
     if case .stored(.id) = source, let prefix = IDPrefix(query) {
       source = .stored(.id(try await complete(prefix)))
     }
@@ -186,7 +186,7 @@ struct QueryCommand: ClusterCommand {
     }
     let search = SimilarityQuery(user, header, examples: like + unlike)
     if open {
-      try await search.link(to: source).show(on: output)
+      try await search.link(to: source, in: cluster).show(on: output)
       return .success
     }
     var results: [QueryAnswer] = []
@@ -214,7 +214,7 @@ struct QueryCommand: ClusterCommand {
       path.map { .file($0, replacing: false) } ?? .nowhere,
       metadata: result.metadata ?? FileMetadata(),
       fileID: FileID(received: result.fileID))
-    try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
+    try await call.copy(count: result.fileBytes) { try sink.append($0) }
     do {
       try sink.finish()
       answer.path = path

@@ -1,6 +1,5 @@
 import Cases
 import ClusterClient
-import ImagePipeline
 import Imaging
 import Messages
 import Terminal

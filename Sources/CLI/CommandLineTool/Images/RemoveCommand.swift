@@ -62,12 +62,11 @@ struct RemoveCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     if erase { return try await orderErasure(output) }
-    let owner = try await connection.remote(.imageOwner, output)
-    let command = owner.cluster.command
-    let named = try await targets.resolved(by: IDCompletion(owner))
+    let owner = try await connection.site(.imageOwner, output)
+    let command = owner.command
+    let named = try await targets.resolved(by: IDCompletion(owner, at: .imageOwner))
     return try await (undo ? ChangeBatch.restore : .remove).run(named, as: command, output) {
-      let request = RemoveRequest(command: command.bytes, targets: $0, restores: undo)
-      return try await owner.change(ImageOwnerMethods.remove, request, count: $0.count)
+      try await owner.remove($0, restoring: undo)
     }
   }
 
@@ -122,8 +121,8 @@ struct RemoveCommand: ClusterCommand {
     }
     if !others.texts.isEmpty {
       try cluster.require(.uploader)
-      let owner = try cluster.remote(.imageOwner)
-      for named in try await others.resolved(by: IDCompletion(owner)) {
+      let owner = try cluster.site(.imageOwner)
+      for named in try await others.resolved(by: IDCompletion(owner, at: .imageOwner)) {
         let found = try await erasedSubjects(of: named, in: cluster)
         if found.isEmpty { throw CommandFailure.unknown(named.text) }
         ids += found
@@ -138,12 +137,11 @@ struct RemoveCommand: ClusterCommand {
   private func erasedSubjects(of named: Targets.Named, in cluster: ClusterConnection) async throws
     -> [Subject]
   {
-    let owner = try cluster.remote(.imageOwner)
+    let owner = try cluster.site(.imageOwner)
     do {
-      let request = ListEntriesRequest(target: named.target, onlySubjects: true)
-      return try await owner.call(
-        ImageOwnerMethods.listEntries, request, during: printable(named.text), seconds: 600
-      ).subjectIDs.compactMap { Subject($0) }
+      return try await during(printable(named.text)) {
+        try await owner.subjectsToErase(for: named.target)
+      }
     } catch var failure as CommandFailure {
       guard failure.reason == .severalPatients else { throw failure }
       failure.advice = "nothing was erased; an uploader who runs this command sees all candidates"

@@ -1,6 +1,5 @@
 import ArgumentParser
 import ClusterClient
-import ImagePipeline
 import Messages
 import Terminal
 

@@ -76,7 +76,7 @@ struct UploadCommand: ClusterCommand {
         .notFound, "no files in \(paths.joined(separator: ", "))",
         advice: "check the paths")
     }
-    let owner = try await connection.remote(.imageOwner, output)
+    let owner = try await connection.site(.imageOwner, output)
     let progress = ProgressReporter(output: output)
     progress.start()
     let uploader = Uploader(
@@ -89,11 +89,11 @@ struct UploadCommand: ClusterCommand {
     let report = UploadReport(
       outcomes: outcomes, unreadable: collector.failures, skipped: collector.skipped,
       seconds: progress.current.elapsedSeconds)
-    report.print(as: owner.cluster.command, to: output)
+    report.print(as: owner.command, to: output)
     let unlabelled = labels.isEmpty ? [] : Self.filesToLabel(outcomes)
     let hasLabelled = try await Labeller(owner).apply(labels, toFiles: unlabelled)
     if hasLabelled { output.remark("files that were already stored have the labels too") }
-    if hasLabelled || report.stored > 0 { output.printUndo(of: owner.cluster.command) }
+    if hasLabelled || report.stored > 0 { output.printUndo(of: owner.command) }
     if collection != nil, report.alreadyStored > 0 {
       output.remark(
         "series that were already stored stay where they are; see 'sfmedir admin collection move'")

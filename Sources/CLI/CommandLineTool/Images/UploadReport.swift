@@ -1,7 +1,6 @@
 import Base
 import Cases
 import ClusterClient
-import ImagePipeline
 import Messages
 import Terminal
 
@@ -56,7 +55,7 @@ struct UploadReport {
         if reply.damageNote != nil { damaged += 1 }
       }
       switch outcome.result {
-      case .stored(let reply) where !reply.dropped.isEmpty:
+      case .stored(let reply) where !reply.verdict.isKept:
         dropped += 1
         drops.add(reply)
         hasOverruled = hasOverruled || reply.isOverruled
@@ -140,7 +139,7 @@ struct UploadReport {
       "bytes": JSONValue(outcome.item.sizeBytes),
     ]
     switch outcome.result {
-    case .stored(let reply) where !reply.dropped.isEmpty:
+    case .stored(let reply) where !reply.verdict.isKept:
       line["status"] = "skipped"
       line["remark"] = .string(reply.dropped)
       if !reply.droppedReason.isEmpty { line["reason"] = .string(reply.droppedReason) }

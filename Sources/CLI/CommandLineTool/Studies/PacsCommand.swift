@@ -277,7 +277,7 @@ struct PacsSyncCommand: ClusterCommand {
     on days: ClosedRange<Int>, _ cluster: ClusterConnection
   ) async throws -> [Int: Instances] {
     var found: [Int: Instances] = [:]
-    try await cluster.remote(.imageOwner).listFiles { page in
+    try await cluster.site(.imageOwner).listFiles { page in
       for image in page {
         guard let tags = image.metadata?.dicom, let day = CalendarDay(tags.studyDate)?.number,
           days.contains(day)

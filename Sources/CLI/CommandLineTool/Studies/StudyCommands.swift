@@ -68,14 +68,12 @@ private struct ConsentChange {
   let output: Output
 
   func run(_ targets: Targets, _ connection: ConnectionOptions) async throws -> ExitStatus {
-    let owner = try await connection.remote(.imageOwner, output)
-    let command = owner.cluster.command
+    let owner = try await connection.site(.imageOwner, output)
+    let command = owner.command
     var statuses: [ExitStatus] = []
     var hasChanged = false
-    for part in try await targets.resolved(by: IDCompletion(owner)).calls() {
-      let request = WithholdRequest(
-        command: command.bytes, targets: part.map(\.target), withheld: withheld)
-      let outcomes = try await owner.change(ImageOwnerMethods.withhold, request, count: part.count)
+    for part in try await targets.resolved(by: IDCompletion(owner, at: .imageOwner)).calls() {
+      let outcomes = try await owner.withhold(part.map(\.target), withheld)
       statuses += zip(part, outcomes).map { report($1, of: $0.text, as: command) }
       hasChanged = hasChanged || outcomes.contains(where: \.changed)
     }

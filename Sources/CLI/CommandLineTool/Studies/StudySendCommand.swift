@@ -1,9 +1,9 @@
 import ArgumentParser
 import Base
 import ClusterClient
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 struct StudySendCommand: ClusterCommand {
@@ -41,7 +41,7 @@ struct StudySendCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     try cluster.require(.reader)
     let sender = try InstanceSender(cluster, to: to)
-    let (sizes, malformed) = try await sizes(at: cluster.remote(.imageOwner))
+    let (sizes, malformed) = try await sizes(at: cluster.site(.imageOwner))
     var progress = try sender.progress(of: targets.texts.joined(separator: " "), restart: restart)
     var waiting = sizes.keys.filter { !progress.proven.contains($0) }[...]
     var tally = Tally(earlier: sizes.count - waiting.count, failures: malformed)
@@ -89,11 +89,11 @@ struct StudySendCommand: ClusterCommand {
 
   /// The sizes of the selected DICOM files, by their ids, and a failure for each file whose id is
   /// malformed.
-  private func sizes(at owner: Remote) async throws -> ([FileID: UInt64], [CommandFailure]) {
+  private func sizes(at owner: Site) async throws -> ([FileID: UInt64], [CommandFailure]) {
     var malformed: [CommandFailure] = []
     var sizes: [FileID: UInt64] = [:]
     let selected: [Targets.Named?] =
-      all ? [nil] : try await targets.resolved(by: IDCompletion(owner))
+      all ? [nil] : try await targets.resolved(by: IDCompletion(owner, at: .imageOwner))
     for named in selected {
       var isFound = false
       try await owner.listFiles(ListEntriesRequest(target: named?.target)) { page in

@@ -95,7 +95,7 @@ struct AuditShowCommand: ClusterCommand {
         .notPermitted, "finding the files of a \(level.name) needs the role uploader",
         advice: "give the id of a file; 'sfmedir ls --files \(id.digits)' shows them to a reader")
     }
-    let subject = try await IDCompletion(cluster.remote(.imageOwner))(id)
+    let subject = try await IDCompletion(cluster.site(.imageOwner), at: .imageOwner)(id)
     let files = try await cluster.fileIDs(of: id)
     guard files.count < AuditFilter.maximumFiles else {
       throw CommandFailure(

@@ -4,6 +4,7 @@ import DevCluster
 import Messages
 import RPC
 import Shadows
+import SiteClient
 import Terminal
 
 /// Kills sets of slaves of a real cluster, and reads all images after each set.
@@ -49,7 +50,7 @@ struct SlaveOutages {
     let settings = DevSettings(slaves: fixed.shadows, masters: 1, sharing: fixed, repair: repair)
     return try await options.run(settings, output) { cluster in
       let connection = try await cluster.connect()
-      let user = try connection.remote(.imageUser)
+      let user = try connection.site(.imageUser)
       let outages = try SlaveOutages(cluster: cluster, master: connection.remote(.master))
       let items = try RepairBench.pictures(
         imageCount, seed: seed, in: cluster.folder.path + "/pictures")
@@ -74,7 +75,7 @@ struct SlaveOutages {
   /// Reads a file through the user's daemon, and returns false if too few shadows are left. Throws
   /// if the bytes are wrong, or if the read fails for another reason.
   private static func isReadable(
-    _ id: FileID, as item: UploadItem, over user: Remote
+    _ id: FileID, as item: UploadItem, over user: Site
   ) async throws -> Bool {
     let original = try Runtime.disk.read(item.path, maximumBytes: 1 << 30)
     do {

@@ -16,11 +16,11 @@ struct ViewCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let request = GetFrameRequest(
       picture: .id([UInt8](hex: id)!), side: 256, withValues: !thumbnail)
-    let user = try await connection.remote(.imageUser, output)
-    try await user.stream(ImageUserMethods.getFrame, request, during: "viewing") { call in
-      let header = try await call.receiveHeader()
+    let user = try await connection.site(.imageUser, output)
+    try await user.stream(ImageUserMethods.getFrame, request) { call in
+      let header = try await call.header()
       var bytes: [UInt8] = []
-      try await call.receiveFile(count: header.sizeBytes) { bytes += $0 }
+      try await call.copy(count: header.sizeBytes) { bytes += $0 }
       guard !thumbnail, let display = header.display else { return }
       let width = Int(header.bits) / 8
       let values = stride(from: 0, to: bytes.count, by: width).map { offset in

@@ -152,7 +152,7 @@ struct ReaderConnections: Sendable {
   let memory: AdmissionGate
 
   func library(purpose: String) -> Library {
-    Library(site: Site(channels: channels, person: member, purpose: purpose), memory: memory)
+    Library(site: Site(channels, for: member, reason: purpose), memory: memory)
   }
 
   func close() {

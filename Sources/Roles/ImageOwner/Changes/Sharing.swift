@@ -3,6 +3,7 @@ import ImagePipeline
 import Keys
 import Messages
 import RPC
+import SiteRules
 
 /// Moves series between collections. A series names its collection, and each of its objects that
 /// may leave the site has its shared key under the key of that collection.
@@ -119,9 +120,9 @@ struct Sharing {
         return .failure(RPCError(.storedWithSeries, text))
       }
       for object in objects where object.view?.visibleFiles != 0 {
-        guard let reason = objection(to: object, in: collection) else { continue }
+        guard case .failure(let refusal) = decide(object, in: collection) else { continue }
         move.files.removeAll { $0.object === object }
-        move.remark = "a file stays at this site: \(reason)"
+        move.remark = "a file stays at this site: \(refusal.text(for: collection))"
       }
       if move.files.isEmpty { return .failure(RPCError(.staysAtSite, move.remark ?? "")) }
     }
@@ -140,15 +141,22 @@ struct Sharing {
     // Writing a damaged row would replace its key.
     guard !draft.damaged.contains(object.row), draft[object.row].facts.collection != collection
     else { return }
-    let isAllowed =
-      !draft.isWithheld(object.lineage.study) && !draft.visibleFiles(of: object).isEmpty
-      && objection(to: object, in: collection) == nil
-    draft[object.row].facts.collection = isAllowed ? collection : ""
+    guard !collection.isEmpty, !draft.visibleFiles(of: object).isEmpty,
+      case .success(let permit) = decide(object, in: collection)
+    else {
+      draft[object.row].facts.collection = ""
+      return
+    }
+    draft[object.row].share(in: collection, permit)
   }
 
-  private func objection(to object: FoundObject, in collection: String) -> String? {
-    guard let view = object.view, view.flaw == nil else { return "its record is damaged" }
-    return draft.owner.rules.objection(to: view.common, in: collection)
+  private func decide(_ object: FoundObject, in collection: String) -> Result<Permit, Gate.Refusal>
+  {
+    guard let view = object.view, view.flaw == nil else {
+      return .failure(.staysAtSite("its record is damaged"))
+    }
+    return draft.owner.rules.decide(
+      view.common, isWithheld: draft.isWithheld(object.lineage.study), in: collection)
   }
 }
 

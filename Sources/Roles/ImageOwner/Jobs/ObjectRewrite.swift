@@ -73,6 +73,7 @@ struct ObjectRewrite {
       row.command = isOneCommand ? old.command : merge.id
       row.content = old.content
       row.facts = source.present.facts
+      row.share(like: source.present)
       row.facts.removed = old.facts.removed.compactMap { ids[$0].flatMap { numbers[$0] } }.sorted()
       row.objectKey = object.key
       return row

@@ -177,12 +177,17 @@ struct SeriesPlacement {
     let collection = draft[.series(named.series)].facts.collection
     var described = metadata
     described.labels = draft.labels(of: .series(named.series)).overridden(by: metadata.labels)
-    let objection = draft.owner.rules.objection(to: described, in: collection)
     var row = PlainRow(RowName(.object, object.record.objectID))
-    row.facts = RowFacts(parent: named.series.bytes, collection: objection == nil ? collection : "")
+    row.facts = RowFacts(parent: named.series.bytes)
     row.objectKey = object.key
-    draft[row.name] = row
-    return objection
+    defer { draft[row.name] = row }
+    if collection.isEmpty { return nil }
+    // The series of a withheld patient has got no collection.
+    switch draft.owner.rules.decide(described, isWithheld: false, in: collection) {
+    case .success(let permit): row.share(in: collection, permit)
+    case .failure(let refusal): return refusal.text(for: collection)
+    }
+    return nil
   }
 
   // MARK: Labels

@@ -1,12 +1,14 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
-/// Decides what one call may see. All methods get their files through this type, and only it checks
-/// consent.
+/// What one call may see. All methods get their files through this type, which asks the gate with
+/// the call's purpose (docs/design/site.md#the-gate).
 struct CaseAccess: Sendable {
-  /// The purpose for which a call reads files (docs/design/cache.md#uses).
+  /// The way in which a call reads files (docs/design/cache.md#uses).
   enum Use {
     /// A call that knows all changes from before its start. Calls with other uses may be 5 s
     /// behind.
@@ -19,8 +21,8 @@ struct CaseAccess: Sendable {
 
   let user: ImageUser
   let context: CallContext
-  /// Whether the call may see withheld patients. Masters give their files only to their own site.
-  let showsWithheld: Bool
+  /// Invariant: it is research exactly in the view for researchers.
+  let purpose: Purpose
   /// The greatest age of the state from which any master may answer, or 0 if only the leader may.
   let maximumAgeMilliseconds: UInt64
   var use: Use
@@ -30,13 +32,18 @@ struct CaseAccess: Sendable {
   /// The cache's revision before the call has read any record.
   let firstRevision: UInt64
 
+  /// Creates the access for the purpose that a call states, as far as its caller may have it. The
+  /// web server never gets care, because a stolen one could name any person.
   init(
-    user: ImageUser, context: CallContext, showsWithheld: Bool, maximumAgeMilliseconds: UInt64 = 0,
-    use: Use = .exact
+    user: ImageUser, context: CallContext, purpose stated: Purpose = .browsing,
+    maximumAgeMilliseconds: UInt64 = 0, use: Use = .exact
   ) {
+    let isResearch = user.mainIndex != nil
+    precondition(isResearch || stated != .research, "the main view has only originals")
+    let widest: Purpose = isResearch ? .research : context.standIn == nil ? .care : .browsing
     self.user = user
     self.context = context
-    self.showsWithheld = showsWithheld && user.mainIndex == nil
+    purpose = Gate.purpose(stated: stated, widest: widest)
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.use = use
     firstRevision = user.cache.revision
@@ -77,22 +84,44 @@ struct CaseAccess: Sendable {
     return snapshot
   }
 
-  /// Whether the call may see an entry of the catalogue.
-  func admits(_ entry: FileEntry) -> Bool {
-    (showsWithheld || !entry.withheld) && (!isOffline || entry.site == user.site)
-      && (user.mainIndex == nil || entry.problem.isEmpty)
+  /// Asks the gate about an entry of the catalogue.
+  func decide(_ entry: FileEntry) -> Result<Permit, Gate.Refusal> {
+    decide(entry.metadata, isWithheld: entry.withheld)
+  }
+
+  /// The view for researchers has asked the gate when it opened the record, and has marked what was
+  /// refused as withheld. So only that mark is left to decide about.
+  private func decide(_ files: FileMetadata?, isWithheld: Bool) -> Result<Permit, Gate.Refusal> {
+    Gate.decide(
+      Gate.Case(files, isWithheld: isWithheld), for: purpose == .research ? .browsing : purpose)
+  }
+
+  /// Returns the permit for an entry of the catalogue, or nil if the call may not see it.
+  func permit(for entry: FileEntry) -> Permit? {
+    guard !isOffline || entry.site == user.site, purpose != .research || entry.problem.isEmpty
+    else { return nil }
+    return try? decide(entry).get()
+  }
+
+  func admits(_ entry: FileEntry) -> Bool { permit(for: entry) != nil }
+
+  /// Returns the permit for a fetched record, or nil if the call may not see it. A master may have
+  /// left out the objection, so the catalogue's consent counts too.
+  func permit(for view: CaseView) async -> Permit? {
+    var isWithheld = view.isWithheld
+    if !isWithheld, purpose != .care {
+      isWithheld = await (user.mainIndex ?? user.index).contradictsConsent(of: view)
+    }
+    return try? decide(view.summary.common, isWithheld: isWithheld).get()
   }
 
   /// Returns the view of a fetched file. Throws `NotStored` if the call may not see it.
-  func admit(_ fetched: FetchedFile) async throws -> CaseView {
+  func admit(_ fetched: FetchedFile) async throws -> (view: CaseView, permit: Permit) {
     let view = try fetched.view.get()
-    guard !view.hidden.contains(fetched.file.number) else { throw Self.unavailable }
-    if showsWithheld { return view }
-    guard !view.isWithheld, await !(user.mainIndex ?? user.index).contradictsConsent(of: view)
-    else {
+    guard !view.hidden.contains(fetched.file.number), let permit = await permit(for: view) else {
       throw Self.unavailable
     }
-    return view
+    return (view, permit)
   }
 
   /// Fetches and opens the description of a file and, if requested, its content.
@@ -128,11 +157,11 @@ struct CaseAccess: Sendable {
   }
 
   private func decrypt(_ fetched: FetchedFile) async throws -> CaseFile {
-    let view = try await admit(fetched)
-    var opened = CaseFile(view: view, description: try fetched.description.get())
+    let (view, permit) = try await admit(fetched)
+    var opened = CaseFile(view: view, permit: permit, description: try fetched.description.get())
     guard fetched.wantsContent else { return opened }
     opened.content = try await reader.content(
-      of: opened.description, in: view, sealed: fetched.content)
+      of: opened.description, in: view, sealed: fetched.content, permit)
     if use.readsAhead {
       user.readAhead.start(around: opened.description.id, in: view.id, for: self)
     }
@@ -143,14 +172,22 @@ struct CaseAccess: Sendable {
 extension CaseAccess {
   init(for header: QueryImagesHeader, at user: ImageUser, _ context: CallContext) {
     self.init(
-      user: user, context: context, showsWithheld: header.filter?.consented != true,
+      user: user, context: context, purpose: header.purpose.ofSelection(by: header.filter),
       maximumAgeMilliseconds: header.maximumAgeMilliseconds)
+  }
+}
+
+extension Purpose {
+  /// Returns the purpose with which a request of this purpose selects its cases in a catalogue.
+  func ofSelection(by filter: SeriesFilter?) -> Purpose {
+    self == .care && filter?.consented != true ? .care : .browsing
   }
 }
 
 /// A decrypted file.
 struct CaseFile: Sendable {
   let view: CaseView
+  let permit: Permit
   let description: OpenedFile
   /// The decrypted content, which is empty if only the description was requested.
   var content = PlainFile.whole([])

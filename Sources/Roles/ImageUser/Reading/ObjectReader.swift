@@ -3,6 +3,7 @@ import Catalogue
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// Gets encrypted files and descriptions for all methods: from the cache as far as that is
 /// current, and otherwise from the masters (docs/design/cache.md).
@@ -78,7 +79,9 @@ struct ObjectReader: Sendable {
   }
 
   /// Decrypts a file that the call may see.
-  func content(of file: OpenedFile, in view: CaseView, sealed: [UInt8]?) async throws -> PlainFile {
+  func content(of file: OpenedFile, in view: CaseView, sealed: [UInt8]?, _ permit: Permit)
+    async throws -> PlainFile
+  {
     let name = ObjectCache.unpacked(file.id, in: view.id)
     defer { if access.use.isViewed { cache.folder.noteViewed(view.id) } }
     if access.use.isViewed, let bytes = user.readAhead.take(name) { return .whole(bytes) }
@@ -92,9 +95,10 @@ struct ObjectReader: Sendable {
     // Only the digest shows that an owner has exchanged a file when it wrote the object anew.
     // The command line verifies the digest itself; a browser that saves an export does not.
     let content = try await file.content(
-      sealed: sealed, from: source(of: file, in: view), wholeFileBytes: user.limits.wholeFileBytes,
+      sealed: sealed, from: source(of: file, in: view, permit),
+      wholeFileBytes: user.limits.wholeFileBytes,
       trustsOwner: access.use != .export && view.record.fileDelays.isEmpty)
-    if case .whole(let bytes) = content, unpacks(file), !view.isWithheld {
+    if case .whole(let bytes) = content, unpacks(file), !permit.isOnlyForCare {
       await cache.write(
         [.init(name: name, key: file.cacheKey, bytes: bytes)], askedAt: access.firstRevision)
     }
@@ -103,11 +107,11 @@ struct ObjectReader: Sendable {
     return .large(large)
   }
 
-  func source(of file: OpenedFile, in view: CaseView) -> SealedSource {
+  func source(of file: OpenedFile, in view: CaseView, _ permit: Permit) -> SealedSource {
     let masters = user.reads.source(
       of: file.id, in: view.id, maximumAgeMilliseconds: access.maximumAgeMilliseconds
     ) { access.context }
-    return cache.folder.isEnabled && (usesCache || access.isOffline) && !view.isWithheld
+    return cache.folder.isEnabled && (usesCache || access.isOffline) && !permit.isOnlyForCare
       ? cache.source(of: file, in: view.id, from: masters) : masters
   }
 

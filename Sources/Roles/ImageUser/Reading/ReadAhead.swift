@@ -90,21 +90,18 @@ final class ReadAhead: Sendable {
   /// own. After a failure, a viewer gets the error when it needs one of the files.
   private func fetch(_ files: [FileID], _ use: CaseAccess.Use, at user: ImageUser) async {
     if files.isEmpty { return }
-    let reader = CaseAccess(
-      user: user, context: .background(seconds: 60), showsWithheld: false, use: use
-    )
-    .reader
+    let reader = CaseAccess(user: user, context: .background(seconds: 60), use: use).reader
     var rest = files[...]
     while !rest.isEmpty,
       let batch = try? await reader.fetch(
         Array(rest), withContents: !rest.allSatisfy(user.cache.hasContent))
     {
       for fetched in batch.files where use == .viewer && fetched.content != nil {
-        guard let view = try? fetched.view.get(), let file = try? fetched.description.get(),
-          reader.unpacks(file)
+        guard let file = try? fetched.description.get(), reader.unpacks(file),
+          let (view, permit) = try? await reader.access.admit(fetched)
         else { continue }
         if case .whole(let bytes) = try? await reader.content(
-          of: file, in: view, sealed: fetched.content)
+          of: file, in: view, sealed: fetched.content, permit)
         {
           offer(bytes, as: ObjectCache.unpacked(file.id, in: view.id))
         }

@@ -90,13 +90,15 @@ struct ListService {
     }
     return try await CatalogueView(
       current: CaseAccess(
-        user: forSite ? user : user.view(for: context), context: context, showsWithheld: forSite))
+        user: forSite ? user : user.view(for: context), context: context,
+        purpose: forSite ? .care : .browsing))
   }
 
   private func shown(_ list: CaseList, in view: CatalogueView) async throws -> CaseList {
     let known = try await view.entries(list.entries.compactMap { FileID($0.fileID) })
     // An export must not lose an entry because its file cannot be read now.
-    let ids = Set(known.stored.map(\.fileID) + (view.access.showsWithheld ? known.unreadable : []))
+    let ids = Set(
+      known.stored.map(\.fileID) + (view.access.purpose == .care ? known.unreadable : []))
     var list = list
     list.entries.removeAll { !ids.contains($0.fileID) }
     if view.access.user !== user, !list.isBy(view.access.context.identity.author) {

@@ -29,6 +29,9 @@ extension ImageUser {
         .invalidArgument,
         "\(header.count) results were requested; 1 to \(ImageUserLimits.maximumCount) are possible")
     }
+    guard header.purpose != .research || mainIndex != nil else {
+      throw RPCError(.invalidArgument, "only researchers search among pseudonymised cases")
+    }
     guard !header.byCode || (header.region == nil && header.filter == nil && !header.otherPatients)
     else {
       throw RPCError(.invalidArgument, "a search by codes knows neither regions nor filters")

@@ -3,7 +3,6 @@ import Cases
 import Dicom
 import FoundationEssentials
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
 
@@ -48,9 +47,8 @@ struct CaseRoutes {
     guard let prefix = IDPrefix(context.names[0]) else {
       throw Problem(404, "An id has 12 to 32 hexadecimal digits.")
     }
-    let ids = try await context.site.call(
-      ImageUserMethods.completeID, CompletionRequest(digits: prefix.digits)
-    ).ids
+    let ids = try await context.site.complete(
+      CompletionRequest(digits: prefix.digits), at: .imageUser)
     guard let id = ids.first else { throw RPCError(.notStored, "") }
     guard ids.count == 1 else {
       throw Problem(409, "Several ids begin with these digits.", advice: "Give more digits.")

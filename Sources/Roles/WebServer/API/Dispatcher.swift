@@ -1,7 +1,7 @@
 import Base
+import Cases
 import Enrollment
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
 
@@ -224,7 +224,7 @@ struct Dispatcher {
     var warnings = [context.parameterWarning].compactMap { $0 }
     if let time = context.site.asOf.withLock({ $0 }) {
       response.fields["As-Of"] = timeText(time)
-      warnings.append(MasterLink.warning(asOf: time))
+      warnings.append(Outage.warning(asOf: time))
     }
     for warning in warnings {
       response.fields.merge(["Warning": "299 sfmedir \"\(warning)\""]) { "\($0), \($1)" }

@@ -1,9 +1,9 @@
 import Base
 import Cases
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 
 /// The route with the answers of `sfmedir status`, as far as the site's daemons know them. It
 /// changes nothing.
@@ -12,7 +12,7 @@ struct HealthRoutes {
 
   func describe() async throws -> HTTPResponse {
     _ = try context.parameters([])
-    let reply = try await context.site.call(ImageUserMethods.siteHealth, Empty())
+    let reply = try await context.site.health()
     let nodes = reply.daemons?.nodes ?? []
     let user = reply.user ?? NodeStatusReply()
     let health = ArchiveHealth(
@@ -56,9 +56,9 @@ struct HealthRoutes {
   }
 
   private func owners(_ nodes: [NodeProgress]) async -> [ArchiveHealth.Daemon] {
-    let answer = try? await context.web.site.own.owner.unary(
-      HealthMethods.check, HealthCheckRequest(), CallOptions(timeout: .seconds(2)))
-    guard answer != nil else { return [.init(.imageOwner, problem: "no image owner answers")] }
+    guard await Site(context.web.site.own).ownerAnswers() else {
+      return [.init(.imageOwner, problem: "no image owner answers")]
+    }
     return nodes.filter { $0.role == Role.imageOwner.rawValue && $0.reports }.map {
       .init(
         .imageOwner, problem: Self.problem(of: $0), stillServes: $0.verdict?.stillServes == true)

@@ -2,7 +2,6 @@ import Base
 import Cases
 import Enrollment
 import HTTP
-import ImagePipeline
 import Messages
 
 /// The route that changes labels.
@@ -11,8 +10,6 @@ struct LabelRoutes {
 
   private static let targets = ["id", "case", "digest", "uid", "accession", "patient"]
   private static let maximumChanges = 10_000
-  /// The size of the changes in one call, which is half of what a message may have.
-  private static let callBytes = 512 << 10
 
   /// Changes labels, with a result for each change. All changes are checked before the first one is
   /// made.
@@ -20,25 +17,11 @@ struct LabelRoutes {
     let parameters = try context.parameters(["command", "verbatim"])
     let command = try parameters.command()
     let isVerbatim = try parameters.flag("verbatim")
-    var rest = try await context.body(keys: ["changes"], maximumBytes: 6 << 20)
+    let changes = try await context.body(keys: ["changes"], maximumBytes: 6 << 20)
       .objects("changes", count: 1...Self.maximumChanges, keys: Self.targets + ["level", "labels"])
-      .map(Self.change)[...]
-    var results: [JSONObject] = []
-    while !rest.isEmpty {
-      var sizeBytes = 0
-      let changes = rest.prefix(RowLimits.targets).prefix { change in
-        defer { sizeBytes += change.encodedByteCount }
-        return sizeBytes == 0 || sizeBytes + change.encodedByteCount <= Self.callBytes
-      }
-      rest = rest.dropFirst(changes.count)
-      let reply = try await context.site.call(
-        ImageOwnerMethods.setLabels,
-        LabelRequest(command: command.bytes, changes: Array(changes), verbatim: isVerbatim))
-      guard reply.outcomes.count == changes.count else {
-        throw Problem(502, "The owner has not answered for each change.")
-      }
-      results += try reply.outcomes.map(Self.result)
-    }
+      .map(Self.change)
+    let results = try await context.site.with(command: command).label(changes, verbatim: isVerbatim)
+      .map(Self.result)
     return HTTPResponse(json: ["command_id": .string("\(command)"), "results": .list(results)])
   }
 

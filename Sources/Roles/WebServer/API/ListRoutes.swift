@@ -1,7 +1,6 @@
 import Base
 import Cases
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
 
@@ -17,7 +16,7 @@ struct ListRoutes {
     let name = try await context.body(keys: ["name"]).text("name", bytes: 1...200)
     let request = ChangeListRequest(listID: Runtime.entropy.bytes(16), create: true, name: name)
     return HTTPResponse(
-      status: 201, json: summary(try await context.site.call(ImageUserMethods.changeList, request)))
+      status: 201, json: summary(try await context.site.changeList(request)))
   }
 
   func describe() async throws -> HTTPResponse {
@@ -53,12 +52,11 @@ struct ListRoutes {
       listID: id, name: try body.text("name", bytes: 0...200), put: put,
       remove: try body.ids("remove", count: 0...1000))
     return HTTPResponse(
-      json: summary(try await context.site.call(ImageUserMethods.changeList, request)))
+      json: summary(try await context.site.changeList(request)))
   }
 
   func delete() async throws -> HTTPResponse {
-    _ = try await context.site.call(
-      ImageUserMethods.changeList, ChangeListRequest(listID: context.id(), deleteList: true))
+    try await context.site.changeList(ChangeListRequest(listID: context.id(), deleteList: true))
     return HTTPResponse(status: 204)
   }
 

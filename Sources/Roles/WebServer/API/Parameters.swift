@@ -1,7 +1,6 @@
 import Base
 import Cases
 import HTTPClient
-import ImagePipeline
 import Messages
 import RPC
 

@@ -1,10 +1,8 @@
 import Base
 import Cases
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
-import SiteClient
 
 /// The routes for previews, pixel values and original files. Their bytes pass through in pieces.
 struct PictureRoutes {
@@ -30,11 +28,7 @@ struct PictureRoutes {
       request.windowCenter = numbers[0].bitPattern
       request.windowWidth = numbers[1].bitPattern
     }
-    let (call, header) = try await context.site.stream(
-      ImageUserMethods.getFrame, request, seconds: 600
-    ) {
-      ($0, try await $0.header())
-    }
+    let (call, header) = try await context.site.frame(request)
     var response = HTTPResponse(
       type: values ? "application/octet-stream" : "image/jpeg",
       .stream(sizeBytes: header.sizeBytes) { try await call.relay(count: header.sizeBytes, to: $0) }
@@ -46,7 +40,8 @@ struct PictureRoutes {
   func original() async throws -> HTTPResponse {
     let uncompressed = try context.parameters(["uncompressed"]).flag("uncompressed")
     let id = try await FileID(received: context.site.mainSeries(of: context.id()).file.fileID)
-    let (call, header) = try await context.site.original(id, uncompressed: uncompressed)
+    let (call, header) = try await context.site.file(
+      GetFileRequest(fileID: id.bytes, uncompressed: uncompressed))
     var response = HTTPResponse(
       type: "application/octet-stream",
       .stream(sizeBytes: header.fileBytes) { try await call.relay(count: header.fileBytes, to: $0) }
@@ -79,24 +74,5 @@ struct PictureRoutes {
     json["inverted"] = .bool(display.inverted)
     json["unit"] = display.hounsfield ? "HU" : ""
     return json
-  }
-}
-
-extension Site {
-  /// Starts to fetch a file, and returns the call and the header. The file's bytes follow on the
-  /// call.
-  func original(_ id: FileID, uncompressed: Bool = false, pseudonymised: Bool = false) async throws
-    -> (
-      ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader
-    )
-  {
-    try await stream(
-      ImageUserMethods.getFile,
-      GetFileRequest(
-        fileID: id.bytes, uncompressed: uncompressed, recent: true, pseudonymised: pseudonymised),
-      seconds: 3600
-    ) {
-      ($0, try await $0.header())
-    }
   }
 }

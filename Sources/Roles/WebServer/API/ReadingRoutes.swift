@@ -2,7 +2,6 @@ import Base
 import Cases
 import Dicom
 import HTTP
-import ImagePipeline
 import Messages
 
 /// The routes that read a client's files by the rules of the command line. They store nothing.

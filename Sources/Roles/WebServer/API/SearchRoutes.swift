@@ -2,15 +2,12 @@ import Base
 import Cases
 import FoundationEssentials
 import HTTP
-import ImagePipeline
 import Messages
-import RPC
+import SiteClient
 
 /// Searches for similar cases.
 struct SearchRoutes: Sendable {
   let context: RequestContext
-
-  private typealias Call = ClientCall<QueryImagesHeader, QueryReply>
 
   private static let maximumBodyBytes = 6 << 20
   private static let maximumQueries = 100
@@ -21,10 +18,8 @@ struct SearchRoutes: Sendable {
     var header = try SearchParameters.header(context.parameters(SearchParameters.names))
     guard context.request.fields["content-type"]?.hasPrefix("application/json") == true else {
       header.fileBytes = try context.fileBytes()
-      let answer = try await context.site.send(
-        ImageUserMethods.queryImages, header, pieces: context.request.body.next
-      ) { [header] in try await self.answer($0, to: header) }
-      return HTTPResponse(json: ["searches": .list([answer])])
+      let found = try await answer(header, Bulk(once: context.request.body.next))
+      return HTTPResponse(json: ["searches": .list([found])])
     }
     let keys = ["file", "id", "query", "series"]
     let queries = try await context.body(keys: ["queries"], maximumBytes: Self.maximumBodyBytes)
@@ -39,11 +34,9 @@ struct SearchRoutes: Sendable {
 
   func keep() async throws -> HTTPResponse {
     _ = try context.parameters([])
-    let kept = try await context.site.send(
-      ImageUserMethods.keepQuery, KeepQueryHeader(fileBytes: context.fileBytes()),
-      pieces: context.request.body.next
-    ) { try await $0.receiveOnly() }
-    return HTTPResponse(status: 201, json: ["id": .string(kept.queryID.hex)])
+    let id = try await context.site.keep(
+      query: Bulk(once: context.request.body.next), sizeBytes: context.fileBytes())
+    return HTTPResponse(status: 201, json: ["id": .string(id.hex)])
   }
 
   private static func request(_ query: JSONFields, choice: String, _ options: QueryImagesHeader)
@@ -79,11 +72,7 @@ struct SearchRoutes: Sendable {
         }
         group.addTask {
           do {
-            let method = ImageUserMethods.queryImages
-            let answer = try await context.site.stream(method, query.header, bulk: query.file) {
-              try await self.answer($0, to: query.header)
-            }
-            return (index, answer)
+            return (index, try await answer(query.header, Bulk(bytes: query.file)))
           } catch {
             let problem = Problem(error)
             if problem.endsRequest
@@ -100,20 +89,13 @@ struct SearchRoutes: Sendable {
     }
   }
 
-  private func answer(_ call: Call, to header: QueryImagesHeader) async throws -> JSONObject {
-    var summary = QuerySummary()
+  private func answer(_ header: QueryImagesHeader, _ file: Bulk) async throws -> JSONObject {
     var results = [JSONObject]()
-    while let reply = try await call.receiveMessage(), results.count <= Self.maximumResults {
-      switch reply.content {
-      case .summary(let given): summary = given
-      case .result(let result): results.append(json(of: result))
-      case nil: break
-      }
+    let summary = try await context.site.search(header, query: file) { result, _ in
+      results.append(json(of: result))
     }
-    try header.filter?.confirm(summary.coverage)
     let metadata = summary.query ?? FileMetadata()
     let kind = summary.ownKind ?? SeriesFilter()
-    context.site.noteOutage(asOf: Timestamp(nonzero: summary.asOfMilliseconds))
     var remarks = summary.remarks.map(\.key)
     if summary.filesToEmbed > 0 { remarks.append("roughly_compared") }
     if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.filesToRecode > 0

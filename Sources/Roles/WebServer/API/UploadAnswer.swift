@@ -2,8 +2,8 @@ import Base
 import Cases
 import Enrollment
 import HTTP
-import ImagePipeline
 import Messages
+import SiteClient
 
 /// Collects the outcomes of the files of one upload.
 struct UploadAnswer {
@@ -19,16 +19,13 @@ struct UploadAnswer {
     case unpacked, dropped, skipped, damaged, failed
 
     init(_ reply: StoreReply) {
-      if let failure = reply.failure {
-        self = failure.error.reason == .noPicture ? .skipped : .failed
-      } else if !reply.dropped.isEmpty {
-        self = .dropped
-      } else if reply.unpacked {
-        self = .unpacked
-      } else if reply.damageNote != nil {
-        self = .damaged
-      } else {
-        self = reply.existed ? .alreadyStored : .stored
+      switch reply.verdict {
+      case .failed: self = .failed
+      case .noPicture: self = .skipped
+      case .dropped: self = .dropped
+      case .unpacked: self = .unpacked
+      case .stored: self = reply.damageNote == nil ? .stored : .damaged
+      case .alreadyStored: self = reply.damageNote == nil ? .alreadyStored : .damaged
       }
     }
   }
@@ -59,9 +56,8 @@ struct UploadAnswer {
       let problem = Problem(failure.error)
       json["problem"] = .object(problem.json)
       if problem.endsRequest { refusal = problem }
-    } else {
-      subjects.formUnion(
-        [reply.patientID, reply.studyID, reply.seriesID, reply.fileID].compactMap(Subject.init))
+    } else if reply.verdict.isKept {
+      subjects.formUnion(reply.subjectIDs.compactMap(Subject.init))
     }
     outcomes.insert(outcome)
     let text = json.line

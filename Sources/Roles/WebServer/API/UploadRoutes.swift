@@ -1,10 +1,9 @@
 import Base
 import Cases
-import Enrollment
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 
 /// Passes files on to the owner.
 struct UploadRoutes {
@@ -28,7 +27,7 @@ struct UploadRoutes {
       for: context.site.person)
     defer { memory.leave() }
 
-    let owner: StoreClient<UploadAnswer.File> = try await context.site.store()
+    let owner: Upload<UploadAnswer.File> = try await context.site.upload()
     let answer = Locked(UploadAnswer())
     var body = UploadBody(context.request.body)
     var count = 0
@@ -72,10 +71,9 @@ struct UploadRoutes {
   func check() async throws -> HTTPResponse {
     let digests = try await context.body(keys: ["digests"]).ids(
       "digests", count: 1...1000, bytes: 32)
-    let reply = try await context.site.call(
-      ImageOwnerMethods.checkFiles, CheckFilesRequest(fileDigests: digests))
+    let files = try await context.site.storedFiles(withDigests: digests)
     return HTTPResponse(json: [
-      "files": .array(reply.files.map { $0.existed ? .object(UploadAnswer.ids(of: $0)) : .null })
+      "files": .array(files.map { $0.existed ? .object(UploadAnswer.ids(of: $0)) : .null })
     ])
   }
 }

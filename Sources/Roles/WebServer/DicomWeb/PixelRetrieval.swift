@@ -151,9 +151,7 @@ struct PixelRetrieval {
   private func open(_ request: GetPixelsRequest, from start: Int) async throws -> Opened {
     var part = request
     part.frameNumbers = Array(request.frameNumbers[start...].prefix(Self.maximumFrames))
-    return try await context.site.stream(ImageUserMethods.getPixels, part, seconds: 600) {
-      ($0, try await $0.header())
-    }
+    return try await context.site.pixels(part)
   }
 
   private func forEachFrame(

@@ -1,7 +1,6 @@
 import Base
 import DicomWeb
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
 import SiteClient
@@ -42,11 +41,7 @@ struct Rendering {
       request.windowCenter = numbers[0].bitPattern
       request.windowWidth = numbers[1].bitPattern
     }
-    let (call, header) = try await context.site.stream(
-      ImageUserMethods.getFrame, request, seconds: 600
-    ) {
-      ($0, try await $0.header())
-    }
+    let (call, header) = try await context.site.frame(request)
     var response = HTTPResponse(
       type: type,
       .stream(sizeBytes: header.sizeBytes) { try await call.relay(count: header.sizeBytes, to: $0) }

@@ -1,6 +1,5 @@
 import Base
 import Enrollment
-import ImagePipeline
 import Messages
 import RPC
 import SiteClient
@@ -40,8 +39,8 @@ struct Resource: Sendable {
     var all: [Instance] = []
     for series in try await series() {
       all += try await instances(of: series)
-      guard all.count <= ExportPlan.maximumFiles else {
-        throw Problem(413, "This study has more than \(ExportPlan.maximumFiles) instances.")
+      guard all.count <= ExportRoutes.maximumFiles else {
+        throw Problem(413, "This study has more than \(ExportRoutes.maximumFiles) instances.")
       }
     }
     guard !all.isEmpty else { throw Self.absent }

@@ -2,7 +2,6 @@ import Base
 import Dicom
 import DicomWeb
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
 import SiteClient

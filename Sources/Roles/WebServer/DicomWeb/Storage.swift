@@ -4,14 +4,14 @@ import Dicom
 import DicomWeb
 import Enrollment
 import HTTP
-import ImagePipeline
 import Messages
 import RPC
+import SiteClient
 
 /// An upload by STOW-RS (PS3.18, section 10.5). Each object is stored when it has arrived whole.
 struct Storage {
   private let context: RequestContext
-  private let owner: StoreClient<PartName>
+  private let owner: Upload<PartName>
   /// The header with the collection and the command of all parts.
   private let common: StoreHeader
   private let results = Locked(StorageResults())
@@ -42,7 +42,7 @@ struct Storage {
       sizeBytes: Int(min(size, UInt64(3 * Part.memoryBytes))),
       for: context.site.person)
     defer { memory.leave() }
-    let storage = Storage(context: context, owner: try await context.site.store(), common: common)
+    let storage = Storage(context: context, owner: try await context.site.upload(), common: common)
     var response = try await storage.store(with: reader).response(
       to: context, inXML: answer.hasSuffix("xml"))
     response.fields["Command-Id"] = "\(command)"
@@ -134,11 +134,12 @@ private struct StorageResults {
   }
 
   mutating func add(_ reply: StoreReply, for part: PartName) {
-    guard let error = reply.failure?.error else {
-      guard reply.dropped.isEmpty else {
-        return fail(part, .processing, "Dropped: \(reply.dropped).")
-      }
-      return stored.append(part)
+    let error: RPCError
+    switch reply.verdict {
+    case .stored, .alreadyStored: return stored.append(part)
+    case .dropped(let why): return fail(part, .processing, "Dropped: \(why).")
+    case .unpacked: return fail(part, .cannotUnderstand, "The part is no DICOM object.")
+    case .noPicture(let cause), .failed(let cause): error = cause
     }
     let problem = Problem(error)
     if problem.endsRequest { refusal = problem }

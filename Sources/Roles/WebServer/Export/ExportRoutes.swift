@@ -1,40 +1,66 @@
 import Base
 import HTTP
-import ImagePipeline
 import Messages
+import SiteClient
 
 /// The routes that export cases as a ZIP file, directly or by a link that works once.
 struct ExportRoutes {
   let context: RequestContext
 
-  func export() async throws -> HTTPResponse {
-    Export(context: context, plan: try await ExportPlan(context, named: named())).response
-  }
+  /// The most files of an export, because the manifest and the ZIP directory stay in memory until
+  /// the end.
+  static let maximumFiles = 100_000
 
-  /// Returns the ids in the body, or nil if there is no body.
-  private func named() async throws -> [[UInt8]]? {
-    guard context.request.body.sizeBytes != 0 else { return nil }
-    return try await context.body(keys: ["cases"], maximumBytes: 4 << 20).ids(
-      "cases", count: 1...Int(ExportPlan.maximumFiles))
+  func export() async throws -> HTTPResponse { ZipSink.response(with: try await plan(), context) }
+
+  private func plan() async throws -> Export {
+    guard context.site.person.opensFiles else {
+      throw Problem(403, "This needs the role reader or researcher.")
+    }
+    let hasIDs = context.request.body.sizeBytes != 0
+    let parameters = try context.parameters(
+      ["pseudonymised"] + (hasIDs ? [] : Parameters.filters + ["list"]))
+    let selection: Export.Selection
+    if hasIDs {
+      let body = try await context.body(keys: ["cases"], maximumBytes: 4 << 20)
+      selection = .ids(try body.ids("cases", count: 1...Self.maximumFiles))
+    } else if let text = try parameters.text("list") {
+      _ = try context.parameters(["list", "pseudonymised"])
+      let id = ListID(prefixOf: try JSONFields.id(text, "list", OpaqueIDKinds.List.byteCount))
+      selection = .list(try await context.site.lists(id).first ?? CaseList())
+    } else {
+      selection = .filter(try parameters.filter())
+    }
+    let plan = try await Export(
+      selection, pseudonymised: parameters.flag("pseudonymised"),
+      maximumFiles: UInt64(Self.maximumFiles), at: context.site)
+    guard plan.fileCount > 0 || plan.notPseudonymised.isEmpty else {
+      let causes = plan.notPseudonymised.lines.joined(separator: ". ")
+      throw Problem(
+        409, "All files are left out, because they cannot be pseudonymised. \(causes).",
+        advice: "Your administrator can admit some pictures by a rule.")
+    }
+    return plan
   }
 
   /// Answers with a link to the export that works once. A browser can save a stream only from a
   /// link, and a link cannot send the header field Authorization.
   func makeTicket() async throws -> HTTPResponse {
     // The page can show a problem now, but not during the download.
-    let plan = try await ExportPlan(context, named: named())
+    let plan = try await self.plan()
     let ticket = DownloadTickets.Ticket(
       login: context.login,
       cookie: context.web.standIn(asking: context.request) == nil
         ? LoginRoutes(web: context.web).sessionCookie(of: context.request) : nil,
       plan: plan)
     let secret = context.web.downloads.withLock { $0.add(ticket) }
+    let leftOut = plan.notPseudonymised
     return HTTPResponse(
       status: 201,
       json: [
-        "url": .string("/api/downloads/\(secret)"), "left_out": JSONValue(plan.leftOut.count),
-        "left_out_ids": .array(plan.leftOut.map { .string($0.id.hex) }),
-        "left_out_causes": .array(plan.leftOut.map { .string($0.cause) }),
+        "url": .string("/api/downloads/\(secret)"), "left_out": JSONValue(leftOut.files),
+        "left_out_ids": .array(leftOut.map { .string($0.shownID.hex) }),
+        "left_out_causes": .array(leftOut.map { .string($0.cause) }),
       ])
   }
 
@@ -47,7 +73,7 @@ struct ExportRoutes {
     return try await Dispatcher.run(
       RequestContext(web: web, login: ticket.login, request: request, names: [])
     ) {
-      Export(context: $0, plan: ticket.plan).response
+      ZipSink.response(with: ticket.plan, $0)
     }
   }
 }
@@ -59,7 +85,7 @@ struct DownloadTickets {
     /// The session cookie that the download must have. It is nil for the page of another web server
     /// of the site, whose links carry no cookie of this server.
     let cookie: String?
-    let plan: ExportPlan
+    let plan: Export
     fileprivate let expiry = Instant.now + .seconds(60)
   }
 

@@ -1,5 +1,5 @@
 import Base
-import ImagePipeline
+import Cases
 import Messages
 import RPC
 import SiteClient
@@ -140,9 +140,9 @@ final class SiteLogins: Sendable {
     let start = clock.now
     let end = start + Self.maximumAge
     do {
-      let ended = cache.adopt(try await site.syncSettings(changes))
+      let ended = cache.adopt(try await Site(site.own).syncSettings(changes))
       freshUntil.withLock { $0 = end }
-      lastsThroughOutageUntil.withLock { $0 = start + MasterLink.longestOutage }
+      lastsThroughOutageUntil.withLock { $0 = start + Outage.longest }
       return ended
     } catch let error as RPCError where error.reason == .mastersUnreachable {
       // Viewers need their tokens for the cached cases (docs/design/security.md#the-cache).

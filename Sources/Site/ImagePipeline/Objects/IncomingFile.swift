@@ -35,7 +35,9 @@ public struct IncomingFile: Sendable {
   private init(_ bytes: [UInt8], _ spooled: SpooledFile?, path: String, labels: [Label])
     throws(PipelineError)
   {
-    fileName = try FileName.last(in: path)
+    do { fileName = try FileName.last(in: path) } catch {
+      throw PipelineError.unusableLabels(error.message)
+    }
     try labels.checkInPipeline()
     self.labels = labels.filter { !$0.value.isEmpty }.map { Label(key: $0.key, value: $0.value) }
     do { try self.labels.checkAsChange() } catch { throw .unusableLabels(error.description) }

@@ -13,10 +13,10 @@ extension FileMetadata {
     guard fileBytes <= StripeCipher.maximumFileBytes - UInt64(attachedBytes),
       attachedBytes <= 2 * AttachedRemainder.maximumBytes
     else { throw .malformedRecord("its metadata claim a file of \(fileBytes) bytes") }
-    do throws(PipelineError) {
-      try FileName.check(fileName)
-      try labels.checkInPipeline()
-    } catch {
+    do { try FileName.check(fileName) } catch {
+      throw .malformedRecord("its metadata: \(error.message)")
+    }
+    do { try labels.checkInPipeline() } catch {
       throw .malformedRecord("its metadata: \(error)")
     }
   }

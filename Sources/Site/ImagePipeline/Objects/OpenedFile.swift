@@ -21,8 +21,6 @@ public final class OpenedFile: Sendable {
   public let number: UInt32
   private let salt: [UInt8]
 
-  public static let maximumHeaderBytes = 32 << 20
-
   init(_ file: ObjectFile, id: FileID, keys: ObjectKeys, labels: [Label]) throws(PipelineError) {
     guard let sealed = file.sealed else { throw .objectUnreadable }
     var description = PlainDescription(

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import ImageCipher
 import PictureReading
@@ -96,7 +97,7 @@ public struct LargeFile: Sendable {
     let fileBytes = min(limit, cipher.fileBytes)
     var header: [UInt8] = []
     var end = StripeCipher.stripeBytes
-    while header.count < min(fileBytes, OpenedFile.maximumHeaderBytes) {
+    while header.count < min(fileBytes, FileMetadata.maximumHeaderBytes) {
       header += try await bytes(header.count..<min(end, fileBytes))
       if let count = DicomObject.headerBytes(of: header) { return Array(header.prefix(count)) }
       end *= 4

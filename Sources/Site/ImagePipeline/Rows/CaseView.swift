@@ -40,7 +40,7 @@ public final class CaseView: Sendable {
     let joined = try JoinedRows(record, keys: ring)
     var summary = try Self.summary(of: record, joined.keys)
     isPseudonymisedView = ring.opensOnlyPseudonymised
-    isLeftOut = ring.opensOnlyPseudonymised && !Self.suitsResearch(summary.common, joined)
+    isLeftOut = ring.opensOnlyPseudonymised && Self.permit(toShow: summary.common, joined) == nil
     if isLeftOut { summary.common = FileMetadata() }
     self.summary = summary
     self.record = record
@@ -53,14 +53,13 @@ public final class CaseView: Sendable {
     hidden = isLeftOut ? Set(0..<record.fileCount) : Set(numbers.filter { $0 < record.fileCount })
   }
 
-  /// Whether a researcher may get the files, by the rules for other sites. If the pixels may show
-  /// text or a face, an owner's rule must have admitted the object to a collection
-  /// (docs/formats/pseudonym.md).
-  private static func suitsResearch(_ files: FileMetadata?, _ joined: JoinedRows) -> Bool {
-    guard let files, files.pseudonymised, files.staysAtSite.isEmpty, !joined.isWithheld else {
-      return false
-    }
-    return joined.isShared || !files.burntInText && !files.mayShowFace
+  /// Asks the gate whether a researcher may get the files. If the object is in a collection, an
+  /// owner's rule has accepted the risks of its pixels (docs/formats/pseudonym.md).
+  private static func permit(toShow files: FileMetadata?, _ joined: JoinedRows) -> Permit? {
+    let known = Gate.Case(
+      files, isWithheld: joined.isWithheld, hasSharedForm: files?.pseudonymised == true,
+      accepted: joined.isShared ? Set(Gate.PixelRisk.allCases) : [])
+    return try? Gate.decide(known, for: .research).get()
   }
 
   /// Decrypts and verifies a record and its rows, after fetching newer keys if the record needs

@@ -3,6 +3,7 @@ import Cases
 import ImageCipher
 import Keys
 import Messages
+import SiteRules
 
 /// A version of a row in plain text.
 public struct PlainRow: Sendable {
@@ -16,9 +17,24 @@ public struct PlainRow: Sendable {
   /// The key from which all other keys of an object are derived, and which only the object's site
   /// gets. Invariant: the row of an object has this key, and no other row has one.
   public var objectKey: SecretBytes?
+  /// The collection for which the gate has admitted the row's object, now or for the stored
+  /// version. The object's keys are sealed for no other collection.
+  fileprivate var permittedCollection = ""
 
   /// Creates a row that has not been stored yet, with version 0.
   public init(_ name: RowName) { self.name = name }
+
+  /// Puts the object of this row into a collection, whose key then opens its shared form.
+  package mutating func share(in collection: String, _: Permit) {
+    facts.collection = collection
+    permittedCollection = collection
+  }
+
+  /// Gives the object of this row the collection of `former`, whose files it takes over.
+  package mutating func share(like former: PlainRow) {
+    facts.collection = former.facts.collection
+    permittedCollection = former.permittedCollection
+  }
 
   /// Returns the next version of the row, with its present values, as written by `command` now.
   public func next(by command: Command) -> PlainRow {
@@ -98,6 +114,7 @@ public struct RowCipher: Sendable {
     plain.facts = row.facts ?? RowFacts()
     plain.content = text.message
     plain.objectKey = text.keys.first
+    plain.permittedCollection = plain.facts.collection
     return plain
   }
 
@@ -156,6 +173,9 @@ public struct RowCipher: Sendable {
     let parent = row.facts.parent
     if let objectKey = row.objectKey {
       if row.facts.collection.isEmpty { return [] }
+      guard row.facts.collection == row.permittedCollection else {
+        throw .malformedRecord("it has no permit for the collection '\(row.facts.collection)'")
+      }
       let key = try current(CollectionName(site: site, name: row.facts.collection))
       let keys = [ObjectKeys(own: objectKey).shared, naming.labelKey(of: parent)]
       return PaddedText(SharedContent(), keys: keys)

@@ -3,18 +3,19 @@ import Enrollment
 import ImageTestSupport
 import Messages
 import RPC
+import SiteClient
 import TestScheduling
 import TestSupport
 import Testing
 
-@Suite(.calls, .teardown) struct StoreClientTests {
+@Suite(.calls, .teardown) struct UploadTests {
   private let network: TestNetwork
 
   init() throws { network = try TestNetwork() }
 
   /// A client whose owner reads the whole request, and then gives these answers.
   private func client(answering replies: [StoreReply], thenFailing error: RPCError? = nil)
-    async throws -> StoreClient<String>
+    async throws -> Upload<String>
   {
     let owner = try network.serve(.imageOwner, "mo-1") { router in
       router.streaming(ImageOwnerMethods.store) { call in
@@ -23,10 +24,10 @@ import Testing
         if let error { throw error }
       }
     }
-    return StoreClient(try await owner.channel.open(ImageOwnerMethods.store, .generous))
+    return Upload(try await owner.channel.open(ImageOwnerMethods.store, .generous))
   }
 
-  private func sendThree(over client: StoreClient<String>) async -> RPCError? {
+  private func sendThree(over client: Upload<String>) async -> RPCError? {
     await rpcError {
       try await client.run {
         for name in ["a", "b", "c"] { try await client.send(name, StoreHeader(), bytes: [1]) }

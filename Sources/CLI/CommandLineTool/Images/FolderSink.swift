@@ -1,0 +1,71 @@
+import Base
+import Cases
+import ClusterClient
+import Messages
+import SiteClient
+import Terminal
+
+/// Writes an export into a folder, and prints a line of JSON for each file.
+struct FolderSink: ExportSink {
+  /// The further tables of a whole site.
+  let tables: SiteTables?
+  private(set) var failures: [CommandFailure] = []
+  /// The relative paths of all files, including those that have failed.
+  private(set) var paths: Set<String> = []
+  /// The ids of the written files, and of their series, studies and patients.
+  private(set) var written: Set<[UInt8]> = []
+  /// The written files whose records have a problem.
+  private(set) var flawed: [FileEntry] = []
+  private(set) var withheldFiles = 0
+  private let folder: String
+  private let total: UInt64
+  private let output: Output
+  private let progress: ProgressLine
+
+  init(_ folder: String, files: UInt64, tables: SiteTables?, _ output: Output) {
+    self.folder = folder
+    self.tables = tables
+    self.output = output
+    total = files
+    progress = ProgressLine(output)
+  }
+
+  mutating func write(_ files: [ExportedFile], from site: Site) async throws -> [String] {
+    let planned = files.map { (id: FileID($0.entry.fileID), path: "\(folder)/\($0.path)") }
+    for parent in Set(planned.map(\.path.parentFolder)) {
+      try Runtime.disk.createDirectories(parent, mode: 0o700)
+    }
+    var problems: [String] = []
+    do {
+      try await site.download(planned) { index, failure in
+        note(files[index], failure)
+        problems.append(failure?.message ?? "")
+      }
+    } catch {
+      progress.end()
+      throw error
+    }
+    return problems
+  }
+
+  func finish(manifest: [UInt8]) throws {
+    progress.end()
+    try tables?.write(to: folder)
+    try Runtime.disk.write(manifest, to: "\(folder)/\(ExportManifest.fileName)")
+  }
+
+  private mutating func note(_ file: ExportedFile, _ failure: CommandFailure?) {
+    let entry = file.entry
+    var line: JSONObject = ["type": "file", "path": .string(file.path)]
+    CaseLine.add(ids: entry.subjectIDs, to: &line)
+    if !entry.problem.isEmpty { line["error"] = .string(entry.problem) }
+    failure?.add(to: &line)
+    output.emit(line)
+    paths.insert(file.path)
+    progress.show("\(paths.count) of \(total) files")
+    if entry.withheld { withheldFiles += 1 }
+    if let failure { return failures.append(failure) }
+    written.formUnion(entry.subjectIDs)
+    if !entry.problem.isEmpty { flawed.append(entry) }
+  }
+}

@@ -1,0 +1,59 @@
+import Base
+import Messages
+import RPC
+import SiteClient
+
+/// The calls that the gateway may make to the daemons of its site.
+protocol Daemons: Sendable {
+  /// Sends objects of one calling title in one stream. An object gets its answer when the masters
+  /// have committed it, or when the owner drops or refuses it.
+  func store(
+    _ entries: [SpoolEntry], of spool: Spool,
+    answered: @escaping @Sendable (SpoolEntry, StoreReply) -> Void
+  ) async throws
+
+  func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
+  /// Returns whether a person has removed the study, or this series of it, as a whole.
+  func isRemoved(study: String, series: String?) async throws -> Bool
+  /// Returns how far the buckets lag. All that was stored longer ago survives the loss of the
+  /// server that runs the slaves.
+  func bucketLag() async throws -> Duration
+  /// Searches for similar cases, and returns the summary picture as a DICOM file.
+  func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8]
+}
+
+extension Site: Daemons {
+  func store(
+    _ entries: [SpoolEntry], of spool: Spool,
+    answered: @escaping @Sendable (SpoolEntry, StoreReply) -> Void
+  ) async throws {
+    let client: Upload<SpoolEntry> = try await with(reason: "sent by \(entries[0].title)")
+      .upload(sizes: entries.map(\.sizeBytes))
+    try await client.run {
+      for entry in entries {
+        let content = try await blocking { try spool.open(entry) }
+        let header = StoreHeader(fileName: "\(entry.instance).dcm", fileBytes: content.sizeBytes)
+        var offset: UInt64 = 0
+        try await client.send(entry, header) { limit in
+          let piece = try await blocking { [offset] in
+            try content.file.read(at: offset, count: min(limit, SpoolFile.pieceBytes))
+          }
+          offset += UInt64(piece.count)
+          return piece
+        }
+      }
+    } answered: {
+      answered($0, $1)
+    }
+  }
+
+  func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8] {
+    let query = Bulk { write in try await file.forEachPiece { piece, _ in try await write(piece) } }
+    return try await with(reason: purpose).summaryPicture(for: query, sizeBytes: file.sizeBytes)
+  }
+}
+
+extension RPCError {
+  /// Whether the object itself is refused, so that a retry cannot succeed.
+  var refusesObject: Bool { code == .invalidArgument || reason == .fileTooLarge }
+}

@@ -1,0 +1,132 @@
+import Base
+import Cases
+import Messages
+import RPC
+
+/// The destination of an export, such as a folder or a ZIP file.
+package protocol ExportSink {
+  /// Fetches the files from `site`, and writes them. Returns for each why it is missing, or an
+  /// empty text. Throws if further files would fail too.
+  mutating func write(_ files: [ExportedFile], from site: Site) async throws -> [String]
+
+  /// Writes manifest.csv, after all files.
+  mutating func finish(manifest: [UInt8]) async throws
+}
+
+/// A file of an export, with its relative path.
+package struct ExportedFile: Sendable {
+  package let entry: FileEntry
+  package let path: String
+}
+
+extension Export {
+  /// The size limit of a server's manifest, which stays in memory until the end.
+  private static let maximumManifestBytes = 128 << 20
+
+  /// Writes the files and their manifest.
+  ///
+  /// - Returns: the ids of the series and files that are no longer available since the plan was
+  ///   made. The manifest names them too.
+  @discardableResult
+  package func write(to sink: inout some ExportSink, from caller: Site) async throws -> [[UInt8]] {
+    let site = caller.with(purpose: purpose)
+    var manifest = ExportManifest(entries: entries)
+    var gone: [[UInt8]] = []
+    try await Self.write(described, to: &sink, &manifest, site)
+    for page in pages {
+      guard !site.isServer || manifest.bytes.count <= Self.maximumManifestBytes else {
+        throw TooWide(description: "The labels are too long for one export.")
+      }
+      let (files, missing) = try await Self.files(of: page, at: site)
+      try await Self.write(files, to: &sink, &manifest, site)
+      for id in missing {
+        try site.requireCurrent()
+        let row = CaseSummary(SeriesEntry(central: FileEntry(fileID: id)))
+        manifest.add(row.file, in: row, path: "", problem: "This is no longer available.")
+      }
+      gone += missing
+    }
+    try await sink.finish(manifest: manifest.bytes)
+    return gone
+  }
+
+  private static func write(
+    _ files: [(row: CaseSummary, file: FileEntry)], to sink: inout some ExportSink,
+    _ manifest: inout ExportManifest, _ site: Site
+  ) async throws {
+    if files.isEmpty { return }
+    let placed = files.map {
+      ExportedFile(entry: $0.file, path: manifest.path(of: $0.file, in: $0.row))
+    }
+    for (index, failure) in try await sink.write(placed, from: site).enumerated() {
+      let (row, file) = files[index]
+      // Without its metadata, the manifest cannot state the digest that an import needs.
+      let problem = failure.isEmpty && file.metadata == nil ? file.problem : failure
+      manifest.add(file, in: row, path: placed[index].path, problem: problem)
+    }
+  }
+
+  /// Lists the chosen files of some series, and returns the ids of what is not listed any more.
+  private static func files(of page: [Part], at site: Site) async throws -> (
+    files: [(row: CaseSummary, file: FileEntry)], missing: [[UInt8]]
+  ) {
+    let reply = try await site.list(
+      ListSeriesRequest(withFiles: true, ids: page.map(\.id)), seconds: listingSeconds)
+    var listed: [[UInt8]: (row: CaseSummary, files: [FileEntry])] = [:]
+    var series: [UInt8] = []
+    for item in reply.items {
+      switch item.item {
+      case .series(let entry):
+        series = entry.central?.seriesKey ?? []
+        listed[series] = (CaseSummary(entry), [])
+      case .file(let file): listed[series]?.files.append(file)
+      case nil: break
+      }
+    }
+    var files: [(row: CaseSummary, file: FileEntry)] = []
+    var missing: [[UInt8]] = []
+    for part in page {
+      guard let (row, all) = listed[part.series], !all.isEmpty else {
+        missing += part.named?.sorted { $0.lexicographicallyPrecedes($1) } ?? [part.id]
+        continue
+      }
+      files += all.filter { part.named?.contains($0.fileID) ?? true }.map { (row, $0) }
+      missing += (part.named ?? []).subtracting(all.map(\.fileID))
+        .sorted { $0.lexicographicallyPrecedes($1) }
+    }
+    return (files, missing)
+  }
+}
+
+extension Omission {
+  /// The ids of the patient, the study, the series and the file.
+  package var subjectIDs: [[UInt8]] { [patientID, studyID, seriesID, fileID] }
+
+  /// The id by which people find what is left out.
+  package var shownID: [UInt8] { files == 1 && !fileID.isEmpty ? fileID : seriesID }
+}
+
+extension [Omission] {
+  /// The number of files that are left out.
+  package var files: UInt64 { reduce(0) { $0.addingClamped($1.files) } }
+
+  /// A line for each of the ten most frequent causes, with the number of its files and their first
+  /// ids. A last line counts the files with other causes.
+  package var lines: [String] {
+    let byCause: [String: [Omission]] = Dictionary(grouping: self, by: \.cause)
+    let groups = byCause.sorted { first, second in
+      if first.value.files == second.value.files { return first.key < second.key }
+      return first.value.files > second.value.files
+    }
+    func text(_ omissions: [Omission]) -> String {
+      SubjectLevel.file.text(count: Int(clamping: omissions.files))
+    }
+    var lines = groups.prefix(10).map { cause, group in
+      "\(text(group)): \(cause) (\(ExportManifest.names(ofLeftOut: group.map(\.shownID))))"
+    }
+    if groups.count > 10 {
+      lines.append("\(text(groups.dropFirst(10).flatMap(\.value))): other causes")
+    }
+    return lines
+  }
+}

@@ -1,0 +1,155 @@
+import Base
+import Cases
+import Messages
+import RPC
+
+/// Reading files and frames, and searching by a picture.
+extension Site {
+  package typealias FileCall = ClientCall<GetFileRequest, GetFileHeader>
+  package typealias SearchCall = ClientCall<QueryImagesHeader, QueryReply>
+
+  private static let maximumSummaryBytes = 16 << 20
+
+  private func stated(_ request: GetFileRequest) -> GetFileRequest {
+    var request = request
+    request.purpose = purpose
+    request.pseudonymised = purpose == .research
+    // A daemon that knows no purposes refuses withheld patients to a server only by this flag.
+    request.recent = isServer
+    return request
+  }
+
+  /// Starts to fetch files, and returns the call and the first header. That file's bytes follow.
+  package func file(_ request: GetFileRequest) async throws -> (FileCall, GetFileHeader) {
+    try await stream(
+      ImageUserMethods.getFile, stated(request), seconds: CallTimeouts.longestSeconds
+    ) { ($0, try await $0.header(of: request.fileID)) }
+  }
+
+  /// Fetches one file, and passes each of its pieces to `write` once, also if another daemon takes
+  /// over. `write` must throw no `RPCError`, which would count as a failure of this call.
+  package func download(
+    _ request: GetFileRequest, _ write: (GetFileHeader, [UInt8]) async throws -> Void
+  ) async throws -> GetFileHeader {
+    var writtenBytes = 0
+    return try await stream(
+      ImageUserMethods.getFile, stated(request), seconds: CallTimeouts.longestSeconds
+    ) { call in
+      let header = try await call.header(of: request.fileID)
+      var receivedBytes = 0
+      try await call.copy(count: header.fileBytes) { piece in
+        receivedBytes += piece.count
+        guard receivedBytes > writtenBytes else { return }
+        let new = Array(piece.suffix(receivedBytes - writtenBytes))
+        writtenBytes = receivedBytes
+        try await write(header, new)
+      }
+      // Wait for the end of the call: only then all shadows were valid.
+      guard try await call.receive() == nil else {
+        throw RPCError(.internalError, "got more data than announced")
+      }
+      return header
+    }
+  }
+
+  /// Starts to fetch a rendered frame, and returns the call and the header. The bytes follow.
+  package func frame(_ request: GetFrameRequest) async throws -> (
+    ClientCall<GetFrameRequest, FrameReply>, FrameReply
+  ) {
+    try await stream(ImageUserMethods.getFrame, request, seconds: 600) {
+      ($0, try await $0.header())
+    }
+  }
+
+  /// Starts to fetch the pixel data of frames, and returns the call and the first header.
+  package func pixels(_ request: GetPixelsRequest) async throws -> (
+    ClientCall<GetPixelsRequest, PixelsHeader>, PixelsHeader
+  ) {
+    try await stream(ImageUserMethods.getPixels, request, seconds: 600) {
+      ($0, try await $0.header())
+    }
+  }
+
+  // MARK: Searches
+
+  /// Searches for similar cases, and passes each result to `handle` once, in the order of the
+  /// ranking. If a result's `fileBytes` is not 0, `handle` must read that many bytes from the call.
+  ///
+  /// - Parameters:
+  ///   - query: the query's file, unless the header names a stored one.
+  ///   - prepare: runs before the search is repeated, perhaps at a daemon that lacks the examples.
+  @discardableResult package func search(
+    _ header: QueryImagesHeader, query: Bulk?,
+    beforeRepeating prepare: () async throws -> Void = {},
+    _ handle: (QueryResult, SearchCall) async throws -> Void
+  ) async throws -> QuerySummary {
+    var request = header
+    request.purpose = purpose
+    request.filter = narrowed(header.filter)
+    // The sizes of the originals are not known yet: allow 16 MiB for each.
+    let originals = header.withFiles || header.withPreviews ? UInt64(header.count) : 0
+    let seconds = CallTimeouts.seconds(for: header.fileBytes.addingClamped(originals << 24))
+    var handled: [[UInt8]] = []
+    return try await stream(
+      ImageUserMethods.queryImages, request, bulk: query, seconds: seconds, beforeRepeating: prepare
+    ) { call in
+      // A daemon that takes over sends all results again.
+      var repeated = handled[...]
+      var summary = QuerySummary()
+      while let reply = try await call.receiveMessage() {
+        if case .summary(let received) = reply.content {
+          try header.filter?.confirm(received.coverage)
+          summary = received
+        }
+        guard case .result(let result) = reply.content else { continue }
+        guard let expected = repeated.popFirst() else {
+          guard handled.count < header.count else {
+            throw RPCError(.internalError, "the user's daemon has sent too many results")
+          }
+          try await handle(result, call)
+          handled.append(result.fileID)
+          continue
+        }
+        guard result.fileID == expected else {
+          throw RPCError(.aborted, "the user's daemon was lost, and the ranking has changed since")
+        }
+        try await call.copy(count: result.fileBytes) { _ in }
+      }
+      noteOutage(asOf: Timestamp(nonzero: summary.asOfMilliseconds))
+      return summary
+    }
+  }
+
+  /// Has the user's daemon keep the file of a query, and returns the id that searches can name.
+  package func keep(query: Bulk, sizeBytes: UInt64) async throws -> [UInt8] {
+    try await stream(
+      ImageUserMethods.keepQuery, KeepQueryHeader(fileBytes: sizeBytes), bulk: query,
+      seconds: CallTimeouts.seconds(for: sizeBytes)
+    ) { try await $0.receiveOnly().queryID }
+  }
+
+  /// Searches with a DICOM file, and returns a picture of the similar cases as a DICOM file.
+  package func summaryPicture(for query: Bulk, sizeBytes: UInt64) async throws -> [UInt8] {
+    try await stream(
+      ImageUserMethods.similar, SimilarHeader(fileBytes: sizeBytes), bulk: query,
+      seconds: CallTimeouts.seconds(for: sizeBytes)
+    ) { call in
+      let header = try await call.header()
+      let file = try await call.receiveBulk(
+        count: header.fileBytes, maximum: Self.maximumSummaryBytes)
+      _ = try await call.receive()
+      return file
+    }
+  }
+}
+
+extension ClientCall where Reply == GetFileHeader {
+  /// Receives the header of the file with this id. Throws if another file is announced.
+  fileprivate func header(of id: [UInt8]) async throws -> GetFileHeader {
+    let header = try await header()
+    guard header.fileID == id else {
+      throw RPCError(.dataLoss, "the user's daemon has sent another file than \(id.hex)")
+    }
+    return header
+  }
+}
