@@ -115,7 +115,9 @@ private struct FrozenState {
         guard !["summary", "problem"].contains(old["type"]),
           !["/north/", "gateway"].contains(where: node.contains)
         else { return false }
-        return !lines.contains { new in old.allSatisfy { new[$0.key] == $0.value } }
+        // The first release had no words for some methods, and repeated their names.
+        let same = old.filter { $0.key != "action" || old["method"] != "sfmedir.v1." + $0.value }
+        return !lines.contains { new in same.allSatisfy { new[$0.key] == $0.value } }
       }
       #expect(recorded.count > 2 && missing.isEmpty, "\(name) lacks \(missing.prefix(2))")
     }
