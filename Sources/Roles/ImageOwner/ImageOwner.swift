@@ -124,6 +124,7 @@ public final class ImageOwner: Sendable {
     for job in Backfill.all { job.start(on: workers, at: self, if: runsJobs) }
     outdatedSeries.start(on: workers, at: self)
     TombstoneFilling(owner: self).start(on: workers, if: runsJobs)
+    PatientRegister.startReview(on: workers, at: self, if: runsJobs)
     startRecoding(on: workers, if: runsJobs)
   }
 

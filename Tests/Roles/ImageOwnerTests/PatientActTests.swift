@@ -1,5 +1,6 @@
 import Base
 import Dicom
+import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
@@ -292,6 +293,19 @@ import Testing
     fixture.state(level: 2)
     #expect(await fixture.isErasureRefused(.id(new.patientID)))
     #expect(try await fixture.doubtful() == [old.patientID, new.patientID])
+  }
+
+  @Test func aStrangerWhoseStudyIsErasedLeavesTheRow() async throws {
+    fixture.state(level: 1)
+    let her = try await fixture.study(1, of: .anna)
+    let other = try await fixture.study(2, of: Person.anna.with([.patientName: "Brandt^Berta"]))
+    fixture.state(level: 2)
+    try await PatientRegister.job.pass(at: fixture.owner)
+    try await fixture.network.erase([other.studyID])
+    try await PatientRegister.review(at: fixture.owner)
+    let record = try await fixture.view(her.fileID).values(PatientRecord.self).first
+    #expect(record?.aliases.map(\.name) == ["Albers^Anna"] && record?.doubts == [])
+    #expect(try await fixture.study(3, of: .anna).patientID == her.patientID)
   }
 
   @Test func anUploadAdoptsAPatientOfFormatOne() async throws {

@@ -106,11 +106,63 @@ extension PatientRegister {
       write(record, of: id, isAdopted: studies.allSatisfy(\.isRead))
       adopted.append(id)
     }
+    for id in Set(ids).subtracting(missing).sorted() { try await dropDeparted(from: id) }
     for id in adopted {
       // A corrected study has the tokens of its former ids, whose patients may be the same person.
       let former = studies(of: id).flatMap { draft[.study($0)].facts.consents }
       try await relate(id, searching: Array(Set(former)))
     }
+  }
+
+  /// Starts the job that takes the names of erased and expired studies out of the rows of patients
+  /// who are proposed for a split.
+  static func startReview(
+    on workers: Workers, at owner: ImageOwner, if runsJobs: @escaping @Sendable () -> Bool
+  ) {
+    workers.start(Worker("proposed splits", every: .hours(1), priority: .utility)) {
+      guard runsJobs() else { return .idle }
+      // This worker need not report that the masters are unreachable.
+      do { try await review(at: owner) } catch let error as RPCError
+        where [.unavailable, .deadlineExceeded].contains(error.code)
+      {}
+      return .idle
+    }
+  }
+
+  static func review(at owner: ImageOwner) async throws {
+    let all = PatientRegister(try Draft(at: owner, .background()))
+    try await all.draft.load([], .samples, typed: [doubtMark])
+    for id in all.holders(of: doubtMark) where all[id]?.hasSeveralPeople == true {
+      let committer = Committer(.derive, at: owner, .background())
+      try await committer.attempting { draft in
+        let register = PatientRegister(draft)
+        try await register.load([id])
+        try await register.dropDeparted(from: id)
+        try await committer.commit(draft)
+      }
+    }
+  }
+
+  /// Derives the aliases and the splits of a patient anew if one of its people has no study left.
+  private func dropDeparted(from id: PatientID) async throws {
+    guard var record = self[id], record.hasSeveralPeople,
+      draft.patients.examined.insert(id).inserted
+    else { return }
+    try await loadObjects(of: [id])
+    var kept = statements(in: objects(of: id))
+    let present = Set(kept.map(\.study.bytes))
+    let listed = Set(record.doubts.flatMap(\.studyIDs))
+    let isOutdated =
+      !listed.isStrictSubset(of: present)
+      || record.confirmed.contains { alias in !kept.contains { PatientMatch.fits($0.alias, alias) }
+      }
+    guard isOutdated, !kept.isEmpty, kept.count <= draft.patients.readStudies else { return }
+    try await read(&kept)
+    guard kept.allSatisfy(\.isRead) else { return }
+    let derived = kept.record
+    record.aliases = derived.aliases
+    record.propose(splits: derived.doubts)
+    write(record, of: id, isAdopted: true)
   }
 
   /// Returns what the summaries of these objects say about each study, the latest study first.
