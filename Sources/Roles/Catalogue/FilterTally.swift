@@ -1,3 +1,4 @@
+import Base
 import Cases
 import ImagePipeline
 import Messages
@@ -30,8 +31,10 @@ struct FilterTally {
     Label.withdrawn,
   ]
 
-  /// Returns the values of a series, as a filter that has all of them.
-  static func values(of central: FileEntry, isOwn: Bool, labels: [Label]) -> SeriesFilter {
+  /// Returns the values of a series as two encoded filters, after the length of the first. The
+  /// second has the attributes without a field, whose many values would multiply the combinations
+  /// that a count must decode.
+  static func values(of central: FileEntry, isOwn: Bool, labels: [Label]) -> [UInt8] {
     let short = labels.filter { !omittedKeys.contains($0.key) && $0.value.utf8.count <= 64 }
     var values = SeriesFilter(
       sites: [central.site], labels: short.prefix(16).map { Label(key: $0.key, value: $0.value) })
@@ -39,11 +42,29 @@ struct FilterTally {
       let stated = attribute.values(of: central, isOwn: isOwn) ?? []
       values[attribute] = stated.map(attribute.matching.normalForm)
     }
-    return values
+    let second = SeriesFilter(attributes: exchange(&values.attributes, with: [])).encoded()
+    let first = values.encoded()
+    var bytes: [UInt8] = []
+    bytes.append(bigEndian: UInt32(first.count))
+    return bytes + first + second
   }
 
-  mutating func add(_ values: SeriesFilter, series count: UInt64) {
-    series += count
+  /// Counts groups of series, each with its result of ``values(of:isOwn:labels:)``.
+  init(_ groups: [(values: [UInt8], series: Int64)]) throws {
+    var parts: [ArraySlice<UInt8>: UInt64] = [:]
+    for (bytes, count) in groups {
+      let length = Int(UInt32(bigEndian: bytes, at: 0) ?? 0)
+      series += UInt64(count)
+      parts[bytes.dropFirst(4).prefix(length), default: 0] += UInt64(count)
+      parts[bytes.dropFirst(4 + length), default: 0] += UInt64(count)
+    }
+    // The order decides which spelling of a value is shown.
+    for (part, count) in parts.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+      add(try SeriesFilter(decoding: Array(part)), series: count)
+    }
+  }
+
+  private mutating func add(_ values: SeriesFilter, series count: UInt64) {
     for attribute in Attribute.all {
       for text in values[attribute] {
         let key = compared[attribute.name]?[text] ?? attribute.matching.key(ofTyped: text)

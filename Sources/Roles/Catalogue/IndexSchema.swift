@@ -23,7 +23,7 @@ enum IndexSchema {
 
   private static let template = """
     -- name and study are hashes. facets, words and reports are what filters find.
-    -- counted is the SeriesFilter of FilterTally. names is what fragments are compared with.
+    -- counted has the values of FilterTally. names is what fragments are compared with.
     -- ordering is the SeriesOrder. central is the row of the object with the central file.
     -- If no record names that file, its place is in unnamed, and central is the nearest named one.
     CREATE TABLE series (

@@ -254,7 +254,7 @@ final class SQLCatalogue {
         .integer(position), .integer(central.row), .blob(entry.encoded()),
         .text(terms.facets.map(engine.token).joined(separator: " ")),
         .text(terms.texts.joined(separator: "\n")), .text(reports),
-        .blob(counted.encoded()), .text(terms.names),
+        .blob(counted), .text(terms.names),
         .blob(order.bytes), .integer(Int64(central.number)), .integer(unnamed?.row ?? 0),
         .integer(Int64(unnamed?.number ?? 0)), key,
       ])
@@ -295,11 +295,7 @@ final class SQLCatalogue {
       JOIN series ON number = (~found.place) & \(UInt32.max) GROUP BY counted
       """, values
     ) { (values: $0.blob(0), series: $0.integer(1)) }
-    var tally = FilterTally()
-    for group in groups {
-      tally.add(try SeriesFilter(decoding: group.values), series: UInt64(group.series))
-    }
-    return tally.result
+    return try FilterTally(groups).result
   }
 
   /// Returns the ids of a series' objects, in the order of their first instance numbers.

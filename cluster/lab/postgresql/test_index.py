@@ -8,6 +8,8 @@ import time
 
 import pytest
 
+from cluster.lab.dicom.objects import scan
+from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.test_research import check_erasure
 from cluster.lab.harness import PROGRAMS, ROOT, DevCluster, certificate, noise_png, run, wait_for
 from cluster.lab.postgresql.server import Server
@@ -254,3 +256,14 @@ def test_the_recall_stays_high_with_many_pictures(lab, options):
     assert all(line.get("recall", 1) >= 0.97 for line in lines), "the goal is 0.97"
     alone, sharded = ([line["ms"] for line in lines if line.get("engine") == url] for url in names)
     assert all(two <= 1.5 * one for one, two in zip(alone, sharded)), "the goal is 1.5"
+
+
+def test_attributes_are_filtered_and_counted(lab):
+    sites = Sites(lab, mu=Server(lab, 0).settings)
+    wanted = scan(InstitutionName="North", ReferringPhysicianName="Weber^Ute")
+    sites.upload([wanted, scan(InstitutionName="South", ReferringPhysicianName="WEBER^UTE")])
+    filters = ["--institution", "north", "--referring-physician", "ute weber"]
+    [series] = sites.lines("series", "ls", *filters)
+    assert series["series_uid"] == wanted.SeriesInstanceUID
+    counts = {one["value"].lower(): one["cases"] for one in sites.api("GET", "cases")["counts"]}
+    assert (counts["north"], counts["weber^ute"]) == (1, 2)
