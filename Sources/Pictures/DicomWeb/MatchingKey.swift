@@ -80,6 +80,11 @@ public struct MatchingKey: Sendable {
       parts.count == 1
         || parts.count == 2 && digits.count == 2 * limits.count && parts[1].count <= 6
     else { return false }
+    // Clients write any year for an open end, but `CalendarDay` knows only recent ones.
+    if vr != .tm, digits.count >= 8, let year = Int(text.prefix(4)) {
+      let same = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) ? "2000" : "2001"
+      guard CalendarDay(same + text.dropFirst(4).prefix(4)) != nil else { return false }
+    }
     return zip(stride(from: 0, to: digits.count, by: 2), limits).allSatisfy {
       $1.contains(10 * digits[$0] + digits[$0 + 1])
     }

@@ -63,6 +63,13 @@ def test_each_door_refuses_a_wrong_date_with_its_cause(sites, date, cause):
         sites.python.cases(since=date)
 
 
+def test_qido_refuses_a_day_that_does_not_exist(sites):
+    with http(*sites.home) as client:
+        for dates, is_refused in [("20260231", True), ("-21000229", True), ("00040229-", False)]:
+            answer = client.get("studies", params={"StudyDate": dates})
+            assert (answer.status_code == 400) == is_refused, dates
+
+
 def test_qido_and_c_find_match_values_and_wildcards(sites, cases, lab):
     station = Workstation(lab, sites.gateway)
     sites.gateway.let_read("PACS", "attribute-reader")
