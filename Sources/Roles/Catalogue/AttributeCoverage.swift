@@ -1,6 +1,5 @@
 import Cases
 import Messages
-import RPC
 
 extension CatalogueIndex {
   /// Returns the confirmation for a filter with conditions on attributes, and otherwise nil.
@@ -22,18 +21,5 @@ extension CatalogueIndex {
 
   private func count(meeting condition: Condition) throws -> UInt64 {
     UInt64(try committed().engine.numbers(meeting: condition).count)
-  }
-}
-
-extension SeriesFilter {
-  /// Throws if the filter asks for an attribute that researchers do not get. An empty answer would
-  /// claim that no series has the value.
-  package func requireSharedAttributes() throws(RPCError) {
-    for condition in attributes where !condition.admitsUncompared {
-      guard Attribute(named: condition.name)?.mayLeave == false else { continue }
-      throw RPCError(
-        .unanswerableFilter,
-        "researchers cannot filter by '\(condition.name)'; ask a reader to select these cases")
-    }
   }
 }

@@ -47,6 +47,8 @@ extension SeriesFilter {
   /// What the filter asks for that pseudonymised cases lack, or nil if they can answer it.
   fileprivate var missingInPseudonymised: String? {
     if hasDates { return "true dates" }
+    let named = attributes.filter { !$0.admitsUncompared }.compactMap { Attribute(named: $0.name) }
+    if let staying = named.first(where: { !$0.mayLeave }) { return staying.title.lowercased() }
     if tellsHighAgesApart { return "ages above \(Self.cappedAge)" }
     if !patients.allSatisfy({ $0.count == 24 && $0.allSatisfy(\.isHexDigit) }) {
       return "true Patient IDs, only pseudonyms"

@@ -84,7 +84,6 @@ struct SeriesListing {
   private mutating func add(meeting condition: Condition, in scope: CatalogueView) async throws {
     var left = request.limit == 0 ? Int.max - 1 : Int(request.limit)
     var position = Int64(min(request.after, 1 << 62))
-    if call.context.identity.isResearcher { try request.filter?.requireSharedAttributes() }
     reply.coverage = try await index.coverage(of: request.filter, condition)
     while true {
       // One more row shows whether the limit cuts the list.

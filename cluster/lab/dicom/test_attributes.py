@@ -104,8 +104,8 @@ def test_the_values_reach_no_other_site_no_researcher_and_no_pseudonymised_expor
     assert own["institution"] == cases[0].InstitutionName
     for words in (["--institution", "Klinik"], ["--referring-physician", "Ohm"]):
         assert listed(sites, *words, config=sites.north) == []
-        code, _, messages = sites.run("ls", *words, config=researcher)
-        assert code != 0 and "researchers cannot filter" in messages, messages
+        sites.cluster.command("ls", *words, config=researcher, refusal="cases have no")
+        sites.cluster.command("ls", *words, "--site", "main", config=sites.north, refusal="have no")
     folder = lab.folder() / "export"
     sites.cluster.command("export", folder, "--pseudonymised", "--referring-physician", SECRETS[0])
     files = [path.read_bytes() for path in folder.rglob("*") if path.is_file()]

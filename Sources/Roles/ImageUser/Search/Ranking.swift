@@ -122,7 +122,6 @@ extension ImageUser {
       try ranking.summary.requireRankedFiles(isComplete: snapshot.isComplete)
       let view = CatalogueView(index: index, access: access)
       var ranking = ranking
-      if access.context.identity.isResearcher { try filter.requireSharedAttributes() }
       ranking.summary.coverage = try await index.coverage(of: filter, condition)
       return try await IndexSearch(query, header, condition, view, snapshot).completed(ranking)
     }
