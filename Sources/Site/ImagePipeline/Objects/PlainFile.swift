@@ -2,6 +2,7 @@ import Base
 import Cases
 import Dicom
 import ImageCipher
+import Messages
 import PictureReading
 import RPC
 
