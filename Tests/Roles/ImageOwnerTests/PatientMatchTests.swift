@@ -165,6 +165,7 @@ import Testing
   @Test(
     arguments: [
       [.patientID: "101"], [.birthDate: "19580717"], [.patientName: "Conrad^Anna"],
+      [.issuer: "SEASIDE"],
     ] as [Person], [false, true])
   func aCorrectionThatKeepsThePersonIsFollowed(changes: Person, isKnown: Bool) async throws {
     let her = Person.anna.with([.issuer: "OWN"])
@@ -182,11 +183,12 @@ import Testing
     #expect(try await fixture.patient(studies[0].patientID).record?.aliases.count == 1)
   }
 
-  @Test func aMergeByRejectionNoteAndResendIsFollowed() async throws {
+  @Test(arguments: ["100", "101"])
+  func aMergeByRejectionNoteAndResendIsFollowed(idInNote: String) async throws {
     let other = try await fixture.study(7, of: .anna)
     try await fixture.store(slice(1, .anna))
     var rejection = note
-    for (tag, value) in Person.anna { rejection.set(tag, value) }
+    for (tag, value) in Person.anna.with([.patientID: idInNote]) { rejection.set(tag, value) }
     try await fixture.store(rejection)
     let resent = try await fixture.store(slice(3, Person.anna.with([.patientID: "101"])))
     #expect(resent.patientID == other.patientID)

@@ -125,8 +125,10 @@ struct PatientPlacement {
   /// Checks that further files of a stored study are of its patient, and notes what they add.
   /// Throws `SeveralPatients` if they name another person.
   ///
-  /// - Parameter isKnown: whether the study has ever had the files' Patient ID.
-  func join(_ study: StudyID, isKnown: Bool) async throws {
+  /// - Parameters:
+  ///   - isKnown: whether the study has ever had the files' Patient ID.
+  ///   - isNote: whether the file is a rejection note, which may state the correction that follows.
+  func join(_ study: StudyID, isKnown: Bool, isNote: Bool) async throws {
     var own: [PatientAlias] = []
     if draft.keepsTypedRows {
       let id = try await patient(of: study)
@@ -137,6 +139,9 @@ struct PatientPlacement {
           return
         }
       }
+    }
+    if isNote, own.contains(where: { PatientMatch.keepsPerson(from: $0, to: stated) }) {
+      return try await correct(study, formerly: draft.found.objects(of: .study(study)).first)
     }
     guard isKnown else {
       throw RPCError(

@@ -124,7 +124,9 @@ struct SeriesPlacement {
     } else if !namesFormerPatient, !Patient.id(from: metadata.dicom?.patientID ?? "").isEmpty {
       let known = draft.before(row.name).facts.consents
       let isKnown = consents.contains { known.contains($0.bytes) }
-      try await person.join(study, isKnown: isKnown || row.content.patient == patient.id)
+      try await person.join(
+        study, isKnown: isKnown || row.content.patient == patient.id,
+        isNote: metadata.isRejectionNote)
     }
     // A correction must not end an objection.
     let former = Set(replaced.values.map(\.object.lineage.study)).sorted()
