@@ -215,6 +215,14 @@ import Testing
       try await fixture.parents(of: [first, misfiled]) == [first.patientID, second.patientID])
   }
 
+  @Test func anObjectionFollowsAPatientFromAPlaceholderToHerID() async throws {
+    let emergency = try await fixture.study(1, of: Person.anna.with([.patientID: "TRAUMA"]))
+    try await fixture.withhold(id: emergency.patientID)
+    try await fixture.study(1, of: .anna)
+    let later = try await fixture.study(2, of: .anna)
+    #expect(later.patientID == emergency.patientID && later.withheld)
+  }
+
   @Test(arguments: ["TRAUMA", "E-17"])
   func anIdentifiedEmergencyPatientKeepsLabelsAndObjection(id: String) async throws {
     let unknown: Person = [.patientID: id, .patientName: "Doe^Jane"]

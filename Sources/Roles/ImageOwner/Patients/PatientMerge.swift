@@ -35,7 +35,7 @@ struct PatientMerge {
       try await register.survey(consents.map(\.token.bytes))
       for consent in consents {
         draft.depend(on: .consent(consent.token))
-        if draft[.consent(consent.token)].facts.withheld { hasObjected = true }
+        if objections.isWithheld(consent) { hasObjected = true }
       }
     }
     let former = (register[source]?.formerIDs ?? []).compactMap { PatientID($0) }

@@ -78,7 +78,7 @@ struct PatientObjections {
     for consent in all where try withhold(consent) { draft.patients.withheld.insert(consent) }
   }
 
-  private func isWithheld(_ consent: PatientConsent) -> Bool {
+  func isWithheld(_ consent: PatientConsent) -> Bool {
     draft[.consent(consent.token)].facts.withheld || consent.study.map(draft.isWithheld) == true
   }
 

@@ -228,7 +228,7 @@ struct PatientPlacement {
       .allSatisfy { $0.id.isEmpty || $0.isUnidentified }
     if let old, PatientMatch.keepsPerson(from: old, to: stated), record.add(stated) {
       if let target { try await merge.merge(current, into: target) }
-      let hasObjected = old.id.isEmpty && draft.isWithheld(study)
+      let hasObjected = PatientTraits(old).id.isEmpty && draft.isWithheld(study)
       let id = try await give(study, to: target ?? current, isPresent: true)
       // Further studies of a patient who had no id are found by the new one.
       for other in register.studies(of: id) where PatientConsent(of: other, in: draft).study != nil
