@@ -20,7 +20,7 @@ ENCODERS = [
     "dcmconv +tb",
     "dcmconv +td",
     "dcmconv +g -e",
-    "dcmconv +ti -g +e",
+    "dcmconv +ti +g -e",
     "dcmconv +p 64 16",
     "dcmconv +U8",
     "dcmcjpeg",
@@ -90,7 +90,7 @@ def encodings(own, one):
 def present(own, one):
     """The version that readers get, or None."""
     lines = own.run("ls", "--files", "--study", one.StudyInstanceUID)[1]
-    files = [decoded(own.get(line["file_id"])) for line in lines if "file_id" in line]
+    files = [decoded(own.get(line["file_id"])) for line in lines if line["type"] == "file"]
     return next((file for file in files if file.SOPInstanceUID == one.SOPInstanceUID), None)
 
 
@@ -168,8 +168,10 @@ def test_each_door_drops_a_replaced_version_and_says_so(own, lab):
     assert archive.commitment(wrong) == PROCESSING_FAILURE
     assert archive.send([right]) == [0] and archive.commitment(right) == 0
     assert present(own, wrong).Laterality == "R"
-    entries = own.cluster.command("admin", "audit", "--id", old)
-    assert [line.get("action") for line in entries].count("dropped") == 4, entries
+    dropped = [line for line in own.lines("entry", "admin", "audit") if line["action"] == "dropped"]
+    # The gateway writes its own file header, so its file has another id.
+    assert [line["file_ids"] == [old] for line in dropped[-4:]] == [True, True, True, False]
+    assert "InstanceReplaced; sent by PACS" in dropped[-1]["detail"]
 
 
 def test_tombstones_outlast_the_removed_copies(lab):

@@ -336,7 +336,7 @@ def test_a_pacs_returns_neither_a_second_version_nor_a_removed_study(hospital, g
     ids = hospital.archive([implicit])
     assert hospital.push(ids) == 1 and gateway.drain(received=1)["stored"] == 1
     lines = cluster.command("ls", "--files", "--study", study)
-    assert [line["file_id"] for line in lines if "file_id" in line] == [first]
+    assert [line["file_id"] for line in lines if line["type"] == "file"] == [first]
 
     cluster.command("rm", study)
     hospital.archive([unseen])
@@ -347,7 +347,7 @@ def test_a_pacs_returns_neither_a_second_version_nor_a_removed_study(hospital, g
     assert gateway.drain(received=2)["dropped_by_reason"] == {"InstanceRemoved": 1}
     assert hospital.commitment(ids) == (0, 1)
 
-    cluster.command("rm", "--restore", study)
+    cluster.command("rm", "--undo", study)
     assert cluster.command(*sync)[-1]["fetched"] == 1
     gateway.drain(received=3)
     assert hospital.instances(study) == 2

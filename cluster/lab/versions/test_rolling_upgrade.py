@@ -227,8 +227,10 @@ def test_corrections_and_removals_of_the_release_stay_in_force(lab, released):
     cluster.command("admin", "upgrade")
     wait_for("the tombstones", lambda: tombstones(cluster) == 4)
     (cluster.folder / "config/mcs.add.toml").write_text("undo_days = 0\n")
+    client = cluster.config.read_text()
     cluster.dev("down")
     cluster.up(check=False)
+    cluster.config.write_text(client)
     wait_for("the expiry", lambda: cluster.attempt("ls", "--removed")[1][-1].get("files", 0) == 0)
     expect_in_force(2)
     assert upload(plain)["dropped_by_reason"] == {"InstanceReplaced": 1}

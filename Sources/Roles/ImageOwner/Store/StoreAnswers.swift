@@ -57,7 +57,7 @@ final class StoreAnswers: Sendable {
     for (names, group) in groups {
       let count = SubjectLevel.file.text(count: group.count)
       var event = AuditEvent(
-        action: "\(names[0]) files", person: context.person?.uri ?? "",
+        action: "\(names[0]) files", person: (context.person ?? context.caller)?.uri ?? "",
         files: group.map(\.fileID).filter { !$0.isEmpty },
         detail: ["\(count): \(names[1])", context.purpose].compactMap { $0 }.joined(separator: "; ")
       )

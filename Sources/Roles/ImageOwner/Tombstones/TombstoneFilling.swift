@@ -12,7 +12,7 @@ struct TombstoneFilling: Sendable {
     workers.start(Worker("tombstones", every: .seconds(2), priority: .utility)) {
       guard runsJobs() else { return .idle }
       do {
-        guard try await owner.keepsTypedRows else { return .after(.seconds(5)) }
+        guard try await owner.keepsTypedRows else { return .after(.seconds(20)) }
         try await pass()
         return .after(.hours(12))
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {

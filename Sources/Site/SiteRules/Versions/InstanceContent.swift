@@ -159,7 +159,9 @@ extension DicomTag {
     0x0020_1208, 0x0020_1209, 0x0028_0006, 0x0040_E011, 0x0088_0130, 0x0088_0140,
   ]
   /// Window and rescale.
-  fileprivate static let scale: Set<UInt32> = [0x0028_1050, 0x0028_1051, 0x0028_1052, 0x0028_1053]
+  fileprivate static let scale: Set<UInt32> = [
+    0x0028_1050, 0x0028_1051, 0x0028_1052, 0x0028_1053, 0x0028_1054,
+  ]
   /// The attributes that a lossy compression may change.
   private static let rendering = scale.union([
     0x0008_0008, 0x0008_2111, 0x0008_2112, 0x0008_9215, 0x0028_0004, 0x0028_0100, 0x0028_0101,
