@@ -34,8 +34,11 @@ package struct ImageOwnerTarget: UploadTarget {
   }
 
   package func check(_ digests: [[UInt8]]) async throws -> [StoreReply] {
-    try await owner.storedFiles(withDigests: digests) { now in
-      began.withLock { $0 = $0 ?? now - (.now - start) }
+    let asked = Instant.now
+    return try await owner.storedFiles(withDigests: digests) { now in
+      // The delay of the answer must not date the upload before a removal that it has followed.
+      let delay = min(Instant.now - asked, .seconds(1))
+      began.withLock { $0 = $0 ?? now + delay - (Instant.now - start) }
     }
   }
 
