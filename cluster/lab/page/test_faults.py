@@ -134,3 +134,18 @@ def test_the_status_names_a_dead_login_provider(new_hospital):
         until=lambda done: done[0], pause=1)
     assert any(line.get("node") == "web-1" and "provider" in str(line) for line in lines), lines
     print(f"  the status names the provider after {seconds:.0f} s")
+
+
+def test_a_replaced_version_is_counted_and_named_first(new_hospital):
+    hospital = new_hospital()
+    old = write_ct(hospital.folder / "again/2.dcm", 1, 1, SOPInstanceUID="2.25.7", Laterality="L")
+    new = write_ct(hospital.folder / "new.dcm", 1, 1, SOPInstanceUID="2.25.7", Laterality="R")
+    for path in (old, new):
+        hospital.cluster.command("upload", path)
+    write_ct(old.with_name("1-other.dcm"), 1, 2)
+    page = hospital.page()
+    drop(page, old.parent)
+    press(page, "Store")
+    expect(page.locator(".summary")).to_contain_text(re.compile("^1 stored.*1 dropped$"))
+    expect(page.locator(".outcomes p").first).to_contain_text("a correction has replaced")
+    page.screenshot(path=hospital.options.out / "upload-dropped.png")
