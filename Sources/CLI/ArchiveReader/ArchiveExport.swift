@@ -4,6 +4,7 @@ import ClusterClient
 import ImagePipeline
 import MasterState
 import Messages
+import SiteClient
 
 /// Exports a site from the slaves' data into a folder: its decrypted files, its labels, its lists
 /// of cases, and which patients have objected to sharing and training (docs/formats/export.md).
@@ -19,6 +20,7 @@ package final class ArchiveExport {
   private var lists: [CaseList] = []
   private var listedIDs: Set<FileID> = []
   private var listedFiles: [FileEntry] = []
+  private var patients = PatientTable()
 
   /// Exports each site of the archive to its own subfolder of `folder`.
   package static func write(_ archive: Archive, _ state: StateMachine, to folder: String)
@@ -61,6 +63,7 @@ package final class ArchiveExport {
     try append(
       SiteTables.text(of: SiteTables(listedFiles, objections: [], lists: lists).listRows),
       to: SiteTables.listFile)
+    try append(SiteTables.text(of: patients.cells), to: PatientTable.fileName)
     // The manifest comes last, and so shows that the export is complete.
     for name in tables.keys.sorted(by: { $1 == ExportManifest.fileName && $0 != $1 }) {
       try tables[name]?.commit()
@@ -105,6 +108,7 @@ package final class ArchiveExport {
     }
     listedFiles += written.filter { FileID($0.fileID).map(listedIDs.contains) == true }
     try await written.completeReports { try walk.text(ofReport: $0, at: site) }
+    patients.add(written)
     let own = SiteTables(
       written, objections: written.contains(where: \.withheld) ? objections : [], lists: [])
     try append(Array(manifest.bytes[headingBytes...]), to: ExportManifest.fileName)

@@ -146,6 +146,7 @@ struct FileWalk {
       decoding: await shadows.reader(of: start..<start + count).next(count))
     let opened = try view.open(file)
     var entry = view.summarisedEntry(of: file)
+    entry.patient = view.entryOfPatient.patient
     entry.metadata = opened.metadata
     entry.metadata?.labels = view.exportedLabels(of: opened.id)
     let offset = object.contentOffset(ofFile: file.number)

@@ -156,6 +156,11 @@ package actor CatalogueIndex {
         return
       }
     }
+    if old != nil, !labelStamps.isEmpty, let patient = opened?.object.common.patientID,
+      try catalogue.object(id)?.common.patientID ?? patient != patient
+    {
+      progress.labels.regroup()
+    }
     try engine.removePictures(of: id, isKnown: old != nil)
     if old != nil || record == nil { (engine as? PostgreSQLEngine)?.noteRemoval(of: id) }
     if let old { try catalogue.remove(id, old, from: &progress.counts) }

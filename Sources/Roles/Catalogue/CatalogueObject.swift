@@ -22,7 +22,7 @@ package struct CatalogueObject: Sendable {
     id = view.id
     self.isOwn = isOwn
     layout = ObjectLayout(view.record, view.summary, hidden: view.hidden)
-    common = view.summarisedEntry(of: ObjectFile())
+    common = view.entryOfPatient
     let applying = common.metadata?.labels ?? []
     common.metadata?.labels = applying.withoutReport
     overridden = view.storedLabels().withoutReport.filter { !applying.contains($0) }

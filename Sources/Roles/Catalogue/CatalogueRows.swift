@@ -84,10 +84,11 @@ struct SeriesTerms {
   init(_ central: FileEntry, isOwn: Bool) {
     let metadata = central.metadata ?? FileMetadata()
     let dicom = metadata.dicom ?? DicomAttributes()
-    let identifying = [
-      isOwn ? dicom.patientName : "", dicom.patientID, metadata.labels[Label.patient] ?? "",
-      dicom.accession,
-    ]
+    let identifying =
+      [
+        isOwn ? dicom.patientName : "", dicom.patientID, metadata.labels[Label.patient] ?? "",
+        dicom.accession,
+      ] + (central.patient?.aliases.flatMap { [$0.name, $0.id] } ?? [])
     let lines = [
       identifying.joined(separator: "\t"), isOwn ? "" : dicom.patientName, dicom.studyDescription,
       dicom.seriesDescription,

@@ -63,12 +63,12 @@ struct Facet: Hashable, Sendable {
     let dicom = metadata.dicom ?? DicomAttributes()
     var facets = [Facet(.everything), Facet(.site, file.site), Facet(.collection, file.collection)]
     let stated: [(Kind, String)] = [
-      (.patient, dicom.patientID),
-      (.patient, metadata.labels[Label.patient] ?? ""), (.name, dicom.studyUid),
+      (.name, dicom.studyUid),
       (.name, dicom.seriesUid), (.name, dicom.accession),
       (.name, metadata.labels[Label.study] ?? ""),
     ]
     facets += stated.filter { !$1.isEmpty }.map { Facet($0, $1) }
+    facets += file.findingPatientIDs.map { Facet(.patient, $0) }
     if let years = dicom.ageYears {
       facets += [Facet(.age, "\(years)"), Facet(.ageDecade, "\(years / 10)")]
     }

@@ -35,6 +35,13 @@ package struct LabelLedger: Codable, Sendable {
     Label.withdrawn,
   ]
 
+  /// Has all heads fitted again, because their folds are by patient and an object has changed its
+  /// patient.
+  mutating func regroup() {
+    clock += 1
+    for key in stamps.keys { stamps[key]?.revision = clock }
+  }
+
   /// Replaces all labels of an object. A file with several values of a key has no class for it.
   ///
   /// - Parameter labels: the labels of each file with an embedding, by the number of the file.

@@ -136,7 +136,10 @@ struct SeriesListing {
     let isNamed = !request.ids.isEmpty || request.filter?.names.isEmpty == false
     let found = try await view.files(ofSeries: number, isBrief: !isNamed)
     if view.access.isOffline { omittedFiles += entry.files - min(entry.files, UInt64(found.count)) }
-    for file in found { try await add(.file(file), naming: file, permit) }
+    for var file in found {
+      file.patient = nil
+      try await add(.file(file), naming: file, permit)
+    }
   }
 
   /// Lists a series with its pseudonymised files. Only ids come from the catalogue, which has

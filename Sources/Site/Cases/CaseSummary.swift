@@ -13,7 +13,8 @@ package struct CaseSummary: Sendable {
   package var dicom: DicomAttributes { metadata.dicom ?? DicomAttributes() }
   package var site: String { file.site }
   package var patient: String {
-    metadata.patientIDs.first ?? series.labels[Label.patient] ?? dicom.patientID
+    file.correctedAlias?.id ?? metadata.patientIDs.first ?? series.labels[Label.patient]
+      ?? dicom.patientID
   }
 
   /// The date of the study as YYYY-MM-DD, or an empty text if it is unknown.

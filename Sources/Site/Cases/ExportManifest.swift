@@ -7,8 +7,10 @@ package struct ExportManifest {
   package static let columns = [
     "path", "id", "sha256", "case", "site", "patient", "study_uid", "series_uid", "date",
     "modality", "body_part", "diagnosis", "labels", "list_label", "list_note", "problem",
-    "file_name", labelColumn, "file_patient", "former_patient",
+    "file_name", labelColumn, "file_patient", "former_patient", "timeline", "patient_id",
   ]
+  /// The columns of all manifests that can be imported. Version 1.0.0-rc.1 wrote the first 20.
+  package static let layouts = [columns, Array(columns.prefix(20))]
   /// The title of the manifest's column with a file's labels, including their levels, frames and
   /// boxes. An import reads this column.
   package static let labelColumn = "stored_labels"
@@ -19,6 +21,7 @@ package struct ExportManifest {
   package private(set) var bytes = CSVWriter.line(columns)
   private let notes: [[UInt8]: CaseListEntry]
   private var added: Set<[UInt8]> = []
+  private var people = ExportedPeople()
   /// The paths in the latest series, in lower case.
   private var taken: (series: [UInt8], paths: Set<String>) = ([], [])
 
@@ -30,6 +33,9 @@ package struct ExportManifest {
     notes = Dictionary(entries.map { ($0.fileID, $0) }) { $1 }
   }
 
+  /// What a person must know about the patients in the manifest so far.
+  package var remarks: [String] { people.remarks }
+
   /// Whether the manifest has a line for the file already. An export can meet a file twice, because
   /// two entries of a list of cases may be slices of one series.
   package func contains(_ file: FileEntry) -> Bool { added.contains(file.fileID) }
@@ -38,7 +44,7 @@ package struct ExportManifest {
   /// `row` describes the file's series. Ask for all files of one series before those of the next.
   package mutating func path(of file: FileEntry, in row: CaseSummary) -> String {
     if taken.series != row.file.seriesID { taken = (row.file.seriesID, []) }
-    let folder = Self.folder(of: row)
+    let folder = Self.folder(of: row, patient: people.place(row).name)
     let name = Self.name(of: file.metadata, or: file.fileID.hex)
     let isNew = taken.paths.insert(name.lowercased()).inserted
     return isNew ? "\(folder)/\(name)" : "\(folder)/\(file.fileID.hex)-\(name)"
@@ -123,22 +129,24 @@ package struct ExportManifest {
     return Array(sha256(Array(text.utf8)).prefix(4)).hex + "-" + name
   }
 
-  private static func folder(of row: CaseSummary) -> String {
+  private static func folder(of row: CaseSummary, patient name: String) -> String {
     let dicom = row.dicom
     let id = Array(row.file.seriesID.prefix(6)).hex
     let study =
       dicom.studyUid.isEmpty ? "" : Array(sha256(Array(dicom.studyUid.utf8)).prefix(4)).hex
     // Two patients can have one Patient ID.
-    let patient = row.patient.isEmpty ? "" : Array(row.file.patientID.prefix(4)).hex
+    let patient = name.isEmpty ? "" : Array(row.file.patientID.prefix(4)).hex
     let parts = [
-      [row.site, safe(row.patient, or: "unknown"), patient],
+      [row.site, safe(name, or: "unknown"), patient],
       [row.date, study.isEmpty ? "no-study" : study],
       [safe(dicom.modality, or: ""), id],
     ]
     return parts.map { $0.filter { !$0.isEmpty }.joined(separator: "-") }.joined(separator: "/")
   }
 
-  private func cells(of file: FileEntry, in row: CaseSummary, path: String, problem: String)
+  private mutating func cells(
+    of file: FileEntry, in row: CaseSummary, path: String, problem: String
+  )
     -> [String]
   {
     let dicom = row.dicom
@@ -149,13 +157,15 @@ package struct ExportManifest {
       wider.overridden(by: given.filter { $0.level == level })
     }
     let stored = JSONValue.array(given.filter { $0.level != .unspecified }.map { .object($0.json) })
+    let person = people.place(row)
     let entry = notes[file.fileID] ?? notes[row.file.fileID]
     return [
-      path, file.fileID.hex, metadata.fileDigest.hex, row.file.seriesID.hex, row.site, row.patient,
+      path, file.fileID.hex, metadata.fileDigest.hex, row.file.seriesID.hex, row.site, person.name,
       dicom.studyUid, dicom.seriesUid, row.date, dicom.modality, dicom.bodyPart,
       labels.values(of: Label.diagnosis).joined(separator: ", "), labels.json.line,
       entry?.label ?? "", entry?.note ?? "", problem, metadata.fileName, stored.text,
       metadata.dicom?.patientID ?? "", file.namesFormerPatient ? metadata.patient.id : "",
+      person.timeline, row.file.patientID.hex,
     ]
   }
 }

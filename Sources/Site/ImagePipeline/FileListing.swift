@@ -137,12 +137,14 @@ public struct FileListing: Sendable {
     do { view = try await CaseView(record, keys: keys) } catch {
       return record.files.map { FileEntry(of: $0, in: record, problem: "\(error)") }
     }
+    let patient = withStoredLabels ? view.entryOfPatient.patient : nil
     return try await compute(sizeBytes: record.files.count << 14) {
       let isFormer = withStoredLabels && view.namesFormerPatient(by: naming)
       return record.files.map { file in
         var entry = view.entry(of: file)
         if withStoredLabels {
           entry.metadata?.labels = view.exportedLabels(of: FileID(file.fileID))
+          entry.patient = patient
         }
         entry.namesFormerPatient = isFormer
         return entry

@@ -53,9 +53,9 @@ def _export(sites, folder):
     sites.cluster.command("export", folder, "--all")
     with open(folder / "manifest.csv", encoding="utf-8", newline="") as manifest:
         # Each cluster has its own ids, and paths can contain them.
-        files = {(folder / row["path"]).read_bytes(): row | dict.fromkeys(["id", "case", "path"])
-                 for row in csv.DictReader(manifest)}
-    names = ["labels", "objections", "lists"]
+        own = dict.fromkeys(["id", "case", "path", "patient_id"])
+        files = {(folder / row["path"]).read_bytes(): row | own for row in csv.DictReader(manifest)}
+    names = ["labels", "objections", "lists", "patients"]
     return files, {name: (folder / f"{name}.csv").read_text() for name in names}
 
 

@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Glibc
 import Messages
+import SiteClient
 import Terminal
 
 /// The folder that `export --all` has written, read and checked for an import.
@@ -24,13 +25,17 @@ package struct SiteExport {
   package internal(set) var withheldDigests: [[UInt8]] = []
   /// The exported lists of cases. Their entries have the SHA-256 of a file in place of its id.
   package internal(set) var lists: [CaseList] = []
+  /// Which studies are of one person. An export of version 1.0.0-rc.1 does not say.
+  package private(set) var patients: [PatientTable.Row] = []
   /// What the person must know about this export before relying on the import.
   package internal(set) var remarks: [String] = []
   let folder: String
   /// The files that name a former patient, by the UIDs of their studies.
   private var filesOfFormerPatients: [String: [UploadItem]] = [:]
-  /// The UIDs of the studies that have a file which names their present patient.
+  /// The UIDs of the studies whose present patient a file or the table of patients names.
   private var placedStudies: Set<String> = []
+  /// The files that stand for studies in the table of patients.
+  private var placedFiles: Set<[UInt8]> = []
 
   /// The size limit of a table. A manifest has about 600 bytes for each file.
   private static let maximumTableBytes = 4 << 30
@@ -45,7 +50,12 @@ package struct SiteExport {
       try readFormatZero(for: site)
       return
     }
-    try read(ExportManifest.fileName, ExportManifest.columns) { try $0.addFile($1) }
+    if Runtime.disk.exists("\(self.folder)/\(PatientTable.fileName)") {
+      try read(PatientTable.fileName, PatientTable.columns) { try $0.addPatientRow($1) }
+    }
+    try read(ExportManifest.fileName, ExportManifest.columns, or: ExportManifest.layouts) {
+      try $0.addFile($1)
+    }
     for (study, files) in filesOfFormerPatients.sorted(by: { $0.key < $1.key }) {
       if placedStudies.contains(study) {
         uncorrected += files
@@ -96,6 +106,7 @@ package struct SiteExport {
       var item = try item(at: path, namedIn: row.origin)
       item.name = row["file_name"]
       item.expectedDigest = try row.hex("sha256", bytes: 32)
+      if placedFiles.contains(item.expectedDigest ?? []) { placedStudies.insert(row["study_uid"]) }
       item.labels = try Self.placingLabels(in: row)
       item.namesFormerPatient = !row["former_patient"].isEmpty
       if row["modality"] == "KO" {
@@ -144,6 +155,17 @@ package struct SiteExport {
     return labels.map { $0.at(.unspecified) }
   }
 
+  private mutating func addPatientRow(_ row: Row) throws {
+    guard let relation = PatientTable.Relation(rawValue: row["relation"]) else {
+      let known = PatientTable.Relation.allCases.map(\.rawValue).joined(separator: ", ")
+      throw Self.failure(row.origin, "'relation' must be one of \(known)")
+    }
+    let file = try row.hex("sha256", bytes: 32)
+    patients.append(
+      .init(patient: try row.hex("patient_sha256", bytes: 32), relation: relation, file: file))
+    if relation != .differentPerson { placedFiles.insert(file) }
+  }
+
   private mutating func addListEntry(_ row: Row) throws {
     let id = try row.hex("list", bytes: 16)
     if lists.last?.listID != id {
@@ -160,12 +182,13 @@ package struct SiteExport {
   }
 
   mutating func read(
-    _ name: String, _ columns: [String], _ take: (inout Self, Row) throws -> Void
+    _ name: String, _ present: [String], or earlier: [[String]] = [],
+    _ take: (inout Self, Row) throws -> Void
   ) throws {
     do {
       var reader = try CSVReader(bytes(of: name))
-      guard reader.next()?.fields == columns else {
-        throw TableError(line: 1, "the columns must be \(columns.joined(separator: ","))")
+      guard let columns = reader.next()?.fields, ([present] + earlier).contains(columns) else {
+        throw TableError(line: 1, "the columns must be \(present.joined(separator: ","))")
       }
       for row in reader {
         guard row.fields.count == columns.count else {

@@ -2,9 +2,10 @@ import Base
 import Cases
 import Dicom
 import Messages
+import SiteClient
 
-/// The CSV tables of a site's export: its labels, its lists of cases, and the patients who have
-/// objected to sharing and training (docs/formats/export.md).
+/// The CSV tables of a site's export: its labels, its lists of cases, its patients, and those who
+/// have objected to sharing and training (docs/formats/export.md).
 ///
 /// The tables refer to stored data by the SHA-256 of files instead of ids, and are sorted. So equal
 /// archives in different clusters have equal tables.
@@ -20,6 +21,7 @@ package struct SiteTables {
   private let digests: [[UInt8]: String]
   private let objections: Set<String>
   private let lists: [CaseList]
+  private let patients: PatientTable
 
   /// Creates the CSV tables of a site's export.
   ///
@@ -32,6 +34,7 @@ package struct SiteTables {
     files = entries.compactMap { entry in entry.metadata.map { (entry, $0) } }
       .sorted { $0.1.fileDigest.lexicographicallyPrecedes($1.1.fileDigest) }
     digests = Dictionary(files.map { ($0.entry.fileID, $0.metadata.fileDigest.hex) }) { $1 }
+    patients = PatientTable(entries)
     self.objections = Set(objections)
     self.lists = lists.sorted { $0.listID.lexicographicallyPrecedes($1.listID) }
   }
@@ -42,9 +45,13 @@ package struct SiteTables {
     lists.flatMap(\.entries).count { digests[$0.fileID] == nil }
   }
 
+  /// The ids of the studies whose patient an import can learn neither from their files nor from the
+  /// table of patients.
+  package var uncorrectedStudies: Set<StudyID> { movedStudies.subtracting(patients.studies) }
+
   /// The ids of the studies that were assigned to another patient after their upload, and in which
-  /// no file's attributes name that patient. An import cannot learn the patient of such a study.
-  package var uncorrectedStudies: Set<StudyID> {
+  /// no file's attributes name that patient.
+  private var movedStudies: Set<StudyID> {
     let placing = files.filter { entry, metadata in
       !entry.namesFormerPatient && metadata.dicom?.modality != "KO"
         && !Patient.id(from: metadata.dicom?.patientID ?? "").isEmpty
@@ -55,11 +62,12 @@ package struct SiteTables {
 
   /// The contents of the CSV tables of a site's export, by file name.
   package var texts: [String: [UInt8]] {
-    let patients = objections.sorted().map { [$0, ""] }
+    let objectors = objections.sorted().map { [$0, ""] }
     return [
       Self.labelFile: [LabelTable.exactColumns] + labelRows,
-      Self.objectionFile: [Self.objectionColumns] + patients + withheldFileRows,
+      Self.objectionFile: [Self.objectionColumns] + objectors + withheldFileRows,
       Self.listFile: [Self.listColumns] + listRows,
+      PatientTable.fileName: [PatientTable.columns] + patients.cells,
     ].mapValues(Self.text)
   }
 
@@ -76,12 +84,12 @@ package struct SiteTables {
   ///
   /// The SHA-256 identifies what is labelled: it is the lowest among the files of that patient,
   /// study or series. For a patient, files whose study was moved there from another patient and
-  /// still names only the former one (``uncorrectedStudies``) are not used, because an import could
+  /// still names only the former one are not used, because an import could
   /// then label the wrong person.
   package var labelRows: [[String]] {
     var written: Set<[UInt8]> = []
     var rows: [[String]] = []
-    let uncorrected = uncorrectedStudies
+    let uncorrected = movedStudies
     for (entry, metadata) in files where entry.problem.isEmpty {
       for (level, id) in zip(SubjectLevel.all, entry.subjectIDs) {
         if level == .patient, let study = StudyID(entry.studyID), uncorrected.contains(study) {

@@ -13,8 +13,8 @@ struct ImportCommand: ClusterCommand {
     commandName: "import",
     abstract: "Take in a folder that 'export --all' has written.",
     discussion: """
-      Records the objections, then stores the files under their original names, with their labels \
-      and lists. Each file must have the SHA-256 that the manifest states. Nothing is shared: new \
+      Records the objections, then stores the files under their original names, with their patients, \
+      labels and lists. Each file must have the SHA-256 that the manifest states. Nothing is shared: new \
       series go to the collection 'default'. After an interruption, run it again. It requires the \
       role uploader, and for lists also admin.
 
@@ -73,6 +73,8 @@ struct ImportCommand: ClusterCommand {
     let report = UploadReport(
       outcomes: outcomes, unreadable: [], seconds: progress.current.elapsedSeconds)
     report.print(as: cluster.command, to: output)
+    // An objection by a file is for its patient, so the studies must have theirs first.
+    problems += try await place(export.patients, of: outcomes, at: owner)
     problems += try await withhold(export.withheldDigests.map { .fileDigest($0) }, at: owner)
     guard report.notTried == 0 else { return .someFailed }
     // A study must have joined its patient before that patient gets labels.
@@ -95,6 +97,26 @@ struct ImportCommand: ClusterCommand {
     let failures = try await owner.remove(ids.map { SubjectTarget(name: .id($0)) }, restoring: true)
       .compactMap(\.failure)
     return failures.map { CommandFailure($0.error, during: "restoring a rejected file") }
+  }
+
+  /// Repeats the merges, splits and moves of the exporting site.
+  private func place(_ rows: [PatientTable.Row], of outcomes: [UploadOutcome], at owner: Site)
+    async throws -> [CommandFailure]
+  {
+    var stored: [[UInt8]: StoreReply] = [:]
+    for outcome in outcomes {
+      if let digest = outcome.item.expectedDigest, let reply = outcome.stored {
+        stored[digest] = reply
+      }
+    }
+    var placing = PatientImport(rows, stored: stored, as: owner.command) {
+      try await owner.change(ImageOwnerMethods.changePatients, $0, count: 1)[0]
+    }
+    var failures: [any Error] = []
+    do { try await placing.run() } catch { failures.append(error) }
+    return (placing.failures + failures).map {
+      CommandFailure($0, during: "giving studies the patients of \(PatientTable.fileName)")
+    }
   }
 
   private func withhold(_ names: [SubjectTarget.Name], at owner: Site) async throws

@@ -11,14 +11,6 @@ struct CaseChoice {
   let header: QueryImagesHeader
   let access: CaseAccess
 
-  /// Returns texts that identify a file's patient and study. Two cases that share one of them are
-  /// of one patient.
-  static func marks(of metadata: FileMetadata, at site: String) -> Set<String> {
-    let study = metadata.dicom?.studyUid ?? ""
-    return Set(metadata.patientIDs.map { "patient \(site) \($0)" })
-      .union(study.isEmpty ? [] : ["study \(study)"])
-  }
-
   /// Returns the ranking without the cases that the call may not see and, on request, without the
   /// query's patient.
   ///
@@ -32,10 +24,9 @@ struct CaseChoice {
 
   private func grouped(places: Int) async throws -> Ranking {
     var ranking = try await access.user.ranking(for: query, header, access)
-    var own = Self.marks(of: query.metadata, at: query.stored?.site ?? access.user.site)
+    var own = try await ownPatient(among: ranking)
     func admitted(_ candidates: [Ranking.Candidate]) -> [Ranking.Candidate] {
-      (header.otherPatients ? ofOtherPatients(candidates, than: &own) : candidates)
-        .filter { access.admits($0.file.entry) }
+      ofOtherPatients(candidates, than: &own).filter { access.admits($0.file.entry) }
     }
     ranking.candidates = admitted(ranking.candidates)
     if let index = ranking.index, header.region == nil {
@@ -66,15 +57,28 @@ struct CaseChoice {
       standsOut: candidate.match?.standsOut == true)
   }
 
-  private func ofOtherPatients(_ candidates: [Ranking.Candidate], than own: inout Set<String>)
+  /// Returns the query's patient, or nobody if the results may have that patient.
+  private func ownPatient(among ranking: Ranking) async throws -> KnownPatients {
+    var own = KnownPatients()
+    if let stored = query.stored {
+      if header.otherPatients || !header.everySeries { own.insert(stored.entry) }
+    } else if header.otherPatients {
+      let ranked = (ranking.candidates + ranking.groups.flatMap(\.cases)).map(\.file.entry)
+      try await own.insert(namedBy: query, at: access.user.site, in: ranking.index, ranked: ranked)
+    }
+    return own
+  }
+
+  private func ofOtherPatients(_ candidates: [Ranking.Candidate], than own: inout KnownPatients)
     -> [Ranking.Candidate]
   {
     candidates.filter { candidate in
       let entry = candidate.file.entry
-      let marks = Self.marks(of: entry.metadata ?? FileMetadata(), at: entry.site)
       // The query's own picture reveals its patient under any pseudonym.
-      guard candidate.isCopy || !own.isDisjoint(with: marks) else { return true }
-      own.formUnion(marks)
+      guard header.otherPatients, candidate.isCopy || own.contains(entry) else {
+        return header.byCode || !own.doubts(entry)
+      }
+      own.insert(entry)
       return false
     }
   }

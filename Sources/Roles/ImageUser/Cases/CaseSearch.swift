@@ -48,20 +48,21 @@ extension ImageUser {
       places: CaseSheet.maximumCases)
     header.count = UInt32(CaseSheet.maximumCases)
     var search = CaseSearch(query: query)
-    var seen: Set<String> = []
+    let files = Dictionary(ranking.candidates.map { ($0.file.entry.fileID, $0.file.entry) }) { $1 }
+    var shown = KnownPatients()
+    var pixels: Set<Int> = []
     var hasGaps = false
     try await ResultRelay(ranking: ranking, header: header, access: access).run { found in
       if let failure = found.failure, failure.code == .resourceExhausted { throw failure }
-      guard let picture = found.picture, let metadata = found.result.metadata else {
+      guard let picture = found.picture, let file = files[found.result.fileID] else {
         hasGaps = true
         return false
       }
       // Sites have different pseudonyms for a patient who has brought pictures along.
-      let marks = CaseChoice.marks(of: metadata, at: found.result.site).union([
-        "pixels \(picture.samples.hashValue)"
-      ])
-      defer { seen.formUnion(marks) }
-      guard seen.isDisjoint(with: marks) else { return false }
+      let isNew = pixels.insert(picture.samples.hashValue).inserted && !shown.contains(file)
+      if isNew, shown.doubts(file) { return false }
+      shown.insert(file)
+      guard isNew else { return false }
       search.cases.append(found)
       return true
     }

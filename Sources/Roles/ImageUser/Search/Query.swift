@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Catalogue
 import Dicom
 import ImagePipeline
@@ -12,8 +13,10 @@ struct Query: Sendable {
   let metadata: FileMetadata
   /// The SHA-256 of a DICOM file; empty for other files and for a stored picture.
   var digest: [UInt8] = []
-  /// The file, object and site of a stored query, or nil if the query is no stored file.
-  var stored: (file: FileID, object: ObjectID, site: String)?
+  /// The file, object and entry of a stored query, or nil if the query is no stored file.
+  var stored: (file: FileID, object: ObjectID, entry: FileEntry)?
+  /// How a sent DICOM file names its patient.
+  var aliases: [PatientAlias] = []
   /// Whether ``ownKind(for:)`` also admits files that state no modality.
   var admitsUnstated = true
 
@@ -75,7 +78,7 @@ extension Query {
         .embedding, for: context.caller)
     self.init(
       analysed: analysed, metadata: opened.metadata,
-      stored: (id, opened.view.id, opened.view.record.site))
+      stored: (id, opened.view.id, opened.view.entryOfPatient))
   }
 
   init(
@@ -84,11 +87,24 @@ extension Query {
   ) async throws {
     analysed = try await user.analyse(
       .whole(file), header, previewSide: previewSide, for: caller)
-    let summary = try await compute {
-      ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file).summary : nil
+    let object = try await compute {
+      ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file) : nil
     }
-    metadata = FileMetadata(dicom: summary.map(DicomAttributes.init))
-    if summary != nil { digest = try await compute(sizeBytes: file.count) { sha256(file) } }
+    metadata = FileMetadata(dicom: object.map { DicomAttributes($0.summary) })
+    guard let object else { return }
+    aliases = Self.aliases(in: object.dataSet, metadata)
+    digest = try await compute(sizeBytes: file.count) { sha256(file) }
+  }
+
+  private static func aliases(in set: DataSet, _ metadata: FileMetadata) -> [PatientAlias] {
+    var own = PatientAlias(statedIn: metadata)
+    own.issuer = set.string(.issuer) ?? ""
+    let items = set.items(DicomTag(0x0010, 0x1002, .sq)).prefix(8).map {
+      (id: $0.string(.patientID) ?? "", issuer: $0.string(.issuer) ?? "")
+    }
+    let retired = set.string(DicomTag(0x0010, 0x1000, .lo))?.split(separator: "\\") ?? []
+    let others = items + retired.prefix(8).map { (id: String($0), issuer: "") }
+    return [own] + others.map { PatientAlias(issuer: $0.issuer, id: $0.id, isUnconfirmed: true) }
   }
 
   private static func centralSlice(ofSeries uid: String, _ access: CaseAccess) async throws

@@ -38,7 +38,7 @@ struct LabelColumns {
     self.titles = titles
     layout =
       titles == LabelTable.exactColumns
-      ? .exact : titles == ExportManifest.columns ? .manifest : .sheet
+      ? .exact : ExportManifest.layouts.contains(titles) ? .manifest : .sheet
     // An export numbers its patients in "group". Spreadsheets and pandas write nameless columns.
     let ignored =
       Self.reserved + (titles.starts(with: ["file_id", "group"]) ? ["", "group"] : [""])

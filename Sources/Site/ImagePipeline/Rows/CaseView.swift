@@ -223,6 +223,13 @@ public final class CaseView: Sendable {
     return entry
   }
 
+  /// The entry that all files of the object share, with the row of their patient.
+  public var entryOfPatient: FileEntry {
+    var entry = summarisedEntry(of: ObjectFile())
+    entry.patient = values(PatientRecord.self).first
+    return entry
+  }
+
   /// Returns the list entry of a file with all its metadata. If they cannot be decrypted, the entry
   /// reports the problem, so that the rest of a list stays usable.
   public func entry(of file: ObjectFile) -> FileEntry {

@@ -1,0 +1,146 @@
+import Base
+import Messages
+import RPC
+
+/// What a typed name stands for: one patient, and perhaps some of that patient's studies.
+package struct NamedPatient: Sendable {
+  package let report: PatientReport
+  /// The studies that the name stands for. It is empty if it names the whole patient.
+  package let studies: [[UInt8]]
+
+  package init(_ report: PatientReport, studies: [[UInt8]] = []) {
+    self.report = report
+    self.studies = studies
+  }
+}
+
+/// A decision on who is who, with all that a person must see before it is carried out.
+package struct PatientPlan: Sendable {
+  package let act: PatientAct
+  /// The concerned patients. For a merge or a move, the first one gets the studies.
+  package let patients: [PatientReport]
+  /// The studies that leave their patient in a split or a move.
+  package let studies: [[UInt8]]
+
+  /// Plans that the patients are one person, who keeps the first one's id. A single name says that
+  /// all studies of its patient are of one person.
+  package init(merging named: [NamedPatient]) {
+    act = named.count == 1 ? .confirm : .merge
+    patients = Self.patients(of: named)
+    studies = []
+  }
+
+  /// Plans that studies of one patient are of another person, or that several patients are
+  /// different people. A single patient stands for the studies of the proposed split.
+  package init(splitting named: [NamedPatient]) throws(RPCError) {
+    patients = Self.patients(of: named)
+    if patients.count > 1 {
+      guard patients.count == named.count else {
+        throw RPCError(.invalidArgument, "name studies of one patient, or each patient once")
+      }
+      act = .confirm
+      studies = []
+      return
+    }
+    act = .split
+    let proposals = patients.flatMap { $0.record?.doubts ?? [] }.filter { !$0.studyIDs.isEmpty }
+    if named.allSatisfy({ !$0.studies.isEmpty }) {
+      studies = Self.distinct(named.flatMap(\.studies))
+    } else if named.count == 1, proposals.count == 1 {
+      studies = proposals[0].studyIDs
+    } else {
+      throw RPCError(
+        .invalidArgument,
+        "this is one patient; name the studies that are of another person: "
+          + patients.candidatesText)
+    }
+  }
+
+  /// Plans that studies are of the patient `target`. A patient with one study stands for it.
+  package init(moving named: [NamedPatient], to target: NamedPatient) throws(RPCError) {
+    act = .move
+    patients = Self.patients(of: [target] + named)
+    var studies: [[UInt8]] = []
+    for name in named {
+      let own = name.report.studies
+      guard !name.studies.isEmpty || own.count == 1 else {
+        throw RPCError(
+          .invalidArgument, "name a study, not its patient: \([name.report].candidatesText)")
+      }
+      studies += name.studies.isEmpty ? [own[0].studyID] : name.studies
+    }
+    self.studies = Self.distinct(studies)
+  }
+
+  /// Returns the owner's request, or nil if the patients to merge are one already.
+  package func request(as command: CommandID) -> ChangePatientsRequest? {
+    let ids = patients.map { SubjectTarget(name: .id($0.patientID)) }
+    var request = ChangePatientsRequest(command: command.bytes, act: act)
+    switch act {
+    case .merge: request.subjects = Array(ids.dropFirst())
+    case .confirm: request.subjects = ids
+    default: request.subjects = studies.map { SubjectTarget(name: .id($0)) }
+    }
+    if act == .merge || act == .move { request.into = ids.first }
+    return request.subjects.isEmpty ? nil : request
+  }
+
+  /// The decision as a sentence.
+  package var text: String {
+    let first = patients.first?.title ?? ""
+    let counted = SubjectLevel.study.text(count: studies.count)
+    switch act {
+    case .merge where patients.count == 1: return "These are one patient already: \(first)."
+    case .merge: return "These \(patients.count) patients are one person: \(first)."
+    case .split: return "A new patient gets \(counted) of \(patients[0].patientID.shownDigits)."
+    case .move: return "The patient \(first) gets \(counted)."
+    default:
+      return patients.count == 1
+        ? "All studies of \(first) are of one person."
+        : "These \(patients.count) patients are different people."
+    }
+  }
+
+  package var json: JSONObject {
+    let name =
+      switch act {
+      case .merge: "merge"
+      case .split: "split"
+      case .move: "move"
+      default: patients.count == 1 ? "one_person" : "different_people"
+      }
+    return [
+      "act": .string(name), "text": .string(text),
+      "patients": .array(patients.map { .object($0.json) }),
+      "study_ids": JSONValue(studies.map(\.hex)),
+    ]
+  }
+
+  private static func patients(of named: [NamedPatient]) -> [PatientReport] {
+    var seen: Set<[UInt8]> = []
+    return named.map(\.report).filter { seen.insert($0.patientID).inserted }
+  }
+
+  private static func distinct(_ ids: [[UInt8]]) -> [[UInt8]] {
+    var seen: Set<[UInt8]> = []
+    return ids.filter { seen.insert($0).inserted }
+  }
+}
+
+/// What the owner has done for a ``PatientPlan``.
+package struct PatientOutcome: Sendable {
+  package let command: CommandID
+  package let outcome: TargetOutcome
+
+  package init(command: CommandID, outcome: TargetOutcome) {
+    self.command = command
+    self.outcome = outcome
+  }
+
+  package var json: JSONObject {
+    [
+      "command_id": .string(command.description), "changed": .bool(outcome.changed),
+      "patient_ids": JSONValue(outcome.ids.map(\.hex)), "remark": .string(outcome.remark),
+    ]
+  }
+}
