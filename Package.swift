@@ -212,7 +212,7 @@ package.targets += layer(
   .target(name: "Cases", dependencies: ["Base", "Dicom", "Imaging", "Messages", "RPC", "Words"]),
   .target(name: "SiteRules", dependencies: ["Base", "Cases", "Dicom", "Messages", "RPC", "Words"]),
   .target(name: "SiteClient", dependencies: ["Base", "Cases", "Dicom", "DicomWeb", "Enrollment",
-    "Messages", "RPC"]),
+    "Messages", "RPC", "SiteRules"]),
   .target(name: "ImagePipeline", dependencies: ["Base", "Cases", "DeepHash", "Dicom", "Enrollment",
     "ImageCipher", "ImageEncoder", "Imaging", "Inference", "Keys", "Messages", "PictureReading",
     "RPC", "Similarity", "SiteRules", logging]),

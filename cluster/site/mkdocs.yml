@@ -71,6 +71,7 @@ nav:
       - docs/use/research.md
       - Clients/python/README.md
       - docs/use/dicomweb.md
+      - docs/use/patients.md
       - docs/use/undo-and-leave.md
   - Operate:
       - docs/operate/practice.md

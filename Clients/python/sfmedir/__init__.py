@@ -7,7 +7,8 @@
 
 from sfmedir._archive import Archive, IncompleteUpload, connect
 from sfmedir._http import Error
+from sfmedir._patients import Patients
 from sfmedir._tables import Cases
 from sfmedir._volume import Volume
 
-__all__ = ["Archive", "Cases", "Error", "IncompleteUpload", "Volume", "connect"]
+__all__ = ["Archive", "Cases", "Error", "IncompleteUpload", "Patients", "Volume", "connect"]

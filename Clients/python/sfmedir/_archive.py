@@ -19,6 +19,7 @@ from tqdm.auto import tqdm
 from sfmedir import _duplicates, _volume
 from sfmedir._filters import as_query, warn_of_gaps
 from sfmedir._http import Connection, Error, checked
+from sfmedir._patients import Patients
 from sfmedir._tables import Cases, LabelRow, case_table, feature_table, label_rows, read_manifest
 from sfmedir._upload import COLUMNS, Upload, digest
 from sfmedir._work import Place, files_in, in_batches, in_parallel, progress
@@ -74,6 +75,7 @@ class Archive:
 
     def __init__(self, connection: Connection):
         self._http = connection
+        self.patients = Patients(connection)
         self.person: dict[str, Any] = connection.retrying(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
         connection.add_stand_ins(self.person.get("stand_ins", []))
@@ -216,13 +218,13 @@ class Archive:
         return _outcomes(rows, command, "cases were not removed")
 
     def undo(self, change: pd.DataFrame | str) -> pd.Series:
-        """Takes back your own upload, labelling or removal, given its result or its command's id.
+        """Takes back your own change, given its result or its command's id.
 
         Returns the numbers `undone` and `staying`, and the `command_id` that undoes this again. A
         change stays, with a warning, if someone has changed the same value since.
         """
         if not isinstance(change, str) and "command_id" not in change.attrs:
-            raise ValueError("undo takes the result of one upload, label or remove")
+            raise ValueError("undo takes the result of one upload, label, remove or decision")
         command = change if isinstance(change, str) else change.attrs["command_id"]
         answer = self._json("POST", "undo", json={"command": command}, timeout=3600)
         if answer["staying"]:

@@ -80,6 +80,9 @@ static const struct {
     {"ruler.js", (const unsigned char[]){
 #embed "../WebServer/Page/ruler.js" suffix(, 0)
     }},
+    {"patients.js", (const unsigned char[]){
+#embed "../WebServer/Page/patients.js" suffix(, 0)
+    }},
     {"tokens.js", (const unsigned char[]){
 #embed "../WebServer/Page/tokens.js" suffix(, 0)
     }},

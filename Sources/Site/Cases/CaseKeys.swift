@@ -55,12 +55,15 @@ private struct CaseKey: Sendable {
   ]
 
   private static let patient: [CaseKey] = [
-    CaseKey(line: "patient") { .string($0.row.metadata.shownPatient) },
+    CaseKey(line: "patient") { .string($0.row.file.shownPatient) },
     CaseKey(http: "patient") { .string($0.row.patient) },
     CaseKey(http: "patient_name") {
-      .string($0.isOwn && !$0.row.metadata.pseudonymised ? $0.row.dicom.patientName : "")
+      let name = $0.row.file.correctedAlias?.name ?? $0.row.dicom.patientName
+      return .string($0.isOwn && !$0.row.metadata.pseudonymised ? name : "")
     },
-    CaseKey(http: "birth_date") { .string($0.isOwn ? $0.row.dicom.birthDate : "") },
+    CaseKey(http: "birth_date") {
+      .string($0.isOwn ? $0.row.file.correctedAlias?.birthDate ?? $0.row.dicom.birthDate : "")
+    },
     CaseKey("age") { .string($0.row.dicom.age) },
   ]
 

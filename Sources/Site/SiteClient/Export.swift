@@ -118,12 +118,14 @@ package struct Export: Sendable {
         try add(reply) { $0.fileID }
       }
     case .ids(let ids):
+      try await site.patients.requireOnePerson(patientIDs: [], ids: ids)
       let wider = ids.filter { Subject($0)?.level != .file }
       for reply in try await Self.replies(for: wider, site) { try add(reply, by: \.seriesKey) }
       for reply in try await Self.replies(for: ids.filter { Subject($0)?.level == .file }, site) {
         try addNamedFiles(of: reply)
       }
     case .filter(let filter):
+      try await site.patients.requireOnePerson(patientIDs: filter.patients, ids: filter.ids)
       var request = ListSeriesRequest(filter: filter, limit: 500, withOmissions: true)
       repeat {
         let reply = try await site.list(request)

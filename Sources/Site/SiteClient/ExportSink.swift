@@ -11,6 +11,13 @@ package protocol ExportSink {
 
   /// Writes manifest.csv, after all files.
   mutating func finish(manifest: [UInt8]) async throws
+
+  /// Passes on what a person must know about the manifest, if the destination can.
+  func remark(_ text: String)
+}
+
+extension ExportSink {
+  package func remark(_ text: String) {}
 }
 
 /// A file of an export, with its relative path.
@@ -47,6 +54,7 @@ extension Export {
       gone += missing
     }
     try await sink.finish(manifest: manifest.bytes)
+    for text in manifest.remarks { sink.remark(text) }
     return gone
   }
 

@@ -62,15 +62,17 @@ extension Site {
     guard outcomes.count == count else {
       throw RPCError(.internalError, "expected \(count) results, got \(outcomes.count)")
     }
-    return outcomes
+    return await patients.explained(outcomes)
   }
 
   /// Returns the ids that an erasure of the target must name. Throws `SeveralPatients` if they may
   /// cover several people.
   package func subjectsToErase(for target: SubjectTarget) async throws -> [Subject] {
     let request = ListEntriesRequest(target: target, onlySubjects: true)
-    return try await call(ImageOwnerMethods.listEntries, request, seconds: 600).subjectIDs
-      .compactMap { Subject($0) }
+    do {
+      return try await call(ImageOwnerMethods.listEntries, request, seconds: 600).subjectIDs
+        .compactMap { Subject($0) }
+    } catch let error as RPCError { throw await patients.explained(error, of: target) }
   }
 
   // MARK: History and undo

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Messages
 
 /// The rules that say which studies are of one person (docs/design/patients.md#matching).

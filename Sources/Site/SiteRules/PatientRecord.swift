@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import Messages
 import RPC
@@ -61,8 +62,6 @@ extension PatientRecord {
     var seen: Set<String> = [""]
     return confirmed.map { PatientTraits.id(from: $0.id) }.filter { seen.insert($0).inserted }
   }
-
-  public var hasSeveralPeople: Bool { doubts.contains { $0.otherPatient.isEmpty } }
 
   /// The patients whom a proposed merge names.
   public var doubtedPatients: [PatientID] { doubts.compactMap { PatientID($0.otherPatient) } }

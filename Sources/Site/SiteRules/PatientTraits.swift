@@ -78,7 +78,7 @@ public struct PatientTraits: Hashable, Sendable {
   }
 
   /// Whether both state the same Patient ID, and not under different issuers.
-  func hasID(of other: Self) -> Bool {
+  public func hasID(of other: Self) -> Bool {
     !id.isEmpty && id == other.id && !differs(in: \.issuerKey, from: other)
   }
 

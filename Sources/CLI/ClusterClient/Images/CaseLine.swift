@@ -48,8 +48,8 @@ package enum CaseLine {
   }
 
   /// Returns a file's patient with age and sex, such as "4711, 54 y F".
-  package static func patient(_ metadata: FileMetadata) -> String {
-    [cutAtEnd(metadata.shownPatient, to: 64), metadata.dicom?.ageAndSex ?? ""].filter {
+  package static func patient(_ metadata: FileMetadata, as id: String? = nil) -> String {
+    [cutAtEnd(id ?? metadata.shownPatient, to: 64), metadata.dicom?.ageAndSex ?? ""].filter {
       !$0.isEmpty
     }
     .joined(separator: ", ")

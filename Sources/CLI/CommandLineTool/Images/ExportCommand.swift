@@ -19,8 +19,8 @@ struct ExportCommand: ClusterCommand {
       Reports, free labels, and pictures that may show text or a face are left out.
 
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
-      withheld patients, and labels.csv, objections.csv and lists.csv. 'sfmedir import' reads such \
-      a folder. It requires the roles uploader, reader and admin.
+      withheld patients, and the tables of labels, patients, objections and lists. 'sfmedir \
+      import' reads such a folder. It requires the roles uploader, reader and admin.
 
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule --pseudonymised
@@ -35,7 +35,8 @@ struct ExportCommand: ClusterCommand {
       series, studies, patients, failed, withheld and not_pseudonymised (files left out), and with \
       --all omitted_list_entries.
 
-      Exit codes: 0; 1 some files, labels or corrections are missing; 66 nothing matches.
+      Exit codes: 0; 1 some files, labels or corrections are missing; 65 a Patient ID may mean \
+      several people; 66 nothing matches.
       """)
 
   @Argument(help: "The folder to write.") var folder: String

@@ -54,6 +54,8 @@ struct FolderSink: ExportSink {
     try Runtime.disk.write(manifest, to: "\(folder)/\(ExportManifest.fileName)")
   }
 
+  func remark(_ text: String) { output.remark(text) }
+
   private mutating func note(_ file: ExportedFile, _ failure: CommandFailure?) {
     let entry = file.entry
     var line: JSONObject = ["type": "file", "path": .string(file.path)]

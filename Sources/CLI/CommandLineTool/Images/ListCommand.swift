@@ -258,7 +258,7 @@ struct ListCommand: ClusterCommand {
       let names = (withUIDs ? metadata.dicom : nil) ?? DicomAttributes()
       table.add([
         shown(file.seriesID.isEmpty ? file.fileID : file.seriesID), CaseLine.date(metadata),
-        CaseLine.kind(metadata), CaseLine.patient(metadata),
+        CaseLine.kind(metadata), CaseLine.patient(metadata, as: file.shownPatient),
         shortened(metadata.title(files: entry.files), to: 32),
         entry.slices > 0 ? "\(entry.slices)" : "-",
         place(of: file, in: entry.collections), withUIDs ? shown(file.patientID) : "",

@@ -25,7 +25,10 @@ struct RemoveCommand: ClusterCommand {
       not_found, failed, not_tried), one of file_id, series_id, study_id and patient_id, files, \
       remark, error, advice, code, reason; then one {"type":"summary"} with removed (files), \
       series, studies, patients, failed, not_tried, command_id. With --undo: restored instead of \
-      removed. With --erase: a line as in 'sfmedir admin erasure' for each 1000 ids.
+      removed. With --erase: a line {"type":"erased_patient"} for each patient, as in 'sfmedir \
+      patient show' but only with the studies that lose files, and with untouched_studies; or else \
+      {"type":"no_preview"} with remark. Then a line as in 'sfmedir admin erasure' for each 1000 \
+      ids.
 
       Exit codes: 0 all done; 1 some were not found or failed; 65 an id may belong to several \
       people; 66 the only id was not found; 69 or 75 no owner or no leader replied to the first \
@@ -44,8 +47,9 @@ struct RemoveCommand: ClusterCommand {
   @Flag(help: "With --erase: delete the shadows that no file has. 'sfmedir status' counts them.")
   var unknownShadows = false
   @OptionGroup var receipt: ReceiptOptions
+  @OptionGroup var confirmation: Confirmation
 
-  var waitsForEvents: Bool { receipt.waits }
+  var waitsForEvents: Bool { receipt.waits || erase && confirmation.asks }
 
   func validate() throws {
     guard !(undo && erase) else { throw ValidationError("--undo and --erase exclude each other") }
@@ -81,6 +85,10 @@ struct RemoveCommand: ClusterCommand {
       : try await subjectIDs(in: calls.cluster).map(\.bytes).calls().map {
         ErasureOrder(subjectIDs: $0)
       }
+    for request in requests where !request.subjectIDs.isEmpty {
+      try await PatientSheet(output: output).printErasure(of: request.subjectIDs, in: calls.cluster)
+    }
+    if !targets.texts.isEmpty { try confirmation.ask("order this erasure", output) }
     if requests.count > 1 {
       output.remark(
         "these ids take \(requests.count) erasures; officers sign one after the other")
@@ -144,12 +152,7 @@ struct RemoveCommand: ClusterCommand {
       }
     } catch var failure as CommandFailure {
       guard failure.reason == .severalPatients else { throw failure }
-      failure.advice = "nothing was erased; an uploader who runs this command sees all candidates"
-      if cluster.person.roles.contains(.uploader),
-        let candidates = try? await ErasureCandidates(of: named.target, at: owner)
-      {
-        failure.advice = "nothing was erased; the candidates are \(candidates.text)"
-      }
+      failure.advice = "nothing was erased; 'sfmedir patient show' says how to decide who is who"
       throw failure
     }
   }

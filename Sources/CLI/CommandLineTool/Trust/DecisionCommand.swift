@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Cases
 import ClusterClient
 import Enrollment
 import Glibc
@@ -14,14 +15,15 @@ struct DecisionCommand: ClusterCommand {
     discussion: """
       The first officer runs the command, which opens a decision and signs it. Others sign \
       within a day. The first officer then runs the same command again. To reject a decision, do \
-      not sign it.
+      not sign it. Before you sign an erasure, you see its patients and studies.
 
       EXAMPLE
         sfmedir admin decision
         sfmedir admin decision --sign 5f0c91ab
 
       JSON: a line {"type":"decision"} for each open decision, or for the signed one, with id, \
-      statement, requested_by, signed_by, needed, complete, expires_at_milliseconds.
+      statement, requested_by, signed_by, needed, complete, expires_at_milliseconds. Before a \
+      signed erasure: the lines of its patients, as in 'sfmedir rm'.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -59,6 +61,14 @@ struct DecisionCommand: ClusterCommand {
     _ id: DecisionID, _ calls: TrustCalls, _ output: Output
   ) async throws -> ExitStatus {
     let decision = try await calls.decision(id)
+    if let (site, ids) = decision.erasure {
+      let sheet = PatientSheet(output: output)
+      if site == calls.cluster.person.site {
+        try await sheet.printErasure(of: ids, in: calls.cluster)
+      } else {
+        sheet.warn("only the officers of the site \(site) see its patients")
+      }
+    }
     if isatty(STDIN_FILENO) == 1, !output.json {
       output.print(printable("\(decision.requestedBy) asks to \(decision.statement)"))
       output.print("type 'yes' to sign")

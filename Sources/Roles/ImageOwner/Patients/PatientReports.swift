@@ -10,7 +10,7 @@ struct PatientReports {
   private let call: ServerCall<GetPatientsRequest, PatientReport>
   private let owner: ImageOwner
   private let request: GetPatientsRequest
-  /// The series and files among the request's ids, by their studies.
+  /// The studies, series and files that the request names, by their studies.
   private var namedIDs: [StudyID: [[UInt8]]] = [:]
   private var sent: Set<PatientID> = []
 
@@ -47,10 +47,10 @@ struct PatientReports {
       let targets = request.ids.map { SubjectTarget(name: .id($0)) }
       subjects = try await TargetResolver(draft).resolve(targets, .samples)
         .flatMap { (try? $0.get()) ?? [] }
-      for subject in subjects where [.series, .file].contains(subject.level) {
-        for study in Set(draft.found.objects(of: subject).map(\.lineage.study)) {
-          namedIDs[study, default: []].append(subject.bytes)
-        }
+    }
+    for subject in subjects where subject.level != .patient {
+      for study in Set(draft.found.objects(of: subject).map(\.lineage.study)) {
+        namedIDs[study, default: []].append(subject.bytes)
       }
     }
     var seen: Set<PatientID> = []

@@ -1,6 +1,5 @@
 import Cases
 import Catalogue
-import Dicom
 import Messages
 import SiteRules
 
@@ -83,7 +82,9 @@ struct KnownPatients {
     let exact = files(with: stated) {
       $0.hasID(of: $1) && $0.difference(from: $1, isStrict: true) == nil
     }
-    let proposed = files(with: stated) { $0.hasID(of: $1) || $0.isConfirmed(by: $1) }
+    let proposed = files(with: stated) {
+      $0.hasID(of: $1) || $0.isConfirmed(by: $1) && !$0.isUnidentified
+    }
     for file in exact.isEmpty ? proposed : exact { insert(file) }
     own.formUnion(ids.map { .bareID(site: site, id: $0) })
     for file in files(with: others, { $0.hasID(of: $1) })
@@ -93,7 +94,7 @@ struct KnownPatients {
   }
 
   private static func aliases(of file: FileEntry) -> [PatientTraits] {
-    let confirmed = file.patient?.aliases.filter { !$0.isUnconfirmed } ?? []
+    let confirmed = file.patient?.confirmed ?? []
     let all = confirmed.isEmpty ? [PatientAlias(statedIn: file.metadata ?? .init())] : confirmed
     return all.map(PatientTraits.init)
   }
@@ -106,23 +107,16 @@ struct KnownPatients {
 
   private static func marks(of file: FileEntry) -> [Mark] {
     let metadata = file.metadata ?? FileMetadata()
-    let label = Patient.id(from: metadata.labels[Label.patient] ?? "")
+    let label = PatientTraits.id(from: metadata.labels[Label.patient] ?? "")
     // The id of a pseudonymised file's patient says all that its pseudonym does.
     let isPlaced = file.patient != nil || metadata.pseudonymised
-    var marks: [Mark] = file.findingPatientIDs.map(Patient.id).filter { !$0.isEmpty }.map {
-      isPlaced && $0 != label
-        ? .placedID(site: file.site, id: $0) : .bareID(site: file.site, id: $0)
-    }
+    var marks: [Mark] = file.findingPatientIDs.map(PatientTraits.id(from:)).filter { !$0.isEmpty }
+      .map {
+        isPlaced && $0 != label
+          ? .placedID(site: file.site, id: $0) : .bareID(site: file.site, id: $0)
+      }
     if !file.patientID.isEmpty { marks.append(.patient(site: file.site, id: file.patientID)) }
     if let uid = metadata.dicom?.studyUid, !uid.isEmpty { marks.append(.study(uid: uid)) }
     return marks
-  }
-}
-
-extension PatientTraits {
-  /// Whether both have one Patient ID, and do not state different issuers.
-  fileprivate func hasID(of other: Self) -> Bool {
-    let issuers = [issuer, other.issuer].map { Patient.id(from: $0).uppercased() }
-    return !id.isEmpty && id == other.id && (issuers.contains("") || issuers[0] == issuers[1])
   }
 }

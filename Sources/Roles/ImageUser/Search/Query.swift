@@ -6,6 +6,7 @@ import ImagePipeline
 import Imaging
 import Messages
 import RPC
+import SiteRules
 
 /// A query picture with what is known about it, from a file or from the store.
 struct Query: Sendable {
@@ -92,19 +93,10 @@ extension Query {
     }
     metadata = FileMetadata(dicom: object.map { DicomAttributes($0.summary) })
     guard let object else { return }
-    aliases = Self.aliases(in: object.dataSet, metadata)
+    let stated = StatedIDs(object.dataSet)
+    let own = PatientAlias(id: metadata.patient.id, issuer: stated.issuer, of: metadata.dicom)
+    aliases = [own] + stated.others
     digest = try await compute(sizeBytes: file.count) { sha256(file) }
-  }
-
-  private static func aliases(in set: DataSet, _ metadata: FileMetadata) -> [PatientAlias] {
-    var own = PatientAlias(statedIn: metadata)
-    own.issuer = set.string(.issuer) ?? ""
-    let items = set.items(DicomTag(0x0010, 0x1002, .sq)).prefix(8).map {
-      (id: $0.string(.patientID) ?? "", issuer: $0.string(.issuer) ?? "")
-    }
-    let retired = set.string(DicomTag(0x0010, 0x1000, .lo))?.split(separator: "\\") ?? []
-    let others = items + retired.prefix(8).map { (id: String($0), issuer: "") }
-    return [own] + others.map { PatientAlias(issuer: $0.issuer, id: $0.id, isUnconfirmed: true) }
   }
 
   private static func centralSlice(ofSeries uid: String, _ access: CaseAccess) async throws

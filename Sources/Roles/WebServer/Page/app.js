@@ -20,6 +20,7 @@ import { followDrops } from "/drop.js";
 import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
+import { countDoubts, patients } from "/patients.js";
 import { forgetPictures } from "/stack.js";
 import { tokens } from "/tokens.js";
 
@@ -34,6 +35,7 @@ const VIEWS = new Map(
     case: single,
     lists,
     list,
+    patients,
     tokens,
     health,
   }),
@@ -64,6 +66,10 @@ function setPerson(person, isNewLogin = false) {
   if (isLogin) hideAlarms();
   // The view reports it if the site does not answer.
   if (isLogin && person && !onlyResearches) announceAlarms().catch(() => {});
+  const decides = session.has("uploader") && !session.isResearcher();
+  $("#to-patients").hidden = !decides;
+  if (isLogin) $("#doubt-count").hidden = true;
+  if (isLogin && decides) countDoubts().catch(() => {});
   $("#person").textContent = (person?.title ?? "") + (onlyResearches ? " (research)" : "");
   $("#person").title = person ? `${person.name} at the site ${person.site}` : "";
 }

@@ -482,6 +482,93 @@ paths:
             schema: {type: object, required: [cases], additionalProperties: false,
                      properties: {cases: {type: array, minItems: 1, maxItems: 1000, items: *id}}}
       responses: {<<: *problems, "200": *changed}
+  /api/patients:
+    get:
+      operationId: showPatients
+      summary: The patients whom a name may mean, with their aliases and studies
+      description: It needs the role uploader.
+      parameters:
+        - {name: name, in: query, required: true, schema: &patient_name {type: string, minLength: 1, maxLength: 256},
+           description: "A Patient ID, an id of any level or its first 12 digits, a UID, or an accession number."}
+      responses:
+        <<: *problems
+        "200":
+          description: All candidates.
+          content:
+            application/json:
+              schema: {type: object, required: [patients],
+                       properties: {patients: &patients {type: array, items: {$ref: "#/components/schemas/Patient"}}}}
+  /api/doubts:
+    get:
+      operationId: listDoubts
+      summary: The pairs of patients who may be one person, and the patients who may be several
+      description: It needs the role uploader.
+      parameters:
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 100000},
+           description: "The most patients whose doubts are read. Default: all."}
+        - {name: studies, in: query, schema: {type: boolean}, description: "false is faster, and may omit the studies."}
+      responses:
+        <<: *problems
+        "200":
+          description: The doubts that wait for a decision.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [doubts, more, withheld]
+                properties:
+                  more: {type: boolean, description: The limit may have cut the list.}
+                  withheld: {type: integer, description: The number of doubts that are omitted because a patient is withheld.}
+                  doubts:
+                    type: array
+                    items:
+                      type: object
+                      required: [reason, text, patients, merge, split]
+                      properties:
+                        reason: {enum: [same_id, other_patient_ids, same_name, mixed, other]}
+                        text: {type: string, description: The reason as a sentence.}
+                        patients: *patients
+                        merge: {type: array, items: *id, description: The subjects of the merge that answers "one person".}
+                        split: {type: array, items: *id, description: The subjects of the split that answers "different people".}
+  /api/patients/changes:
+    post:
+      operationId: changePatients
+      summary: Merge or split patients, or move studies
+      description: |
+        It needs the role uploader. No original changes. A name that may mean several people is refused with the reason
+        `SeveralPatients`, and `detail` lists them.
+
+        `merge` makes one person of the subjects, who keeps the first one's id; a single subject ends a proposed split.
+        `split` gives studies of one patient to a new patient, or records that several patients are different people.
+        `move` gives studies to the patient `to`.
+      parameters: [*command]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [act, subjects], additionalProperties: false,
+                     properties: {act: {enum: [merge, split, move]},
+                                  subjects: {type: array, minItems: 1, maxItems: 1000, items: *patient_name},
+                                  to: *patient_name,
+                                  preview: {type: boolean, description: Only say what would be done.}}}
+      responses:
+        <<: *problems
+        "200":
+          description: The decision, and the patients as they were before it. A preview lacks the last four keys.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [act, text, patients, study_ids]
+                properties:
+                  act: {enum: [merge, split, move, one_person, different_people]}
+                  text: {type: string, description: The decision as a sentence.}
+                  patients: *patients
+                  study_ids: {type: array, items: *id, description: The studies that leave their patient in a split or a move.}
+                  command_id: {type: string}
+                  changed: {type: boolean}
+                  patient_ids: {type: array, items: *id, description: The patients who have the studies now.}
+                  remark: {type: string}
   /api/undo:
     post:
       operationId: undo
@@ -743,6 +830,37 @@ components:
         report: {type: string, description: Not in results and lists.}
         clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
         searched_literally: {type: boolean, description: "A report is in a language without word lists, and may deny `text`."}
+    Alias:
+      type: object
+      description: One way in which files name a patient. Texts are empty if they are unknown.
+      required: [patient, issuer, patient_name, birth_date, sex]
+      properties:
+        patient: {type: string, description: The Patient ID.}
+        issuer: {type: string, description: The Issuer of Patient ID.}
+        patient_name: {type: string, description: As in DICOM.}
+        birth_date: {type: string, description: YYYYMMDD}
+        sex: {type: string}
+        confirmed: {type: boolean, description: "Only in `aliases`. false: only a label or Other Patient IDs state the id."}
+    Patient:
+      description: A person, with the keys of the present alias.
+      allOf:
+        - &alias {$ref: "#/components/schemas/Alias"}
+        - type: object
+          required: [patient_id, aliases, different_from, withheld, studies]
+          properties:
+            patient_id: *id
+            aliases: {type: array, items: *alias}
+            different_from: {type: array, items: *id, description: The patients whom staff have declared to be others.}
+            withheld: {type: boolean}
+            studies:
+              type: array
+              description: The latest first. A removed study has no files.
+              items:
+                type: object
+                required: [study_id, date, description, accession, modalities, series, files, stated]
+                properties: {study_id: *id, date: {type: string, description: YYYY-MM-DD}, description: {type: string},
+                             accession: {type: string}, modalities: {type: array, items: {type: string}},
+                             series: {type: integer}, files: {type: integer}, stated: *alias}
     Label:
       type: object
       required: [key, value]

@@ -3,6 +3,7 @@
 import { request, session } from "/api.js";
 import { ageAndSex, card, description, diagnosis, kind, patient, studyDate } from "/cases.js";
 import { button, h, joined, link, table } from "/dom.js";
+import { moveButton } from "/patients.js";
 
 const distinct = (study, read) => [...new Set(study.map(read).filter(Boolean))];
 const reports = (study) => distinct(study, ({ report }) => report);
@@ -111,14 +112,16 @@ function viewerButton([first]) {
 export function timeline(studies, selection) {
   const section = (study) => {
     const [first] = study;
+    const heading = joined(studyDate(first) || "No date", title(study));
     const facts = joined(ageAndSex(first), first.accession && `Accession ${first.accession}`);
     return h(
       "section.visit",
       h(
         "div.row",
         studyBox(study, selection),
-        h("h2", joined(studyDate(first) || "No date", title(study))),
+        h("h2", heading),
         h("span.muted.gap", facts),
+        moveButton(first, heading),
         viewerButton(study),
       ),
       cards(study, selection),

@@ -112,7 +112,7 @@ extension [PatientReport] {
   /// of several people appears once for each way in which they name the patient.
   package var candidatesText: String {
     let people = flatMap { report -> [String] in
-      let isMixed = report.record?.isMixed != false
+      let isMixed = report.record?.hasSeveralPeople != false
       let groups =
         isMixed && !report.studies.isEmpty
         ? report.statedAliases.map { alias in
@@ -133,7 +133,7 @@ extension [PatientReport] {
 
 extension PatientRecord {
   /// Whether the patient's studies seem to be of several people, and nobody has decided that.
-  package var isMixed: Bool { doubts.contains { $0.otherPatient.isEmpty } }
+  public var hasSeveralPeople: Bool { doubts.contains { $0.otherPatient.isEmpty } }
 }
 
 extension FileEntry {
@@ -148,6 +148,9 @@ extension FileEntry {
       aliases.isEmpty ? [stated, label] : [Patient.id(from: stated).isEmpty ? stated : label]
     return (own + aliases).filter { !$0.isEmpty }
   }
+
+  /// The Patient ID that lists show: the person's present one, or else the file's.
+  package var shownPatient: String { correctedAlias?.id ?? metadata?.shownPatient ?? "" }
 
   /// The present alias of the file's person, if the file states another Patient ID or birth date.
   /// That is so after a merge, a correction or a move.

@@ -50,7 +50,7 @@ package struct PatientTable: Sendable {
   package mutating func add(_ files: [FileEntry]) {
     let known = files.filter { $0.patient != nil && $0.metadata != nil }
     for (id, own) in Dictionary(grouping: known, by: \.patientID) {
-      guard let record = own[0].patient, !record.isMixed else { continue }
+      guard let record = own[0].patient, !record.hasSeveralPeople else { continue }
       let found = Dictionary(grouping: own, by: \.studyID).mapValues { files in
         let all = files.compactMap(\.metadata)
         return (file: Self.lowest(all.map(\.fileDigest)), relation: Self.relation(all, record))
@@ -76,14 +76,15 @@ package struct PatientTable: Sendable {
   }
 
   private static func relation(_ files: [FileMetadata], _ record: PatientRecord) -> Relation {
-    let stated = Set(files.map { PatientTraits(PatientAlias(statedIn: $0)) })
+    var seen: Set<PatientTraits> = []
+    let stated = files.map(PatientAlias.init(statedIn:)).filter {
+      seen.insert(PatientTraits($0)).inserted
+    }
     // A file without a Patient ID contradicts nothing, so it counts only if all are so.
-    let named = stated.filter { !$0.id.isEmpty }
-    let aliases = record.aliases.filter { !$0.isUnconfirmed }.map(PatientTraits.init)
+    let named = stated.filter { !PatientTraits.id(from: $0.id).isEmpty }
+    let aliases = record.confirmed
     let place = aliases.firstIndex { alias in
-      (named.isEmpty ? stated : named).contains {
-        $0.id == alias.id && $0.difference(from: alias, isStrict: true) == nil
-      }
+      (named.isEmpty ? stated : named).contains { PatientMatch.fits($0, alias) }
     }
     return aliases.isEmpty || place == 0 ? .study : place == nil ? .movedStudy : .mergedStudy
   }

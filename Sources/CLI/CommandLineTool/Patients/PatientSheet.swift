@@ -1,0 +1,106 @@
+import Base
+import Cases
+import ClusterClient
+import Messages
+import SiteClient
+import Terminal
+
+/// Prints patients with their names, birth dates and studies.
+struct PatientSheet {
+  let output: Output
+
+  /// Prints a patient.
+  ///
+  /// - Parameters:
+  ///   - report: the patient.
+  ///   - withDoubts: whether to name the patients who may be the same person, or are not.
+  ///   - column: the title of a further column of the studies, and the text for each.
+  func print(
+    _ report: PatientReport, withDoubts: Bool = false,
+    column: (title: String, text: (PatientStudy) -> String)? = nil
+  ) {
+    let title = "\(report.patientID.shortID)  \(report.presentAlias.text)"
+    output.print(output.styled(printable(title + (report.withheld ? ", withheld" : "")), .bold))
+    var notes = report.aliases.dropFirst().map { "also \($0.text)" }
+    if withDoubts, let record = report.record {
+      notes += record.doubts.map {
+        $0.otherPatient.isEmpty
+          ? "may be several people" : "may be the same person as \($0.otherPatient.shortID)"
+      }
+      notes += record.strangers.map { "is not \($0.shortID)" }
+    }
+    var table = Table([
+      .init("study"), .init("date"), .init("modality"), .init("accession"), .init("files", .right),
+      .init("description"), .init("its files state"), .init(column?.title ?? ""),
+    ])
+    for study in report.studies {
+      var stated = study.stated ?? report.presentAlias
+      if stated.issuer.isEmpty { stated.issuer = report.presentAlias.issuer }
+      let files = study.counts?.files ?? 0
+      table.add([
+        study.studyID.shortID, study.shownDate, study.modalities.joined(separator: " "),
+        study.accession, files == 0 ? "removed" : "\(files)", study.description,
+        stated.text == report.presentAlias.text ? "" : study.stated?.text ?? "",
+        column?.text(study) ?? "",
+      ])
+    }
+    let studies = report.studies.isEmpty ? ["no study"] : table.withoutEmptyColumns.lines()
+    for line in notes.map(printable) + studies { output.print("  \(line)") }
+    output.print()
+  }
+
+  func print(_ doubt: OpenDoubt) {
+    output.print(doubt.text)
+    for report in doubt.patients {
+      print(
+        report, column: ("proposal", { doubt.studyIDs.contains($0.studyID) ? "split off" : "" }))
+    }
+    let words = { (ids: [[UInt8]]) in ids.map(\.shortID).joined(separator: " ") }
+    output.print("if one person:        sfmedir patient merge \(words(doubt.namesToMerge))")
+    output.print("if different people:  sfmedir patient split \(words(doubt.namesToSplit))")
+    output.print()
+  }
+
+  func print(_ plan: PatientPlan) {
+    for report in plan.patients {
+      print(report, column: ("decision", { plan.studies.contains($0.studyID) ? "moves" : "" }))
+    }
+    output.print(printable(plan.text))
+  }
+
+  /// Shows whom an erasure of the ids takes. If the site's owner cannot say, it warns instead: an
+  /// erasure needs no owner.
+  func printErasure(of ids: [[UInt8]], in cluster: ClusterConnection) async throws {
+    let shares: [ErasurePreview.Share]
+    do {
+      shares = try await cluster.site(.imageOwner).patients.preview(ofErasing: ids).shares
+    } catch {
+      try Task.checkCancellation()
+      return warn(CommandFailure(error).message)
+    }
+    if shares.isEmpty { return warn("nothing with these ids is stored at your site") }
+    output.print("The erasure takes these studies for good, with removed and replaced copies:\n")
+    for share in shares {
+      output.emit(JSONObject(type: "erased_patient", share.json))
+      print(share.report, column: ("erased", share.extent))
+      if share.untouchedStudies > 0 {
+        let count = SubjectLevel.study.text(count: share.untouchedStudies)
+        output.print("  Not erased: \(count) of this patient.\n")
+      }
+    }
+  }
+
+  func warn(_ cause: String) {
+    let text = "the patients of this erasure cannot be shown: \(cause)"
+    output.emit(["type": "no_preview", "remark": .string(text)])
+    output.remark(printable(text))
+  }
+}
+
+extension JSONObject {
+  /// Creates a line of `--json` with the members of an object.
+  init(type: String, _ object: JSONObject) {
+    self = ["type": .string(type)]
+    for member in object.members { self[member.key] = member.value }
+  }
+}
