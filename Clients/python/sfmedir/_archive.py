@@ -170,7 +170,8 @@ class Archive:
         folder = places[0] if len(places) == 1 and places[0].is_dir() else Path()
         rows = [] if labels is None else label_rows(self._http, labels, folder)
         command = _new_command()
-        upload = Upload(self._http, paths, rows, as_query({}, collection=collection, command=command))
+        options = as_query({}, collection=collection, command=command)
+        upload = Upload(self._http, paths, rows, options)
         results = []
         with progress(len(paths), "upload", "files") as bar:
             for part in upload.requests():
