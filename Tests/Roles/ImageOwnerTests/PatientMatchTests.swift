@@ -165,6 +165,7 @@ import Testing
   @Test(
     arguments: [
       [.patientID: "101"], [.birthDate: "19580717"], [.patientName: "Conrad^Anna"],
+      [.issuer: "SEASIDE"],
     ] as [Person], [false, true])
   func aCorrectionThatKeepsThePersonIsFollowed(changes: Person, isKnown: Bool) async throws {
     let her = Person.anna.with([.issuer: "OWN"])
