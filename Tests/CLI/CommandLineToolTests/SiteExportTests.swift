@@ -60,6 +60,17 @@ import Testing
     #expect(failure?.message == "manifest.csv line 2: the path '\(path)' leaves the folder")
   }
 
+  @Test func anExportOfTheFirstReleaseLacksTwoColumnsAndTheTableOfPatients() throws {
+    _ = try exported()
+    let rows = try CSVReader(Array(scratch.text("out/manifest.csv").utf8)).map(\.fields)
+    let old = rows.flatMap { CSVWriter.line(Array($0.prefix(20))) }
+    try scratch.write("out/manifest.csv", old)
+    try #require(unlink(scratch.path("out/patients.csv")) == 0)
+    let export = try SiteExport(folder: scratch.path("out"), site: "main")
+    #expect(export.items.count == 1 && export.patients.isEmpty)
+    #expect(try LabelFile.rows(of: old, path: "m").map(\.labels) == export.labels.map(\.labels))
+  }
+
   @Test func twoPatientsWithOnePatientIDHaveTwoFolders() {
     var manifest = ExportManifest()
     let folders = ([[1], [2]] as [[UInt8]]).map { id in

@@ -42,8 +42,9 @@ struct PatientShowCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let patients = try await connection.siteOfUploader(output).patients
+    var shown: Set<[UInt8]> = []
     for name in names.all {
-      for report in try await patients.find(name) {
+      for report in try await patients.find(name) where shown.insert(report.patientID).inserted {
         output.emit(JSONObject(type: "patient", report.json))
         PatientSheet(output: output).print(report, withDoubts: true)
       }

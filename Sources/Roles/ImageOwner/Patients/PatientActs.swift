@@ -75,13 +75,20 @@ struct PatientActs {
     outcome.ids = ids.map(\.bytes)
     // A retry after a lost answer finds the changes of its own command, and reports them too.
     let rows = ids.map(RowName.patient) + named.joined().map { RowName(.study, $0.bytes) }
-    outcome.changed = !changes.isEmpty || rows.contains { draft.before($0).command == command }
+    outcome.changed = !changes.isEmpty || rows.contains(where: isDecided)
     return outcome
   }
 
   /// The size of a row, with room for the name of its author.
   private static func maximumBytes(of row: PlainRow) -> Int {
     RowCipher.maximumBytes(of: row) + 128
+  }
+
+  /// Whether a decision of this command has written the row. An import stores files under the same
+  /// command.
+  private func isDecided(_ name: RowName) -> Bool {
+    let row = draft.before(name)
+    return row.command == command && row.content.action == .identify
   }
 
   private func patients(of subject: Subject) -> [PatientID] {
@@ -137,7 +144,7 @@ struct PatientActs {
       guard parents.count == 1, let source = parents.first else {
         throw RPCError(.severalPatients, "these studies are of the patients \(parents.listed)")
       }
-      if named.allSatisfy({ draft.before(.study($0)).command == command }) { return source }
+      if named.allSatisfy({ isDecided(.study($0)) }) { return source }
       guard register.studies(of: source) != named else {
         throw RPCError(.invalidArgument, "these are all studies of the patient \(source.shortID)")
       }

@@ -81,6 +81,9 @@ package struct PatientImport {
       }
       let holders = try await apply(.split, leaving.map { studies[$0].id })
       guard let new = holders.first(where: { $0 != patient }) else {
+        if !holders.isEmpty {
+          failures.append(RPCError(.aborted, "the patient \(patient.hex) was not split"))
+        }
         // Further changes would join this person's other studies to a stranger.
         people[person] = nil
         return
