@@ -12,7 +12,7 @@ import Terminal
 ///
 /// Reading needs no daemon and no certificate, and changes nothing at the sources. All calls block.
 package final class Archive {
-  package let keyStore: RestoredKeyStore
+  package private(set) var keyStore: RestoredKeyStore
   package let findings: Findings
   /// The time at which the slaves received the last journal block that ``buildState()`` has
   /// restored, or the block's own time if that is unknown. It is nil before that function has run.
@@ -66,11 +66,15 @@ package final class Archive {
   /// Rebuilds the masters' state (records, rows and placements) from the slaves' journal, stores it
   /// at ``statePath``, and returns it. Reads no shadows.
   ///
-  /// - Parameter part: if given, the state has only the objects of this part, and serves only to
-  ///   read them.
-  package func buildState(of part: ArchivePart? = nil) throws -> StateMachine {
-    let end = try index.explainingAbsence { try reader.end(keys: keys) }
+  /// - Parameters:
+  ///   - part: if given, the state has only the objects of this part, and serves only to read them.
+  ///   - others: if given, the state and ``keyStore`` get all later erasures.
+  package func buildState(of part: ArchivePart? = nil, keeping others: ErasureSources? = nil) throws
+    -> StateMachine
+  {
+    var end = try index.explainingAbsence { try reader.end(keyStore, keys: keys) }
     endsAt = Timestamp(nonzero: end.arrival.milliseconds)
+    try others?.read(into: &keyStore, &end.decisions, findings)
     try prepareFolder(for: end)
     let staged = try StagedFacts(path: stateFolder + "/facts.sqlite", part: part)
     defer { staged.close() }
@@ -96,8 +100,19 @@ package final class Archive {
     let audit = end.audit.filter(keyStore.opens)
     // The cluster has been upgraded since, and only format 2 can keep its audit.
     if !audit.isEmpty { origin.format = max(origin.format, 2) }
+    let erasures =
+      try others?.settle(in: &keyStore, findings) { try !builder.erasureTable.isComplete($0) } ?? []
+    if erasures.contains(where: { $0.order?.needsLevelTwo == true }) {
+      origin.format = max(origin.format, 2)
+    }
+    if try erasures.contains(where: { try !builder.erasureTable.isComplete($0.order ?? .init()) }) {
+      // The next run may be asked to undo other erasures.
+      try? Runtime.disk.removeDurably(stateFolder + "/plan")
+    }
     try part == nil
-      ? builder.finish(staged, as: origin, keeping: end.objections, audit: audit, keys: keys)
+      ? builder.finish(
+        staged, as: origin, keeping: end.decisions.objections, erasures: erasures, audit: audit,
+        keys: keys)
       : builder.indexFiles()
     if case let count = try builder.unusableFacts(), count > 0 {
       findings.report(
@@ -112,8 +127,21 @@ package final class Archive {
     return builder.machine
   }
 
+  /// Gives ``keyStore`` all later erasures, for a restore that builds no state.
+  package func keepErasures(of others: ErasureSources) throws {
+    var decisions = LaterDecisions()
+    do { decisions = try reader.end(keyStore, keys: keys).decisions } catch let failure
+      as CommandFailure where failure.code == "NOT_FOUND"
+    {
+      // A new cluster has a root, and no journal yet.
+    }
+    try others.read(into: &keyStore, &decisions, findings)
+    let later = keyStore.laterNumbers
+    _ = try others.settle(in: &keyStore, findings) { later.contains($0.number) }
+  }
+
   /// Prepares the folder of the state. Keeps the work of an interrupted run only if that run had
-  /// the same program version and the same end of the journal.
+  /// the same program version and the same end of the journal, and has not applied later erasures.
   private func prepareFolder(for end: JournalReader.End) throws {
     let origin = end.origin
     let plan = Array(

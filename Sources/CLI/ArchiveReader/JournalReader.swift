@@ -1,6 +1,5 @@
 import Base
 import Enrollment
-import ImagePipeline
 import KeyControl
 import Keys
 import MasterState
@@ -13,8 +12,8 @@ struct JournalReader {
   struct End {
     var origin: StateBuilder.Origin
     var arrival: Timestamp
-    /// The patients' objections in the blocks after this end.
-    var objections: [Fact]
+    /// The erasures and objections in the blocks after this end.
+    var decisions: LaterDecisions
     /// The pieces of the audit in the blocks after this end, the newest first.
     var audit: [AuditPiece]
   }
@@ -110,7 +109,9 @@ struct JournalReader {
 
   /// Finds the end of the journal. Searches backwards from the highest block name for a complete
   /// change that is authentic and not deleted.
-  func end(keys: KeyRing, repetitions: Int = RecordIndex.repetitions) throws -> End {
+  func end(
+    _ keyStore: RestoredKeyStore, keys: KeyRing, repetitions: Int = RecordIndex.repetitions
+  ) throws -> End {
     let refreshes = index.refreshes
     var skipped = SkippedBlocks()
     var next = try index.name(before: nil)
@@ -122,7 +123,7 @@ struct JournalReader {
       let block = try index.open(name) { BlockCipher.open($0, keys: keys) }?.value
       // A new listing may have a later end, which has replaced the blocks that were skipped.
       if index.refreshes != refreshes, repetitions > 0 {
-        return try end(keys: keys, repetitions: repetitions - 1)
+        return try end(keyStore, keys: keys, repetitions: repetitions - 1)
       }
       let hasArrived = dates.hasArrived(before: before)
       let isDeleted = dates.isDeleted(before: before)
@@ -133,9 +134,11 @@ struct JournalReader {
       skipped.generations.insert(name.generation)
       skipped.predecessors.insert(block.previous)
       skipped.highestSequence = max(skipped.highestSequence, name.sequence)
+      for fact in block.facts where !hasArrived || isDeleted || block.continues {
+        skipped.decisions.add(fact, keyStore, keys: keys)
+      }
       if !hasArrived {
         skipped.kept.formUnion(block.manifest)
-        skipped.addObjections(in: block, keys: keys)
         skipped.addAudit(in: block)
         skipped.laterFormat = max(skipped.laterFormat, block.format)
       } else if isDeleted {
@@ -185,7 +188,7 @@ struct JournalReader {
     origin.format = block.format
     return End(
       origin: origin, arrival: dates.arrival ?? Timestamp(milliseconds: block.atMilliseconds),
-      objections: Array(skipped.objections.values), audit: skipped.audit)
+      decisions: skipped.decisions, audit: skipped.audit)
   }
 
   private func reportDeletion(of block: BlockDates) {
@@ -273,30 +276,13 @@ private struct SkippedBlocks {
   /// The highest format among the blocks that arrived after the time limit.
   var laterFormat: UInt32 = 0
   var firstDeleted: (previous: [UInt8], dates: BlockDates)?
-  /// The latest objection of each patient, by row id and site.
-  var objections: [[UInt8]: Fact] = [:]
+  var decisions = LaterDecisions()
   var audit: [AuditPiece] = []
 
   /// Keeps the new pieces of the audit. A checkpoint's parts only repeat pieces.
   mutating func addAudit(in block: JournalBlock) {
     for fact in block.facts where block.kind == .change {
       if case .audit(let read) = fact.value { audit += read.pieces }
-    }
-  }
-
-  /// Keeps the latest objection of each patient that the site has sealed.
-  mutating func addObjections(in block: JournalBlock, keys: KeyRing) {
-    for fact in block.facts {
-      guard let key = fact.key, case .row(let stated) = fact.value, let row = stated.row,
-        row.kind == .consent,
-        key
-          == FactKey(
-            kind: .row, scope: key.scope, rowKind: .consent, id: row.id, number: UInt64(row.version)
-          ),
-        row.facts?.withheld == true, (try? RowCipher(site: key.scope, keys: keys).open(row)) != nil
-      else { continue }
-      let name = row.id + key.scope.utf8
-      if key.number > objections[name]?.key?.number ?? 0 { objections[name] = fact }
     }
   }
 }

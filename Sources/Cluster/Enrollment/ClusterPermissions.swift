@@ -39,7 +39,7 @@ extension PermissionTable {
       TrustMethods.signDecision.name: [.officer],
       TrustMethods.takeEmergencyAccess.name: [.officer],
       TrustMethods.orderErasure.name: [.officer],
-      TrustMethods.listErasures.name: [.officer, .auditor],
+      TrustMethods.listErasures.name: [.officer, .auditor, .master],
 
       ImageOwnerMethods.store.name: [.uploader, .gateway, .web],
       ImageOwnerMethods.history.name: [.uploader, .web],

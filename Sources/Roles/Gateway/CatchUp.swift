@@ -44,7 +44,9 @@ struct CatchUp {
     }
     var lanes = Self.seriesAtOnce
     var waiting: [Series] = []
-    for (study, match) in day.studies.sorted(by: { $0.key < $1.key }) {
+    let barred = try await reportBarredStudies(of: day, report)
+    for (study, match) in day.studies.sorted(by: { $0.key < $1.key }) where !barred.contains(study)
+    {
       try await waitForSpool()
       try await context.call(pacs, proposing: Self.syntaxes) { peer in
         let keys = DataSet([

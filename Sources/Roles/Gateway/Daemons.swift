@@ -15,6 +15,8 @@ protocol Daemons: Sendable {
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
   /// Returns whether a person has removed the study, or this series of it, as a whole.
   func isRemoved(study: String, series: String?) async throws -> Bool
+  /// Returns the owner's answers for those of up to 1000 studies that an erasure keeps out.
+  func barred(among studies: [ListedStudy]) async throws -> [StoreReply]
   /// Returns how far the buckets lag. All that was stored longer ago survives the loss of the
   /// server that runs the slaves.
   func bucketLag() async throws -> Duration

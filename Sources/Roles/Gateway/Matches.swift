@@ -1,10 +1,13 @@
 import Dicom
 import DicomNetwork
+import Messages
 
 /// The answer to one C-FIND.
 struct Matches {
   /// The matches, by their UIDs.
   private(set) var found: [String: DataSet] = [:]
+  /// The date and the patient of each match, if the matches are studies.
+  private(set) var listed: [String: ListedStudy] = [:]
   private(set) var count = 0
   /// The number of matches without a usable UID.
   private(set) var unusable = 0
@@ -33,6 +36,7 @@ struct Matches {
         var short = DataSet()
         for tag in Self.kept { short.set(tag, String(match.string(tag)?.prefix(64) ?? "")) }
         found[uid] = short
+        if tag == .studyUID { listed[uid] = ListedStudy(match, uid: uid) }
       }
     } catch AssociationError.status(let status) { failure = status }
   }
@@ -54,6 +58,7 @@ struct Matches {
 struct StudiesOfDay {
   let date: String
   private(set) var studies: [String: DataSet] = [:]
+  private(set) var listed: [String: ListedStudy] = [:]
   /// The length at which the PACS has cut a list.
   private(set) var limit: Int?
   /// Whether the PACS may have more studies than were found.
@@ -83,7 +88,8 @@ struct StudiesOfDay {
           .dropFirst())
     }
     let time = seconds == Self.wholeDay ? "" : "\(range[0])-\(range[1]).999999"
-    let keys = DataSet([.level: "STUDY", .studyDate: date, .studyTime: time, .relatedSeries: ""])
+    var keys = DataSet([.level: "STUDY", .studyDate: date, .studyTime: time, .relatedSeries: ""])
+    for tag in ListedStudy.keys { keys.set(tag, "") }
     let list = try await Matches(of: .studyUID, keys, over: peer)
     queries += 1
     if list.unusable > 0 { isCut = true }
@@ -96,6 +102,7 @@ struct StudiesOfDay {
     if list.failure != nil, list.count > 0 { limit = list.count }
     if isNews, seconds != Self.wholeDay, !studies.isEmpty, limit == nil { limit = longest }
     studies.merge(list.found) { $1 }
+    listed.merge(list.listed) { $1 }
     longest = max(longest, list.count)
     guard list.failure != nil || list.count == longest else { return }
     let times = list.found.values.compactMap(Self.second).sorted()

@@ -213,9 +213,10 @@ public final class ImageOwner: Sendable {
     }
     if request.onlySubjects {
       return try await admitted(context) {
-        let resolver = try TargetResolver(Draft(at: self, context))
+        let draft = try Draft(at: self, context)
+        let ids = try await TargetResolver(draft).erasedIDs(of: request.target ?? SubjectTarget())
         return ListEntriesReply(
-          subjectIDs: try await resolver.erasedIDs(of: request.target ?? SubjectTarget()))
+          subjectIDs: ids, erasedPatients: try await ErasedPatients(draft: draft).describe(ids))
       }
     }
     if let label = request.longReport {

@@ -65,6 +65,7 @@ private struct OwnerServices: NodeService {
 
   func purge(through logIndex: UInt64) async throws -> [String] {
     owner.erasures.signal()
+    try await ErasureTraces(owner: owner).remove()
     return []
   }
 

@@ -23,7 +23,7 @@ extension RowCommit {
   /// The lowest cluster level at which masters understand all of this commit.
   package var level: UInt32 {
     let kinds = rows.map(\.kind) + conditions.map(\.kind)
-    return kinds.contains(.typed) || !tokenCounts.isEmpty
+    return kinds.contains(.typed) || !tokenCounts.isEmpty || !erasedNames.isEmpty
       ? ClusterLevel.ofTypedRows : ClusterLevel.first
   }
 }

@@ -15,7 +15,7 @@ struct StateSchema {
   ///
   /// A step changes no fact, and adds no column: older programs insert without naming columns. They
   /// also ignore a new table, so only commands of a higher level may depend on its content.
-  static let additions: [String] = [AuditTable.schema, TypedRowIndex.schema]
+  static let additions: [String] = [AuditTable.schema, TypedRowIndex.schema, ErasedNames.schema]
 
   init(_ database: Database) { self.database = database }
 
@@ -198,7 +198,8 @@ struct StateSchema {
       number INTEGER NOT NULL, object_id BLOB NOT NULL, file_id BLOB NOT NULL,
       PRIMARY KEY (number, object_id, file_id)
     ) WITHOUT ROWID;
-    -- The orders whose records are all erased, as ErasureOrder.
+    -- The orders whose records are all erased, as ErasureOrder. One that was refused or undone
+    -- has only its number and site.
     CREATE TABLE orders (number INTEGER PRIMARY KEY, body BLOB NOT NULL);
     -- The blocks of the journal that are in use, and the block that has each fact, by its FactKey.
     CREATE TABLE blocks (

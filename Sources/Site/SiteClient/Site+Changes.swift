@@ -65,13 +65,12 @@ extension Site {
     return await patients.explained(outcomes)
   }
 
-  /// Returns the ids that an erasure of the target must name. Throws `SeveralPatients` if they may
-  /// cover several people.
-  package func subjectsToErase(for target: SubjectTarget) async throws -> [Subject] {
+  /// Returns the ids that an erasure of the target must name, and what its patients stand for.
+  /// Throws `SeveralPatients` if they may cover several people.
+  package func subjectsToErase(for target: SubjectTarget) async throws -> ListEntriesReply {
     let request = ListEntriesRequest(target: target, onlySubjects: true)
     do {
-      return try await call(ImageOwnerMethods.listEntries, request, seconds: 600).subjectIDs
-        .compactMap { Subject($0) }
+      return try await call(ImageOwnerMethods.listEntries, request, seconds: 600)
     } catch let error as RPCError { throw await patients.explained(error, of: target) }
   }
 

@@ -183,6 +183,12 @@ extension Site {
     return try await call(ImageOwnerMethods.checkInstances, request, seconds: 60).removed
   }
 
+  /// Returns the owner's answers for those of up to 1000 studies that an erasure keeps out.
+  package func barred(among studies: [ListedStudy]) async throws -> [StoreReply] {
+    let request = CheckInstancesRequest(studies: studies)
+    return try await call(ImageOwnerMethods.checkInstances, request, seconds: 60).barredStudies
+  }
+
   /// Returns how far the buckets lag. All that was stored longer ago survives the loss of the
   /// server that runs the slaves.
   package func bucketLag() async throws -> Duration {

@@ -74,7 +74,8 @@ import Testing
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
     officer: RevokeMember SignDecision TakeEmergencyAccess OrderErasure
     mcs mu admin operator officer auditor: Progress
-    officer auditor: ListMembers ListDecisions ListErasures
+    officer auditor: ListMembers ListDecisions
+    mcs officer auditor: ListErasures
     auditor: SearchAudit CopyAudit ReadAudit
     kce mo mcs witness scs mu gateway web coordinator participant: RelayAudit
     """

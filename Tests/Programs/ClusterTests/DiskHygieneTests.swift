@@ -67,7 +67,11 @@ import Testing
       #expect(try await cluster.identical(kept) == 3)
       // The journal is sealed, so only its reader can show that it has forgotten the files.
       let past = try await cluster.readArchive(
-        "restore", ["--files", cluster.directory.path("past"), "--before", "\(before)"])
+        "restore",
+        [
+          "--files", cluster.directory.path("past"), "--before", "\(before)", "--undo-erasure",
+          "all",
+        ])
       #expect(past.status != 0 && !past.problems.contains { $0["series_id"] != nil }, past.comment)
       let present = try await cluster.readArchive("check")
       #expect(present.status == 0 && present.summary["files"]?.number == 3, present.comment)

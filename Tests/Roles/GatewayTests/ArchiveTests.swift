@@ -53,6 +53,26 @@ import Testing
     }
   }
 
+  @Test func catchUpFetchesNoStudyThatAnErasureKeepsOut() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { state in
+        let doubt = ItemFailure(RPCError(.erasureInDoubt, "officers decide"))
+        state.barred = ["P1": StoreReply(dropped: "erased"), "P2": StoreReply(failure: doubt)]
+        for number in 1...3 {
+          var object = slice(number)
+          object.set(.studyUID, "1.\(number)")
+          object.set(.patientID, "P\(number)")
+          state.archived["3.\(number)"] = object
+        }
+      }
+      let parts = try await hospital.catchUp()
+      #expect(
+        parts.map { [$0.missing, $0.fetched, $0.erased] } == [[0, 0, 1], [1, 0, 0], [1, 1, 0]])
+      #expect(parts.map(\.problem) == ["", "officers decide", ""])
+      #expect(hospital.gateway.status.receivedObjects == 1)
+    }
+  }
+
   @Test func catchUpCountsErasedInstancesAndDoesNotFetchThem() async throws {
     try await Hospital.run { hospital in
       hospital.change { state in

@@ -20,6 +20,8 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     var removed: Set<String> = []
     /// The instances of which the owner drops the next copies as replaced versions.
     var corrected: Set<String> = []
+    /// The owner's answers for the studies of these Patient IDs.
+    var barred: [String: StoreReply] = [:]
     var damaged: Set<String> = []
     var siteError: RPCError?
     var stored: [String: [UInt8]] = [:]
@@ -208,6 +210,14 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
   let bucketLags = Locked<[Duration]>([])
 
   func bucketLag() -> Duration { bucketLags.withLock { $0.popLast() } ?? .zero }
+
+  func barred(among studies: [ListedStudy]) -> [StoreReply] {
+    zip(UInt32(0)..., studies).compactMap { index, study in
+      var answer = state.barred[study.patient?.id ?? ""]
+      answer?.index = index
+      return answer
+    }
+  }
 
   func similar(to file: SpoolFile, purpose: String) throws -> [UInt8] {
     let query = try file.header().dataSet

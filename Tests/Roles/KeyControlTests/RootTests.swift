@@ -71,7 +71,7 @@ import Testing
     #expect(contents.secrets == rules.contents.secrets)
     #expect(contents.state.members.filter(\.isActive).map(\.name) == ["mo-1", "mcs-1"])
     #expect(contents.state.grants == [] && contents.state.erasures == [])
-    #expect(store.undoneErasures == [7])
+    #expect(store.laterNumbers == [7])
     #expect(contents.state.rootSerial > rules.contents.state.rootSerial)
     // The member may have renewed its certificate after the root.
     try contents.revoke("mo-1", by: "test", at: rules.now)

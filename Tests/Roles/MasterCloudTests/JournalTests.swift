@@ -43,7 +43,7 @@ import Testing
   private static func contents(of database: Database) throws -> [String] {
     let tables = """
       objects records pictures features files removals rows names rejections placements garbage \
-      roster slaves codings tombstones erasures orders facts
+      roster slaves codings tombstones erased_names erasures orders facts
       """.split(separator: " ").map { (String($0), "1") }
     let counts = [
       ("sites", "files > 0 OR bytes > 0 OR maximum > 0 OR maximum_files > 0"),
@@ -303,7 +303,7 @@ import Testing
     harness = try await MasterHarness(slaves: 3, background: false)
     let master = harness.master
     keeper = JournalKeeper(
-      sender: master.journal.sender, log: master.log, leadership: master.leadership, trail: trail)
+      master.journal.completion, leadership: master.leadership, trail: trail)
     _ = try await harness.store(object)
     try await keeper.compare()
   }

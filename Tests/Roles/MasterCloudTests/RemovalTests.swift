@@ -179,7 +179,7 @@ import Testing
     let order = ErasureOrder(
       number: 5, site: "main", subjectIDs: [object.series, foreign.fileID, object.series])
     let expected = ErasureOutcome(
-      number: 5, erasedFiles: 1, unknownIDs: [foreign.fileID], undoDays: 14)
+      number: 5, erasedFiles: 1, unknownIDs: [foreign.fileID], undoDays: 14, keepsTombstones: true)
     #expect(try await carryOut(order) == expected)
     #expect(try await harness.master.state.object(object.objectID) == nil)
     #expect(try await harness.shadowsOnSlaves() == 3)
@@ -187,7 +187,9 @@ import Testing
     copy.record.files[0].instanceToken = []
     let refusal = await rpcError { try await harness.store(copy) }
     #expect(refusal?.reason == .instanceErased)
-    let later = object.sibling(4)
+    #expect(
+      await rpcError { try await harness.store(object.sibling(5)) }?.reason == .instanceErased)
+    let later = SampleObject(4)
     _ = try await harness.store(later)
     #expect(try await carryOut(order) == expected)
     #expect(try await harness.returns(later))

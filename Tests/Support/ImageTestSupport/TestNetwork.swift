@@ -20,6 +20,7 @@ public final class TestNetwork: Sendable {
   private let teardown: Teardown
   private let servers = Locked<[Server]>([])
   private let readers = BorrowedReaders()
+  private let lastOrder = Locked<UInt64>(0)
   private let published = Locked<KeyRing?>(nil)
   public let logger = TestNetwork.quietLogger
   /// The log of the owner or user under test.
@@ -111,10 +112,26 @@ public final class TestNetwork: Sendable {
 
   /// Lets the master carry out an order for subjects of the site "main".
   public func erase(_ ids: [[UInt8]]) async throws {
+    try await carryOut(ErasureOrder(subjectIDs: ids))
+  }
+
+  /// Gives an order for the site "main" the next number, and lets the master carry out one stage.
+  @discardableResult
+  public func carryOut(_ request: ErasureOrder, stage: ErasureStage = .hiding) async throws
+    -> ErasureOutcome
+  {
     let cluster = try await backend.started()
-    let erasure = Erasure(
-      order: ErasureOrder(number: .random(in: 1...1 << 60), site: "main", subjectIDs: ids))
+    var order = request
+    order.site = "main"
+    if order.number == 0 {
+      order.number = lastOrder.withLock {
+        $0 += 1
+        return $0
+      }
+    }
+    let erasure = Erasure(order: order, stage: stage)
     await cluster.advance { await cluster.master.leaderReport(erasure: erasure)?.erasure != nil }
+    return await cluster.master.leaderReport(erasure: erasure)?.erasure ?? ErasureOutcome()
   }
 
   /// The records under each closed key, according to the master.

@@ -336,12 +336,13 @@ def test_erased_bytes_can_be_restored_on_day_13_and_are_gone_on_day_15(lab, kind
     pass_days(cluster, 13)
     # Slaves look at their trash every 30 s.
     wait_for("an erasure that still waits", is_waiting, lasting=35, pause=5)
-    assert (restore()["files"], restore("--before", before)["files"]) == (1, 2)
+    assert restore()["files"] == restore("--before", before)["files"] == 1
+    assert restore("--before", before, "--undo-erasure", "all")["files"] == 2
     pass_days(cluster, 2)
     finish_erasures(cluster)
     assert_all(lab, cluster, stored)
     cluster.dev("down")
-    earlier = restore("--before", before)
+    earlier = restore("--before", before, "--undo-erasure", "all")
     assert earlier.get("files", 0) + earlier.get("lost_files", 0) < 2, "the journal has the file"
     assert_erased(server, pieces)
     for path in filter(Path.is_file, cluster.folder.rglob("*")):

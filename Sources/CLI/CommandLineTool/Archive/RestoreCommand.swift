@@ -24,6 +24,10 @@ struct RestoreCommand: ToolCommand {
       --kce and --master need only each slave's folder 'journal'. Stop all voters before you \
       copy these folders for --master. The runbook restore has all steps.
 
+      Later erasures and objections stay in force, if the slaves, the replaced key store or state, \
+      or a receipt know of them. A remark lists each such erasure; in JSON it has number and state \
+      (kept, undone).
+
       \(ArchiveOptions.help)
 
       EXAMPLE
@@ -48,7 +52,7 @@ struct RestoreCommand: ToolCommand {
   var master: String?
   @Option(
     help: ArgumentHelp(
-      "Return to before this time in UTC, within the slaves' undo_days. Later objections stay.",
+      "Return to before this time in UTC, within the slaves' undo_days.",
       valueName: "time"))
   var before: String?
   @Option(
@@ -56,6 +60,7 @@ struct RestoreCommand: ToolCommand {
       "After the theft of the KCE: make a new authority, new keys and this new sheet.",
       valueName: "file"))
   var rekey: String?
+  @OptionGroup var erasures: LaterErasureOptions
   @Flag(help: "Start the whole restored cluster on this machine.") var install = false
   @OptionGroup var machine: MachineOptions
   @Flag(help: "Replace an existing key store, state or export. With --install, accept losses.")
@@ -107,9 +112,8 @@ struct RestoreCommand: ToolCommand {
         server.archive.map(SlaveSource.init(store:)), key: options.recoveryKey(output),
         before: try time,
         workFolder: "\(directory)/\(Self.workName)", findings: findings)
+      var results = try await readFiles(archive, keeping: erasures.sources)
       var keyStore = archive.keyStore
-      reportLaterChanges(keyStore, findings)
-      var results = try await readFiles(archive)
       guard !archive.hasUnreadSources() && findings.problems == 0 || force else {
         return try archive.finish(
           saying: results + ["nothing was installed; name more stores, or accept this with --force"]
@@ -159,10 +163,18 @@ struct RestoreCommand: ToolCommand {
         .configuration,
         "the archive belongs to cluster '\(keyStore.cluster)', the master to '\(voter.cluster)'")
     }
-    reportLaterChanges(keyStore, findings)
 
+    var others = erasures.sources
+    others.keyControl = keyControl
+    others.state = voter.map { $0.directory + "/state.sqlite" }
     var results: [String] = []
-    if files != nil || voter != nil { results += try await readFiles(archive) }
+    if files != nil || voter != nil {
+      results += try await readFiles(archive, keeping: others)
+    } else {
+      try archive.keepErasures(of: others)
+    }
+    keyStore = archive.keyStore
+    reportRevivedKeys(keyStore, findings)
     // What seems lost may only be out of reach, and a restored cluster would go on without it.
     if keyControl != nil || voter != nil, archive.hasUnreadSources() {
       return try archive.finish(
@@ -206,15 +218,7 @@ struct RestoreCommand: ToolCommand {
     if let rekey, Runtime.disk.exists(rekey) { throw CommandFailure.taken(rekey) }
   }
 
-  private func reportLaterChanges(_ keyStore: RestoredKeyStore, _ findings: Findings) {
-    if case let count = keyStore.undoneErasures.count, count > 0 {
-      let consequence =
-        kce != nil || master == nil
-        ? "this restore undoes that"
-        : "the key control entity repeats that unless it is restored too"
-      findings.remark(
-        "officers have ordered \(Units.count(count, "erasure")) since then; \(consequence)")
-    }
+  private func reportRevivedKeys(_ keyStore: RestoredKeyStore, _ findings: Findings) {
     if master != nil, kce == nil, !keyStore.revived.isEmpty {
       findings.remark(
         "retired since then: \(keyStore.revived.names); restore the key store to the same time")
@@ -222,8 +226,10 @@ struct RestoreCommand: ToolCommand {
   }
 
   /// Builds the state, writes the plain files, and returns lines about both.
-  private func readFiles(_ archive: Archive) async throws -> [String] {
-    let state = try archive.buildState()
+  private func readFiles(_ archive: Archive, keeping others: ErasureSources) async throws
+    -> [String]
+  {
+    let state = try archive.buildState(keeping: others)
     defer { state.database.close() }
     let counts = try state.counts()
     let line =

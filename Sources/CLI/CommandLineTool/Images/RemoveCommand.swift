@@ -12,8 +12,9 @@ struct RemoveCommand: ClusterCommand {
       Removed files are hidden at once. They can be restored for 14 days (undo_days of the \
       masters) and are erased then; 'sfmedir ls --removed' lists them. Erasing sooner takes \
       several officers and ends with a signed receipt. An officer who is no uploader must give \
-      whole ids. Slaves destroy the last byte after their own undo_days. Erased files cannot be \
-      stored again. If an id may belong to several people, nothing is removed or erased; give the \
+      whole ids. Slaves destroy the last byte after their own undo_days. Erased files and an \
+      erased patient's earlier studies cannot be stored again, until officers lift the erasure. If \
+      an id may belong to several people, nothing is removed or erased; give the \
       ids of one person's studies then.
 
       EXAMPLE
@@ -82,9 +83,7 @@ struct RemoveCommand: ClusterCommand {
         ErasureOrder(
           site: wholeSite ?? "", wholeSite: wholeSite != nil, unknownShadows: unknownShadows)
       ]
-      : try await subjectIDs(in: calls.cluster).map(\.bytes).calls().map {
-        ErasureOrder(subjectIDs: $0)
-      }
+      : try await subjects(in: calls.cluster).orders
     for request in requests where !request.subjectIDs.isEmpty {
       try await PatientSheet(output: output).printErasure(of: request.subjectIDs, in: calls.cluster)
     }
@@ -111,8 +110,8 @@ struct RemoveCommand: ClusterCommand {
 
   /// Resolves the targets to ids. Their order is always the same, so that a repeated command finds
   /// the decision that was signed.
-  private func subjectIDs(in cluster: ClusterConnection) async throws -> [Subject] {
-    var ids: [Subject] = []
+  private func subjects(in cluster: ClusterConnection) async throws -> ErasureOrders {
+    var orders = ErasureOrders()
     var others = targets
     others.words = []
     for word in targets.words {
@@ -120,9 +119,12 @@ struct RemoveCommand: ClusterCommand {
         // Only an owner can tell whether strangers share a patient's id.
         if subject.level == .patient {
           let named = Targets.Named(text: word, target: SubjectTarget(name: .id(id)))
-          _ = try await erasedSubjects(of: named, in: cluster)
+          let found = try await erasedSubjects(of: named, in: cluster)
+          // The id of a merged patient stands for the one who has the studies now.
+          orders.add(found.subjectIDs.compactMap { Subject($0) }, found.erasedPatients)
+          if !found.subjectIDs.isEmpty { continue }
         }
-        ids.append(subject)
+        orders.add([subject])
       } else {
         others.words.append(word)
       }
@@ -132,18 +134,17 @@ struct RemoveCommand: ClusterCommand {
       let owner = try cluster.site(.imageOwner)
       for named in try await others.resolved(by: IDCompletion(owner, at: .imageOwner)) {
         let found = try await erasedSubjects(of: named, in: cluster)
-        if found.isEmpty { throw CommandFailure.unknown(named.text) }
-        ids += found
+        if found.subjectIDs.isEmpty { throw CommandFailure.unknown(named.text) }
+        orders.add(found.subjectIDs.compactMap { Subject($0) }, found.erasedPatients)
       }
     }
-    var seen: Set<Subject> = []
-    return ids.filter { seen.insert($0).inserted }
+    return orders
   }
 
   /// Returns what an erasure of the target must name. If that may be several people, throws a
   /// failure that lists them.
   private func erasedSubjects(of named: Targets.Named, in cluster: ClusterConnection) async throws
-    -> [Subject]
+    -> ListEntriesReply
   {
     let owner = try cluster.site(.imageOwner)
     do {

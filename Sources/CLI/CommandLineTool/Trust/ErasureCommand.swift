@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import ClusterClient
 import Enrollment
+import KeyControl
 import Messages
 import RPC
 import Terminal
@@ -9,10 +10,16 @@ import Terminal
 struct ErasureCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "erasure",
-    abstract: "List the last erasures, or show the signed receipt of one.",
+    abstract: "List the erasures, show the signed receipt of one, or lift it.",
     discussion: """
       'sfmedir rm --erase' orders an erasure. Its first receipt names the day on which the slaves \
-      destroy the last byte. Fetch the completed one after that day.
+      destroy the last byte. Fetch the completed one after that day, and keep it: a restore \
+      from older copies can take it. The cluster keeps the last 100 receipts, and all orders.
+
+      What was erased cannot be stored again, nor can the earlier studies of an erased patient. \
+      Officers lift a mistaken erasure with --lift; that brings no file back. If a study is \
+      refused as 'ErasureInDoubt', they admit it with --lift --study, or erase its id to have it \
+      dropped.
 
       Anybody can check a saved receipt: openssl pkeyutl -verify -rawin -digest sha256 -certin \
       -inkey FILE.pem -sigfile FILE.sig -in FILE
@@ -20,34 +27,58 @@ struct ErasureCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin erasure
         sfmedir admin erasure 1798171200000 --receipt erased.txt
+        sfmedir admin erasure 1798171200000 --lift
 
       JSON: for each erasure a line {"type":"erasure"} with number, site, whole_site, ids, \
-      signed_by, state (hiding, purging, deleting, waiting, destroying, finished), erased, \
-      unknown_ids, awaited, receipt, due_at_milliseconds.
+      signed_by, state (hiding, purging, deleting, waiting, destroying, finished, void), erased, \
+      unknown_ids, awaited, receipt, due_at_milliseconds, lifts. An order that has the number of \
+      an erasure as lifts has the admitted studies as ids.
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The number of the erasure whose receipt you want.") var number: UInt64?
   @OptionGroup var receipt: ReceiptOptions
+  @Flag(help: "As officers: let all that this erasure keeps out be stored again.") var lift = false
+  @Option(
+    help: ArgumentHelp(
+      "With --lift: admit only this study, in spite of all erasures so far. Repeat it for more.",
+      valueName: "id"))
+  var study: [String] = []
 
   var waitsForEvents: Bool { receipt.waits }
+
+  private var studies: [[UInt8]] {
+    study.compactMap { IDPrefix($0)?.whole }.filter { Subject($0)?.level == .study }
+  }
 
   func validate() throws {
     if receipt.waits, number == nil {
       throw ValidationError("--wait and --receipt require the number of an erasure")
+    }
+    guard !lift || number ?? 0 != 0 && !receipt.waits else {
+      throw ValidationError("--lift requires the number of an erasure, and gives no receipt")
+    }
+    guard lift || study.isEmpty else { throw ValidationError("--study requires --lift") }
+    guard studies.count == study.count else {
+      throw ValidationError("--study takes the whole id of a study, as the refusal names it")
     }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
     guard let number else { return try await listErasures(calls, output) }
-    return try await receipt.show(number, calls, output)
+    guard lift else { return try await receipt.show(number, calls, output) }
+    let order = try await calls.call(
+      TrustMethods.orderErasure, ErasureOrder(lifts: number, admittedStudies: studies),
+      during: "lifting the erasure")
+    return try await receipt.show(order.number, isNew: true, calls, output)
   }
 }
 
 extension Erasure {
   fileprivate var state: String {
+    if isVoid { return "void" }
     let names = ["hiding", "purging", "deleting", "waiting", "destroying", "finished"]
     return names.dropFirst(Int(stage.rawValue)).first ?? "unknown"
   }
@@ -62,13 +93,36 @@ extension Erasure {
     func list(_ texts: [String]) -> JSONValue { JSONValue(texts) }
     return [
       "type": "erasure", "number": JSONValue(order.number), "site": .string(order.site),
-      "whole_site": .bool(order.wholeSite), "ids": list(order.subjectIDs.map(\.hex)),
-      "signed_by": list(decision?.signatures.map(\.officer) ?? []), "state": .string(state),
+      "whole_site": .bool(order.wholeSite),
+      "ids": list((order.subjectIDs + order.admittedStudies).map(\.hex)),
+      "signed_by": list(order.signers.split(separator: ", ").map(String.init)),
+      "state": .string(state),
       "erased": JSONValue(outcome.erasedFiles),
       "unknown_ids": list(outcome.unknownIDs.map(\.hex)), "awaited": list(awaited),
       "receipt": .string(validReceipt?.text ?? ""),
-      "due_at_milliseconds": JSONValue(dueAtMilliseconds),
+      "due_at_milliseconds": JSONValue(dueAtMilliseconds), "lifts": JSONValue(order.lifts),
     ]
+  }
+
+  /// Says what a finished order without a receipt has done. Throws if that is not what the caller
+  /// has waited for.
+  fileprivate func report(wantsReceipt: Bool, isNew: Bool, to output: Output) throws {
+    let order = order ?? ErasureOrder()
+    if isVoid, isNew {
+      throw CommandFailure(
+        .temporary, "nothing was erased, because the patient has just got or lost a study",
+        advice: "repeat the command, and check whom it shows")
+    }
+    let text =
+      isVoid
+      ? "erasure \(order.number) has no effect: it was refused, or a restore has undone it"
+      : order.lifts == 0
+        ? "erasure \(order.number) is finished; its receipt is no longer kept"
+        : "erasure \(order.lifts) is lifted"
+          + (order.liftsWhole ? "" : " for \(SubjectCounts(of: order.admittedStudies).text)")
+          + "; send the files again"
+    guard !wantsReceipt else { throw CommandFailure(.notFound, text, code: "NOT_FOUND") }
+    output.print(text)
   }
 }
 
@@ -112,22 +166,27 @@ struct ReceiptOptions: ParsableArguments, Sendable {
         }
         throw CommandFailure(
           .notFound, "there is no erasure \(number)",
-          advice: "'sfmedir admin erasure' lists the last 100", code: "NOT_FOUND")
+          advice: "'sfmedir admin erasure' lists them", code: "NOT_FOUND")
       }
       erasure = first
       let awaited = first.awaited.isEmpty ? "the receipt" : first.awaited.joined(separator: ", ")
       let isPending = waits ? first.validReceipt == nil : isNew && first.stage == .hiding
-      return isPending ? "\(first.state): waiting for \(awaited)" : nil
+      return isPending && first.stage != .finished ? "\(first.state): waiting for \(awaited)" : nil
     }
     output.emit(erasure.line)
     guard let signed = erasure.validReceipt else {
+      if erasure.stage == .finished {
+        try erasure.report(wantsReceipt: waits, isNew: isNew, to: output)
+        return .success
+      }
       output.print("erasure \(number) is \(erasure.state); \(later)")
       return .success
     }
     guard let authority = Certificate(der: signed.authority),
       authority.publicKey.isValid(signed.signature, for: Array(signed.text.utf8))
     else { throw EnrollmentError.malformedReply("the receipt's signature is wrong") }
-    for line in signed.text.split(separator: "\n", omittingEmptySubsequences: false) {
+    let text = SavedReceipt.readablePart(of: signed.text)
+    for line in text.split(separator: "\n", omittingEmptySubsequences: false) {
       output.print(printable(String(line)))
     }
     output.print(
@@ -157,11 +216,11 @@ extension ErasureCommand {
       output.emit(erasure.line)
       var counts = SubjectCounts(of: order.subjectIDs)
       counts.files = erasure.outcome?.erasedFiles ?? counts.files
-      let files = counts.text
+      let files = order.lifts == 0 ? counts.text : "lifts \(order.lifts)"
       table.add([
         "\(order.number)", Units.time(milliseconds: order.orderedAtMilliseconds), order.site,
         order.unknownShadows ? "unknown shadows" : order.wholeSite ? "the whole site" : files,
-        erasure.decision?.signers ?? "", erasure.state,
+        order.signers, erasure.state,
         erasure.validReceipt == nil
           ? "" : String(Units.time(milliseconds: erasure.dueAtMilliseconds).prefix(10)),
         erasure.awaited.joined(separator: ", "),

@@ -128,6 +128,7 @@ struct Committer: Sendable {
         var commit = sealed
         commit.conditions = conditions
         commit.tokenCounts = tokenCounts
+        if draft.keepsTypedRows { commit.erasedNames = draft.erased.conditions }
         if effects != ChangeEffects() {
           commit.caller = caller
           commit.effects = effects

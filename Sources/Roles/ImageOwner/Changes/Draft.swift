@@ -43,6 +43,7 @@ final class Draft {
   private var countedTokens: Set<[UInt8]> = []
   /// The cluster's level, as the last lookup has stated it.
   private(set) var level = ClusterLevel.first
+  var erased = DraftTombstones()
 
   init(at owner: ImageOwner, _ context: CallContext) throws {
     self.owner = owner
@@ -66,7 +67,7 @@ final class Draft {
       Array($0.subtracting([[]])).parts(of: RowLimits.lookupNames)[...]
     }
     typedNames.formUnion(typed)
-    while !parts.allSatisfy(\.isEmpty) {
+    while !parts.allSatisfy(\.isEmpty) || erased.hasQuestions {
       let part = parts[0].popFirst() ?? []
       var request = LookupRequest(
         names: part, samples: [.samples, .descriptions].contains(depth),
@@ -74,7 +75,9 @@ final class Draft {
         withDescriptions: depth == .descriptions, studyID: study?.bytes ?? [],
         typedNames: parts[1].popFirst() ?? [])
       request.surveyedNames = parts[2].popFirst() ?? []
+      request.tombstoneNames = erased.takeQuestions()
       let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, context)
+      erased.add(replies.flatMap(\.erasedNames), for: request.tombstoneNames)
       let records = replies.flatMap(\.records).filter { $0.site == owner.identity.site }
       let rows = records.flatMap(\.rows) + replies.flatMap { $0.consents + $0.typedRows }
       level = max(ClusterLevel.first, replies.last?.level ?? 0)

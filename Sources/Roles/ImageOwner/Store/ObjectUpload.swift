@@ -74,7 +74,9 @@ struct ObjectUpload {
     _ files: [Arrival], _ draft: Draft, refusal: RPCError?, sealed: inout SealedObject?
   ) async throws -> [StoreReply] {
     var placement = SeriesPlacement(of: files[0], in: draft)
+    let erasures = ErasureRule(for: files[0].file, in: draft)
     try await placement.load(files.map(\.file), expectsNew: expectsNew && sealed == nil)
+    if let barred = try await erasures.refusal() { return files.map { $0.slot.reply(barred) } }
     let rule = try await copyRule(for: files, in: draft)
     var replies: [StoreReply] = []
     var present: [(arrival: Arrival, copy: FileCopy)] = []

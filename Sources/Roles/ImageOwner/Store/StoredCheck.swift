@@ -41,6 +41,10 @@ struct StoredCheck {
     guard request.instanceUids.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) instances")
     }
+    if !request.studies.isEmpty {
+      return CheckInstancesReply(
+        barredStudies: try await ErasureRule.barred(among: request.studies, in: draft))
+    }
     if request.instanceUids.isEmpty, request.studyUid.isEmpty {
       let state = try await owner.ask(MasterCloudMethods.clusterStatus, Empty(), context)
       return CheckInstancesReply(bucketLagMilliseconds: state.bucketLagMilliseconds)
@@ -49,6 +53,7 @@ struct StoredCheck {
     let wholes = wholes(in: request)
     try await draft.load(
       tokens + wholes.map(\.bytes), .descriptions,
+      study: request.studyUid.isEmpty ? nil : draft.naming.studyID(uid: request.studyUid),
       typed: TombstoneLedger.names(of: tokens, in: wholes))
     let ledger = TombstoneLedger(draft)
     try await ledger.load(tokens, in: wholes)
@@ -59,7 +64,9 @@ struct StoredCheck {
         && copies.contains { !known.contains($0.file.fileID) }
     }
     try await ledger.findKeptCopies(of: unexplained, in: wholes)
-    let isRemoved = wholes.contains { ledger.removal(of: $0) != nil }
+    let isRemoved = wholes.contains {
+      ledger.removal(of: $0) != nil || draft.found.match($0.bytes).erased
+    }
     let states = zip(request.instanceUids, tokens).map { uid, token in
       guard let copy = draft.found.copies(token).first(where: draft.isVisible) else {
         let erased = draft.found.match(token).erased

@@ -7,7 +7,7 @@ import RPC
 /// A key store that a restore has read from one root on the slaves, and that it completes from the
 /// other roots (docs/design/archive.md, section 6).
 package struct RestoredKeyStore: Sendable {
-  private(set) var contents: KeyStoreContents
+  var contents: KeyStoreContents
   private let serial: UInt64
   /// How many more keys are taken from later roots. A thief may have made these roots. They must
   /// not fill the store, or a rekey would fail.
@@ -15,16 +15,20 @@ package struct RestoredKeyStore: Sendable {
   private static let maximumRevocations = 20_000
   /// The keys that a restore to an earlier time brings back into use, although they were retired
   /// (destroyed) after that time, as a later root shows.
-  package private(set) var revived: [KnownKey] = []
-  /// The numbers of the orders to erase files that a restore to an earlier time undoes, because
-  /// they were given after that time, as a later root shows.
-  package private(set) var undoneErasures: Set<UInt64> = []
+  package internal(set) var revived: [KnownKey] = []
+  /// The erasures that only other sources know, by their numbers.
+  var laterErasures: [UInt64: Erasure] = [:]
+  /// The certificates of the authorities in later key stores.
+  var laterAuthorities: [[UInt8]] = []
+  /// The keys of the restored root itself.
+  let ownKeys: Set<KeyID>
 
   /// Decrypts a root with the recovery key. Returns nil if the key does not open it.
   package init?(_ root: SealedBlock, key: RecoveryKey) {
     guard let contents = KeyStoreContents(root: root, key: key) else { return nil }
     self.contents = contents
     serial = root.name.sequence
+    ownKeys = Set(contents.state.keys.map(\.id))
   }
 
   package var cluster: String { contents.state.cluster }
@@ -48,7 +52,7 @@ package struct RestoredKeyStore: Sendable {
   /// Pass the roots in the order of their serial numbers.
   ///
   /// This store takes the keys that it lacks, because nodes may hold them. From a later root it
-  /// also takes the revocations and the withdrawals of grants.
+  /// also takes the revocations, the withdrawals of grants and the erasures.
   ///
   /// - Parameter isLater: Whether the other root arrived after the time to which the restore
   ///   returns.
@@ -72,9 +76,7 @@ package struct RestoredKeyStore: Sendable {
       contents.add(
         revocation, by: "restored from a later root", at: Runtime.clock.wallTime())
     }
-    let own = contents.state.erasures.compactMap(\.order?.number)
-    undoneErasures.formUnion(
-      Set(theirs.state.erasures.compactMap(\.order?.number)).subtracting(own))
+    takeErasures(of: theirs)
   }
 
   private mutating func take(_ key: KnownKey, of other: KeyStoreContents, isLater: Bool) {

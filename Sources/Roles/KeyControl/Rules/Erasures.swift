@@ -10,20 +10,20 @@ extension KeyStoreContents {
   private static let maximumOpenErasures = 200
   private static let keptReceipts = 100
 
-  private func ofSite(_ site: String) -> [Erasure] {
-    state.erasures.filter { $0.order?.site == site }
-  }
-
   /// Numbers, signs and stores an erasure order. If it erases a whole site, that site loses its
   /// keys and its owners at once.
   mutating func order(_ request: ErasureOrder, _ decision: Decision, at now: Timestamp) throws
     -> ErasureOrder
   {
-    guard ofSite(request.site).count(where: { $0.stage != .finished }) < Self.maximumOpenErasures
-    else {
+    // Old erasures that a restore repeats have no decision, and must not hold up new ones.
+    let open = state.erasures.count {
+      $0.stage != .finished && $0.decision != nil && $0.order?.site == request.site
+    }
+    guard open < Self.maximumOpenErasures || request.lifts != 0 else {
       throw RPCError(
         .resourceExhausted, "\(Self.maximumOpenErasures) erasures of this site are not finished")
     }
+    if request.lifts != 0 { try checkLifting(by: request) }
     var order = request
     // The time keeps numbers unique even if an older copy of the store is restored.
     order.number = max(now.milliseconds, (state.erasures.last?.order?.number ?? 0) + 1)
@@ -35,24 +35,52 @@ extension KeyStoreContents {
       guard !keys.isEmpty else {
         throw RPCError(.noSuchMember, "the site '\(order.site)' has no keys, and so no files")
       }
-      advance(keys, to: .retired)
-      state.grants.removeAll { CollectionName($0.collection)?.site == order.site }
-      for owner in members(.imageOwner, of: order.site) {
-        try revoke(owner.name, by: decision.signers, at: now)
-      }
+      try eraseSite(of: order, keys: keys, at: now)
     }
     state.erasures.append(Erasure(order: order, decision: decision))
-    // The site with the most receipts loses one, so that no site displaces those of another.
-    let sites = state.erasures.filter { $0.stage == .finished }.compactMap(\.order?.site)
-    if sites.count > Self.keptReceipts,
-      let most = Set(sites).max(by: { ofSite($0).count < ofSite($1).count }),
-      let place = state.erasures.firstIndex(where: {
-        $0.order?.site == most && $0.stage == .finished
-      })
-    {
-      state.erasures.remove(at: place)
-    }
+    dropOldReceipts()
     return order
+  }
+
+  mutating func eraseSite(of order: ErasureOrder, keys: [KnownKey], at now: Timestamp) throws {
+    advance(keys, to: .retired)
+    state.grants.removeAll { CollectionName($0.collection)?.site == order.site }
+    for owner in members(.imageOwner, of: order.site) {
+      try revoke(owner.name, by: order.signers, at: now)
+    }
+  }
+
+  private func checkLifting(by request: ErasureOrder) throws(RPCError) {
+    let found = state.erasures.lasting.first { $0.order?.number == request.lifts }
+    guard let found, found.order?.site == request.site, found.order?.lifts == 0 else {
+      throw RPCError(.notFound, "the site \(request.site) has no erasure \(request.lifts) in force")
+    }
+    guard let outcome = found.outcome, found.stage != .hiding else {
+      throw RPCError(.failedPrecondition, "the masters are still erasing; try again")
+    }
+    guard outcome.keepsTombstones || !request.liftsWhole else {
+      throw RPCError(
+        .failedPrecondition,
+        "this erasure is from before the upgrade, or found nothing; name studies with --study"
+      )
+    }
+  }
+
+  /// Keeps only the orders of old erasures. The site with the most receipts loses one, so that no
+  /// site displaces those of another.
+  private mutating func dropOldReceipts() {
+    let whole = state.erasures.indices.filter {
+      state.erasures[$0].stage == .finished
+        && (state.erasures[$0].receipt != nil || state.erasures[$0].decision != nil)
+    }
+    var sites = Dictionary(grouping: whole) { state.erasures[$0].order?.site ?? "" }
+      .mapValues { $0[...] }
+    for _ in 0..<max(0, whole.count - Self.keptReceipts) {
+      guard let most = sites.max(by: { ($0.value.count, $0.key) < ($1.value.count, $1.key) })?.key,
+        let place = sites[most]?.popFirst()
+      else { return }
+      state.erasures[place] = state.erasures[place].abridged
+    }
   }
 
   /// Asks all nodes for a purge.
@@ -79,13 +107,17 @@ extension KeyStoreContents {
     if let purge = state.purge, purge.logIndex > leader.appliedIndex {
       state.purge?.logIndex = leader.appliedIndex
     }
-    repeatErasures(missingAt: leader)
+    repeatErasures(missingAt: leader, at: now)
     guard let new = leader.erasure,
       let place = state.erasures.firstIndex(where: {
         $0.order?.number == new.number && $0.stage == new.stage && $0.awaitsLeader
       })
     else { return }
     var erasure = state.erasures[place]
+    if new.isRefused {
+      state.erasures[place] = erasure.voided
+      return
+    }
     if erasure.stage == .waiting, erasure.outcome?.generation != new.generation {
       state.erasures[place].stage = .deleting
       return
@@ -97,7 +129,8 @@ extension KeyStoreContents {
         number: new.number, erasedFiles: new.erasedFiles,
         unknownIDs: erasure.order?.subjectIDs.filter(Set(new.unknownIDs).contains) ?? [],
         undoDays: min(new.undoDays, 365),
-        movedStudies: new.movedStudies.prefix(100).filter { StudyID($0) != nil })
+        movedStudies: new.movedStudies.prefix(100).filter { StudyID($0) != nil },
+        keepsTombstones: new.keepsTombstones)
     }
     erasure.allowFor(lockDays: new.lockDays)
     erasure.outcome?.unknownShadows = new.unknownShadows
@@ -106,6 +139,7 @@ extension KeyStoreContents {
       member(named: $0.slave) != nil
     }
     erasure.stage.rawValue += 1
+    if erasure.order?.lifts != 0 { erasure.stage = .finished }
     if erasure.awaitsPurge {
       startPurge(through: leader.appliedIndex, for: erasure.order?.site, at: now)
       erasure.purgeRound = state.purge?.number ?? 0
@@ -114,17 +148,28 @@ extension KeyStoreContents {
     state.erasures[place] = erasure
   }
 
-  /// Restarts the erasures that the leader's state lacks, because masters that were restored to an
-  /// earlier time have the records again. Their unknown shadows belong to the later time, so an
-  /// order for those is not repeated.
-  private mutating func repeatErasures(missingAt leader: LeaderReport) {
+  /// Restarts the erasures that the leader's state lacks, because restored masters have had the
+  /// records again. The leader names its latest orders, and a state lacks only later ones.
+  private mutating func repeatErasures(missingAt leader: LeaderReport, at now: Timestamp) {
     let completed = Set(leader.completedOrders)
     let oldest = completed.count < 1000 ? 0 : completed.min() ?? 0
-    for (place, erasure) in state.erasures.enumerated() {
-      guard let order = erasure.order, !order.unknownShadows, order.number > oldest,
-        !completed.contains(order.number)
-      else { continue }
+    let missing = state.erasures.indices.filter { place in
+      guard let number = state.erasures[place].order?.number else { return false }
+      return number > oldest && !completed.contains(number)
+        && state.erasures[place].stage != .hiding
+    }
+    if missing.isEmpty { return }
+    let lasting = Set(state.erasures.lasting.compactMap(\.order?.number))
+    for place in missing {
+      guard let order = state.erasures[place].order, lasting.contains(order.number) else {
+        continue
+      }
       state.erasures[place].stage = .hiding
+      // Masters accept only the signatures of trusted authorities.
+      guard !hasSigned(order.signedBytes, signature: order.signature, by: trustedAuthorities),
+        let key = try? authority(at: now).key
+      else { continue }
+      state.erasures[place].order?.signature = key.signature(for: order.signedBytes)
     }
   }
 
@@ -152,6 +197,7 @@ extension KeyStoreContents {
       state.erasures[place] = erasure
       signed.append(erasure)
     }
+    if !signed.isEmpty { dropOldReceipts() }
     return signed
   }
 }
@@ -159,6 +205,21 @@ extension KeyStoreContents {
 extension Erasure {
   var awaitsLeader: Bool { [.hiding, .deleting, .waiting].contains(stage) }
   var awaitsPurge: Bool { [.purging, .destroying].contains(stage) }
+
+  /// The erasure with only what a restore or a lifting needs: a few hundred bytes.
+  var abridged: Erasure {
+    let short = outcome.map {
+      ErasureOutcome(
+        erasedFiles: $0.erasedFiles, unknownIDs: $0.unknownIDs, isRefused: $0.isRefused,
+        keepsTombstones: $0.keepsTombstones)
+    }
+    return Erasure(order: order, outcome: short, stage: stage)
+  }
+
+  /// The erasure as one that has no effect.
+  var voided: Erasure {
+    Erasure(order: order, outcome: ErasureOutcome(isRefused: true), stage: .finished)
+  }
 
   /// The days by which the locks of buckets delay the destruction. A slave extends the lock of a
   /// segment until it has destroyed the shadows in it, so the lock's days follow the undo days. One

@@ -58,9 +58,15 @@ struct NodeReports: Sendable {
   /// The erasure that the leader must work on. A new stage comes first. The others take turns, so
   /// that one that waits for a slave does not hold up the rest.
   func nextErasure(_ contents: KeyStoreContents) -> Erasure? {
-    let next = contents.state.erasures.filter(\.awaitsLeader).min {
-      (turn(of: $0) ?? -1, $0.stage.rawValue) < (turn(of: $1) ?? -1, $1.stage.rawValue)
+    // A restore can restart thousands of erasures.
+    let places = Dictionary(outcomes.enumerated().map { ($1.number, $0) }) { $1 }
+    func rank(_ erasure: Erasure) -> (Int, UInt32) {
+      let place = places[erasure.order?.number ?? 0] ?? -1
+      return (
+        place >= 0 && outcomes[place].stage == erasure.stage ? place : -1, erasure.stage.rawValue
+      )
     }
+    let next = contents.state.erasures.filter(\.awaitsLeader).min { rank($0) < rank($1) }
     return next.map { Erasure(order: $0.order, outcome: $0.outcome, stage: $0.stage) }
   }
 

@@ -15,10 +15,10 @@ struct ReceiptText {
   func text(at now: Timestamp) -> String {
     let day = timeText(milliseconds: erasure.dueAtMilliseconds).prefix(10)
     var lines = [
-      "SFMedIR erasure receipt \(order.number)", "",
+      SavedReceipt.title + "\(order.number)", "",
       "Cluster:    \(contents.state.cluster)",
       "Site:       \(order.site)",
-      "Signed by:  \(erasure.decision?.signers ?? "")",
+      "Signed by:  \(order.signers)",
       "Ordered:    \(timeText(milliseconds: order.orderedAtMilliseconds))",
       (isFinished ? "Finished:   " : "Purged:     ") + timeText(now),
     ]
@@ -51,6 +51,7 @@ struct ReceiptText {
     let remarks = purged.flatMap { node in reports.remarks(of: node).map { "\(node) says: \($0)" } }
     add(
       "Not reached:", leftovers + disks(besides: isFinished ? purged : nodes) + remarks.prefix(500))
+    if !order.unknownShadows { add(SavedReceipt.orderHeading, SavedReceipt.lines(of: order)) }
     return lines.joined(separator: "\n") + "\n"
   }
 
@@ -70,9 +71,16 @@ struct ReceiptText {
       "thumbnails in summary pictures that a PACS has received",
       "free blocks of the nodes' file systems",
       "the ids of the files, which stay in audit journals and in the masters' history",
-      "a patient's objection, which keeps the Patient ID",
-      "notes that were deleted from lists earlier, until their undo_days end",
+      "tokens of what was erased, which keep it from being stored again; whoever has the site's"
+        + " id secret can test a guessed UID, Patient ID, name or birth date against them",
     ]
+    items +=
+      outcome.keepsTombstones
+      ? ["a patient's objection, which stays in force under such a token"]
+      : [
+        "a patient's objection, which keeps the Patient ID",
+        "notes that were deleted from lists earlier, until their undo_days end",
+      ]
     items += outcome.movedStudies.map {
       "the present files of study \($0.hex), which has another patient now"
     }

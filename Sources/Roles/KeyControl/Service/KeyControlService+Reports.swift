@@ -19,12 +19,14 @@ extension KeyControlService {
       if contents.state.isStandby, number > contents.state.erasures.last?.order?.number ?? 0 {
         throw RPCError(.standbyBehind, "only a standby answers, and it lacks the erasure \(number)")
       }
+      // Restored masters ask which erasures they lack.
+      let isMaster = call.context.identity.role == .master
       for var erasure in contents.state.erasures
       where [0, erasure.order?.number].contains(number)
         && [Identity.mainSite, erasure.order?.site].contains(call.context.identity.site)
       {
-        erasure.awaited = reports.awaited(for: erasure, contents)
-        try await call.send(erasure)
+        if !isMaster { erasure.awaited = reports.awaited(for: erasure, contents) }
+        try await call.send(isMaster ? erasure.abridged : erasure)
       }
     }
   }
@@ -175,43 +177,13 @@ extension KeyControlService {
   private func orderErasure(_ request: ErasureOrder, _ context: CallContext) async throws
     -> ErasureOrder
   {
-    let ids = Set(request.subjectIDs).sorted { $0.lexicographicallyPrecedes($1) }
-    let kinds = [!ids.isEmpty, request.wholeSite, request.unknownShadows]
-    guard kinds.count(where: { $0 }) == 1,
-      !request.wholeSite || Identity.isName(request.site),
-      ids.count <= KeyStoreContents.maximumErasedIDs, ids.allSatisfy({ Subject($0) != nil })
-    else {
-      throw RPCError(
-        .invalidArgument,
-        "an erasure names a site, unknown shadows,"
-          + " or 1 to \(KeyStoreContents.maximumErasedIDs) patients, studies, series or files"
-      )
-    }
-    // A site that has left may have no officers, so those of other sites can name it.
-    let site =
-      request.wholeSite
-      ? request.site : request.unknownShadows ? Identity.mainSite : context.identity.site
-    let order = ErasureOrder(
-      site: site, subjectIDs: ids, wholeSite: request.wholeSite,
-      unknownShadows: request.unknownShadows
-    )
-    let statement =
-      order.unknownShadows
-      ? "delete all shadows that no object has, also those that a restore has left out"
-      : ids.isEmpty
-        ? "erase the site \(site) with ALL its files and keys, and revoke its owners"
-        : "erase at site \(site), with all copies: "
-          + ids.map(ErasureOrder.text(of:)).joined(separator: ", ")
-    context.audit(files: ids)
-    // If the same order is running, the command was interrupted. It continues to wait for that
-    // order.
-    let running = store.contents.state.erasures.filter { $0.receipt == nil }.compactMap(\.order)
-    if let same = running.first(where: {
-      ($0.site, $0.subjectIDs, $0.wholeSite) == (site, ids, order.wholeSite)
-    }) {
-      return same
-    }
-    return try await decide(Proposal(statement: statement, site: site), context) {
+    let state = store.contents.state
+    let checked = try ErasureRequest(request, of: context.identity, format: state.format)
+    let order = checked.order
+    context.audit(files: order.subjectIDs + order.admittedStudies)
+    if order.lifts != 0 { context.audit(detail: "lifts erasure \(order.lifts)") }
+    if let same = checked.runningOrder(among: state.erasures) { return same }
+    return try await decide(Proposal(statement: checked.statement, site: order.site), context) {
       try $0.order(order, $1, at: $2)
     }
   }

@@ -61,8 +61,14 @@ struct NameLookup: Sendable {
         try await output.add(LookupReply(matches: [match]))
       } while !ids.isEmpty
     }
-    output.reply.level = try await queries.read(context) { try $0.level() }
-    try await call.send(output.reply)
+    try await output.finish(
+      with: queries.read(context) { reader in
+        let erased = try request.tombstoneNames.map(reader.erasedNames(of: site).entry)
+        return LookupReply(
+          level: try reader.level(),
+          erasedNames: erased.filter { max($0.erasure, $0.admission) > 0 }
+        )
+      })
   }
 
   private func addTypedRows(to output: inout Output) async throws {
@@ -101,7 +107,7 @@ struct NameLookup: Sendable {
     let objects = try table.matches(of: name, samples: request.samples)
     var match = NameMatch(
       index: UInt32(place), counts: objects.isEmpty ? nil : try table.counts(of: name))
-    match.erased = try reader.exclusionTable.isErased(name, at: site)
+    match.erased = try reader.exclusionTable.isErased(name, in: StudyID(request.studyID), at: site)
     if let token = InstanceToken(name), let study = StudyID(request.studyID) {
       match.rejected = try reader.exclusionTable.isRejected(token, in: study, at: site)
     }
@@ -181,5 +187,12 @@ private struct Output {
     reply.consents += part.consents
     reply.typedRows += part.typedRows
     reply.surveys += part.surveys
+  }
+
+  mutating func finish(with last: LookupReply) async throws {
+    try await add(last)
+    reply.level = last.level
+    reply.erasedNames = last.erasedNames
+    try await call.send(reply)
   }
 }

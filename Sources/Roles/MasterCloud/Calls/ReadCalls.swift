@@ -32,6 +32,7 @@ struct ReadCalls: Sendable {
       try CallLimits.check(request.names, atMost: RowLimits.lookupNames)
       try CallLimits.check(request.typedNames, atMost: RowLimits.lookupNames)
       try CallLimits.check(request.surveyedNames, atMost: RowLimits.lookupNames)
+      try CallLimits.check(request.tombstoneNames, atMost: RowLimits.lookupNames)
       try await log.readBarrier()
       try await NameLookup(queries: queries, fetches: fetches, request: request, call: call)
         .answer()

@@ -66,6 +66,7 @@ final class BlockReconciler: Sendable {
   private let sender: BlockSender
   private let log: any ReplicatedLog
   private let trail: (any AuditTrail)?
+  private let completion: RestoreCompletion
   let findings = Locked<[String: Finding]>([:])
   /// The keys of each slave's first roots at its last comparison.
   private let firstRoots = Locked<[String: Set<[UInt8]>]>([:])
@@ -81,9 +82,10 @@ final class BlockReconciler: Sendable {
   /// that the other slaves need not wait.
   private static let copyingTime = Duration.seconds(10)
 
-  init(sender: BlockSender, log: any ReplicatedLog, trail: (any AuditTrail)?) {
-    self.sender = sender
-    self.log = log
+  init(_ completion: RestoreCompletion, trail: (any AuditTrail)?) {
+    self.completion = completion
+    sender = completion.sender
+    log = completion.log
     self.trail = trail
   }
 
@@ -112,6 +114,7 @@ final class BlockReconciler: Sendable {
       rootKey = nil
     }
     if isLeading, !found.surplus.isEmpty {
+      try await completion.takeDecisions(from: found.surplus, on: slave)
       // The manifest that drops these blocks must be safe first.
       try await sender.flush()
       try await slave.delete(found.surplus)

@@ -7,6 +7,7 @@ import RPC
 struct JournalKeeper: Sendable {
   let sender: BlockSender
   let rootSender: RootSender
+  let completion: RestoreCompletion
   private let reconciler: BlockReconciler
   private let log: any ReplicatedLog
   private let leadership: LeadershipWatch
@@ -15,15 +16,16 @@ struct JournalKeeper: Sendable {
   private var state: ClusterState { sender.state }
 
   init(
-    sender: BlockSender, log: any ReplicatedLog, leadership: LeadershipWatch,
+    _ completion: RestoreCompletion, leadership: LeadershipWatch,
     trail: (any AuditTrail)?, mastersFollow: @escaping @Sendable () async -> Bool = { true }
   ) {
     self.mastersFollow = mastersFollow
-    self.sender = sender
+    self.completion = completion
+    sender = completion.sender
     rootSender = RootSender(sender)
-    self.log = log
+    log = completion.log
     self.leadership = leadership
-    reconciler = BlockReconciler(sender: sender, log: log, trail: trail)
+    reconciler = BlockReconciler(completion, trail: trail)
   }
 
   /// Starts the journal's workers, which run on every master.

@@ -61,6 +61,7 @@ struct LeaderDuties: Sendable {
   private func start() async {
     startWhileSound("sweep", every: .seconds(5)) { try await sweeper.sweep() }
     startWhileSound("erasure") { try await erasures.carryOut() }
+    journal.completion.start(on: workers) { restores.isSound }
     startWhileSound("expiry") { try await expiry.run() }
     startWhileSound("checkpoint") {
       try await journal.checkpointIfDue(at: workers.clock.wallTime())

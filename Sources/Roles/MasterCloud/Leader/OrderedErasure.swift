@@ -55,7 +55,7 @@ struct OrderedErasure: Sendable {
     if erasure.stage != .deleting { deletions.withLock { $0[order.number] = nil } }
     var outcome = ErasureOutcome(number: order.number)
     if erasure.stage == .hiding {
-      outcome = try await hide(order)
+      outcome = try await hide(order, isRepeated: erasure.outcome != nil)
     } else {
       outcome.awaitedObjects = try await state.read {
         try $0.erasureTable.objects(awaitedBy: order).map(\.bytes)
@@ -72,6 +72,7 @@ struct OrderedErasure: Sendable {
       }
     }
     outcome.stage = erasure.stage
+    outcome.isRefused = try await state.read { try $0.erasureTable.isVoid(order) }
     outcome.generation = try await state.read { try $0.blockTable.position().generation }
     outcome.unknownShadows = slaves.reduce(0) { $0.addingClamped($1.unknownShadows) }
     let days = slaves.map {
@@ -86,15 +87,16 @@ struct OrderedErasure: Sendable {
     work.withLock { if $0.erasure == erasure { $0.outcome = outcome } }
   }
 
-  private func hide(_ order: ErasureOrder) async throws -> ErasureOutcome {
+  private func hide(_ order: ErasureOrder, isRepeated: Bool) async throws -> ErasureOutcome {
     try await log.readBarrier()
     if order.wholeSite {
       // Close the site's keys first, so that no upload in progress commits afterwards.
       try await upkeep.keys.refresh()
       try await upkeep.storeInventory()
     }
-    while try await !state.read({ try $0.erasureTable.isComplete(order) }) {
-      try await log.propose(.eraseFiles(EraseFiles(order: order))).check()
+    let erase = EraseFiles(order, isRepeated: isRepeated, atLevel: try await state.level())
+    while try await !state.read({ try $0.erasureTable.isSettled(order) }) {
+      try await log.propose(.eraseFiles(erase)).check()
     }
     // A restore must keep the erasure, also if an earlier attempt has committed it.
     try await log.flushJournal()

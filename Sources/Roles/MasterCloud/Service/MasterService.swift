@@ -114,8 +114,8 @@ public final class MasterService: Sendable {
       log: consensusLog, restores: restores, state: state, blocks: blocks,
       highestLevel: configuration.highestLevel)
     journal = JournalKeeper(
-      sender: blocks, log: log, leadership: leadership, trail: audit,
-      mastersFollow: voter.mastersFollow)
+      RestoreCompletion(blocks, log: log, keys: keys, keyControl: keyControl, bulletin: bulletin),
+      leadership: leadership, trail: audit, mastersFollow: voter.mastersFollow)
     let validator = Self.makeValidator(configuration, state, keys, bulletin, audit)
     consensus = Self.makeConsensus(
       configuration, voter, state, directory: directory, validator: validator, restores: restores,
@@ -396,21 +396,22 @@ public final class MasterService: Sendable {
   public func register(on router: inout Router) {
     let queries = StateQueries(
       state: state, keys: keys, gate: queries, readFeatures: journal.sender.features.read)
+    let served = CompleteLog(log: log, completion: journal.completion)
     UploadCalls(
-      undoDays: configuration.undoDays, log: log, queries: queries, survey: survey,
+      undoDays: configuration.undoDays, log: served, queries: queries, survey: survey,
       progress: repair.progress, uploads: uploads, uploadsInMemory: uploadsInMemory,
       foreground: foreground,
       mergeLimit: MergeLimit(state: state, slaves: slaves, bulletin: bulletin)
     ).register(on: &router)
-    ReadCalls(log: log, queries: queries, fetches: fetches, foreground: foreground).register(
+    ReadCalls(log: served, queries: queries, fetches: fetches, foreground: foreground).register(
       on: &router)
     FetchCalls(
-      log: log, queries: queries, fetches: fetches, fetchesInMemory: fetchesInMemory,
+      log: served, queries: queries, fetches: fetches, fetchesInMemory: fetchesInMemory,
       foreground: foreground
     ).register(on: &router)
-    RowCalls(expiry: expiry, log: log, queries: queries).register(on: &router)
+    RowCalls(expiry: expiry, log: served, queries: queries).register(on: &router)
     AuditCalls(log: log, state: state, reader: journal.sender.audit).register(on: &router)
-    CodeCalls(log: log, queries: queries).register(on: &router)
+    CodeCalls(log: served, queries: queries).register(on: &router)
     OperatorCalls(
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,
       journal: journal, keys: keys, survey: survey, toleranceSurvey: toleranceSurvey,

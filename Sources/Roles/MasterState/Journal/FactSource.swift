@@ -34,6 +34,7 @@ struct FactSource: StateTable {
     Watch(kind: .pictures, table: "pictures", key: byNumber),
     Watch(kind: .pictures, table: "objects", events: ["DELETE"], key: ofObject),
     Watch(kind: .tombstone, table: "tombstones", key: "@.site, 0, @.name, 0"),
+    Watch(kind: .tombstone, table: "erased_names", key: "@.site, 0, @.name, @.number"),
     Watch(kind: .order, table: "orders", key: "'', 0, x'', @.number"),
     Watch(kind: .erased, table: "erasures", key: "'', 0, @.object_id, @.number"),
     Watch(kind: .garbage, table: "garbage", key: "@.slave, 0, @.name, 0"),
@@ -112,6 +113,9 @@ struct FactSource: StateTable {
     case .features:
       guard let id = ObjectID(key.id) else { break }
       fact.value = try featureTable.takeNew(of: id).map { .features($0) }
+    case .tombstone where key.number != 0:
+      fact.value = try erasedNames(of: key.scope).fact(of: key.id, by: key.number)
+        .map { .tombstone($0) }
     case .tombstone:
       fact.value = try database.first(
         "SELECT is_instance FROM tombstones WHERE site = ? AND name = ?", named

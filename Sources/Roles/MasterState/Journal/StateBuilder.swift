@@ -105,11 +105,13 @@ package struct StateBuilder: StateTable {
   ///   - origin: Says where the restored journal ends, and so where the masters continue it.
   ///   - later: Rows from after the restored time that the state must keep: those in which patients
   ///     withhold their consent.
+  ///   - erasures: The erasures that the state must have, in order. Those that it lacks are carried
+  ///     out, or only noted if they are void.
   ///   - audit: Pieces of the audit from after the restored time, which the state keeps too.
   ///   - keys: The cluster's keys. They give the version of the key that seals new blocks.
   package func finish(
-    _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], audit: [AuditPiece] = [],
-    keys: KeyRing
+    _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], erasures: [Erasure] = [],
+    audit: [AuditPiece] = [], keys: KeyRing
   ) throws {
     guard try appliedIndex() == 0 else { return }
     try indexFiles()
@@ -133,6 +135,7 @@ package struct StateBuilder: StateTable {
       try objectTable.refresh(Set(nameTable(of: key.scope).objects(below: key.id).map(\.objectID)))
     }
     try blockTable.recordChanges(of: command)
+    try erasureTable.beginRestore(with: erasures, as: command)
     try auditTable.append(audit, of: command)
 
     // No reader has this history, so all start again.
@@ -210,6 +213,8 @@ package struct StateBuilder: StateTable {
       try featureTable.insert(features, at: fact.position, of: entry)
       try objectTable.refresh([entry.id])
     case (.audit, .audit(let pieces)): return try auditTable.insert(pieces, as: key)
+    case (.tombstone, .tombstone(let tombstone)) where key.number != 0:
+      try erasedNames(of: key.scope).insert(tombstone, of: key.id, by: key.number)
     case (.tombstone, .tombstone(let tombstone)):
       try database.query(
         "INSERT OR IGNORE INTO tombstones (site, name, is_instance) VALUES (?, ?, ?)",

@@ -43,6 +43,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     self.time = time
     try checkVersions()
     try checkTokenCounts()
+    try checkErasures()
     let keys = Set(written.values.flatMap { $0.keys(at: site) })
     try keyTable.requireOpen(keys.union(record?.pictures.indexKeys ?? []))
     for row in writtenInOrder {
@@ -117,6 +118,20 @@ struct CheckedCommit: StateTable, CheckedUpload {
       guard found.count(where: { !own.contains($0) }) == expected.rows else {
         throw RPCError(.rowChanged, "the rows with the token \(expected.token.hex) have changed")
       }
+    }
+  }
+
+  /// Throws if an erasure has come between, or if a study or a series would enter or leave a
+  /// subject while that is being erased.
+  private func checkErasures() throws {
+    let erased = erasedNames(of: site)
+    try erased.require(commit.erasedNames)
+    for row in written.values where row.kind == .study || row.kind == .series {
+      let former = row.version > 1 ? try rows.facts(row.kind, row.id).parent : []
+      guard former != row.stated.parent,
+        try [row.id, former, row.stated.parent].contains(where: erased.isBeingErased)
+      else { continue }
+      throw RPCError(.rowChanged, "officers are erasing this patient or study")
     }
   }
 
@@ -197,11 +212,15 @@ struct CheckedCommit: StateTable, CheckedUpload {
     guard let record, let series, let row = try future(.series, series.bytes),
       let study = StudyID(row.stated.parent)
     else { return }
+    for id in [study.bytes, series.bytes] where try exclusionTable.isErased(id, in: study, at: site)
+    {
+      throw RPCError(.instanceErased, "officers have erased this study or series")
+    }
     for token in record.files.compactMap({ InstanceToken($0.instanceToken) }) {
       if try exclusionTable.isRejected(token, in: study, at: site) {
         throw RPCError(.instanceRejected, "a rejection note names this instance")
       }
-      if !overridesErasure, try exclusionTable.isErased(token.bytes, at: site) {
+      if !overridesErasure, try exclusionTable.isErased(token.bytes, in: study, at: site) {
         throw RPCError(.instanceErased, "officers have erased this instance")
       }
     }

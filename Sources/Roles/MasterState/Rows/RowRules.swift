@@ -34,6 +34,7 @@ package enum RowRules {
       commit.tokenCounts.count <= RowLimits.lookupNames
         && commit.tokenCounts.allSatisfy { $0.token.count == ObjectLimits.tokenBytes },
       "at most \(RowLimits.lookupNames) tokens of 16 bytes to count")
+    try require(commit.erasedNames.count <= RowLimits.lookupNames, "fewer erased names")
     for row in commit.rows {
       try require(hasValidIDs(row), "ids of the right kinds in '\(row.name)'")
       try require(hasValidFacts(row), "facts that suit '\(row.name)'")

@@ -12,17 +12,29 @@ import SQLite
 package struct ErasureTable: StateTable {
   package let database: Database
 
-  private static func value(_ order: ErasureOrder) -> DatabaseValue {
-    .integer(Int64(bitPattern: order.number))
+  private static let restoreKey = "awaits_decisions"
+
+  private static func value(_ order: ErasureOrder) -> DatabaseValue { .order(order.number) }
+
+  /// The key in the table `meta` of an order that a restore has repeated. The key control entity
+  /// must then lead it through its stages again, because the erased bytes are back.
+  private static let repeatedPrefix = "repeated order "
+  private static func repeatedKey(_ order: ErasureOrder) -> String {
+    repeatedPrefix + "\(Int64(bitPattern: order.number))"
   }
 
   func apply(_ erase: EraseFiles) throws -> Applied {
     if let order = erase.order {
-      let scope = ErasureScope(database: database, order: order)
-      if try !isComplete(order) { return try advance(scope) }
-      if erase.forgetsLists { try scope.forgetLists() }
+      let scope = try ErasureScope(erase, of: order, in: database)
+      if try !isComplete(order) { return try order.lifts == 0 ? advance(scope) : lift(by: order) }
+      try database.query("DELETE FROM meta WHERE key = ?", [.text(Self.repeatedKey(order))])
+      if erase.forgetsLists {
+        try scope.forgetLists()
+        try scope.forgetConsents()
+      }
       return Applied(outcome: LogOutcome())
     }
+    if erase.endsRestore { try database.setMeta(Self.restoreKey, 0) }
     let ids = Set(erase.fileIDs.compactMap { FileID($0) }).sorted()
     let until = RunningTime(milliseconds: erase.removedUntilMilliseconds)
     let copies = try ids.flatMap(fileTable.copies(of:)).filter {
@@ -40,22 +52,22 @@ package struct ErasureTable: StateTable {
   private func advance(_ scope: ErasureScope) throws -> Applied {
     let order = scope.order
     let isFirst = try !database.hasRow("erasures WHERE number = ?", [Self.value(order)])
-    for id in order.subjectIDs where try isFirst && scope.exists(id) {
-      for found in try [id] + scope.movedStudies(of: id).map(\.id) {
-        try note(found, in: id, by: order)
-      }
+    if isFirst, !scope.isRepeated, try scope.hasChangedPatient() {
+      try noteVoid(order)
+      return Applied(outcome: LogOutcome())
     }
-    let copies = try scope.nextCopies()
+    var copies = isFirst ? try begin(scope) : []
+    copies += try scope.nextCopies()
     let ids = Set(copies.map(\.file.fileID)).inOrder
     let isLoss = try isLargePart(adding: ids.count) || isFirst && order.wholeSite
     for copy in copies { try note(copy.file.fileID, in: copy.objectID.bytes, by: order) }
     let changed = try forget(copies, isOrdered: true)
     try objectTable.refresh(changed)
-    for copy in copies { try exclusionTable.keepTombstones(of: copy.file, at: copy.site) }
+    for copy in copies { try exclusionTable.keepTombstones(of: copy.file, by: scope) }
     if try scope.nextCopies().isEmpty {
       try scope.dropRows()
-      try database.query(
-        "INSERT INTO orders VALUES (?, ?)", [Self.value(order), .blob(order.encoded())])
+      try complete(order)
+      if try awaitsDecisions() { try database.setMeta(Self.repeatedKey(order), 1) }
     }
     let extent =
       order.wholeSite
@@ -66,6 +78,84 @@ package struct ErasureTable: StateTable {
       isAlarm: isFirst || isLoss, isLoss: isLoss)
     return Applied(outcome: LogOutcome(), changed: changed, erased: event)
   }
+
+  /// Notes what the order has found, and bars it. Returns copies that later steps would not find.
+  private func begin(_ scope: ErasureScope) throws -> [FileTable.Copy] {
+    let order = scope.order
+    for id in order.subjectIDs where try scope.exists(id) {
+      for found in try [id] + scope.departures(.study, from: id).map(\.id) {
+        try note(found, in: id, by: order)
+      }
+    }
+    guard scope.keepsNames else { return [] }
+    try erasedNames(of: order.site).add(scope.barredNames(), by: order)
+    try scope.forgetFormerPatients()
+    return try scope.formerPictures()
+  }
+
+  /// Lifts the next tombstones of an earlier order, or admits studies in spite of it.
+  private func lift(by order: ErasureOrder) throws -> Applied {
+    let names = erasedNames(of: order.site)
+    try names.add(order.admittedStudies, by: order)
+    guard try !order.liftsWhole || names.lift(order.lifts) else {
+      return Applied(outcome: LogOutcome())
+    }
+    try complete(order)
+    let event = AuditEvent(
+      action: "lifted an erasure", files: order.admittedStudies,
+      detail: "order \(order.number) of \(order.signers): erasure \(order.lifts)", isAlarm: true)
+    return Applied(outcome: LogOutcome(), erased: event)
+  }
+
+  private func complete(_ order: ErasureOrder) throws {
+    try database.query(
+      "INSERT INTO orders VALUES (?, ?)", [Self.value(order), .blob(order.encoded())])
+  }
+
+  /// Completes an order without any effect, so that nothing repeats it.
+  private func noteVoid(_ order: ErasureOrder) throws {
+    try complete(ErasureOrder(number: order.number, site: order.site))
+  }
+
+  // MARK: After a restore
+
+  /// Gives a restored state the erasures that it lacks, and makes it wait for those that only the
+  /// running cluster knows.
+  func beginRestore(with erasures: [Erasure], as command: LogCommand) throws {
+    try database.setMeta(Self.restoreKey, 1)
+    for erasure in erasures {
+      guard let order = erasure.order else { continue }
+      while try !isComplete(order) {
+        if erasure.isVoid {
+          try noteVoid(order)
+        } else {
+          _ = try apply(EraseFiles(order: order, isRepeated: erasure.outcome != nil))
+        }
+        try blockTable.recordChanges(of: command)
+      }
+    }
+  }
+
+  /// Whether the state was restored, and may still lack erasures and objections that the key
+  /// control entity or the slaves know.
+  package func awaitsDecisions() throws(DatabaseError) -> Bool {
+    try database.meta(Self.restoreKey) != 0
+  }
+
+  /// Whether the order is complete, and no restore has repeated it since its last stage.
+  package func isSettled(_ order: ErasureOrder) throws(DatabaseError) -> Bool {
+    guard try isComplete(order) else { return false }
+    return try database.meta(Self.repeatedKey(order)) == 0
+  }
+
+  /// Whether masters have refused the order, or a restore has undone it.
+  package func isVoid(_ order: ErasureOrder) throws -> Bool {
+    let stored: ErasureOrder? = try database.message(
+      "SELECT body FROM orders WHERE number = ?", [Self.value(order)])
+    return stored == ErasureOrder(number: order.number, site: order.site)
+  }
+
+  // MARK: Counts and outcomes
 
   /// Counts erased files, and returns whether orders have erased a large part of the archive since
   /// this last returned true: a tenth of all files, but at least 20 and at most 10,000. So many
@@ -101,10 +191,13 @@ package struct ErasureTable: StateTable {
   }
 
   /// Returns the numbers of the officers' orders to erase files that the masters' state has
-  /// completed, the newest first.
+  /// completed, the newest first. Those that a restore has repeated do not count yet.
   package func numbers(limit: Int = .max) throws(DatabaseError) -> [UInt64] {
     try database.all(
-      "SELECT number FROM orders ORDER BY number DESC LIMIT ?", [.integer(Int64(limit))]
+      """
+      SELECT number FROM orders WHERE NOT EXISTS (SELECT 1 FROM meta WHERE key = ? || number)
+      ORDER BY number DESC LIMIT ?
+      """, [.text(Self.repeatedPrefix), .integer(Int64(limit))]
     ) { UInt64(bitPattern: $0.integer(0)) }
   }
 
@@ -123,6 +216,8 @@ package struct ErasureTable: StateTable {
   /// because they once belonged to a patient in the order but now belong to another patient.
   package func outcome(of order: ErasureOrder) throws -> ErasureOutcome {
     var outcome = ErasureOutcome(number: order.number)
+    outcome.keepsTombstones = try database.hasRow(
+      "erased_names WHERE number = ?", [Self.value(order)])
     for id in order.subjectIDs {
       let found = try database.all(
         "SELECT file_id FROM erasures WHERE number = ? AND object_id = ?",

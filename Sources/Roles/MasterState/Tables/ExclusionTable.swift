@@ -27,12 +27,14 @@ package struct ExclusionTable: StateTable {
       """, [.text(site), .blob(token.bytes), .id(study)])
   }
 
-  /// Bars a file that was just erased. From level 2 on, its instance stays allowed if a corrected
-  /// copy remains, because that copy belongs to another patient.
-  func keepTombstones(of file: ObjectFile, at site: String) throws {
+  /// Bars a file that was just erased. From level 2 on, its id and its instance stay allowed if a
+  /// visible copy remains, because that copy belongs to another patient.
+  func keepTombstones(of file: ObjectFile, by scope: ErasureScope) throws {
+    let site = scope.order.site
     for name in [file.fileID, file.instanceToken] where !name.isEmpty {
-      if name == file.instanceToken, try database.level() >= 2, try fileTable.has(name, at: site) {
-        continue
+      if scope.keepsNames {
+        if try fileTable.has(name, at: site) { continue }
+        try erasedNames(of: site).add([name], by: scope.order)
       }
       try database.query(
         "INSERT OR IGNORE INTO tombstones VALUES (?, ?, ?)",
@@ -41,17 +43,39 @@ package struct ExclusionTable: StateTable {
     try noteChange(of: file.fileID, at: site)
   }
 
-  /// Returns whether officers have erased a file or a DICOM instance, and no copy of it is visible.
+  /// Returns whether officers have erased something, and no copy of it is visible.
   ///
-  /// - Parameter name: A file id, or the token (keyed hash) of a SOP Instance UID.
-  package func isErased(_ name: [UInt8], at site: String) throws -> Bool {
+  /// - Parameters:
+  ///   - name: An id of any level, or the token (keyed hash) of a SOP Instance UID.
+  ///   - study: The study of `name`. If officers have admitted it, earlier erasures do not count.
+  package func isErased(_ name: [UInt8], in study: StudyID? = nil, at site: String) throws -> Bool {
+    let found = """
+      (SELECT 1 FROM tombstones WHERE site = ?1 AND name = ?2
+        UNION ALL SELECT 1 FROM erased_names WHERE site = ?1 AND name = ?2 AND NOT admits)
+      """
+    guard try database.hasRow(found, [.text(site), .blob(name)]) else { return false }
+    let names = erasedNames(of: site)
+    let own = try names.entry(name)
+    // An admitted study of an erased patient begins a new patient.
+    let wider = try Subject(name)?.level == .patient && !isInstance(name, at: site) ? nil : study
+    let admission = try wider.map { try names.entry($0.bytes).admission } ?? 0
+    return try max(own.admission, admission) <= own.erasure && !fileTable.has(name, at: site)
+  }
+
+  private func isInstance(_ name: [UInt8], at site: String) throws -> Bool {
     try database.hasRow("tombstones WHERE site = ? AND name = ?", [.text(site), .blob(name)])
-      && !fileTable.has(name, at: site)
   }
 
   /// Throws `InstanceErased` if officers have erased one of the record's files.
-  func refuseErasedFiles(of record: ObjectRecord) throws {
-    for file in record.files where try isErased(file.fileID, at: record.site) {
+  ///
+  /// - Parameter commit: The rows that come with the record.
+  func refuseErasedFiles(of record: ObjectRecord, with commit: RowCommit) throws {
+    let series = commit.rows.first { $0.kind == .object && $0.id == record.objectID }?.stated.parent
+    let facts =
+      try commit.rows.first { $0.kind == .series && $0.id == series }?.stated
+      ?? rowTable(of: record.site).facts(.series, series ?? [])
+    for file in record.files
+    where try isErased(file.fileID, in: StudyID(facts.parent), at: record.site) {
       throw RPCError(.instanceErased, "officers have erased this file")
     }
   }
@@ -73,7 +97,7 @@ package struct ExclusionTable: StateTable {
     let rows = rowTable(of: objections.site)
     var changed: Set<ObjectID> = []
     for row in objections.commit?.rows ?? []
-    where try row.kind == .consent && row.stated.withheld
+    where try row.kind == .consent && row.stated.withheld && row.version < 1 << 30
       && row.version > rows.version(of: row.name)
     {
       try rows.write(row, at: time)

@@ -32,6 +32,10 @@ extension StateTable {
   package func rowTable(of site: String) -> RowTable { RowTable(database: database, site: site) }
   package func nameTable(of site: String) -> NameTable { NameTable(database: database, site: site) }
 
+  package func erasedNames(of site: String) -> ErasedNames {
+    ErasedNames(database: database, site: site)
+  }
+
   package func typedRowIndex(of site: String) -> TypedRowIndex {
     TypedRowIndex(database: database, site: site)
   }

@@ -41,7 +41,7 @@ package struct UploadTable: StateTable {
     guard let record = upload.record, upload.replaces.isEmpty, !upload.overridesErasure else {
       return
     }
-    try exclusionTable.refuseErasedFiles(of: record)
+    try exclusionTable.refuseErasedFiles(of: record, with: upload.commit ?? RowCommit())
   }
 
   private func firstReply(to upload: CommitUpload) throws -> CommitReply? {

@@ -1,0 +1,67 @@
+import Base
+import Dicom
+import ImagePipeline
+import Messages
+import RPC
+import SiteRules
+
+/// Describes the patients of an erasure for its order: their studies, the tokens of their aliases,
+/// and their replaced copies in other patients' studies (docs/design/archive.md, section 7).
+struct ErasedPatients {
+  let draft: Draft
+
+  /// Returns a description of each patient among the ids who has a study; none at level 1.
+  func describe(_ ids: [[UInt8]]) async throws -> [ErasedPatient] {
+    let patients = ids.filter { Subject($0)?.level == .patient }
+    try await draft.load(patients, .objects)
+    guard draft.keepsTypedRows else { return [] }
+    var described: [ErasedPatient] = []
+    for id in patients {
+      let objects = draft.found.objects(named: id).filter { $0.lineage.patient.bytes == id }
+      guard !objects.isEmpty else { continue }
+      let register = PatientRegister(draft)
+      let aliases =
+        register[objects[0].lineage.patient]?.confirmed
+        ?? register.statements(in: objects).map(\.alias)
+      described.append(
+        ErasedPatient(
+          patientID: id, studyIDs: Set(objects.map(\.lineage.study)).sorted().map(\.bytes),
+          tokens: Array(Set(aliases.flatMap(draft.naming.erasedTokens(of:)))),
+          formerObjects: try await formerObjects(of: id, named: aliases).map(\.id.bytes)))
+    }
+    return described
+  }
+
+  /// Returns the objects that name the patient, in studies that corrected files have given to
+  /// somebody else. A study that staff have split off or moved has no such files.
+  private func formerObjects(of patient: [UInt8], named aliases: [PatientAlias]) async throws
+    -> [FoundObject]
+  {
+    func names(_ object: FoundObject, issuer: String = "") -> Bool {
+      let stated = PatientAlias(
+        id: object.common.patient.id, issuer: issuer, of: object.common.dicom)
+      return aliases.contains { PatientMatch.fits($0, stated) }
+    }
+    let tokens = Set(aliases.map { draft.naming.tokens(of: $0).id }).subtracting([[]])
+    try await draft.load(tokens, .objects)
+    let others = tokens.flatMap(draft.found.objects(named:)).filter {
+      $0.lineage.patient.bytes != patient && !$0.common.patient.id.isEmpty
+    }
+    var former: [FoundObject] = []
+    for objects in Dictionary(grouping: others, by: \.lineage.study).values {
+      let corrections = objects.filter { !names($0) }.map(\.record.storedAtMilliseconds)
+      guard let correctedAt = corrections.max() else { continue }
+      let replaced = objects.filter {
+        names($0) && $0.record.storedAtMilliseconds <= correctedAt
+          && !draft[$0.row].facts.removed.isEmpty
+      }
+      guard let first = replaced.first else { continue }
+      if names(first, issuer: (try? await issuer(in: first)) ?? "") { former += replaced }
+    }
+    return former
+  }
+
+  private func issuer(in object: FoundObject) async throws -> String {
+    try await draft.attributes(in: object)?.string(.issuer) ?? ""
+  }
+}

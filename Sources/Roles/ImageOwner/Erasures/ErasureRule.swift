@@ -1,0 +1,180 @@
+import Base
+import Dicom
+import ImagePipeline
+import Messages
+import RPC
+import SiteRules
+
+/// Keeps the studies of erased patients out, also those that were never stored
+/// (docs/design/archive.md, section 7).
+///
+/// Refusals name no person, because the audit keeps them.
+struct ErasureRule {
+  private let draft: Draft
+  private let study: StudyID
+  private let series: SeriesID?
+  private let day: CalendarDay?
+  private let patient: PatientAlias
+
+  /// Prepares the question. The next lookup of the draft takes it along, and must name the study.
+  ///
+  /// - Parameter date: the Study Date, or empty.
+  init(
+    study: StudyID, series: SeriesID? = nil, date: String, patient: PatientAlias, in draft: Draft
+  ) {
+    self.draft = draft
+    self.study = study
+    self.series = series
+    self.patient = patient
+    day = CalendarDay(date)
+    draft.erased.ask(for: [study.bytes, series?.bytes ?? [], tokens.id])
+  }
+
+  init(for file: PreparedFile, in draft: Draft) {
+    let metadata = file.labelledMetadata
+    let named = draft.naming.lineage(of: metadata)
+    self.init(
+      study: named.study, series: named.series, date: metadata.dicom?.studyDate ?? "",
+      patient: PatientAlias(
+        id: metadata.patient.id, issuer: file.statedIDs.issuer, of: metadata.dicom), in: draft)
+  }
+
+  private var tokens: AliasTokens { draft.naming.tokens(of: patient) }
+
+  /// Returns why the study's files are dropped or refused, or nil if they may be stored.
+  func refusal() async throws -> RPCError? {
+    let admission = draft.erased[study.bytes].admission
+    func erasure(of names: [[UInt8]]) -> ErasedName? {
+      names.map { draft.erased[$0] }.filter { $0.erasure > admission }.max {
+        $0.erasure < $1.erasure
+      }
+    }
+    if let found = erasure(of: [study.bytes, series?.bytes ?? []]) {
+      let what = found.name == study.bytes ? "the study" : "this series of the study"
+      return RPCError(.instanceErased, "erasure \(found.erasure) has erased \(what) \(study)")
+    }
+    let tokens = tokens
+    guard draft.found.objects(named: study.bytes).isEmpty else { return nil }
+    draft.erased.depend(on: tokens.id)
+    guard let latest = erasure(of: [tokens.id]), !isLater(than: latest) else { return nil }
+
+    let similar = draft.naming.tokens(ofPeopleLike: patient)
+    let same = draft.naming.tokens(ofSamePersonAs: patient)
+    draft.erased.ask(for: similar + same + [tokens.exact])
+    try await draft.load([], .samples, typed: [tokens.exact])
+    // A stored patient who has just these values, and was not erased, is somebody else.
+    let isStored = !draft.rows(withToken: tokens.exact).isEmpty
+    if isStored, erasure(of: [tokens.exact]) == nil, erasure(of: same) == nil { return nil }
+    let exact = erasure(of: isStored ? [tokens.exact] : same + [tokens.exact])
+    if let exact, let day, day.number < exact.day {
+      return RPCError(
+        .instanceErased,
+        "erasure \(exact.erasure) has erased the patient of the earlier study \(study)")
+    }
+    guard let found = exact ?? erasure(of: similar), !isLater(than: found) else { return nil }
+    let doubt =
+      exact == nil
+      ? "has the Patient ID of an erased patient, and similar values"
+      : day == nil
+        ? "is of an erased patient, and has no date" : "is from the day of its patient's erasure"
+    return RPCError(
+      .erasureInDoubt,
+      "the study \(doubt); officers admit it with 'sfmedir admin erasure \(found.erasure) --lift"
+        + " --study \(study)', or keep it out with 'sfmedir rm --erase' and that id")
+  }
+
+  private func isLater(than erasure: ErasedName) -> Bool {
+    day.map { $0.number > erasure.day } ?? false
+  }
+
+  /// Answers which studies of a PACS an erasure keeps out.
+  static func barred(among studies: [ListedStudy], in draft: Draft) async throws -> [StoreReply] {
+    guard studies.count <= RowLimits.targets else {
+      throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) studies")
+    }
+    let rules = studies.map {
+      ErasureRule(
+        study: draft.naming.studyID(uid: $0.studyUid), date: $0.date,
+        patient: $0.patient ?? PatientAlias(), in: draft)
+    }
+    try await draft.load(rules.map(\.study.bytes), .samples)
+    var replies: [StoreReply] = []
+    for (index, rule) in zip(UInt32(0)..., rules) {
+      guard let refusal = try await rule.refusal() else { continue }
+      replies.append(FileSlot(index: index, header: StoreHeader()).reply(refusal))
+    }
+    return replies
+  }
+}
+
+/// The tombstones that a draft has asked for.
+struct DraftTombstones {
+  private var wanted: [[UInt8]] = []
+  private var known: [[UInt8]: ErasedName] = [:]
+  private var depended: Set<[UInt8]> = []
+
+  subscript(name: [UInt8]) -> ErasedName { known[name] ?? ErasedName(name: name) }
+
+  var hasQuestions: Bool { !wanted.isEmpty }
+
+  mutating func ask(for names: [[UInt8]]) {
+    wanted += Set(names).filter { !$0.isEmpty && known[$0] == nil }
+  }
+
+  /// Returns the names for the next lookup.
+  mutating func takeQuestions() -> [[UInt8]] {
+    let names = Array(wanted.suffix(RowLimits.lookupNames))
+    wanted.removeLast(names.count)
+    return names
+  }
+
+  mutating func add(_ answers: [ErasedName], for names: [[UInt8]]) {
+    for name in names { known[name] = ErasedName(name: name) }
+    for answer in answers { known[answer.name] = answer }
+  }
+
+  /// Makes the commit fail if an order concerns this name meanwhile.
+  mutating func depend(on name: [UInt8]) { if known[name] != nil { depended.insert(name) } }
+
+  var conditions: [ErasedName] { depended.map { self[$0] } }
+}
+
+extension ErasedName {
+  /// The day of the order in UTC, counted from 1 January 1970.
+  fileprivate var day: Int { Int(erasedAtMilliseconds / 86_400_000) }
+}
+
+extension SiteNaming {
+  /// Returns the tokens that an erasure keeps of an alias. One has its id and name alone, because a
+  /// later file may state another birth date or none.
+  func erasedTokens(of alias: PatientAlias) -> [[UInt8]] {
+    let named = PatientAlias(id: alias.id, name: alias.name)
+    let own = tokens(of: alias).all
+    return own.isEmpty || PatientTraits(named).nameKey.isEmpty
+      ? own : own + [tokens(of: named).person]
+  }
+
+  /// Returns the token of an erased patient with the same id, birth date and name, of whom either
+  /// side lacks the issuer. A PACS adds the issuer to some copies only.
+  fileprivate func tokens(ofSamePersonAs alias: PatientAlias) -> [[UInt8]] {
+    let traits = PatientTraits(alias)
+    if traits.birthDate.isEmpty || traits.nameKey.isEmpty { return [] }
+    let bare = tokens(of: PatientAlias(id: alias.id, birthDate: alias.birthDate, name: alias.name))
+    return [traits.issuerKey.isEmpty ? bare.person : bare.exact]
+  }
+
+  /// Returns tokens of which an erased patient has one if nothing shows that the alias is of
+  /// another person: the name or the birth date is equal, or none can be compared.
+  fileprivate func tokens(ofPeopleLike alias: PatientAlias) -> [[UInt8]] {
+    let traits = PatientTraits(alias)
+    let bare = tokens(of: PatientAlias(id: alias.id))
+    var similar = [bare.person]
+    if !traits.birthDate.isEmpty { similar.append(tokens(of: alias).idAndBirth) }
+    if !traits.nameKey.isEmpty {
+      similar.append(tokens(of: PatientAlias(id: alias.id, name: alias.name)).person)
+    } else {
+      similar.append(traits.birthDate.isEmpty ? bare.id : bare.idAndBirth)
+    }
+    return similar
+  }
+}

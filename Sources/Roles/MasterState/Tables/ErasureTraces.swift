@@ -1,0 +1,99 @@
+import Base
+import Keys
+import Messages
+import SQLite
+
+/// Deletes what rows outside the erased subjects still say about them.
+extension ErasureScope {
+  /// Deletes the former rows of all patients who once had one of the erased studies, because they
+  /// have the erased person's names. Call it while the studies still have their rows.
+  func forgetFormerPatients() throws {
+    let direct = order.subjectIDs.filter { Subject($0)?.level == .study }
+    let studies = try patients.flatMap(studies(of:)) + direct
+    let tokens = Set(order.patients.flatMap(\.tokens))
+    for patient in try parents(of: studies).union(patients).inOrder {
+      for name in try rows.typedRows(below: patient) {
+        try forgetHistory(of: name, at: order.site)
+        // In an older state, a stranger may share this row. The owner derives it again.
+        let facts = try rows.facts(.typed, name.id)
+        if isRepeated, facts.effect == .attached, facts.tokens.contains(where: tokens.contains) {
+          try rows.drop(name)
+        }
+      }
+    }
+    for patient in order.patients { try rows.drop(RowName(.labels, patient.patientID)) }
+  }
+
+  /// Deletes the former versions that name an erased patient or study, and so keep its rows.
+  func dropRows() throws {
+    if order.wholeSite { return try rows.dropAll() }
+    for id in order.subjectIDs {
+      for study in try Subject(id)?.level == .study ? [id] : children(of: id)
+      where try !keepsNames || !hasObjects(study) {
+        try dropFormer(.series, of: study)
+      }
+      if Subject(id)?.level == .patient { try dropFormer(.study, of: id) }
+    }
+    for study in order.patients.flatMap(\.studyIDs) { try dropFormer(.series, of: study) }
+  }
+
+  private func dropFormer(_ kind: RowKind, of parent: [UInt8]) throws {
+    try database.query("DELETE \(Self.children) AND replaced_at > 0", key(kind, parent))
+    try rows.dropIfEmpty(parent, of: kind)
+  }
+
+  /// Deletes the former versions of the erased patients' consent rows. The owner has taken the
+  /// Patient ID out of the present ones by now, unless another patient has it.
+  func forgetConsents() throws {
+    let ids = try database.all(
+      """
+      SELECT DISTINCT name FROM erased_names e INDEXED BY erased_names_by_order CROSS JOIN rows r
+        ON r.site = e.site AND r.kind = ? AND r.id = e.name
+      WHERE e.number = ? AND e.site = ? ORDER BY name
+      """, [.number(RowKind.consent.rawValue), .order(order.number), .text(order.site)]
+    ) { $0.blob(0) }
+    for id in ids { try forgetHistory(of: RowName(.consent, id), at: order.site) }
+  }
+
+  /// Deletes former versions of lists from before the order. Masters cannot read which of them name
+  /// erased files. So all lists lose them if their site could see these files, and else only those
+  /// that have changed since. Below level 2 only the latter do.
+  func forgetLists() throws {
+    // The clocks of the key control entity and the leader may differ by a minute.
+    let skew = Duration.seconds(60)
+    let time = Timestamp(milliseconds: order.orderedAtMilliseconds)
+    let hasShared = try database.hasRow(
+      "key_usage WHERE site = ? AND kind = ? AND scope != ?",
+      [
+        .text(order.site), .number(KeyKind.image.rawValue),
+        .text(KeyName.image(CollectionName(site: order.site, stated: "")).scope),
+      ])
+    for site in try database.all(
+      "SELECT DISTINCT site FROM key_usage ORDER BY site", [], { $0.text(0) })
+    {
+      let takesAll = keepsNames && (site == order.site || hasShared)
+      let changed = try database.all(
+        "SELECT kind, id FROM rows WHERE site = ? AND kind = ? GROUP BY id"
+          + " HAVING max(replaced_at) >= ?",
+        [.text(site), .number(RowKind.list.rawValue), takesAll ? .integer(1) : .time(time - skew)],
+        RowName.init)
+      for name in changed
+      where try takesAll || rowTable(of: site).present(name)?.stated.deleted == false {
+        try forgetHistory(of: name, at: site, writtenUntil: time + skew)
+      }
+    }
+  }
+
+  private func forgetHistory(of name: RowName, at site: String, writtenUntil: Timestamp = .latest)
+    throws
+  {
+    try database.query(
+      "DELETE FROM rows WHERE site = ? AND kind = ? AND id = ? AND replaced_at > 0"
+        + " AND written_at <= ?",
+      [.text(site), .number(name.kind.rawValue), .blob(name.id), .time(writtenUntil)])
+    let table = rowTable(of: site)
+    if try table.present(name)?.stated.deleted == true, try table.versions(of: name).count == 1 {
+      try table.drop(name)
+    }
+  }
+}

@@ -1,0 +1,153 @@
+"""Erasures and objections outlast every restore that can know of them."""
+
+import shutil
+import time
+
+import pytest
+
+from cluster.lab.dicom.objects import encoded, scan
+from cluster.lab.harness import wait_for
+
+
+class Site:
+    """A cluster with three patients, of whom one is erased and one withheld after `moment`."""
+
+    def __init__(self, lab):
+        self.lab, self.cluster = lab, lab.cluster("--masters", 1, "--slaves", 3)
+        self.erased, self.withheld, self.kept = self.scans = [scan(), scan(), scan()]
+        self.ids = [self.upload(one)["file_id"] for one in self.scans]
+        self.receipt = lab.folder() / "receipt.txt"
+
+    def upload(self, one):
+        (path := self.lab.folder() / "scan.dcm").write_bytes(encoded(one))
+        return self.cluster.command("upload", path, check=False)[0]
+
+    def decide(self):
+        self.cluster.command("admin", "study", "withhold", "--patient", self.withheld.PatientID)
+        erase = ["rm", "--erase", "--patient", self.erased.PatientID, "--receipt", self.receipt]
+        self.number = self.cluster.command(*erase)[-1]["number"]
+
+    def copy(self, *patterns):
+        """Copies state folders of the stopped cluster, and starts it again."""
+        self.cluster.dev("down")
+        self.copies = self.lab.folder()
+        for node in (path for one in patterns for path in self.cluster.folder.glob(f"state/{one}")):
+            shutil.copytree(node, self.copies / node.name)
+        self.cluster.up()
+
+    def lose(self, *patterns):
+        for node in (path for one in patterns for path in self.cluster.folder.glob(f"state/{one}")):
+            shutil.rmtree(node)
+
+    def return_to_old_slaves(self):
+        self.lose("scs-*")
+        for node in self.copies.glob("scs-*"):
+            shutil.copytree(node, self.cluster.folder / "state" / node.name)
+
+    def restore(self, *options, roles="kce master", folder=None, **more):
+        slaves = sorted((folder or self.cluster.folder / "state").glob("scs-*"))
+        config = self.cluster.folder / "config"
+        files = {"kce": config / "kce-1.toml", "master": config / "mcs-1.toml"}
+        targets = [word for role in roles.split() for word in (f"--{role}", files[role])]
+        key = ["--key", self.cluster.sheet, "--force"]
+        return self.cluster.sfmedir("restore", *slaves, *key, *targets, *options, **more)
+
+    def exported(self):
+        """The Patient IDs and the objections in the first export that works after the start."""
+
+        def attempt():
+            folder = self.lab.folder() / "export"
+            self.cluster.command("export", folder, "--all", check=False)
+            return folder if (folder / "manifest.csv").exists() else None
+
+        return self.found(wait_for("an export", attempt))
+
+    def found(self, folder):
+        files = {path.read_bytes() for path in folder.rglob("*.dcm")}
+        objections = (folder / "objections.csv").read_text()
+        return [encoded(one) in files for one in self.scans], self.withheld.PatientID in objections
+
+
+def states(lines):
+    return {line["number"]: line["state"] for line in lines if "number" in line}
+
+
+@pytest.mark.short
+def test_restore_before_keeps_an_erasure_unless_the_operator_names_it(lab):
+    site = Site(lab)
+    time.sleep(1.5)
+    before = ["--before", int(1000 * time.time())]
+    time.sleep(1.5)
+    site.cluster.command("rm", site.ids[2])
+    site.decide()
+    site.cluster.dev("down")
+    kept, undone = lab.folder(), lab.folder()
+    assert states(site.restore("--files", kept, *before, roles="")) == {site.number: "kept"}
+    assert site.found(kept / "main") == ([False, True, True], True)
+    site.restore(*before, "--undo-erasure", 7, refusal="erasure 7 is unknown")
+    lines = site.restore("--files", undone, *before, "--undo-erasure", site.number, roles="")
+    assert states(lines) == {site.number: "undone"}
+    assert site.found(undone / "main") == ([True, True, True], True)
+
+    site.restore(*before)
+    site.cluster.up(check=False)
+    assert site.exported() == ([False, True, True], True)
+    assert "erased" in site.upload(site.erased)["remark"]
+
+
+@pytest.mark.parametrize("roles", ["kce master", "master"])
+def test_an_undone_erasure_is_not_repeated(lab, roles):
+    site = Site(lab)
+    time.sleep(1.5)
+    before = int(1000 * time.time())
+    time.sleep(1.5)
+    site.decide()
+    site.cluster.dev("down")
+    site.restore("--before", before, "--undo-erasure", "all", roles=roles)
+    site.cluster.up(check=False)
+    wait_for("the end", lambda: site.cluster.command("admin", "erasure")[0]["state"] == "void")
+    assert site.exported() == ([True, True, True], True)
+
+
+@pytest.mark.parametrize("source", ["store", "kce", "slaves", "state", "receipt"])
+def test_a_restore_from_old_copies_keeps_what_one_source_knows(lab, source):
+    site = Site(lab)
+    site.copy("scs-*")
+    site.decide()
+    site.cluster.dev("down")
+    if source != "slaves":
+        site.return_to_old_slaves()
+    if source not in ("store", "kce"):
+        site.lose("kce-*")
+    if source != "state":
+        for path in site.cluster.folder.glob("state/mcs-1/state.sqlite*"):
+            path.unlink()
+    options = ["--receipt", site.receipt.parent] if source == "receipt" else []
+    lines = site.restore(
+        *options, roles="master" if source == "kce" else "kce master", folder=site.copies
+    )
+    assert states(lines) == ({} if source in ("kce", "slaves") else {site.number: "kept"})
+    site.cluster.up(check=False)
+    assert site.exported() == ([False, True, True], source in ("slaves", "state"))
+    unseen = scan(PatientID=site.erased.PatientID)
+    assert "erased" in site.upload(unseen)["remark"]
+    if source != "slaves":
+        wait_for(
+            "the deletion of the returned bytes",
+            lambda: site.cluster.command("admin", "erasure")[0]["state"] == "waiting",
+        )
+
+
+def test_one_officer_lifts_nothing_and_two_do(lab):
+    site = Site(lab)
+    site.decide()
+    olga, otto = (site.cluster.admit(name, "officer") for name in ("olga", "otto"))
+    site.cluster.dev("down", "--kill", "kce-1")
+    config = site.cluster.folder / "config/kce-1.toml"
+    config.write_text(config.read_text().replace("officers_needed = 1", "officers_needed = 2"))
+    site.cluster.dev("up", "--restart", "kce-1")
+    lift = ["admin", "erasure", site.number, "--lift"]
+    site.cluster.command(*lift, config=olga, refusal="signatures")
+    assert "erased" in site.upload(site.erased)["remark"]
+    assert site.cluster.command(*lift, config=otto)[-1]["lifts"] == site.number
+    assert site.upload(site.erased)["status"] == "stored"
