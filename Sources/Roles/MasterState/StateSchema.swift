@@ -193,7 +193,8 @@ struct StateSchema {
       site TEXT NOT NULL, name BLOB NOT NULL, is_instance INTEGER NOT NULL, PRIMARY KEY (site, name)
     ) WITHOUT ROWID;
     -- The copies that each order has erased. Further rows have a subject that the order has found
-    -- as object_id, and as file_id the same id, or a study that has left this patient.
+    -- as object_id, and as file_id the same id, a study that has left this patient, or a patient
+    -- who has had this study.
     CREATE TABLE erasures (
       number INTEGER NOT NULL, object_id BLOB NOT NULL, file_id BLOB NOT NULL,
       PRIMARY KEY (number, object_id, file_id)

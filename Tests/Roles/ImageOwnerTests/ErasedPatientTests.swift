@@ -189,14 +189,34 @@ import Testing
     try await fixture.decide(.merge, [her.patientID], into: him.patientID)
     let split = try await fixture.decide(.split, [her.studyID]).outcomes[0].ids
     try await fixture.network.carryOut(order(for: #require(split.first { $0 != him.patientID })))
+    let text = try await textOfAllRows()
+    #expect(text.contains("Brandt") && !text.contains("Albers") && !text.contains("P-4711"))
+  }
+
+  @Test func theErasedStudyOfAStrangerLeavesNoNameInAConfusedPatientsRow() async throws {
+    fixture.state(level: 1)
+    try await fixture.store(file(1, [.patientName: "Brandt^Bernd"]))
+    let her = try await fixture.store(file(2))
+    fixture.state(level: 2)
+    #expect(await fixture.isErasureRefused(.id(her.patientID)))
+    #expect(try await textOfAllRows().contains("Albers"))
+    var order = ErasureOrder(subjectIDs: [her.studyID])
+    order.number = try await fixture.network.carryOut(order).number
+    try await ErasureTraces(owner: fixture.owner).remove()
+    try await fixture.network.carryOut(order, stage: .deleting)
+    let text = try await textOfAllRows()
+    #expect(text.contains("Brandt") && !text.contains("Albers"))
+  }
+
+  /// The values and Patient IDs in all kept versions of rows.
+  private func textOfAllRows() async throws -> String {
     let request = ReadRowsRequest(selection: .sinceMilliseconds(1))
     let found = try await fixture.owner.rows.read(request, .background())
     let values = try found.rows.flatMap { row -> [UInt8] in
       let content = try found.cipher.open(row).content
       return content.value + content.patient.utf8
     }
-    let text = String(decoding: values, as: UTF8.self)
-    #expect(text.contains("Brandt") && !text.contains("Albers") && !text.contains("P-4711"))
+    return String(decoding: values, as: UTF8.self)
   }
 
   @Test(arguments: [false, true])

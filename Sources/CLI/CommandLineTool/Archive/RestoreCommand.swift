@@ -25,8 +25,7 @@ struct RestoreCommand: ToolCommand {
       copy these folders for --master. The runbook restore has all steps.
 
       Later erasures and objections stay in force, if the slaves, the replaced key store or state, \
-      or a receipt know of them. A remark lists each such erasure; in JSON it has number and state \
-      (kept, undone).
+      or a receipt know of them. A remark lists each such erasure.
 
       \(ArchiveOptions.help)
 
@@ -37,6 +36,7 @@ struct RestoreCommand: ToolCommand {
         sfmedir restore slaves/* --key - --master mcs.toml --force --before 2d
 
       \(ArchiveOptions.resultHelp)
+      The JSON line of a remark about an erasure also has number and state (kept, undone).
       """)
 
   @OptionGroup var options: ArchiveOptions

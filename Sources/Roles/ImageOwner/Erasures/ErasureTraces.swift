@@ -15,6 +15,7 @@ struct ErasureTraces {
       try await blankConsents(in: draft)
       try await committer.commit(draft)
     }
+    try await PatientRegister.review(at: owner)
   }
 
   /// Takes the Patient ID out of the consent rows of erased patients, unless a stored study has it

@@ -30,6 +30,7 @@ struct ErasureScope: StateTable {
   var rows: RowTable { rowTable(of: order.site) }
   private var names: NameTable { nameTable(of: order.site) }
   var patients: [[UInt8]] { order.subjectIDs.filter { Subject($0)?.level == .patient } }
+  var namedStudies: [[UInt8]] { order.subjectIDs.filter { Subject($0)?.level == .study } }
 
   /// The time after which stored objects are not covered, unless the order names their study.
   private var horizon: Timestamp {

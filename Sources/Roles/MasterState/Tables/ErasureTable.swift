@@ -31,6 +31,7 @@ package struct ErasureTable: StateTable {
       if erase.forgetsLists {
         try scope.forgetLists()
         try scope.forgetConsents()
+        try scope.forgetFormerAliases()
       }
       return Applied(outcome: LogOutcome())
     }
@@ -88,6 +89,9 @@ package struct ErasureTable: StateTable {
       }
     }
     guard scope.keepsNames else { return [] }
+    for study in scope.namedStudies {
+      for patient in try scope.parents(of: [study]) { try note(patient, in: study, by: order) }
+    }
     try erasedNames(of: order.site).add(scope.barredNames(), by: order)
     try scope.forgetFormerPatients()
     return try scope.formerPictures()

@@ -8,8 +8,7 @@ extension ErasureScope {
   /// Deletes the former rows of all patients who once had one of the erased studies, because they
   /// have the erased person's names. Call it while the studies still have their rows.
   func forgetFormerPatients() throws {
-    let direct = order.subjectIDs.filter { Subject($0)?.level == .study }
-    let studies = try patients.flatMap(studies(of:)) + direct
+    let studies = try patients.flatMap(studies(of:)) + namedStudies
     let tokens = Set(order.patients.flatMap(\.tokens))
     for patient in try parents(of: studies).union(patients).inOrder {
       for name in try rows.typedRows(below: patient) {
@@ -53,6 +52,20 @@ extension ErasureScope {
       """, [.number(RowKind.consent.rawValue), .order(order.number), .text(order.site)]
     ) { $0.blob(0) }
     for id in ids { try forgetHistory(of: RowName(.consent, id), at: order.site) }
+  }
+
+  /// Deletes the former rows of the patients who have lost a study that the order names. If that
+  /// study was a stranger's, the owner has taken those names out of the present row by now.
+  func forgetFormerAliases() throws {
+    for study in namedStudies {
+      let patients = try database.all(
+        "SELECT file_id FROM erasures WHERE number = ? AND object_id = ? AND file_id != object_id",
+        [.order(order.number), .blob(study)]
+      ) { $0.blob(0) }
+      for name in try patients.flatMap(rows.typedRows(below:)) {
+        try forgetHistory(of: name, at: order.site)
+      }
+    }
   }
 
   /// Deletes former versions of lists from before the order. Masters cannot read which of them name
