@@ -19,10 +19,8 @@ extension Condition {
     let namesOtherSite = filter.sites.contains { $0.lowercased() != site.lowercased() }
     if isPseudonymised || namesOtherSite, let missing = filter.missingInPseudonymised {
       let whose = isPseudonymised ? "a researcher's cases" : "the cases of other sites"
-      let remedy =
-        isPseudonymised ? "ask a reader to select the cases" : "search only your own site with it"
-      throw RPCError(
-        .unanswerableFilter, "\(whose) have no \(missing); drop that filter, or \(remedy)")
+      let remedy = isPseudonymised ? "A reader can" : "At your own site you can"
+      throw RPCError(.unanswerableFilter, "\(whose) have no \(missing). \(remedy) use this filter")
     }
     // Shifted dates and capped ages would match by chance.
     if filter.hasDates || filter.tellsHighAgesApart { self = narrowed(toSite: site) }
@@ -47,9 +45,10 @@ extension SeriesFilter {
   /// What the filter asks for that pseudonymised cases lack, or nil if they can answer it.
   fileprivate var missingInPseudonymised: String? {
     if hasDates { return "true dates" }
-    let named = attributes.filter { !$0.admitsUncompared }.compactMap { Attribute(named: $0.name) }
-    if let staying = named.first(where: { !$0.mayLeave }) { return staying.title.lowercased() }
     if tellsHighAgesApart { return "ages above \(Self.cappedAge)" }
+    if let own = attributes.first(where: { Attribute(named: $0.name)?.mayLeave != true }) {
+      return Attribute(named: own.name)?.title.lowercased() ?? own.name.shortened(toBytes: 64)
+    }
     if !patients.allSatisfy({ $0.count == 24 && $0.allSatisfy(\.isHexDigit) }) {
       return "true Patient IDs, only pseudonyms"
     }
@@ -59,14 +58,14 @@ extension SeriesFilter {
       return "labels except diagnoses of one word"
     }
     if !Vocabulary.words(in: text).allSatisfy(Self.isDescription) {
-      return "reports, and their diagnoses are found by the label filter"
+      return "reports; filter their diagnoses by label"
     }
-    let typed = Self.isPseudonymisedUID(find) ? [] : Vocabulary.words(in: find)
-    guard typed.allSatisfy({ Self.isDescription($0) || Self.beginsPseudonym($0) }) else {
-      return "reports, names or true ids, and their diagnoses are found by the label filter"
+    let typed = Self.isPseudonymisedUID(find) ? [] : Self.withoutPseudonyms(in: [find])
+    guard typed.allSatisfy(Self.isDescription) else {
+      return "reports, names or true ids; filter their diagnoses by label"
     }
-    let isKnown = fragments.flatMap(Vocabulary.words).allSatisfy { start in
-      Self.beginsPseudonym(start) || Vocabulary.allowed.contains { $0.hasPrefix(start) }
+    let isKnown = Self.withoutPseudonyms(in: fragments).allSatisfy { start in
+      Vocabulary.allowed.contains { $0.hasPrefix(start) }
     }
     return isKnown ? nil : "names, true ids or free descriptions"
   }
@@ -78,11 +77,14 @@ extension SeriesFilter {
 
   private static func isPseudonymisedUID(_ text: String) -> Bool { text.hasPrefix("2.25.") }
 
-  /// Whether a word can begin a pseudonym. A short number is more likely a true id.
-  private static func beginsPseudonym(_ word: String) -> Bool {
-    guard word.allSatisfy(\.isHexDigit) else {
-      return word.count > 2 && pseudonymName.hasPrefix(word)
+  /// Returns the words that cannot begin a pseudonym. A short number is more likely a true id,
+  /// unless it comes with the family name that all pseudonyms have.
+  private static func withoutPseudonyms(in texts: [String]) -> [String] {
+    let words = texts.flatMap(Vocabulary.words)
+    let others = words.filter { $0.count < 3 || !pseudonymName.hasPrefix($0) }
+    return others.filter { word in
+      let isTelling = word.count > 16 || word.count >= 6 && !word.allSatisfy(\.isNumber)
+      return !word.allSatisfy(\.isHexDigit) || !isTelling && others.count == words.count
     }
-    return word.count == 24 || word.count >= 6 && !word.allSatisfy(\.isNumber)
   }
 }

@@ -69,8 +69,15 @@ package struct SearchQuery: Sendable {
       case .patientName, .patientID, .accession, .studyDescription, .seriesDescription:
         guard key.values.count == 1 else { continue }
         filter.fragments += key.values[0].split { "*?^= ".contains($0) }.prefix(2).map {
-          String($0.prefix(8))
+          // A researcher's daemon tells a pseudonym from a true id by its length.
+          String($0.prefix($0.allSatisfy(\.isHexDigit) ? 24 : 8))
         }
+      case .birthDate, .studyTime, .studyID:
+        // The catalogue compares none of these, but refuses them if its cases have lost them.
+        let name =
+          [DicomTag.birthDate: "birth_date", .studyTime: "study_time"][key.tag] ?? "study_id"
+        filter.attributes.append(
+          AttributeCondition(name: name, values: ["*"], admitsUncompared: true))
       default:
         // Another series of the study may have the modality.
         guard isPlain, values(of: .modalitiesInStudy).isEmpty else { continue }

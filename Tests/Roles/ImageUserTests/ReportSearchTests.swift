@@ -107,6 +107,8 @@ import Testing
       .init(patients: ["ID-1"]), .init(names: ["A3"]), .init(names: ["1.2.1"]),
       .init(since: 20_240_101), .init(until: 20_240_101), .init(labels: .init(["grade": "4"])),
       .init(labels: .init(["report": ""])), .init(labels: .init(["diagnosis": "meniscal tear"])),
+      .init(attributes: [.init(name: "institution", values: ["North"])]),
+      .init(attributes: [.init(name: "birth_date", values: ["*"], admitsUncompared: true)]),
       .init(ages: .init(least: 95, most: 255)), .init(ages: .init(least: 80, most: 92)),
     ]
     let pseudonym = "0123456789ABCDEF01234567"
@@ -114,6 +116,7 @@ import Testing
       .init(modalities: ["MR"], planes: ["axial"], bodyParts: ["KNEE"], sexes: ["F"]),
       .init(text: "T1 axial"), .init(find: "knee"), .init(find: pseudonym),
       .init(patients: [pseudonym]), .init(names: ["2.25.17"]), .init(fragments: ["fla"]),
+      .init(fragments: ["pseudony", "12345678"]), .init(find: "PSEUDONYM^12345678"),
       .init(labels: .init(["diagnosis": "C71.1"])), .init(ages: .init(least: 90, most: 255)),
     ]
     let researcher = try fixture.network.channel(

@@ -9,7 +9,7 @@ from pydicom import uid
 from cluster.lab.dicom.objects import attributes, document, scan
 from cluster.lab.dicom.sites import Sites
 
-LONG = "".join(f"Segment {number} is of normal size and shape. " for number in range(1500))
+LONG = "".join(f"Segment {number} is of normal size and shape. " for number in range(2000))
 
 
 def result(accession, text, name="GDT", status="F", day=1):
@@ -65,7 +65,7 @@ def test_reports_and_their_versions_survive_a_restart_and_a_move(lab):
         {
             "1.hl7": result("A1", f"{LONG}Meniscus."),
             "2.hl7": result("A1", "Cyst.", name="1&ADT", day=2),
-            "3.hl7": result("A1", "Tendon.", status="C", day=3),
+            "3.hl7": result("A1", "The tendon is torn.", status="C", day=3),
         }
     )
     old.cluster.command("label", "--import", first, addendum)

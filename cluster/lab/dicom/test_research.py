@@ -103,12 +103,11 @@ def test_no_guess_is_confirmed(sites, rita):
     for guess in guesses:
         assert sites.api("GET", f"cases?{guess}")["total"] > 0
         answer = rita.ask(f"api/cases?{guess}")
-        assert answer.status_code == 400 and "a researcher's cases have no" in answer.text, guess
+        assert answer.status_code == 400 and "researcher's cases have no" in answer.text, guess
     for guess in ["PatientName=Quen*", "PatientID=7712*", "AccessionNumber=ZZ9981",
                   "StudyDate=19910203", "PatientBirthDate=19400506"]:
         assert web.http(*sites.home).get(f"studies?{guess}").json()
-        answer = rita.ask(f"dicomweb/studies?{guess}")
-        assert answer.status_code == 400 or answer.content in (b"", b"[]"), guess
+        assert rita.ask(f"dicomweb/studies?{guess}").status_code == 400, guess
     kept = sites.api("POST", "queries", content=encoded(one))["id"]
     for path in [f"api/files/{face}", f"api/files/{face}/preview", f"api/cases/{face}",
                  f"api/queries/{kept}/preview"]:

@@ -59,15 +59,16 @@ def test_cut_reports_are_read_again_and_overruled_ones_stop_counting(lab, releas
         cluster.attempt("label", "A1", f"report={LONG}"),
         cluster.attempt("label", "A1", "report=One.", "report=Two."),
     ]
-    for code, _, messages in refusals:
+    for code, lines, _ in refusals:
         assert code != 0
-        assert "sfmedir admin upgrade" in messages
+        assert "sfmedir admin upgrade" in str(lines)
 
     wait_for("the upgrade", lambda: cluster.attempt("admin", "upgrade")[0] == 0)
     wait_for(
         "the reports that were read again",
-        lambda: [count("--text", word) for word in ("pneumothorax", "effusion", "sarcoma")]
-        == [1, 1, 0],
+        lambda: (
+            [count("--text", word) for word in ("pneumothorax", "effusion", "sarcoma")] == [1, 1, 0]
+        ),
     )
     assert count("--text", "no pneumothorax") == 3
     assert upload(report(LONG))[0] == 0
