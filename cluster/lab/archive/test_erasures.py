@@ -1,5 +1,6 @@
 """Erasures and objections outlast every restore that can know of them."""
 
+import re
 import shutil
 import time
 
@@ -151,3 +152,16 @@ def test_one_officer_lifts_nothing_and_two_do(lab):
     assert "erased" in site.upload(site.erased)["remark"]
     assert site.cluster.command(*lift, config=otto)[-1]["lifts"] == site.number
     assert site.upload(site.erased)["status"] == "stored"
+
+
+def test_officers_decide_about_an_undated_study_as_its_refusal_says(lab):
+    site = Site(lab)
+    site.decide()
+    admitted, barred = (scan(PatientID=site.erased.PatientID, StudyDate="") for _ in range(2))
+    refusals = [site.upload(one) for one in (admitted, barred)]
+    assert [line["reason"] for line in refusals] == 2 * ["ErasureInDoubt"]
+    lift, other = (re.search("'sfmedir (.*?)'", line["error"])[1].split() for line in refusals)
+    site.cluster.command(*lift)
+    site.cluster.command("rm", "--erase", other[-1])
+    assert site.upload(admitted)["status"] == "stored"
+    assert "erased" in site.upload(barred)["remark"]

@@ -505,7 +505,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .instanceRemoved: .failedPrecondition
     case .instanceRejected: .failedPrecondition
     case .instanceErased: .failedPrecondition
-    case .erasureInDoubt: .failedPrecondition
+    case .erasureInDoubt: .invalidArgument
     case .damagedObject: .invalidArgument
     case .cannotConvert: .failedPrecondition
     case .placeholderId: .invalidArgument
