@@ -164,7 +164,7 @@ import Testing
       count: 10, region: PictureRegion(x: 1, y: 2, width: 3, height: 4), everySeries: true,
       filter: SeriesFilter(
         modalities: ["CT", "MR"], sites: ["north"], labels: [Label(key: "a", value: "b=c")],
-        ages: AgeRange(least: 5, most: 9), since: 20_260_301, text: "a b", consented: true,
+        ages: AgeRange(least: 5, most: 9), since: 20_260_301, text: "a b",
         ids: [SeriesID(marking: sha256([1])).bytes]),
       anyKind: true, frameNumber: 7, withoutHead: true)
     let pairs = SearchParameters.pairs(of: header).map { (name: $0.0, value: $0.1) }

@@ -67,12 +67,10 @@ struct Parameters: Sendable {
     return command
   }
 
-  /// Returns the filter that the parameters describe. It always leaves out withheld patients.
+  /// Returns the filter that the parameters describe.
   func filter() throws(Problem) -> SeriesFilter {
     do {
-      var filter = try Filter.parse(.http) { all($0.name) }
-      filter.consented = true
-      return filter
+      return try Filter.parse(.http) { all($0.name) }
     } catch {
       let cause = "\(error)"
       throw Problem(400, cause.prefix(1).uppercased() + cause.dropFirst() + ".")
