@@ -256,7 +256,7 @@ package.targets += layer(
     "Enrollment", "Gateway", "Messages", "RPC", "Simulator", "TestScheduling", "TestSupport"]),
   .testTarget(name: "ImageOwnerTests", dependencies: ["Base", "Cases", "Dicom", "Enrollment",
     "ImageEncoder", "ImageOwner", "ImagePipeline", "ImageTestSupport", "Imaging", "Keys",
-    "Messages", "RPC", "Similarity", "SiteRules", "TestScheduling", "TestSupport"]),
+    "Messages", "RPC", "Similarity", "SiteClient", "SiteRules", "TestScheduling", "TestSupport"]),
   .testTarget(name: "ImageUserTests", dependencies: ["Base", "Cases", "Catalogue", "DaemonSupport",
     "Dicom", "Enrollment", "ImageEncoder", "ImageOwner", "ImagePipeline", "ImageTestSupport",
     "ImageUser", "Imaging", "Keys", "MasterCloud", "MasterState", "Messages", "RPC", "Similarity",

@@ -8,6 +8,7 @@ import Keys
 import Messages
 import RPC
 import Similarity
+import SiteClient
 import TestScheduling
 import TestSupport
 import Testing
@@ -111,7 +112,7 @@ struct OwnerFixture: Sendable {
     let header = StoreHeader(
       fileName: name, labels: labels, collection: collection, namesFormerPatient: namesFormerPatient
     )
-    let stream = StoreClient<Void>(try await client.open(ImageOwnerMethods.store, options))
+    let stream = Upload<Void>(try await client.open(ImageOwnerMethods.store, options))
     let replies = Locked<[StoreReply]>([])
     try await stream.run {
       for file in files { try await stream.send((), header, bytes: file) }
