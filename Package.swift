@@ -210,9 +210,9 @@ package.targets += layer(
 package.targets += layer(
   "Site",
   .target(name: "Cases", dependencies: ["Base", "Dicom", "Imaging", "Messages", "RPC", "Words"]),
-  .target(name: "SiteRules", dependencies: ["Base", "Cases", "Dicom", "Messages", "RPC", "Words"]),
+  .target(name: "SiteRules", dependencies: ["Base", "Cases", "Dicom", "Messages", "RPC"]),
   .target(name: "SiteClient", dependencies: ["Base", "Cases", "Dicom", "DicomWeb", "Enrollment",
-    "Messages", "RPC", "SiteRules"]),
+    "Messages", "RPC"]),
   .target(name: "ImagePipeline", dependencies: ["Base", "Cases", "DeepHash", "Dicom", "Enrollment",
     "ImageCipher", "ImageEncoder", "Imaging", "Inference", "Keys", "Messages", "PictureReading",
     "RPC", "Similarity", "SiteRules", logging]),

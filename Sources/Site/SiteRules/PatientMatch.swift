@@ -10,7 +10,7 @@ public enum PatientMatch {
   }
 
   private static func fits(_ one: PatientTraits, _ other: PatientTraits) -> Bool {
-    one.id == other.id && one.difference(from: other, isStrict: true) == nil
+    one.fits(other)
   }
 
   /// Returns the patient whom an arriving study joins, or nil if it begins a new one.

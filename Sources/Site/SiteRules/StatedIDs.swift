@@ -1,3 +1,4 @@
+import Cases
 import Dicom
 import Messages
 import RPC

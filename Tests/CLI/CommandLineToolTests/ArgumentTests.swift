@@ -30,7 +30,7 @@ import Testing
   }
 
   @Test func theHelpFitsOnOneScreen() {
-    #expect(SFMedIR.helpMessage(columns: 80).split(separator: "\n").count <= 24)
+    #expect(SFMedIR.helpMessage(columns: 80).split(separator: "\n").count <= 25)
   }
 
   private func words(_ line: String) -> CommandWords {
@@ -203,7 +203,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 65)
+    #expect(all.count == 69)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

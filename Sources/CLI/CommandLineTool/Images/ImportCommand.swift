@@ -13,10 +13,10 @@ struct ImportCommand: ClusterCommand {
     commandName: "import",
     abstract: "Take in a folder that 'export --all' has written.",
     discussion: """
-      Records the objections, then stores the files under their original names, with their patients, \
-      labels and lists. Each file must have the SHA-256 that the manifest states. Nothing is shared: new \
-      series go to the collection 'default'. After an interruption, run it again. It requires the \
-      role uploader, and for lists also admin.
+      Records the objections, then stores the files under their original names, with their \
+      patients, labels and lists. Each file must have the SHA-256 that the manifest states. \
+      Nothing is shared: new series go to the collection 'default'. After an interruption, run it \
+      again. It requires the role uploader, and for lists also admin.
 
       It also takes an export of archive format 0: see docs/operate/upgrade-from-format-0.md.
 

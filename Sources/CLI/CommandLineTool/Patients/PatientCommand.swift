@@ -107,7 +107,7 @@ struct PatientSplitCommand: ClusterCommand {
         sfmedir patient split d41f07c2aa19
         sfmedir patient split c3a5c81d2e10 c90b7e114f52
 
-      JSON and exit codes: as for 'sfmedir patient merge'.
+      JSON: the line of 'sfmedir patient merge', which also has the same exit codes.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -135,7 +135,7 @@ struct PatientMoveCommand: ClusterCommand {
       EXAMPLE
         sfmedir patient move A2026-0113 --to 4712
 
-      JSON and exit codes: as for 'sfmedir patient merge'.
+      JSON: the line of 'sfmedir patient merge', which also has the same exit codes.
       """)
 
   @OptionGroup var connection: ConnectionOptions

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC

@@ -67,7 +67,8 @@ async function decide(json) {
     request("POST", `patients/changes?command=${command}`, { json }),
   );
   if (!answer.changed) return notify("Nothing has changed. Someone has decided this already.");
-  const text = joined(answer.text, answer.remark, `Command ${command.slice(0, 12)}`);
+  const remark = answer.remark && `; ${answer.remark}`;
+  const text = `${answer.text} Saved as the command ${command.slice(0, 12)}${remark}.`;
   offerUndo(text, () => undoCommand(command));
 }
 

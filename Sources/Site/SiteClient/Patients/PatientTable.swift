@@ -1,13 +1,12 @@
 import Base
 import Cases
 import Messages
-import SiteRules
 
 /// The table of a site's export that says which studies are of one person, and which people staff
 /// have declared to be different (docs/formats/export.md#patients).
 ///
-/// It omits patients without a row or with a proposed split. Their grouping is only a hash, which an
-/// import must not take for a decision.
+/// It omits patients without a row or with a proposed split. Their grouping is only a hash, which
+/// an import must not take for a decision.
 package struct PatientTable: Sendable {
   /// What the file of a row has to do with the row's patient.
   package enum Relation: String, Sendable, CaseIterable {
@@ -76,15 +75,12 @@ package struct PatientTable: Sendable {
   }
 
   private static func relation(_ files: [FileMetadata], _ record: PatientRecord) -> Relation {
-    var seen: Set<PatientTraits> = []
-    let stated = files.map(PatientAlias.init(statedIn:)).filter {
-      seen.insert(PatientTraits($0)).inserted
-    }
+    let stated = Set(files.map { PatientTraits(PatientAlias(statedIn: $0)) })
     // A file without a Patient ID contradicts nothing, so it counts only if all are so.
-    let named = stated.filter { !PatientTraits.id(from: $0.id).isEmpty }
-    let aliases = record.confirmed
+    let named = stated.filter { !$0.id.isEmpty }
+    let aliases = record.aliases.filter { !$0.isUnconfirmed }.map { PatientTraits($0) }
     let place = aliases.firstIndex { alias in
-      (named.isEmpty ? stated : named).contains { PatientMatch.fits($0, alias) }
+      (named.isEmpty ? stated : named).contains { $0.fits(alias) }
     }
     return aliases.isEmpty || place == 0 ? .study : place == nil ? .movedStudy : .mergedStudy
   }

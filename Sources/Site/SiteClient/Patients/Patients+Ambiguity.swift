@@ -3,7 +3,6 @@ import Cases
 import Enrollment
 import Messages
 import RPC
-import SiteRules
 
 /// Refusing a name that may mean several people.
 extension Patients {
@@ -41,8 +40,8 @@ extension Patients {
     return outcomes
   }
 
-  /// Throws `SeveralPatients` unless each Patient ID, and each patient among the ids, is at most one
-  /// person. It asks the user's daemon, so a reader or a researcher can call it.
+  /// Throws `SeveralPatients` unless each Patient ID, and each patient among the ids, is at most
+  /// one person. It asks the user's daemon, so a reader or a researcher can call it.
   func requireOnePerson(patientIDs: [String], ids: [[UInt8]]) async throws {
     for id in patientIDs {
       let filter = SeriesFilter(patients: [id])

@@ -8,13 +8,13 @@ public struct PatientTraits: Hashable, Sendable {
   public var id = ""
   public var issuer = ""
   public let birthDate: String
-  let sex: String
+  package let sex: String
   /// The words of the family name and the given name, for each script in which the name is stated.
   private let names: [Set<String>]
   /// Whether the name is one for an emergency patient whom nobody knows, such as John Doe.
   public let isUnidentified: Bool
   /// Whether the name is one for a newborn, which twins can share.
-  let isOfNewborn: Bool
+  package let isOfNewborn: Bool
 
   public init(name: String, birthDate: String, sex: String) {
     self.birthDate = Patient.birthDate(from: birthDate)
@@ -62,17 +62,22 @@ public struct PatientTraits: Hashable, Sendable {
     return differs(in: \.issuerKey, from: other) ? "issuers of the Patient ID" : nil
   }
 
+  /// Whether both have the same Patient ID or none, and nothing contradicts.
+  package func fits(_ other: Self) -> Bool {
+    id == other.id && difference(from: other, isStrict: true) == nil
+  }
+
   /// Whether both state a name and a birth date, and these agree.
   public func isConfirmed(by other: Self) -> Bool { hasBirthDate(of: other) && hasName(of: other) }
 
   /// Returns those of birth date, name and sex that contradict each other.
-  func personalDifferences(from other: Self) -> [String] {
+  package func personalDifferences(from other: Self) -> [String] {
     let isOtherName = !names.isEmpty && !other.names.isEmpty && !hasName(of: other)
     return (differs(in: \.birthDate, from: other) ? ["birth dates"] : [])
       + (isOtherName ? ["names"] : []) + (differs(in: \.sex, from: other) ? ["sexes"] : [])
   }
 
-  func differs(in value: KeyPath<Self, String>, from other: Self) -> Bool {
+  package func differs(in value: KeyPath<Self, String>, from other: Self) -> Bool {
     let values = [self[keyPath: value], other[keyPath: value]]
     return !values.contains("") && values[0] != values[1]
   }
@@ -82,10 +87,12 @@ public struct PatientTraits: Hashable, Sendable {
     !id.isEmpty && id == other.id && !differs(in: \.issuerKey, from: other)
   }
 
-  func hasBirthDate(of other: Self) -> Bool { !birthDate.isEmpty && birthDate == other.birthDate }
+  package func hasBirthDate(of other: Self) -> Bool {
+    !birthDate.isEmpty && birthDate == other.birthDate
+  }
 
   /// Whether both state a name, and these agree. One of them may lack words, or have initials.
-  func hasName(of other: Self) -> Bool {
+  package func hasName(of other: Self) -> Bool {
     func abbreviates(_ short: Set<String>, _ long: Set<String>) -> Bool {
       // An initial must not stand for a word that both names have.
       let rest = long.subtracting(short)
