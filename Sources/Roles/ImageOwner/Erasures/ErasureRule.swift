@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import ImagePipeline
 import Messages
