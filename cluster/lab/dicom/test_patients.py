@@ -44,10 +44,10 @@ def test_an_erasure_of_two_people_under_one_id_lists_them_and_erases_nobody(own)
     officer = own.cluster.admit("olga", "officer")
     for target in (["--patient", her.PatientID], [hers["patient_id"]]):
         code, _, messages = own.run("rm", "--erase", *target)
-        named = ["Albers^Anna", "Brandt^Bernd", hers["study_id"][:12], his["study_id"][:12]]
+        named = ["Albers, Anna", "Brandt, Bernd", hers["study_id"][:12], his["study_id"][:12]]
         assert code == 65 and all(text in messages for text in named), messages
     code, _, messages = own.run("rm", "--erase", hers["patient_id"], config=officer)
-    assert code == 65 and "Albers" not in messages, messages
+    assert code == 65 and all(text in messages for text in named), messages
     assert own.get(hers["file_id"]) == encoded(her)
     own.cluster.command("rm", "--erase", hers["study_id"])
     wait_for("the erasure", lambda: own.get(hers["file_id"]) is None)

@@ -157,7 +157,7 @@ function card(doubt, onDecide) {
   const isPair = doubt.patients.length > 1;
   const effect = isPair
     ? "As one person they keep the left values."
-    : "As different people, the right studies get a new patient.";
+    : "As different people, the studies on the right get a new patient.";
   const sides = h("div", comparison(sidesOf(doubt)));
   const swap = () => {
     doubt.patients.reverse();
