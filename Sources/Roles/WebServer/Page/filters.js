@@ -26,7 +26,7 @@ const TYPED = {
 
 // The searchable attributes that this person may filter by.
 export const attributes = () =>
-  session.person.attributes.filter((one) => one.for_researchers || !session.isResearcher());
+  session.person?.attributes.filter((one) => one.for_researchers || !session.isResearcher()) ?? [];
 
 // Makes a filter of each attribute that the server has declared.
 export function addAttributes(declared) {
