@@ -7,6 +7,8 @@ enum Promise: String {
   case durability
   /// Nothing removed, erased, withheld or not granted is served.
   case access
+  /// No patient is two people, and an act on a person reaches all of that person and nobody else.
+  case person
   /// The slaves and the recovery sheet give what was acknowledged.
   case restore
   /// A healthy status, and the exit code 0 of a command, report the true state of the cluster.

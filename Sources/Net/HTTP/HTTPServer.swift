@@ -1,9 +1,16 @@
 import Base
 import Transport
 
+/// The part of a daemon that takes HTTP requests. The simulator has one without threads.
+package protocol HTTPListener: Sendable {
+  func start()
+  func reload(_ tls: HTTPServer.TLS) throws(HTTPError)
+  func drain(for gracePeriod: Duration) async
+}
+
 /// An HTTP/1.1 server on libmicrohttpd. Each request is answered in a task, which is cancelled
 /// when its connection ends.
-package final class HTTPServer: ListenerOwner, Sendable {
+package final class HTTPServer: HTTPListener, ListenerOwner {
   /// A function that answers one HTTP request.
   package typealias Handler = @Sendable (HTTPRequest) async -> HTTPResponse
 

@@ -10,7 +10,11 @@ import RPC
 extension NodeDaemon {
   /// Creates the daemon of a web server from the configuration file at `path`. Throws if the file
   /// cannot be read or has an invalid setting.
-  package static func webServer(_ path: String) throws -> NodeDaemon {
+  ///
+  /// - Parameter listen: makes what passes requests to the handler, in place of an HTTP port.
+  package static func webServer(
+    _ path: String, listen: (@Sendable (@escaping HTTPServer.Handler) -> any HTTPListener)? = nil
+  ) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let common = try CommonConfiguration(file)
     let daemons = try SiteDaemonAddresses(file, common)
@@ -29,7 +33,7 @@ extension NodeDaemon {
       let dialer = node.dialer(limits: limits)
       let site = SiteChannels { daemons.channels(of: node, dialer) }
       let service = try await blocking {
-        try WebService(settings, tls: tls, node: node, site: site)
+        try WebService(settings, tls: tls, node: node, site: site, listen: listen)
       }
       LoginCalls(web: service.web).register(on: &router)
       node.selfCheck.need(.imageOwner, at: site.own.owner)
@@ -45,24 +49,29 @@ extension NodeDaemon {
 /// The web server of a site (docs/design/web.md). It has no keys, and keeps no file.
 private struct WebService: NodeService {
   let web: WebContext
-  private let server: HTTPServer
+  private let server: any HTTPListener
   private let workers: Workers
   private let grace: Duration
 
   private static let maximumConnections = 512
 
   /// Reads the saved logins, and opens the HTTP port. Blocks.
-  init(_ settings: WebSettings, tls: HTTPServer.TLS?, node: Node, site: SiteChannels) throws {
+  init(
+    _ settings: WebSettings, tls: HTTPServer.TLS?, node: Node, site: SiteChannels,
+    listen: ((@escaping HTTPServer.Handler) -> any HTTPListener)?
+  ) throws {
     web = try WebContext(
       settings, identity: node.identity, stateDirectory: node.settings.stateDirectory, site: site,
       audit: node.audit, logger: node.logger)
     workers = node.workers
     grace = .seconds(node.settings.shutdownGraceSeconds) / 2
+    let handler: HTTPServer.Handler = { [web] in await Dispatcher(web: web).answer($0) }
     do {
-      server = try HTTPServer(
-        address: settings.listen, loop: node.group.nextLoop(), tls: tls,
-        maximumConnections: Self.maximumConnections
-      ) { [web] in await Dispatcher(web: web).answer($0) }
+      server =
+        try listen?(handler)
+        ?? HTTPServer(
+          address: settings.listen, loop: node.group.nextLoop(), tls: tls,
+          maximumConnections: Self.maximumConnections, handler: handler)
     } catch { throw RPCError(.unavailable, "http_listen: \(error)") }
   }
 

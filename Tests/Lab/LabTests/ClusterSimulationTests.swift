@@ -23,7 +23,7 @@ import Testing
     "withdrawn-thumbnail", "grant-in-minority", "missed-retirement", "status-after-promotion",
     "isolated-primary", "abandoned-call", "held-retirement", "replaced-primary", "revived-key",
     "key-of-former-primary", "key-after-promotion", "promotion-without-voters", "silent-leader",
-    "upgrade",
+    "upgrade", "correction", "erased-person",
   ])
   func aStoryEndsAsExpected(story: String) async throws {
     try await simulate(story)

@@ -5,7 +5,7 @@ import Base
 struct Alarms {
   enum Cause {
     case erasure, retirement, lostShadows, lostMasters, lostKeyStore, wrongDate, powerFailure
-    case lostFiles
+    case lostFiles, newPatient
 
     fileprivate var actions: [String] {
       switch self {
@@ -13,6 +13,7 @@ struct Alarms {
       case .retirement: ["root replaced"]
       case .lostShadows: ["shadows missing"]
       case .lostFiles: ["files unreadable", "records unreadable"]
+      case .newPatient: ["patient changed", "mass change"]
       case .wrongDate: ["wrong date"]
       // Sectors that were written out of order leave a hole in the audit.
       case .powerFailure: ["journal damaged"]

@@ -16,6 +16,8 @@ final class Cluster: @unchecked Sendable {
     var hasStandby = false
     /// The number of owners' daemons at the first site. That site has as many users' daemons.
     var owners = 1
+    /// Whether the first site has a gateway and a web server.
+    var hasDoors = false
     var hasEncoder = false
     var undoDays = 14
     /// The level at which the cluster begins. See ``Upgrade``.
@@ -30,7 +32,8 @@ final class Cluster: @unchecked Sendable {
       Layout(
         slaves: Random.number(4...6), hasThreeVoters: Random.chance(0.85),
         hasStandby: Random.chance(0.4), owners: Random.chance(0.3) ? 2 : 1,
-        hasEncoder: Random.chance(0.4), undoDays: Random.element([0, 1, 14])!,
+        hasDoors: Random.chance(0.5), hasEncoder: Random.chance(0.4),
+        undoDays: Random.element([0, 1, 14])!,
         level: Random.chance(0.4) ? ClusterLevel.first : ClusterLevel.highest)
     }
   }
@@ -91,6 +94,7 @@ final class Cluster: @unchecked Sendable {
       add(.imageOwner, at: site)
       add(.imageUser, at: site)
     }
+    for role in layout.hasDoors ? [Role.gateway, .web] : [] { add(role) }
     for daemon in daemons.dropFirst() {
       await install(daemon)
       await initializeLog(of: daemon, joins: false)
@@ -150,6 +154,9 @@ final class Cluster: @unchecked Sendable {
     planner.sealKeyFile = "/simulated/seal-key"
     planner.model = "/simulated/model"
     planner.encoder = layout.hasEncoder ? "/simulated/encoder" : nil
+    planner.page = self[.web].first.map { Address(host: $0.host.name, port: 7480) }
+    // Only a web server without TLS needs no certificate.
+    if daemon.role == .web { planner.isPublic = false }
     for voter in voters {
       planner.named[voter.role, default: []].append(.init(voter.address, node: voter.name))
     }
@@ -160,10 +167,12 @@ final class Cluster: @unchecked Sendable {
       node.additions = ["undo_days = \(layout.undoDays)"]
     }
     if let setting = node.plainSealKeySetting { node.additions.append(setting) }
+    if daemon.role == .gateway { node.additions += Doors.gatewaySettings }
+    if daemon.role == .web { node.additions += ["public_address = \"\(daemon.address)\""] }
     node.additions += layout.settings[daemon.role] ?? []
     let text = planner.configuration(of: node, comment: daemon.name)
     daemon.host.put(Array(text.utf8), at: Daemon.configuration)
-    guard daemon.role.servesOneSite else { return }
+    guard [.imageOwner, .imageUser].contains(daemon.role) else { return }
     daemon.host.put(Models.hash, at: planner.model)
     if let path = planner.encoder { daemon.host.put(Models.encoder, at: path) }
   }

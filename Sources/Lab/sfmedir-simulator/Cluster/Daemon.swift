@@ -1,5 +1,6 @@
 import Base
 import DaemonSupport
+import Gateway
 import ImageOwner
 import ImageUser
 import KeyControl
@@ -9,6 +10,7 @@ import Messages
 import RPC
 import SlaveCloud
 import Transport
+import WebServer
 
 /// A node on a host of its own. Like systemd, it starts the node's process again after each end.
 final class Daemon: @unchecked Sendable {
@@ -29,6 +31,8 @@ final class Daemon: @unchecked Sendable {
   /// The error with which the daemon's last process has ended; empty if none has failed since
   /// `start`.
   private(set) var lastError = ""
+  /// The HTTP port of a web server's latest process.
+  private(set) var webPort: WebPort?
   private var supervisor: Task<Void, Never>?
   private var requestStop: () -> Void = {}
 
@@ -85,7 +89,7 @@ final class Daemon: @unchecked Sendable {
       }
     }
     let context = DaemonContext(logger: logger, group: EventLoopGroup(count: 1))
-    let node = try await makeNode(context)
+    let node = try await makeNode(context, in: process)
     downSince = nil
     requestStop = { scheduler.post(in: process) { context.fail(Terminated()) } }
     let failure = await context.failure()
@@ -93,7 +97,9 @@ final class Daemon: @unchecked Sendable {
     throw failure ?? Terminated()
   }
 
-  private func makeNode(_ context: DaemonContext) async throws -> RunningNode {
+  private func makeNode(_ context: DaemonContext, in process: SimulatedProcess) async throws
+    -> RunningNode
+  {
     let path = Self.configuration
     switch role {
     case .keyControl:
@@ -101,6 +107,13 @@ final class Daemon: @unchecked Sendable {
     case .slave: return try await NodeDaemon.slave(path).start(context)
     case .imageOwner: return try await NodeDaemon.imageOwner(path).start(context)
     case .imageUser: return try await NodeDaemon.imageUser(path).start(context)
+    case .gateway: return try await NodeDaemon.gateway(path).start(context)
+    case .web:
+      return try await NodeDaemon.webServer(path) { [self] handler in
+        let port = WebPort(in: process, handler)
+        webPort = port
+        return port
+      }.start(context)
     default:
       var loaded = try MasterSettings(path: path, isWitness: role == .witness)
       loaded.master.highestLevel = highestLevel

@@ -1,7 +1,7 @@
 import Base
 import Simulator
 
-/// A simulated machine with a disk, a date, and one port on the network.
+/// A simulated machine with a disk, a date, and ports on the network.
 final class Host: @unchecked Sendable {
   nonisolated(unsafe) private(set) static var all: [Host] = []
 
@@ -11,7 +11,7 @@ final class Host: @unchecked Sendable {
   private(set) var disk = SimulatedDisk()
   private(set) var isOn = true
   var processes: [SimulatedProcess] = []
-  var listener: ListeningSocket?
+  var listeners: [UInt16: ListeningSocket] = [:]
   private var awaitedFlush: (number: Int, timer: Task<Void, Never>)?
 
   /// The amount by which this host's date is ahead; negative if the date is behind.

@@ -2,17 +2,21 @@ import Base
 import CSystem
 import Glibc
 
-/// The port of a host, with the connections that its process has not accepted.
+/// A port of a host, with the connections that its process has not accepted.
 final class ListeningSocket: Descriptor {
   var backlog: [Socket] = []
+  let port: UInt16
   private let host: Host
 
-  init(on host: Host) { self.host = host }
+  init(on host: Host, port: UInt16) {
+    self.host = host
+    self.port = port
+  }
 
   override var events: UInt32 { backlog.isEmpty ? 0 : EPOLLIN.rawValue }
 
   override func close() {
-    host.listener = nil
+    host.listeners[port] = nil
     for socket in backlog { socket.close() }
   }
 }
@@ -21,7 +25,8 @@ final class ListeningSocket: Descriptor {
 /// backoff. Its buffers have no limit.
 final class Socket: Descriptor {
   private enum Segment {
-    case open, accepted, end, reset
+    case accepted, end, reset
+    case open(port: UInt16)
     case bytes([UInt8])
   }
 
@@ -47,9 +52,9 @@ final class Socket: Descriptor {
     self.remote = remote
   }
 
-  static func connect(from host: Host, to remote: Host) -> Socket {
+  static func connect(from host: Host, to remote: Host, port: UInt16) -> Socket {
     let socket = Socket(on: host, to: remote)
-    socket.send(.open)
+    socket.send(.open(port: port))
     return socket
   }
 
@@ -122,8 +127,8 @@ final class Socket: Descriptor {
     case _ where isClosed: send(.reset)
     case .bytes(let bytes): input += bytes
     case .accepted: isConnected = true
-    case .open:
-      guard let listener = host.listener else { return send(.reset) }
+    case .open(let port):
+      guard let listener = host.listeners[port] else { return send(.reset) }
       isConnected = true
       send(.accepted)
       listener.backlog.append(self)

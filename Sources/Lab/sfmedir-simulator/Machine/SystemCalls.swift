@@ -74,33 +74,40 @@ public func waitForThread(_: UnsafeRawPointer, _ mutex: UnsafeMutablePointer<pth
 // MARK: Sockets
 
 /// Resolves the name of a simulated host, in place of `sfm_resolve`. It writes the host's number
-/// into the field `length` of the address, and returns 1, or 0 for an unknown name.
+/// and the port into the field `length` of the address, and returns 1, or 0 for an unknown name.
 @_cdecl("__wrap_sfm_resolve")
 public func resolveHost(
-  _ text: UnsafePointer<CChar>, _: UInt16, _: Int32, _: Int32,
+  _ text: UnsafePointer<CChar>, _ port: UInt16, _: Int32, _: Int32,
   _ address: UnsafeMutablePointer<sfm_address>, _: Int32
 ) -> Int32 {
   let name = String(cString: text)
-  guard let host = name == "0.0.0.0" ? process.host : Host.all.last(where: { $0.name == name })
-  else { return 0 }
-  address.pointee.length = UInt32(host.number)
+  let isOwn = ["0.0.0.0", "127.0.0.1"].contains(name)
+  guard let host = isOwn ? process.host : Host.all.last(where: { $0.name == name }) else {
+    return 0
+  }
+  address.pointee.length = UInt32(host.number) << 16 | UInt32(port)
   return 1
 }
 
 @_cdecl("__wrap_sfm_listen")
-public func listenAtHost(_: UnsafeRawPointer, _: Int32) -> Int32 {
-  guard process.host.listener == nil else { return -EADDRINUSE }
-  let listener = ListeningSocket(on: process.host)
-  process.host.listener = listener
+public func listenAtHost(_ address: UnsafePointer<sfm_address>, _: Int32) -> Int32 {
+  let port = UInt16(truncatingIfNeeded: address.pointee.length)
+  guard process.host.listeners[port] == nil else { return -EADDRINUSE }
+  let listener = ListeningSocket(on: process.host, port: port)
+  process.host.listeners[port] = listener
   return process.open(listener)
 }
 
 @_cdecl("__wrap_sfm_local_port")
-public func localPort(_: Int32) -> Int32 { Int32(Daemon.port) }
+public func localPort(_ number: Int32) -> Int32 {
+  Int32(process[number, as: ListeningSocket.self].port)
+}
 
 @_cdecl("__wrap_sfm_connect")
 public func connectToHost(_ address: UnsafePointer<sfm_address>) -> Int32 {
-  process.open(Socket.connect(from: process.host, to: Host.all[Int(address.pointee.length) - 1]))
+  let remote = Host.all[Int(address.pointee.length >> 16) - 1]
+  let port = UInt16(truncatingIfNeeded: address.pointee.length)
+  return process.open(Socket.connect(from: process.host, to: remote, port: port))
 }
 
 @_cdecl("__wrap_sfm_connect_result")

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Messages
 
 /// A named workload for a simulated cluster. All but `random` are fixed stories, in which the seed
 /// chooses the timing.
@@ -43,6 +44,8 @@ struct Scenario: ExpressibleByArgument {
     "no-leader": MasterStories.withoutALeaderOnlyOldAnswersAreGiven,
     "old-log": MasterStories.aMasterWithAnOldLogLearnsFromTheWitness,
     "upgrade": Upgrade.anUpgradeOutlastsKillsAndARestore,
+    "correction": PeopleStories.noDoorUndoesACorrectionOrARemoval,
+    "erased-person": PeopleStories.anErasureTakesBothHalvesAndNoStranger,
     "quota": MasterStories.quotasAreEnforced,
     "expiry": MasterStories.aRemovalCanBeUndoneForADayOfRunningTime,
     "drain": SlaveStories.filesStayCompleteWhenSlavesAreDrainedOrLost,
@@ -87,6 +90,10 @@ struct Scenario: ExpressibleByArgument {
         group.addTask {
           if round == roundOfUpgrade { await upgrade.perform() }
           await Administrator(archive: archive).work(steps: 2)
+        }
+        // A person is a record only from the second level on.
+        if cluster.layout.level == ClusterLevel.highest || round > roundOfUpgrade {
+          group.addTask { await archive.registrar?.work(steps: 6) }
         }
         group.addTask { await Fault.inject(5, of: kinds, into: archive) }
       }

@@ -8,10 +8,13 @@ final class Archive: @unchecked Sendable {
   let cluster: Cluster
   private(set) var model = Model()
   private(set) var remains = Remains()
+  /// The work on people; nil if the cluster has no gateway and no web server.
+  let registrar: Registrar?
   private var diagnoses = 0
 
   init(_ layout: Cluster.Layout = Cluster.Layout()) async {
     cluster = await Cluster(layout)
+    registrar = layout.hasDoors ? Registrar(cluster) : nil
     await cluster.sfmedir.insist("admin collection add research")
   }
 

@@ -200,7 +200,9 @@ struct Checks {
   /// Waits for a healthy status, and checks all that it promises. No other task may be at work.
   func all() async {
     let status = await cluster.waitUntilHealthy()
-    let stored = archive.model.cases.flatMap(\.stored).count
+    let stored =
+      archive.model.cases.flatMap(\.stored).count + (archive.registrar?.people.storedFiles ?? 0)
+    await archive.registrar?.check()
     trace.expect(
       status.integer("files") == Int64(stored), .status,
       "the status counts \(status.integer("files") ?? 0) files, not \(stored)")

@@ -71,18 +71,26 @@ extension Model.Case {
     var set = DataSet([
       .classUID: "1.2.840.10008.5.1.4.1.1.2", .modality: "CT", .bodyPart: "ABDOMEN",
       .patientID: patient, .studyUID: "1.2.\(number)", .seriesUID: "1.3.\(number)",
-      .instanceUID: "1.4.\(number).\(files.count)", .photometricInterpretation: "MONOCHROME2",
+      .instanceUID: "1.4.\(number).\(files.count)",
       DicomTag(0x0020, 0x0032, .ds): "0\\0\\\(2 * files.count)",
       DicomTag(0x0020, 0x0037, .ds): "1\\0\\0\\0\\1\\0",
     ])
+    let pixels = (0..<side * side).map { _ in Random.number(0...255) }
+    set.setPicture(side: side, bytes: pixels.flatMap { [UInt8($0), 0] })
+    let bytes = set.file()
+    files.append(Model.File(bytes: bytes, digest: sha256(bytes).hex, pixels: pixels))
+  }
+}
+
+extension DataSet {
+  /// Adds a square grey picture with two bytes for each pixel.
+  mutating func setPicture(side: Int, bytes: [UInt8]) {
     let numbers: [DicomTag: Int] = [
       .samplesPerPixel: 1, .rows: side, .columns: side, .bitsAllocated: 16, .bitsStored: 16,
       .highBit: 15, .pixelRepresentation: 0,
     ]
-    for (tag, value) in numbers { set.set(tag, value) }
-    let pixels = (0..<side * side).map { _ in Random.number(0...255) }
-    set.set(.pixelData, bytes: pixels.flatMap { [UInt8($0), 0] })
-    let bytes = set.file()
-    files.append(Model.File(bytes: bytes, digest: sha256(bytes).hex, pixels: pixels))
+    for (tag, value) in numbers { set(tag, value) }
+    set(.photometricInterpretation, "MONOCHROME2")
+    set(.pixelData, bytes: bytes)
   }
 }
