@@ -33,11 +33,11 @@ final class Doors: @unchecked Sendable {
       let path = "/scans/sent-\(sent)"
       cluster.sfmedir.host.put(file, at: path)
       await cluster.sfmedir.insist("upload \(path)") { outcome in
-        outcome.isSuccess || outcome["file"].contains { $0.string("status") == "dropped" }
+        outcome.isSuccess || outcome["file"].contains { $0.string("status") == "skipped" }
       }
     case .page:
       await insist("POST", "/api/files", query: [("name", "a.dcm")], body: file) { answer in
-        answer.status < 500 && !answer.text.contains("\"failed\"")
+        answer.status < 300 || answer.text.contains("\"dropped\"")
       }
     case .stow:
       let start = Array("--part\r\nContent-Type: application/dicom\r\n\r\n".utf8)
@@ -45,7 +45,7 @@ final class Doors: @unchecked Sendable {
         "POST", "/dicom-web/studies",
         type: "multipart/related; type=\"application/dicom\"; boundary=part",
         body: start + file + "\r\n--part--\r\n".utf8
-      ) { $0.status == 200 || $0.text.contains(Self.finalRefusal) }
+      ) { $0.status == 200 || $0.text.contains("Dropped: ") }
     case .gateway:
       await eventually("C-STORE") { try await store(file) }
       await cluster.sfmedir.insist("admin pacs status") {
@@ -53,9 +53,6 @@ final class Doors: @unchecked Sendable {
       }
     }
   }
-
-  /// The Failure Reason of STOW-RS for an object that will never be stored.
-  private static let finalRefusal = "[292]"
 
   /// Repeats a request of the HTTP API until its answer is final.
   @discardableResult func insist(
