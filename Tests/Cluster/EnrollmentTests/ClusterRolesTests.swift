@@ -51,7 +51,8 @@ import Testing
     reader researcher uploader: MakeLink
     officer: Admit EndLogins
     officer auditor: WebStatus
-    web uploader: CheckFiles SetLabels Remove History Undo
+    web uploader: CheckFiles SetLabels Remove History Undo ChangePatients
+    web uploader officer: GetPatients
     gateway web uploader: Store
     reader admin operator: UserStatus
     gateway: Similar

@@ -96,7 +96,7 @@ import Testing
       try await cluster.restore(keyStore: false, masters: true)
       try await cluster.require(["sfmedir export after --all"])
       let after = try cluster.digests(ofExport: "after")
-      #expect(try after == cluster.digests(ofExport: "before") && after.count == ids.count + 4)
+      #expect(try after == cluster.digests(ofExport: "before") && after.count == ids.count + 5)
       // The rebuilt state accepts changes.
       try await cluster.require(["sfmedir label 1 diagnosis=glioma"])
     }

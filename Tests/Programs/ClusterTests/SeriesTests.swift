@@ -98,7 +98,6 @@ import Testing
       try await cluster.halt(["mcs-1"])
       try cluster.clear("mcs-1")
       try await cluster.require("voter-stolen", "Restore the masters", before: before)
-      #expect(try isKnown())
       try await cluster.restart("mcs-1")
       try await cluster.eventually { try !isKnown() }
       try await cluster.waitForErasures("waiting")

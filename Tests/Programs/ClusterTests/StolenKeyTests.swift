@@ -30,6 +30,7 @@ enum SafetyCheck {
       }
       let first = try await cluster.admin.ids("upload", cluster.files(in: folder)[0])
       try await cluster.lines(of: ["rm", "--erase", "--wait"] + first)
+      try FileManager.default.removeItem(atPath: cluster.files(in: folder)[0])
       let ids = try await cluster.upload(folder)
       try await cluster.acknowledgeUntilHealthy()
       let leader = try await cluster.leader()

@@ -90,6 +90,22 @@ import Testing
     #expect(try await fate(of: file(4)) == .dropped)
   }
 
+  @Test func aNewStudyUnderANewNameDoesNotLetTheEarlierOnesIn() async throws {
+    try await eraseHer()
+    let renamed: Values = [.patientName: "Brandt^Anna"]
+    #expect(
+      try await fate(of: file(2, renamed.merging([.studyDate: "20260401"]) { $1 })) == .stored)
+    #expect(try await fate(of: file(3, renamed)) == .refused)
+  }
+
+  @Test func aStudyOfTheLocalEveningIsNotDropped() async throws {
+    var order = try await order(for: fixture.store(file(1)).patientID)
+    // 01:00 on 2 March in UTC, which is 1 March in America.
+    order.orderedAtMilliseconds += 13 * 3_600_000
+    _ = try await fixture.network.carryOut(order)
+    #expect(try await fate(of: file(2, [.studyDate: "20260301"])) == .refused)
+  }
+
   @Test func anUploadThatStallsDuringTheErasureIsDropped() async throws {
     let order = try await order(for: fixture.store(file(1)).patientID)
     let late = file(2)

@@ -90,7 +90,7 @@ import Testing
     for (id, text) in [(stored.seriesID, series), (stored.studyID, study)] {
       let subject = try #require(Subject(id))
       let time: UInt64 = id == stored.seriesID ? 1 : 2
-      try await site.change(.labels(subject), .label) {
+      try await site.change(.labels(subject), id == stored.seriesID ? .store : .label) {
         $0.content.labels = labels(text)
         $0.content.writtenAtMilliseconds = time
       }
@@ -98,6 +98,20 @@ import Testing
     if series != "A" { #expect(try await diagnoses(of: stored.fileID)[0] == expected) }
     #expect(try await Backfill.reports.pass(at: fixture.owner) == 0)
     #expect(try await diagnoses(of: stored.fileID) == [expected, expected])
+  }
+
+  @Test func theJobKeepsADiagnosisThatAPersonHasSet() async throws {
+    let stored = try await fixture.store(slice(), into: "research")
+    let site = fixture.network.site()
+    for (time, id, text) in [(1, stored.seriesID, "B"), (2, stored.studyID, "Ap1")] {
+      try await site.change(.labels(#require(Subject(id))), .label) {
+        $0.content.labels = labels(text)
+        $0.content.writtenAtMilliseconds = UInt64(time)
+      }
+    }
+    let before = try await diagnoses(of: stored.fileID)
+    #expect(try await Backfill.reports.pass(at: fixture.owner) == 0)
+    #expect(try await diagnoses(of: stored.fileID) == before)
   }
 
   @Test func aMarkedFindingYieldsOnlyToAnotherDiagnosisWithASource() async throws {

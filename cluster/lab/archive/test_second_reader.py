@@ -245,8 +245,8 @@ def test_a_root_of_a_later_format_is_refused(monkeypatch, reader):
 
 
 @pytest.mark.short
-@pytest.mark.parametrize("fields", ["4863", "3a040a020863", "3a060a0408011808", "3a00"],
-                         ids=["format 99", "fact of kind 99", "row of kind 8", "no key"])
+@pytest.mark.parametrize("fields", ["4863", "3a040a020863", "3a060a0408011863", "3a00"],
+                         ids=["format 99", "fact of kind 99", "row of kind 99", "no key"])
 def test_unknown_data_before_the_end_are_reported(monkeypatch, reader, fields):
     golden = open_golden(reader)
     assert not golden.has_problems

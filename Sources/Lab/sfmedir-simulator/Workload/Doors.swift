@@ -42,7 +42,7 @@ final class Doors: @unchecked Sendable {
     case .stow:
       let start = Array("--part\r\nContent-Type: application/dicom\r\n\r\n".utf8)
       await insist(
-        "POST", "/dicom-web/studies",
+        "POST", "/dicomweb/studies",
         type: "multipart/related; type=\"application/dicom\"; boundary=part",
         body: start + file + "\r\n--part--\r\n".utf8
       ) { $0.status == 200 || $0.text.contains("Dropped: ") }

@@ -70,8 +70,9 @@ struct Overruling {
       let wider = self.labels(above: holder.subject, in: series)
       let row = draft[.labels(holder.subject)]
       var labels = row.content.labels.valid(under: wider)
-      // A person's diagnosis has no date, so the order in which the rows were written decides.
-      if !labels.hasSourcedStatement, wider.hasSourcedStatement,
+      // An upload's diagnosis has no date, so the order in which the rows were written decides. One
+      // that a person has set stays, because any other label makes the wider row look newer.
+      if row.content.action == .store, !labels.hasSourcedStatement, wider.hasSourcedStatement,
         labels.values(of: Label.diagnosis) != wider.values(of: Label.diagnosis),
         let statement = statementRow(above: holder), statement.command != row.command,
         statement.content.action != .rewrap, statement.writtenAt > row.writtenAt

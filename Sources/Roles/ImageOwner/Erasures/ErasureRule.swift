@@ -65,9 +65,11 @@ struct ErasureRule {
     try await draft.load([], .samples, typed: [tokens.exact])
     // A stored patient who has just these values, and was not erased, is somebody else.
     let isStored = !draft.rows(withToken: tokens.exact).isEmpty
-    if isStored, erasure(of: [tokens.exact]) == nil, erasure(of: same) == nil { return nil }
+    if isStored, erasure(of: same + [tokens.exact]) == nil, try await wasStored(before: latest) {
+      return nil
+    }
     let exact = erasure(of: isStored ? [tokens.exact] : same + [tokens.exact])
-    if let exact, let day, day.number < exact.day {
+    if let exact, let day, day.number < exact.westernDay {
       return RPCError(
         .instanceErased,
         "erasure \(exact.erasure) has erased the patient of the earlier study \(study)")
@@ -82,6 +84,16 @@ struct ErasureRule {
       .erasureInDoubt,
       "the study \(doubt); officers admit it with 'sfmedir admin erasure \(found.erasure) --lift"
         + " --study \(study)', or keep it out with 'sfmedir rm --erase' and that id")
+  }
+
+  /// Whether a patient with just these values was stored before the order. One who came later may
+  /// be the erased person under a new name.
+  private func wasStored(before erasure: ErasedName) async throws -> Bool {
+    let patients = draft.rows(withToken: tokens.exact).compactMap { Subject($0.facts.parent) }
+    try await draft.load(patients.map(\.bytes), .samples)
+    return patients.flatMap(draft.found.objects(of:)).contains {
+      $0.record.storedAtMilliseconds <= erasure.erasedAtMilliseconds
+    }
   }
 
   private func isLater(than erasure: ErasedName) -> Bool {
@@ -143,6 +155,8 @@ struct DraftTombstones {
 extension ErasedName {
   /// The day of the order in UTC, counted from 1 January 1970.
   fileprivate var day: Int { Int(erasedAtMilliseconds / 86_400_000) }
+  /// The day of the order in the westernmost time zone. Study Dates are local.
+  fileprivate var westernDay: Int { (Int(erasedAtMilliseconds) - 43_200_000) / 86_400_000 }
 }
 
 extension SiteNaming {

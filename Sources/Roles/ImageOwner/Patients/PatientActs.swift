@@ -45,7 +45,7 @@ struct PatientActs {
     var named = try await TargetResolver(draft).resolve(targets, .samples).map { try $0.get() }
     guard draft.keepsTypedRows else {
       throw RPCError(
-        .failedPrecondition, "patients can be changed only after 'sfmedir admin upgrade'")
+        .levelTooLow, "patients can be changed only after 'sfmedir admin upgrade'")
     }
     let everyone = Set(named.joined().flatMap(patients)).sorted()
     try await register.load(everyone)

@@ -205,8 +205,8 @@ struct CopyRule {
     case .lossyCorrection:
       RPCError(
         .lossyCorrection,
-        "this lossy or damaged copy changes the description of \(name); send a lossless copy, or"
-          + " \(advice)")
+        "this copy and \(name) differ, and the newer one is lossy or damaged; send a corrected"
+          + " lossless copy, or \(advice)")
     case .divergence:
       RPCError(
         .lossyCorrection,

@@ -19,6 +19,10 @@ extension ErasureScope {
           try rows.drop(name)
         }
       }
+      // A merge leaves the labels of the former id behind.
+      if try keepsNames && erasedNames(of: order.site).entry(patient).erasure == order.number {
+        try rows.drop(RowName(.labels, patient))
+      }
     }
     for patient in order.patients { try rows.drop(RowName(.labels, patient.patientID)) }
   }

@@ -84,6 +84,8 @@ public enum VersionRule {
     if change != .nothing,
       arriving.content.precedes(stored.content, isOtherDocument: areDocuments && !isSame)
     {
+      // Neither copy has all: one has the correction, and the other one the true pixels.
+      if !isSame, old.lossy, !new.lossy { throw .lossyCorrection }
       return .older
     }
     let losesPictures = !isSame && new.metadata?.noCase != "" && old.metadata?.noCase == ""
