@@ -90,16 +90,20 @@ final class Doors: @unchecked Sendable {
     try await scanner.run { _ in
       let object = try DicomObject(file)
       let syntax = Syntax(object.dataSet.string(.classUID) ?? "", object.transferSyntax)
-      let loop = EventLoopGroup(count: 1).nextLoop()
-      try await Association.with(
-        Negotiation(from: "SCANNER", to: "SFMEDIR", proposing: [syntax]), at: address, loop: loop,
-        timeout: .seconds(30)
-      ) { gateway in
-        let uid = object.dataSet.string(.instanceUID) ?? ""
-        let request = Command(.store, syntax, [.affectedInstance: uid])
-        try await gateway.send(request)
-        try await gateway.send(data: Array(file[object.dataSetOffset...]))
-        _ = try await gateway.finish(request)
+      let group = EventLoopGroup(count: 1)
+      defer { withExtendedLifetime(group) {} }
+      let loop = group.nextLoop()
+      try await withTaskExecutorPreference(loop) {
+        try await Association.with(
+          Negotiation(from: "SCANNER", to: "SFMEDIR", proposing: [syntax]), at: address, loop: loop,
+          timeout: .seconds(30)
+        ) { gateway in
+          let uid = object.dataSet.string(.instanceUID) ?? ""
+          let request = Command(.store, syntax, [.affectedInstance: uid])
+          try await gateway.send(request)
+          try await gateway.send(data: Array(file[object.dataSetOffset...]))
+          _ = try await gateway.finish(request)
+        }
       }
     }
   }

@@ -21,8 +21,9 @@ extension Backfill {
     where object.common.labels.contains(where: { $0.isReport && $0.edition == nil }) {
       try await StoredReports(object: object, draft: draft).readAgain()
     }
-    draft[ReportsExamined.rowType.name(for: patient.bytes)]
-      .set(ReportsExamined(rules: reportRules), parent: patient, tokens: [reportMark])
+    let name = ReportsExamined.rowType.name(for: patient.bytes)
+    try await draft.load(row: name)
+    draft[name].set(ReportsExamined(rules: reportRules), parent: patient, tokens: [reportMark])
   }
 }
 

@@ -63,7 +63,7 @@ package struct TypedRowIndex: StateTable {
 
   /// Examines the next patients or series after `id`.
   ///
-  /// - Returns: Those to which no row with the token is attached, and the id after which to go on.
+  /// - Returns: Those that are the parent of no row with the token, and the id after which to go on.
   ///   That id is empty after the last subject.
   package func subjects(_ wanted: UnmarkedSubjects, after id: [UInt8]) throws
     -> (unmarked: [[UInt8]], next: [UInt8])
@@ -79,10 +79,12 @@ package struct TypedRowIndex: StateTable {
     let unmarked = try subjects.filter {
       try !database.hasRow(
         """
-        typed_keys a CROSS JOIN typed_keys t ON t.site = a.site AND t.key = ?3 AND t.id = a.id
-        WHERE a.site = ?1 AND a.key = ?2
+        rows r INDEXED BY rows_by_parent CROSS JOIN typed_keys t
+          ON t.site = r.site AND t.key = ?3 AND t.id = r.id
+        WHERE r.site = ?1 AND r.kind = \(RowKind.typed.rawValue) AND r.parent = ?2
+          AND r.parent != x'' AND r.replaced_at = 0
         """,
-        [.text(site), .blob(Key.attached(to: $0).bytes), .blob(Key.token(wanted.token).bytes)])
+        [.text(site), .blob($0), .blob(Key.token(wanted.token).bytes)])
     }
     return (unmarked, subjects.count < Self.subjectsAtOnce ? [] : subjects[subjects.count - 1])
   }
