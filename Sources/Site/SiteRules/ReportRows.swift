@@ -7,5 +7,5 @@ extension ReportPart: TypedValue {
 
 extension ReportsExamined: TypedValue {
   public static let rowType = RowType(
-    60, of: ReportsExamined.self, effect: .attached, history: .none)
+    60, of: ReportsExamined.self, history: .none)
 }

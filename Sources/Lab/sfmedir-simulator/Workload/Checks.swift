@@ -169,8 +169,10 @@ struct Checks {
             bytes == nil || row?["diagnosis"] == one.diagnosis ?? "", .restore,
             "\(one.patient) lacks the diagnosis \(one.diagnosis ?? "(none)")")
         }
+        // An erasure takes the Patient ID out of the objection.
+        let isErased = one.files.allSatisfy { $0.state == .erased }
         trace.expect(
-          objections.contains(one.patient) == one.isWithheld, .restore,
+          isErased || objections.contains(one.patient) == one.isWithheld, .restore,
           "the consent of \(one.patient) has changed")
       }
     }

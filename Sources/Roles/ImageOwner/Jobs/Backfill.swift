@@ -14,7 +14,7 @@ struct Backfill: Sendable {
   let name: String
   /// The level of the subjects: patient or series.
   let level: SubjectLevel
-  /// The token that an attached row has when its subject is done.
+  /// The token that a row has when its parent is done.
   let mark: [UInt8]
   /// Drafts the rows for one subject, of which the draft has all objects.
   let fill: @Sendable (Subject, Draft) async throws -> Void

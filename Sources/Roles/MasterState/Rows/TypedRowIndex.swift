@@ -63,7 +63,7 @@ package struct TypedRowIndex: StateTable {
 
   /// Examines the next patients or series after `id`.
   ///
-  /// - Returns: Those that are the parent of no row with the token, and the id after which to go on.
+  /// - Returns: Those without a row that has the token, and the id after which to go on.
   ///   That id is empty after the last subject.
   package func subjects(_ wanted: UnmarkedSubjects, after id: [UInt8]) throws
     -> (unmarked: [[UInt8]], next: [UInt8])
