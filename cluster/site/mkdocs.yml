@@ -106,6 +106,7 @@ nav:
       - docs/reference/python.md
       - docs/reference/conformance.md
       - Protos/reasons.md
+      - docs/terms.md
       - docs/known-limits.md
       - docs/reference/compatibility.md
       - CHANGELOG.md
@@ -123,5 +124,6 @@ nav:
           - docs/design/*.md
       - For contributors:
           - CONTRIBUTING.md
+          - docs/dependencies.md
           - docs/lab.md
           - Protos/README.md

@@ -85,7 +85,7 @@ import Testing
     #expect(unlisted.isEmpty, "add new keys to json-keys.txt, and rename none: \(unlisted)")
   }
 
-  /// An image is no unit of the archive (docs/architecture.md#terms).
+  /// An image is no unit of the archive (docs/terms.md).
   @Test(arguments: ["json-keys.txt", "http-api.txt"])
   func noFrozenNameCallsAFileAnImage(list: String) throws {
     let names = try sections(of: list).values.joined().flatMap(\.words)
