@@ -261,8 +261,8 @@ def test_a_seal_does_not_cover_unknown_fields_of_a_row(reader):
     archive = open_golden(reader)
     name = next(name for name in archive.rows if name[1] == reader.STUDY_ROW)
     content = archive.open_row(*name).content
-    # This adds field 15 to the row's facts.
-    archive.rows[name].MergeFromString(bytes.fromhex("2a027801"))
+    # This adds field 31 to the row's facts.
+    archive.rows[name].MergeFromString(bytes.fromhex("2a03f80101"))
     assert archive.open_row(*name).content == content
 
 
