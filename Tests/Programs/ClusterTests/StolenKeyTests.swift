@@ -71,8 +71,10 @@ enum SafetyCheck {
     async throws
   {
     let runbook = try Runbook("voter-stolen")
-    try await cluster.require(
+    let (status, text) = try await cluster.follow(
       try runbook.commands("Revoke the key").map { $0.replacing("mcs-1", with: stolen) })
+    // The other master may have noticed the thief's false marks, and then confirms nothing.
+    try #require([0, 75].contains(status) && text.contains("is revoked"), "\(text)")
     try await cluster.passThirteenDays()
     try await cluster.halt(TestCluster.voters)
     try await cluster.lose([stolen])
