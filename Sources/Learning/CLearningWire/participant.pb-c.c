@@ -915,7 +915,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__membership_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__membership_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__stored_membership__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_membership__field_descriptors[5] =
 {
   {
     "status",
@@ -965,9 +965,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__stored_membership__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_recorded",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredMembership, is_recorded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__stored_membership__field_indices_by_name[] = {
   2,   /* field[2] = consent */
+  4,   /* field[4] = is_recorded */
   3,   /* field[3] = seed */
   0,   /* field[0] = status */
   1,   /* field[1] = terms */
@@ -975,7 +988,7 @@ static const unsigned sfmedir__v1__stored_membership__field_indices_by_name[] = 
 static const ProtobufCIntRange sfmedir__v1__stored_membership__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__stored_membership__descriptor =
 {
@@ -985,7 +998,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_membership__descriptor =
   "Sfmedir__V1__StoredMembership",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoredMembership),
-  4,
+  5,
   sfmedir__v1__stored_membership__field_descriptors,
   sfmedir__v1__stored_membership__field_indices_by_name,
   1,  sfmedir__v1__stored_membership__number_ranges,

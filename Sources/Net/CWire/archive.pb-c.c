@@ -61,6 +61,12 @@ void   sfmedir__v1__row_content__init
   static const Sfmedir__V1__RowContent init_value = SFMEDIR__V1__ROW_CONTENT__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__shared_diagnoses__init
+                     (Sfmedir__V1__SharedDiagnoses         *message)
+{
+  static const Sfmedir__V1__SharedDiagnoses init_value = SFMEDIR__V1__SHARED_DIAGNOSES__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__shared_content__init
                      (Sfmedir__V1__SharedContent         *message)
 {
@@ -404,7 +410,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__label__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descriptors[5] =
 {
   {
     "id",
@@ -454,17 +460,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_partial",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, is_partial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__report_edition__field_indices_by_name[] = {
   1,   /* field[1] = date */
   0,   /* field[0] = id */
+  4,   /* field[4] = is_partial */
   3,   /* field[3] = replaces */
   2,   /* field[2] = status */
 };
 static const ProtobufCIntRange sfmedir__v1__report_edition__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor =
 {
@@ -474,7 +493,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor =
   "Sfmedir__V1__ReportEdition",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReportEdition),
-  4,
+  5,
   sfmedir__v1__report_edition__field_descriptors,
   sfmedir__v1__report_edition__field_indices_by_name,
   1,  sfmedir__v1__report_edition__number_ranges,
@@ -557,7 +576,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reports_examined__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reports_examined__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[13] =
 {
   {
     "parent",
@@ -691,6 +710,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "learner",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowFacts, learner),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "references",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__RowFacts, n_references),
+    offsetof(Sfmedir__V1__RowFacts, references),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__row_facts__field_indices_by_name[] = {
   3,   /* field[3] = collection */
@@ -699,16 +742,19 @@ static const unsigned sfmedir__v1__row_facts__field_indices_by_name[] = {
   8,   /* field[8] = effect */
   10,   /* field[10] = has_no_history */
   9,   /* field[9] = is_required */
+  11,   /* field[11] = learner */
   0,   /* field[0] = parent */
+  12,   /* field[12] = references */
   4,   /* field[4] = removed */
   7,   /* field[7] = tokens */
   6,   /* field[6] = type */
   2,   /* field[2] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__row_facts__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__row_facts__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 14, 11 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor =
 {
@@ -718,10 +764,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor =
   "Sfmedir__V1__RowFacts",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RowFacts),
-  11,
+  13,
   sfmedir__v1__row_facts__field_descriptors,
   sfmedir__v1__row_facts__field_indices_by_name,
-  1,  sfmedir__v1__row_facts__number_ranges,
+  2,  sfmedir__v1__row_facts__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__row_facts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -841,7 +887,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__sealed_row__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__sealed_row__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptors[9] =
 {
   {
     "person",
@@ -939,6 +985,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "shared_diagnoses",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowContent, shared_diagnoses),
+    &sfmedir__v1__shared_diagnoses__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__row_content__field_indices_by_name[] = {
   2,   /* field[2] = action */
@@ -946,14 +1004,16 @@ static const unsigned sfmedir__v1__row_content__field_indices_by_name[] = {
   6,   /* field[6] = names_patient */
   4,   /* field[4] = patient */
   0,   /* field[0] = person */
+  8,   /* field[8] = shared_diagnoses */
   7,   /* field[7] = shared_value */
   5,   /* field[5] = value */
   1,   /* field[1] = written_at_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__row_content__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__row_content__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 20, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor =
 {
@@ -963,11 +1023,49 @@ const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor =
   "Sfmedir__V1__RowContent",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RowContent),
-  8,
+  9,
   sfmedir__v1__row_content__field_descriptors,
   sfmedir__v1__row_content__field_indices_by_name,
-  1,  sfmedir__v1__row_content__number_ranges,
+  2,  sfmedir__v1__row_content__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__row_content__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__shared_diagnoses__field_descriptors[1] =
+{
+  {
+    "positions",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SharedDiagnoses, positions),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__shared_diagnoses__field_indices_by_name[] = {
+  0,   /* field[0] = positions */
+};
+static const ProtobufCIntRange sfmedir__v1__shared_diagnoses__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__shared_diagnoses__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SharedDiagnoses",
+  "SharedDiagnoses",
+  "Sfmedir__V1__SharedDiagnoses",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SharedDiagnoses),
+  1,
+  sfmedir__v1__shared_diagnoses__field_descriptors,
+  sfmedir__v1__shared_diagnoses__field_indices_by_name,
+  1,  sfmedir__v1__shared_diagnoses__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__shared_diagnoses__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__shared_content__field_descriptors[2] =
@@ -2022,18 +2120,20 @@ const ProtobufCEnumDescriptor sfmedir__v1__row_kind__descriptor =
   sfmedir__v1__row_kind__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue sfmedir__v1__row_effect__enum_values_by_number[3] =
+static const ProtobufCEnumValue sfmedir__v1__row_effect__enum_values_by_number[4] =
 {
   { "ROW_EFFECT_UNSPECIFIED", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED", 0 },
   { "ROW_EFFECT_ATTACHED", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_ATTACHED", 1 },
   { "ROW_EFFECT_TOMBSTONE", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_TOMBSTONE", 2 },
+  { "ROW_EFFECT_REFERENCED", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_REFERENCED", 15 },
 };
 static const ProtobufCIntRange sfmedir__v1__row_effect__value_ranges[] = {
-{0, 0},{0, 3}
+{0, 0},{15, 3},{0, 4}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__row_effect__enum_values_by_name[3] =
+static const ProtobufCEnumValueIndex sfmedir__v1__row_effect__enum_values_by_name[4] =
 {
   { "ROW_EFFECT_ATTACHED", 1 },
+  { "ROW_EFFECT_REFERENCED", 3 },
   { "ROW_EFFECT_TOMBSTONE", 2 },
   { "ROW_EFFECT_UNSPECIFIED", 0 },
 };
@@ -2044,15 +2144,15 @@ const ProtobufCEnumDescriptor sfmedir__v1__row_effect__descriptor =
   "RowEffect",
   "Sfmedir__V1__RowEffect",
   "sfmedir.v1",
-  3,
+  4,
   sfmedir__v1__row_effect__enum_values_by_number,
-  3,
+  4,
   sfmedir__v1__row_effect__enum_values_by_name,
-  1,
+  2,
   sfmedir__v1__row_effect__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[13] =
+static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[14] =
 {
   { "ROW_ACTION_UNSPECIFIED", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED", 0 },
   { "ROW_ACTION_STORE", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_STORE", 1 },
@@ -2067,11 +2167,12 @@ static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[1
   { "ROW_ACTION_EDIT", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_EDIT", 10 },
   { "ROW_ACTION_DERIVE", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_DERIVE", 11 },
   { "ROW_ACTION_IDENTIFY", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_IDENTIFY", 12 },
+  { "ROW_ACTION_REVIEW", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_REVIEW", 20 },
 };
 static const ProtobufCIntRange sfmedir__v1__row_action__value_ranges[] = {
-{0, 0},{0, 13}
+{0, 0},{20, 13},{0, 14}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__row_action__enum_values_by_name[13] =
+static const ProtobufCEnumValueIndex sfmedir__v1__row_action__enum_values_by_name[14] =
 {
   { "ROW_ACTION_DERIVE", 11 },
   { "ROW_ACTION_EDIT", 10 },
@@ -2081,6 +2182,7 @@ static const ProtobufCEnumValueIndex sfmedir__v1__row_action__enum_values_by_nam
   { "ROW_ACTION_RELEASE", 7 },
   { "ROW_ACTION_REMOVE", 3 },
   { "ROW_ACTION_RESTORE", 4 },
+  { "ROW_ACTION_REVIEW", 13 },
   { "ROW_ACTION_REWRAP", 9 },
   { "ROW_ACTION_STORE", 1 },
   { "ROW_ACTION_UNDO", 8 },
@@ -2094,11 +2196,11 @@ const ProtobufCEnumDescriptor sfmedir__v1__row_action__descriptor =
   "RowAction",
   "Sfmedir__V1__RowAction",
   "sfmedir.v1",
-  13,
+  14,
   sfmedir__v1__row_action__enum_values_by_number,
-  13,
+  14,
   sfmedir__v1__row_action__enum_values_by_name,
-  1,
+  2,
   sfmedir__v1__row_action__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

@@ -908,7 +908,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__unmarked_subjects__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__unmarked_subjects__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[14] =
 {
   {
     "kind",
@@ -1054,11 +1054,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_desc
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "erased",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsRequest, erased),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_versions",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsRequest, with_versions),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__read_rows_request__field_indices_by_name[] = {
   6,   /* field[6] = after_kind */
   3,   /* field[3] = command_digits */
   9,   /* field[9] = command_since_milliseconds */
+  12,   /* field[12] = erased */
   8,   /* field[8] = first_rows */
   2,   /* field[2] = history_of */
   5,   /* field[5] = id */
@@ -1068,11 +1093,14 @@ static const unsigned sfmedir__v1__read_rows_request__field_indices_by_name[] = 
   4,   /* field[4] = since_milliseconds */
   10,   /* field[10] = type */
   11,   /* field[11] = unmarked */
+  13,   /* field[13] = with_versions */
 };
-static const ProtobufCIntRange sfmedir__v1__read_rows_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__read_rows_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 15, 12 },
+  { 20, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
 {
@@ -1082,14 +1110,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
   "Sfmedir__V1__ReadRowsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReadRowsRequest),
-  12,
+  14,
   sfmedir__v1__read_rows_request__field_descriptors,
   sfmedir__v1__read_rows_request__field_indices_by_name,
-  1,  sfmedir__v1__read_rows_request__number_ranges,
+  3,  sfmedir__v1__read_rows_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__read_rows_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descriptors[7] =
 {
   {
     "rows",
@@ -1163,19 +1191,33 @@ static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "erased_names",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ReadRowsReply, n_erased_names),
+    offsetof(Sfmedir__V1__ReadRowsReply, erased_names),
+    &sfmedir__v1__erased_name__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__read_rows_reply__field_indices_by_name[] = {
   2,   /* field[2] = commands */
+  6,   /* field[6] = erased_names */
   3,   /* field[3] = is_cut */
   5,   /* field[5] = next */
   0,   /* field[0] = rows */
   4,   /* field[4] = subject_ids */
   1,   /* field[1] = undo_days */
 };
-static const ProtobufCIntRange sfmedir__v1__read_rows_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__read_rows_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 15, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor =
 {
@@ -1185,10 +1227,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor =
   "Sfmedir__V1__ReadRowsReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReadRowsReply),
-  6,
+  7,
   sfmedir__v1__read_rows_reply__field_descriptors,
   sfmedir__v1__read_rows_reply__field_indices_by_name,
-  1,  sfmedir__v1__read_rows_reply__number_ranges,
+  2,  sfmedir__v1__read_rows_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__read_rows_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

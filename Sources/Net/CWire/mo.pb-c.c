@@ -43,6 +43,12 @@ void   sfmedir__v1__file_metadata__init
   static const Sfmedir__V1__FileMetadata init_value = SFMEDIR__V1__FILE_METADATA__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__forms_renewed__init
+                     (Sfmedir__V1__FormsRenewed         *message)
+{
+  static const Sfmedir__V1__FormsRenewed init_value = SFMEDIR__V1__FORMS_RENEWED__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__file_identity__init
                      (Sfmedir__V1__FileIdentity         *message)
 {
@@ -89,6 +95,24 @@ void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message)
 {
   static const Sfmedir__V1__CheckInstancesRequest init_value = SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__spool_question__init
+                     (Sfmedir__V1__SpoolQuestion         *message)
+{
+  static const Sfmedir__V1__SpoolQuestion init_value = SFMEDIR__V1__SPOOL_QUESTION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__spooled_instance__init
+                     (Sfmedir__V1__SpooledInstance         *message)
+{
+  static const Sfmedir__V1__SpooledInstance init_value = SFMEDIR__V1__SPOOLED_INSTANCE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__spool_answer__init
+                     (Sfmedir__V1__SpoolAnswer         *message)
+{
+  static const Sfmedir__V1__SpoolAnswer init_value = SFMEDIR__V1__SPOOL_ANSWER__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__check_instances_reply__init
@@ -149,6 +173,18 @@ void   sfmedir__v1__move_request__init
                      (Sfmedir__V1__MoveRequest         *message)
 {
   static const Sfmedir__V1__MoveRequest init_value = SFMEDIR__V1__MOVE_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__check_pixels_request__init
+                     (Sfmedir__V1__CheckPixelsRequest         *message)
+{
+  static const Sfmedir__V1__CheckPixelsRequest init_value = SFMEDIR__V1__CHECK_PIXELS_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__check_pixels_reply__init
+                     (Sfmedir__V1__CheckPixelsReply         *message)
+{
+  static const Sfmedir__V1__CheckPixelsReply init_value = SFMEDIR__V1__CHECK_PIXELS_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__withhold_request__init
@@ -233,6 +269,12 @@ void   sfmedir__v1__training_question__init
                      (Sfmedir__V1__TrainingQuestion         *message)
 {
   static const Sfmedir__V1__TrainingQuestion init_value = SFMEDIR__V1__TRAINING_QUESTION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__training_record__init
+                     (Sfmedir__V1__TrainingRecord         *message)
+{
+  static const Sfmedir__V1__TrainingRecord init_value = SFMEDIR__V1__TRAINING_RECORD__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__exclusion_question__init
@@ -858,7 +900,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_places__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_metadata__field_descriptors[21] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_metadata__field_descriptors[24] =
 {
   {
     "file_name",
@@ -1112,6 +1154,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_metadata__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "form_rules",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileMetadata, form_rules),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "namesake",
+    41,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileMetadata, namesake),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_synthetic",
+    42,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileMetadata, is_synthetic),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_metadata__field_indices_by_name[] = {
   16,   /* field[16] = attached_bytes */
@@ -1123,27 +1201,31 @@ static const unsigned sfmedir__v1__file_metadata__field_indices_by_name[] = {
   5,   /* field[5] = file_bytes */
   6,   /* field[6] = file_digest */
   0,   /* field[0] = file_name */
+  21,   /* field[21] = form_rules */
   1,   /* field[1] = format */
   13,   /* field[13] = frame_spacing_micrometres */
   4,   /* field[4] = frames */
   17,   /* field[17] = header */
   3,   /* field[3] = height */
+  23,   /* field[23] = is_synthetic */
   7,   /* field[7] = labels */
   14,   /* field[14] = may_show_face */
+  22,   /* field[22] = namesake */
   12,   /* field[12] = no_case */
   18,   /* field[18] = places */
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = stays_at_site */
   2,   /* field[2] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__file_metadata__number_ranges[5 + 1] =
+static const ProtobufCIntRange sfmedir__v1__file_metadata__number_ranges[6 + 1] =
 {
   { 1, 0 },
   { 11, 9 },
   { 16, 13 },
   { 20, 14 },
   { 24, 15 },
-  { 0, 21 }
+  { 40, 21 },
+  { 0, 24 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor =
 {
@@ -1153,11 +1235,49 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor =
   "Sfmedir__V1__FileMetadata",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileMetadata),
-  21,
+  24,
   sfmedir__v1__file_metadata__field_descriptors,
   sfmedir__v1__file_metadata__field_indices_by_name,
-  5,  sfmedir__v1__file_metadata__number_ranges,
+  6,  sfmedir__v1__file_metadata__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__file_metadata__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__forms_renewed__field_descriptors[1] =
+{
+  {
+    "rules",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FormsRenewed, rules),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__forms_renewed__field_indices_by_name[] = {
+  0,   /* field[0] = rules */
+};
+static const ProtobufCIntRange sfmedir__v1__forms_renewed__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__forms_renewed__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FormsRenewed",
+  "FormsRenewed",
+  "Sfmedir__V1__FormsRenewed",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FormsRenewed),
+  1,
+  sfmedir__v1__forms_renewed__field_descriptors,
+  sfmedir__v1__forms_renewed__field_indices_by_name,
+  1,  sfmedir__v1__forms_renewed__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__forms_renewed__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__file_identity__field_descriptors[6] =
@@ -1881,7 +2001,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[5] =
 {
   {
     "instance_uids",
@@ -1931,10 +2051,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "spool",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckInstancesRequest, spool),
+    &sfmedir__v1__spool_question__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_request__field_indices_by_name[] = {
   0,   /* field[0] = instance_uids */
   2,   /* field[2] = series_uid */
+  4,   /* field[4] = spool */
   3,   /* field[3] = studies */
   1,   /* field[1] = study_uid */
 };
@@ -1942,7 +2075,7 @@ static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_rang
 {
   { 1, 0 },
   { 15, 3 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor =
 {
@@ -1952,14 +2085,232 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descripto
   "Sfmedir__V1__CheckInstancesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesRequest),
-  4,
+  5,
   sfmedir__v1__check_instances_request__field_descriptors,
   sfmedir__v1__check_instances_request__field_indices_by_name,
   2,  sfmedir__v1__check_instances_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__spool_question__field_descriptors[3] =
+{
+  {
+    "sealed_keys",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__SpoolQuestion, n_sealed_keys),
+    offsetof(Sfmedir__V1__SpoolQuestion, sealed_keys),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instances",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SpoolQuestion, n_instances),
+    offsetof(Sfmedir__V1__SpoolQuestion, instances),
+    &sfmedir__v1__spooled_instance__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erasures",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SpoolQuestion, n_erasures),
+    offsetof(Sfmedir__V1__SpoolQuestion, erasures),
+    &sfmedir__v1__pending_erasure__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__spool_question__field_indices_by_name[] = {
+  2,   /* field[2] = erasures */
+  1,   /* field[1] = instances */
+  0,   /* field[0] = sealed_keys */
+};
+static const ProtobufCIntRange sfmedir__v1__spool_question__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__spool_question__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SpoolQuestion",
+  "SpoolQuestion",
+  "Sfmedir__V1__SpoolQuestion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SpoolQuestion),
+  3,
+  sfmedir__v1__spool_question__field_descriptors,
+  sfmedir__v1__spool_question__field_indices_by_name,
+  1,  sfmedir__v1__spool_question__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__spool_question__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__spooled_instance__field_descriptors[4] =
+{
+  {
+    "study",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledInstance, study),
+    &sfmedir__v1__listed_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_uid",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledInstance, series_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_uid",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledInstance, instance_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "arrived_at_milliseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledInstance, arrived_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__spooled_instance__field_indices_by_name[] = {
+  3,   /* field[3] = arrived_at_milliseconds */
+  2,   /* field[2] = instance_uid */
+  1,   /* field[1] = series_uid */
+  0,   /* field[0] = study */
+};
+static const ProtobufCIntRange sfmedir__v1__spooled_instance__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__spooled_instance__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SpooledInstance",
+  "SpooledInstance",
+  "Sfmedir__V1__SpooledInstance",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SpooledInstance),
+  4,
+  sfmedir__v1__spooled_instance__field_descriptors,
+  sfmedir__v1__spooled_instance__field_indices_by_name,
+  1,  sfmedir__v1__spooled_instance__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__spooled_instance__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__spool_answer__field_descriptors[4] =
+{
+  {
+    "public_key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpoolAnswer, public_key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__SpoolAnswer, n_keys),
+    offsetof(Sfmedir__V1__SpoolAnswer, keys),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erased",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__SpoolAnswer, n_erased),
+    offsetof(Sfmedir__V1__SpoolAnswer, erased),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "doubtful",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__SpoolAnswer, n_doubtful),
+    offsetof(Sfmedir__V1__SpoolAnswer, doubtful),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__spool_answer__field_indices_by_name[] = {
+  3,   /* field[3] = doubtful */
+  2,   /* field[2] = erased */
+  1,   /* field[1] = keys */
+  0,   /* field[0] = public_key */
+};
+static const ProtobufCIntRange sfmedir__v1__spool_answer__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__spool_answer__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SpoolAnswer",
+  "SpoolAnswer",
+  "Sfmedir__V1__SpoolAnswer",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SpoolAnswer),
+  4,
+  sfmedir__v1__spool_answer__field_descriptors,
+  sfmedir__v1__spool_answer__field_indices_by_name,
+  1,  sfmedir__v1__spool_answer__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__spool_answer__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[5] =
 {
   {
     "instances",
@@ -2009,18 +2360,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "spool",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckInstancesReply, spool),
+    &sfmedir__v1__spool_answer__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_reply__field_indices_by_name[] = {
   3,   /* field[3] = barred_studies */
   1,   /* field[1] = bucket_lag_milliseconds */
   0,   /* field[0] = instances */
   2,   /* field[2] = removed */
+  4,   /* field[4] = spool */
 };
 static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 15, 3 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor =
 {
@@ -2030,7 +2394,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   "Sfmedir__V1__CheckInstancesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesReply),
-  4,
+  5,
   sfmedir__v1__check_instances_reply__field_descriptors,
   sfmedir__v1__check_instances_reply__field_indices_by_name,
   2,  sfmedir__v1__check_instances_reply__number_ranges,
@@ -2615,7 +2979,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__remove_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__remove_request__field_descriptors[4] =
 {
   {
     "command",
@@ -2653,16 +3017,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__remove_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "imported",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RemoveRequest, n_imported),
+    offsetof(Sfmedir__V1__RemoveRequest, imported),
+    &sfmedir__v1__kept_out__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__remove_request__field_indices_by_name[] = {
   0,   /* field[0] = command */
+  3,   /* field[3] = imported */
   2,   /* field[2] = restores */
   1,   /* field[1] = targets */
 };
-static const ProtobufCIntRange sfmedir__v1__remove_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__remove_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 15, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor =
 {
@@ -2672,10 +3050,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor =
   "Sfmedir__V1__RemoveRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RemoveRequest),
-  3,
+  4,
   sfmedir__v1__remove_request__field_descriptors,
   sfmedir__v1__remove_request__field_indices_by_name,
-  1,  sfmedir__v1__remove_request__number_ranges,
+  2,  sfmedir__v1__remove_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__remove_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2741,6 +3119,121 @@ const ProtobufCMessageDescriptor sfmedir__v1__move_request__descriptor =
   sfmedir__v1__move_request__field_indices_by_name,
   1,  sfmedir__v1__move_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__move_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_pixels_request__field_descriptors[2] =
+{
+  {
+    "targets",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckPixelsRequest, n_targets),
+    offsetof(Sfmedir__V1__CheckPixelsRequest, targets),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wait_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckPixelsRequest, wait_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__check_pixels_request__field_indices_by_name[] = {
+  0,   /* field[0] = targets */
+  1,   /* field[1] = wait_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__check_pixels_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__check_pixels_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CheckPixelsRequest",
+  "CheckPixelsRequest",
+  "Sfmedir__V1__CheckPixelsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CheckPixelsRequest),
+  2,
+  sfmedir__v1__check_pixels_request__field_descriptors,
+  sfmedir__v1__check_pixels_request__field_indices_by_name,
+  1,  sfmedir__v1__check_pixels_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_pixels_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_pixels_reply__field_descriptors[3] =
+{
+  {
+    "waiting_series",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckPixelsReply, waiting_series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "status",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckPixelsReply, status),
+    &sfmedir__v1__pixel_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "checked_files",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckPixelsReply, checked_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__check_pixels_reply__field_indices_by_name[] = {
+  2,   /* field[2] = checked_files */
+  1,   /* field[1] = status */
+  0,   /* field[0] = waiting_series */
+};
+static const ProtobufCIntRange sfmedir__v1__check_pixels_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__check_pixels_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CheckPixelsReply",
+  "CheckPixelsReply",
+  "Sfmedir__V1__CheckPixelsReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CheckPixelsReply),
+  3,
+  sfmedir__v1__check_pixels_reply__field_descriptors,
+  sfmedir__v1__check_pixels_reply__field_indices_by_name,
+  1,  sfmedir__v1__check_pixels_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_pixels_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descriptors[3] =
@@ -3451,7 +3944,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__undo_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__undo_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[9] =
 {
   {
     "after",
@@ -3538,6 +4031,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "kept_out",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListEntriesRequest, kept_out),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "long_report",
     20,
     PROTOBUF_C_LABEL_NONE,
@@ -3552,19 +4057,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_d
 };
 static const unsigned sfmedir__v1__list_entries_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
+  7,   /* field[7] = kept_out */
   1,   /* field[1] = limit */
-  7,   /* field[7] = long_report */
+  8,   /* field[8] = long_report */
   2,   /* field[2] = maximum_age_milliseconds */
   6,   /* field[6] = only_subjects */
   3,   /* field[3] = removed */
   4,   /* field[4] = target */
   5,   /* field[5] = with_stored_labels */
 };
-static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 20, 7 },
-  { 0, 8 }
+  { 15, 7 },
+  { 20, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
 {
@@ -3574,14 +4081,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
   "Sfmedir__V1__ListEntriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesRequest),
-  8,
+  9,
   sfmedir__v1__list_entries_request__field_descriptors,
   sfmedir__v1__list_entries_request__field_indices_by_name,
-  2,  sfmedir__v1__list_entries_request__number_ranges,
+  3,  sfmedir__v1__list_entries_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_entries_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[19] =
 {
   {
     "file_id",
@@ -3787,11 +4294,37 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_held",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileEntry, is_held),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_painted",
+    41,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileEntry, is_painted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
   16,   /* field[16] = attributes */
   6,   /* field[6] = collection */
   0,   /* field[0] = file_id */
+  17,   /* field[17] = is_held */
+  18,   /* field[18] = is_painted */
   10,   /* field[10] = is_unreadable */
   2,   /* field[2] = metadata */
   14,   /* field[14] = names_former_patient */
@@ -3807,12 +4340,13 @@ static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
   12,   /* field[12] = study_id */
   7,   /* field[7] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__file_entry__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__file_entry__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 20, 15 },
   { 30, 16 },
-  { 0, 17 }
+  { 40, 17 },
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
 {
@@ -3822,14 +4356,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
   "Sfmedir__V1__FileEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileEntry),
-  17,
+  19,
   sfmedir__v1__file_entry__field_descriptors,
   sfmedir__v1__file_entry__field_indices_by_name,
-  3,  sfmedir__v1__file_entry__number_ranges,
+  4,  sfmedir__v1__file_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__file_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[7] =
 {
   {
     "files",
@@ -3880,6 +4414,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_des
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "kept_out",
+    16,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListEntriesReply, n_kept_out),
+    offsetof(Sfmedir__V1__ListEntriesReply, kept_out),
+    &sfmedir__v1__kept_out__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "kept_out_after",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListEntriesReply, kept_out_after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "report_text",
     20,
     PROTOBUF_C_LABEL_NONE,
@@ -3895,16 +4453,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_des
 static const unsigned sfmedir__v1__list_entries_reply__field_indices_by_name[] = {
   3,   /* field[3] = erased_patients */
   0,   /* field[0] = files */
+  4,   /* field[4] = kept_out */
+  5,   /* field[5] = kept_out_after */
   1,   /* field[1] = more */
-  4,   /* field[4] = report_text */
+  6,   /* field[6] = report_text */
   2,   /* field[2] = subject_ids */
 };
 static const ProtobufCIntRange sfmedir__v1__list_entries_reply__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 15, 3 },
-  { 20, 4 },
-  { 0, 5 }
+  { 20, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
 {
@@ -3914,7 +4474,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
   "Sfmedir__V1__ListEntriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesReply),
-  5,
+  7,
   sfmedir__v1__list_entries_reply__field_descriptors,
   sfmedir__v1__list_entries_reply__field_indices_by_name,
   3,  sfmedir__v1__list_entries_reply__number_ranges,
@@ -4050,7 +4610,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[20] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[21] =
 {
   {
     "node",
@@ -4292,6 +4852,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pixels",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, pixels),
+    &sfmedir__v1__pixel_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -4310,16 +4882,18 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   6,   /* field[6] = master */
   2,   /* field[2] = model_version */
   0,   /* field[0] = node */
+  20,   /* field[20] = pixels */
   7,   /* field[7] = problem */
   1,   /* field[1] = role */
   19,   /* field[19] = series_to_derive */
   10,   /* field[10] = stored_files */
 };
-static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 30, 19 },
-  { 0, 20 }
+  { 40, 20 },
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -4329,14 +4903,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  20,
+  21,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
-  2,  sfmedir__v1__node_status_reply__number_ranges,
+  3,  sfmedir__v1__node_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__training_question__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__training_question__field_descriptors[3] =
 {
   {
     "exclusions",
@@ -4362,15 +4936,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__training_question__field_desc
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "record",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__TrainingQuestion, subject_case),
+    offsetof(Sfmedir__V1__TrainingQuestion, record),
+    &sfmedir__v1__training_record__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__training_question__field_indices_by_name[] = {
   0,   /* field[0] = exclusions */
   1,   /* field[1] = head */
+  2,   /* field[2] = record */
 };
-static const ProtobufCIntRange sfmedir__v1__training_question__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__training_question__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 14, 2 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor =
 {
@@ -4380,11 +4968,88 @@ const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor =
   "Sfmedir__V1__TrainingQuestion",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__TrainingQuestion),
-  2,
+  3,
   sfmedir__v1__training_question__field_descriptors,
   sfmedir__v1__training_question__field_indices_by_name,
-  1,  sfmedir__v1__training_question__number_ranges,
+  2,  sfmedir__v1__training_question__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__training_question__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__training_record__field_descriptors[4] =
+{
+  {
+    "campaign",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingRecord, campaign),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "terms_digest",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingRecord, terms_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_head",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingRecord, is_head),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pictures",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingRecord, pictures),
+    &sfmedir__v1__exclusion_question__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__training_record__field_indices_by_name[] = {
+  0,   /* field[0] = campaign */
+  2,   /* field[2] = is_head */
+  3,   /* field[3] = pictures */
+  1,   /* field[1] = terms_digest */
+};
+static const ProtobufCIntRange sfmedir__v1__training_record__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__training_record__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.TrainingRecord",
+  "TrainingRecord",
+  "Sfmedir__V1__TrainingRecord",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__TrainingRecord),
+  4,
+  sfmedir__v1__training_record__field_descriptors,
+  sfmedir__v1__training_record__field_indices_by_name,
+  1,  sfmedir__v1__training_record__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__training_record__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__exclusion_question__field_descriptors[3] =
@@ -4451,7 +5116,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__exclusion_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[10] =
 {
   {
     "label",
@@ -4561,8 +5226,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "campaign",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, campaign),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
+  9,   /* field[9] = campaign */
   1,   /* field[1] = classes */
   2,   /* field[2] = encoder */
   0,   /* field[0] = label */
@@ -4573,10 +5251,11 @@ static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
   8,   /* field[8] = terms_digest */
   6,   /* field[6] = wants_moments */
 };
-static const ProtobufCIntRange sfmedir__v1__head_question__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__head_question__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 14, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
 {
@@ -4586,10 +5265,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
   "Sfmedir__V1__HeadQuestion",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadQuestion),
-  9,
+  10,
   sfmedir__v1__head_question__field_descriptors,
   sfmedir__v1__head_question__field_indices_by_name,
-  1,  sfmedir__v1__head_question__number_ranges,
+  2,  sfmedir__v1__head_question__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__head_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4657,7 +5336,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__pooled_sums__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pooled_sums__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[10] =
 {
   {
     "pictures",
@@ -4755,8 +5434,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_recorded",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, is_recorded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "held",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, held),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
+  9,   /* field[9] = held */
+  8,   /* field[8] = is_recorded */
   7,   /* field[7] = margin */
   3,   /* field[3] = obstacle */
   0,   /* field[0] = pictures */
@@ -4766,10 +5471,12 @@ static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
   1,   /* field[1] = unlabelled */
   2,   /* field[2] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__head_answer__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__head_answer__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 14, 8 },
+  { 40, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
 {
@@ -4779,14 +5486,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
   "Sfmedir__V1__HeadAnswer",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadAnswer),
-  8,
+  10,
   sfmedir__v1__head_answer__field_descriptors,
   sfmedir__v1__head_answer__field_indices_by_name,
-  1,  sfmedir__v1__head_answer__number_ranges,
+  3,  sfmedir__v1__head_answer__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__head_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__training_answer__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__training_answer__field_descriptors[6] =
 {
   {
     "is_uploading",
@@ -4836,17 +5543,45 @@ static const ProtobufCFieldDescriptor sfmedir__v1__training_answer__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_recorded",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingAnswer, is_recorded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "held",
+    40,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BOOL,
+    offsetof(Sfmedir__V1__TrainingAnswer, n_held),
+    offsetof(Sfmedir__V1__TrainingAnswer, held),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__training_answer__field_indices_by_name[] = {
   1,   /* field[1] = excluded */
   2,   /* field[2] = exclusions_version */
   3,   /* field[3] = head */
+  5,   /* field[5] = held */
+  4,   /* field[4] = is_recorded */
   0,   /* field[0] = is_uploading */
 };
-static const ProtobufCIntRange sfmedir__v1__training_answer__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__training_answer__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 14, 4 },
+  { 40, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
 {
@@ -4856,10 +5591,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
   "Sfmedir__V1__TrainingAnswer",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__TrainingAnswer),
-  4,
+  6,
   sfmedir__v1__training_answer__field_descriptors,
   sfmedir__v1__training_answer__field_indices_by_name,
-  1,  sfmedir__v1__training_answer__number_ranges,
+  3,  sfmedir__v1__training_answer__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__training_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4897,17 +5632,19 @@ const ProtobufCEnumDescriptor sfmedir__v1__patient_act__descriptor =
   sfmedir__v1__patient_act__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[16] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[18] =
 {
   { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
   { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
   { "CheckInstances", &sfmedir__v1__check_instances_request__descriptor, &sfmedir__v1__check_instances_reply__descriptor },
   { "Remove", &sfmedir__v1__remove_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "Move", &sfmedir__v1__move_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "CheckPixels", &sfmedir__v1__check_pixels_request__descriptor, &sfmedir__v1__check_pixels_reply__descriptor },
   { "Withhold", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "ListObjections", &sfmedir__v1__empty__descriptor, &sfmedir__v1__objections__descriptor },
   { "GetPatients", &sfmedir__v1__get_patients_request__descriptor, &sfmedir__v1__patient_report__descriptor },
   { "ChangePatients", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "Review", &sfmedir__v1__review_request__descriptor, &sfmedir__v1__review_reply__descriptor },
   { "SetLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "Undo", &sfmedir__v1__undo_request__descriptor, &sfmedir__v1__history_reply__descriptor },
@@ -4917,22 +5654,24 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
-  8,        /* ChangePatients */
+  9,        /* ChangePatients */
   1,        /* CheckFiles */
   2,        /* CheckInstances */
-  13,        /* CompleteID */
-  7,        /* GetPatients */
-  10,        /* History */
-  12,        /* ListEntries */
-  6,        /* ListObjections */
+  5,        /* CheckPixels */
+  15,        /* CompleteID */
+  8,        /* GetPatients */
+  12,        /* History */
+  14,        /* ListEntries */
+  7,        /* ListObjections */
   4,        /* Move */
-  15,        /* OwnerStatus */
+  17,        /* OwnerStatus */
   3,        /* Remove */
-  9,        /* SetLabels */
+  10,        /* Review */
+  11,        /* SetLabels */
   0,        /* Store */
-  14,        /* SupportTraining */
-  11,        /* Undo */
-  5         /* Withhold */
+  16,        /* SupportTraining */
+  13,        /* Undo */
+  6         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
 {
@@ -4941,7 +5680,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  16,
+  18,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

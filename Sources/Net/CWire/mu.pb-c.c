@@ -2734,7 +2734,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__pixels_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pixels_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_file_header__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_header__field_descriptors[6] =
 {
   {
     "file_id",
@@ -2796,18 +2796,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_header__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_painted",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFileHeader, is_painted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_file_header__field_indices_by_name[] = {
   4,   /* field[4] = as_of_milliseconds */
   3,   /* field[3] = file_bytes */
   0,   /* field[0] = file_id */
+  5,   /* field[5] = is_painted */
   2,   /* field[2] = metadata */
   1,   /* field[1] = site */
 };
-static const ProtobufCIntRange sfmedir__v1__get_file_header__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_file_header__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 40, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_file_header__descriptor =
 {
@@ -2817,10 +2831,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_file_header__descriptor =
   "Sfmedir__V1__GetFileHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFileHeader),
-  5,
+  6,
   sfmedir__v1__get_file_header__field_descriptors,
   sfmedir__v1__get_file_header__field_indices_by_name,
-  1,  sfmedir__v1__get_file_header__number_ranges,
+  2,  sfmedir__v1__get_file_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_file_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3801,21 +3815,31 @@ const ProtobufCEnumDescriptor sfmedir__v1__purpose__descriptor =
   sfmedir__v1__purpose__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue sfmedir__v1__omission_reason__enum_values_by_number[5] =
+static const ProtobufCEnumValue sfmedir__v1__omission_reason__enum_values_by_number[10] =
 {
   { "OMISSION_REASON_UNSPECIFIED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNSPECIFIED", 0 },
   { "OMISSION_REASON_WITHHELD", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_WITHHELD", 1 },
   { "OMISSION_REASON_NOT_PSEUDONYMISED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NOT_PSEUDONYMISED", 2 },
   { "OMISSION_REASON_PIXELS", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_PIXELS", 3 },
   { "OMISSION_REASON_UNREADABLE", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNREADABLE", 4 },
+  { "OMISSION_REASON_UNCHECKED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNCHECKED", 5 },
+  { "OMISSION_REASON_HEAD", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_HEAD", 6 },
+  { "OMISSION_REASON_BLOCKED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_BLOCKED", 7 },
+  { "OMISSION_REASON_CHECK_FAILED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_CHECK_FAILED", 8 },
+  { "OMISSION_REASON_NO_DETECTOR", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NO_DETECTOR", 9 },
 };
 static const ProtobufCIntRange sfmedir__v1__omission_reason__value_ranges[] = {
-{0, 0},{0, 5}
+{0, 0},{0, 10}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__omission_reason__enum_values_by_name[5] =
+static const ProtobufCEnumValueIndex sfmedir__v1__omission_reason__enum_values_by_name[10] =
 {
+  { "OMISSION_REASON_BLOCKED", 7 },
+  { "OMISSION_REASON_CHECK_FAILED", 8 },
+  { "OMISSION_REASON_HEAD", 6 },
   { "OMISSION_REASON_NOT_PSEUDONYMISED", 2 },
+  { "OMISSION_REASON_NO_DETECTOR", 9 },
   { "OMISSION_REASON_PIXELS", 3 },
+  { "OMISSION_REASON_UNCHECKED", 5 },
   { "OMISSION_REASON_UNREADABLE", 4 },
   { "OMISSION_REASON_UNSPECIFIED", 0 },
   { "OMISSION_REASON_WITHHELD", 1 },
@@ -3827,9 +3851,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   "OmissionReason",
   "Sfmedir__V1__OmissionReason",
   "sfmedir.v1",
-  5,
+  10,
   sfmedir__v1__omission_reason__enum_values_by_number,
-  5,
+  10,
   sfmedir__v1__omission_reason__enum_values_by_name,
   1,
   sfmedir__v1__omission_reason__value_ranges,

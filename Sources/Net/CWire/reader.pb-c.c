@@ -43,7 +43,31 @@ void   sfmedir__v1__unpack_event__init
   static const Sfmedir__V1__UnpackEvent init_value = SFMEDIR__V1__UNPACK_EVENT__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[12] =
+void   sfmedir__v1__pixel_part__init
+                     (Sfmedir__V1__PixelPart         *message)
+{
+  static const Sfmedir__V1__PixelPart init_value = SFMEDIR__V1__PIXEL_PART__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__pixel_job__init
+                     (Sfmedir__V1__PixelJob         *message)
+{
+  static const Sfmedir__V1__PixelJob init_value = SFMEDIR__V1__PIXEL_JOB__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__pixel_frame__init
+                     (Sfmedir__V1__PixelFrame         *message)
+{
+  static const Sfmedir__V1__PixelFrame init_value = SFMEDIR__V1__PIXEL_FRAME__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__pixel_reply__init
+                     (Sfmedir__V1__PixelReply         *message)
+{
+  static const Sfmedir__V1__PixelReply init_value = SFMEDIR__V1__PIXEL_REPLY__INIT;
+  *message = init_value;
+}
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[13] =
 {
   {
     "choice",
@@ -189,6 +213,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pixels",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, pixels),
+    &sfmedir__v1__pixel_job__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
@@ -199,6 +235,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   1,   /* field[1] = frames */
   7,   /* field[7] = is_excerpt */
   11,   /* field[11] = keeps_ybr */
+  12,   /* field[12] = pixels */
   3,   /* field[3] = preview_side */
   9,   /* field[9] = unpack */
   2,   /* field[2] = with_model */
@@ -207,7 +244,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -217,7 +254,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  12,
+  13,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
   1,  sfmedir__v1__reader_request__number_ranges,
@@ -752,6 +789,327 @@ const ProtobufCMessageDescriptor sfmedir__v1__unpack_event__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__unpack_event__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__pixel_part__field_descriptors[3] =
+{
+  {
+    "size_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelPart, size_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_excerpt",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelPart, is_excerpt),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "first_frame",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelPart, first_frame),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__pixel_part__field_indices_by_name[] = {
+  2,   /* field[2] = first_frame */
+  1,   /* field[1] = is_excerpt */
+  0,   /* field[0] = size_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__pixel_part__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__pixel_part__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PixelPart",
+  "PixelPart",
+  "Sfmedir__V1__PixelPart",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PixelPart),
+  3,
+  sfmedir__v1__pixel_part__field_descriptors,
+  sfmedir__v1__pixel_part__field_indices_by_name,
+  1,  sfmedir__v1__pixel_part__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__pixel_part__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__pixel_job__field_descriptors[3] =
+{
+  {
+    "task",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelJob, task),
+    &sfmedir__v1__pixel_task__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "parts",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PixelJob, n_parts),
+    offsetof(Sfmedir__V1__PixelJob, parts),
+    &sfmedir__v1__pixel_part__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "boxes",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PixelJob, n_boxes),
+    offsetof(Sfmedir__V1__PixelJob, boxes),
+    &sfmedir__v1__review_box__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__pixel_job__field_indices_by_name[] = {
+  2,   /* field[2] = boxes */
+  1,   /* field[1] = parts */
+  0,   /* field[0] = task */
+};
+static const ProtobufCIntRange sfmedir__v1__pixel_job__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__pixel_job__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PixelJob",
+  "PixelJob",
+  "Sfmedir__V1__PixelJob",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PixelJob),
+  3,
+  sfmedir__v1__pixel_job__field_descriptors,
+  sfmedir__v1__pixel_job__field_indices_by_name,
+  1,  sfmedir__v1__pixel_job__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__pixel_job__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__pixel_frame__field_descriptors[6] =
+{
+  {
+    "width",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelFrame, width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "height",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelFrame, height),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "boxes",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PixelFrame, n_boxes),
+    offsetof(Sfmedir__V1__PixelFrame, boxes),
+    &sfmedir__v1__picture_region__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "head_percent",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelFrame, head_percent),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_document",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelFrame, is_document),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_empty",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelFrame, is_empty),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__pixel_frame__field_indices_by_name[] = {
+  2,   /* field[2] = boxes */
+  3,   /* field[3] = head_percent */
+  1,   /* field[1] = height */
+  4,   /* field[4] = is_document */
+  5,   /* field[5] = is_empty */
+  0,   /* field[0] = width */
+};
+static const ProtobufCIntRange sfmedir__v1__pixel_frame__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__pixel_frame__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PixelFrame",
+  "PixelFrame",
+  "Sfmedir__V1__PixelFrame",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PixelFrame),
+  6,
+  sfmedir__v1__pixel_frame__field_descriptors,
+  sfmedir__v1__pixel_frame__field_indices_by_name,
+  1,  sfmedir__v1__pixel_frame__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__pixel_frame__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__pixel_reply__field_descriptors[5] =
+{
+  {
+    "failure",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelReply, failure),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "part",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelReply, part),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_count",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelReply, frame_count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelReply, frame),
+    &sfmedir__v1__pixel_frame__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_last",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelReply, is_last),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__pixel_reply__field_indices_by_name[] = {
+  0,   /* field[0] = failure */
+  3,   /* field[3] = frame */
+  2,   /* field[2] = frame_count */
+  4,   /* field[4] = is_last */
+  1,   /* field[1] = part */
+};
+static const ProtobufCIntRange sfmedir__v1__pixel_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__pixel_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PixelReply",
+  "PixelReply",
+  "Sfmedir__V1__PixelReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PixelReply),
+  5,
+  sfmedir__v1__pixel_reply__field_descriptors,
+  sfmedir__v1__pixel_reply__field_indices_by_name,
+  1,  sfmedir__v1__pixel_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__pixel_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[6] =
 {
   { "FRAME_CHOICE_UNSPECIFIED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED", 0 },
@@ -830,5 +1188,39 @@ const ProtobufCEnumDescriptor sfmedir__v1__unpack_step__descriptor =
   sfmedir__v1__unpack_step__enum_values_by_name,
   1,
   sfmedir__v1__unpack_step__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__pixel_task__enum_values_by_number[5] =
+{
+  { "PIXEL_TASK_UNSPECIFIED", "SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_UNSPECIFIED", 0 },
+  { "PIXEL_TASK_LOAD", "SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_LOAD", 1 },
+  { "PIXEL_TASK_FIND_HEADS", "SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_FIND_HEADS", 2 },
+  { "PIXEL_TASK_FIND_ALL", "SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_FIND_ALL", 3 },
+  { "PIXEL_TASK_PAINT", "SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_PAINT", 4 },
+};
+static const ProtobufCIntRange sfmedir__v1__pixel_task__value_ranges[] = {
+{0, 0},{0, 5}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__pixel_task__enum_values_by_name[5] =
+{
+  { "PIXEL_TASK_FIND_ALL", 3 },
+  { "PIXEL_TASK_FIND_HEADS", 2 },
+  { "PIXEL_TASK_LOAD", 1 },
+  { "PIXEL_TASK_PAINT", 4 },
+  { "PIXEL_TASK_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__pixel_task__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PixelTask",
+  "PixelTask",
+  "Sfmedir__V1__PixelTask",
+  "sfmedir.v1",
+  5,
+  sfmedir__v1__pixel_task__enum_values_by_number,
+  5,
+  sfmedir__v1__pixel_task__enum_values_by_name,
+  1,
+  sfmedir__v1__pixel_task__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

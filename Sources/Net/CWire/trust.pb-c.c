@@ -115,6 +115,12 @@ void   sfmedir__v1__bulletin__init
   static const Sfmedir__V1__Bulletin init_value = SFMEDIR__V1__BULLETIN__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__pending_erasure__init
+                     (Sfmedir__V1__PendingErasure         *message)
+{
+  static const Sfmedir__V1__PendingErasure init_value = SFMEDIR__V1__PENDING_ERASURE__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__participant_key__init
                      (Sfmedir__V1__ParticipantKey         *message)
 {
@@ -1378,7 +1384,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__purge_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[18] =
 {
   {
     "sequence",
@@ -1584,12 +1590,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[1
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "erasures",
+    40,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Bulletin, n_erasures),
+    offsetof(Sfmedir__V1__Bulletin, erasures),
+    &sfmedir__v1__pending_erasure__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   4,   /* field[4] = alarms */
   2,   /* field[2] = authorities */
   14,   /* field[14] = coordinator */
   9,   /* field[9] = directory */
+  17,   /* field[17] = erasures */
   13,   /* field[13] = holds_expiry */
   11,   /* field[11] = is_of_standby */
   16,   /* field[16] = keeps_audit */
@@ -1604,13 +1623,14 @@ static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   0,   /* field[0] = sequence */
   5,   /* field[5] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[4 + 1] =
+static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 15, 13 },
   { 20, 14 },
   { 30, 16 },
-  { 0, 17 }
+  { 40, 17 },
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
 {
@@ -1620,11 +1640,101 @@ const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
   "Sfmedir__V1__Bulletin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Bulletin),
-  17,
+  18,
   sfmedir__v1__bulletin__field_descriptors,
   sfmedir__v1__bulletin__field_indices_by_name,
-  4,  sfmedir__v1__bulletin__number_ranges,
+  5,  sfmedir__v1__bulletin__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__bulletin__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__pending_erasure__field_descriptors[5] =
+{
+  {
+    "number",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PendingErasure, number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ordered_at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PendingErasure, ordered_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "whole_site",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PendingErasure, whole_site),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_of_patients",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PendingErasure, is_of_patients),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "subject_ids",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__PendingErasure, n_subject_ids),
+    offsetof(Sfmedir__V1__PendingErasure, subject_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__pending_erasure__field_indices_by_name[] = {
+  3,   /* field[3] = is_of_patients */
+  0,   /* field[0] = number */
+  1,   /* field[1] = ordered_at_milliseconds */
+  4,   /* field[4] = subject_ids */
+  2,   /* field[2] = whole_site */
+};
+static const ProtobufCIntRange sfmedir__v1__pending_erasure__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__pending_erasure__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PendingErasure",
+  "PendingErasure",
+  "Sfmedir__V1__PendingErasure",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PendingErasure),
+  5,
+  sfmedir__v1__pending_erasure__field_descriptors,
+  sfmedir__v1__pending_erasure__field_indices_by_name,
+  1,  sfmedir__v1__pending_erasure__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__pending_erasure__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__participant_key__field_descriptors[2] =
@@ -1678,7 +1788,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__participant_key__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__participant_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erased_patient__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erased_patient__field_descriptors[5] =
 {
   {
     "patient_id",
@@ -1728,8 +1838,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erased_patient__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "former_files",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ErasedPatient, n_former_files),
+    offsetof(Sfmedir__V1__ErasedPatient, former_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erased_patient__field_indices_by_name[] = {
+  4,   /* field[4] = former_files */
   3,   /* field[3] = former_objects */
   0,   /* field[0] = patient_id */
   1,   /* field[1] = study_ids */
@@ -1738,7 +1861,7 @@ static const unsigned sfmedir__v1__erased_patient__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__erased_patient__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erased_patient__descriptor =
 {
@@ -1748,7 +1871,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erased_patient__descriptor =
   "Sfmedir__V1__ErasedPatient",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasedPatient),
-  4,
+  5,
   sfmedir__v1__erased_patient__field_descriptors,
   sfmedir__v1__erased_patient__field_indices_by_name,
   1,  sfmedir__v1__erased_patient__number_ranges,
@@ -1974,7 +2097,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_deletion__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[15] =
 {
   {
     "number",
@@ -2144,6 +2267,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "learners",
+    19,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ErasureOutcome, n_learners),
+    offsetof(Sfmedir__V1__ErasureOutcome, learners),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   4,   /* field[4] = awaited_objects */
@@ -2153,6 +2288,7 @@ static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   10,   /* field[10] = generation */
   12,   /* field[12] = is_refused */
   13,   /* field[13] = keeps_tombstones */
+  14,   /* field[14] = learners */
   11,   /* field[11] = lock_days */
   9,   /* field[9] = moved_studies */
   0,   /* field[0] = number */
@@ -2165,7 +2301,7 @@ static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[2 + 1
 {
   { 1, 0 },
   { 16, 11 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
 {
@@ -2175,7 +2311,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
   "Sfmedir__V1__ErasureOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOutcome),
-  14,
+  15,
   sfmedir__v1__erasure_outcome__field_descriptors,
   sfmedir__v1__erasure_outcome__field_indices_by_name,
   2,  sfmedir__v1__erasure_outcome__number_ranges,

@@ -25,6 +25,18 @@ void   sfmedir__v1__tombstones__init
   static const Sfmedir__V1__Tombstones init_value = SFMEDIR__V1__TOMBSTONES__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__whole_removal__init
+                     (Sfmedir__V1__WholeRemoval         *message)
+{
+  static const Sfmedir__V1__WholeRemoval init_value = SFMEDIR__V1__WHOLE_REMOVAL__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__kept_out__init
+                     (Sfmedir__V1__KeptOut         *message)
+{
+  static const Sfmedir__V1__KeptOut init_value = SFMEDIR__V1__KEPT_OUT__INIT;
+  *message = init_value;
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__version_digest__field_descriptors[5] =
 {
   {
@@ -254,6 +266,160 @@ const ProtobufCMessageDescriptor sfmedir__v1__tombstones__descriptor =
   sfmedir__v1__tombstones__field_indices_by_name,
   1,  sfmedir__v1__tombstones__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__tombstones__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__whole_removal__field_descriptors[2] =
+{
+  {
+    "row_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WholeRemoval, row_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WholeRemoval, at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__whole_removal__field_indices_by_name[] = {
+  1,   /* field[1] = at_milliseconds */
+  0,   /* field[0] = row_id */
+};
+static const ProtobufCIntRange sfmedir__v1__whole_removal__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__whole_removal__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.WholeRemoval",
+  "WholeRemoval",
+  "Sfmedir__V1__WholeRemoval",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__WholeRemoval),
+  2,
+  sfmedir__v1__whole_removal__field_descriptors,
+  sfmedir__v1__whole_removal__field_indices_by_name,
+  1,  sfmedir__v1__whole_removal__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__whole_removal__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__kept_out__field_descriptors[6] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptOut, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erased",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptOut, n_erased),
+    offsetof(Sfmedir__V1__KeptOut, erased),
+    &sfmedir__v1__erased_name__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "objections",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__KeptOut, n_objections),
+    offsetof(Sfmedir__V1__KeptOut, objections),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instances",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptOut, n_instances),
+    offsetof(Sfmedir__V1__KeptOut, instances),
+    &sfmedir__v1__instance_tombstone__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wholes",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptOut, n_wholes),
+    offsetof(Sfmedir__V1__KeptOut, wholes),
+    &sfmedir__v1__whole_removal__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__KeptOut, n_keys),
+    offsetof(Sfmedir__V1__KeptOut, keys),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__kept_out__field_indices_by_name[] = {
+  1,   /* field[1] = erased */
+  3,   /* field[3] = instances */
+  0,   /* field[0] = key */
+  5,   /* field[5] = keys */
+  2,   /* field[2] = objections */
+  4,   /* field[4] = wholes */
+};
+static const ProtobufCIntRange sfmedir__v1__kept_out__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__kept_out__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptOut",
+  "KeptOut",
+  "Sfmedir__V1__KeptOut",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeptOut),
+  6,
+  sfmedir__v1__kept_out__field_descriptors,
+  sfmedir__v1__kept_out__field_indices_by_name,
+  1,  sfmedir__v1__kept_out__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__kept_out__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__departure__enum_values_by_number[4] =

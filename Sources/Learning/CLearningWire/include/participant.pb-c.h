@@ -337,10 +337,14 @@ struct  Sfmedir__V1__StoredMembership
    * The seed of the site's training; 0 once the site no longer takes part.
    */
   uint64_t seed;
+  /*
+   * Whether the masters have a record of all pictures that the campaign has learned from.
+   */
+  protobuf_c_boolean is_recorded;
 };
 #define SFMEDIR__V1__STORED_MEMBERSHIP__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_membership__descriptor) \
-    , NULL, {0,NULL}, NULL, 0 }
+    , NULL, {0,NULL}, NULL, 0, 0 }
 
 
 /*

@@ -285,16 +285,18 @@ public struct StoredMembership: WireMessage, Equatable {
   public var terms: [UInt8] = []
   public var consent: ConsentRequest?
   public var seed: UInt64 = 0
+  public var isRecorded: Bool = false
 
   public init() {}
   public init(
     status: MembershipStatus? = nil, terms: [UInt8] = [], consent: ConsentRequest? = nil,
-    seed: UInt64 = 0
+    seed: UInt64 = 0, isRecorded: Bool = false
   ) {
     self.status = status
     self.terms = terms
     self.consent = consent
     self.seed = seed
+    self.isRecorded = isRecorded
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredMembership>) { sfmedir__v1__stored_membership__init(c) }
@@ -303,6 +305,7 @@ public struct StoredMembership: WireMessage, Equatable {
     try a.copy(&terms, &c.terms)
     try a.copy(&consent, &c.consent)
     try a.copy(&seed, &c.seed)
+    try a.copy(&isRecorded, &c.is_recorded)
   }
 }
 

@@ -21,6 +21,7 @@ typedef struct Sfmedir__V1__ReportsExamined Sfmedir__V1__ReportsExamined;
 typedef struct Sfmedir__V1__RowFacts Sfmedir__V1__RowFacts;
 typedef struct Sfmedir__V1__SealedRow Sfmedir__V1__SealedRow;
 typedef struct Sfmedir__V1__RowContent Sfmedir__V1__RowContent;
+typedef struct Sfmedir__V1__SharedDiagnoses Sfmedir__V1__SharedDiagnoses;
 typedef struct Sfmedir__V1__SharedContent Sfmedir__V1__SharedContent;
 typedef struct Sfmedir__V1__TokenCount Sfmedir__V1__TokenCount;
 typedef struct Sfmedir__V1__ErasedName Sfmedir__V1__ErasedName;
@@ -120,7 +121,11 @@ typedef enum _Sfmedir__V1__RowEffect {
   /*
    * The row outlasts its parent. So its value must identify no patient.
    */
-  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_TOMBSTONE = 2
+  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_TOMBSTONE = 2,
+  /*
+   * The row has no parent, and is dropped when no kept row has its token among its `references`.
+   */
+  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_REFERENCED = 15
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROW_EFFECT)
 } Sfmedir__V1__RowEffect;
 /*
@@ -157,7 +162,11 @@ typedef enum _Sfmedir__V1__RowAction {
   /*
    * Patients were merged or split, or a study was moved to another patient.
    */
-  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_IDENTIFY = 12
+  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_IDENTIFY = 12,
+  /*
+   * A person has decided about pictures or a diagnosis.
+   */
+  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_REVIEW = 20
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROW_ACTION)
 } Sfmedir__V1__RowAction;
 
@@ -256,10 +265,14 @@ struct  Sfmedir__V1__ReportEdition
    */
   size_t n_replaces;
   char **replaces;
+  /*
+   * For the text of a file: whether the label lacks its end.
+   */
+  protobuf_c_boolean is_partial;
 };
 #define SFMEDIR__V1__REPORT_EDITION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_edition__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED, 0,NULL, 0 }
 
 
 /*
@@ -352,10 +365,20 @@ struct  Sfmedir__V1__RowFacts
    * In a typed row: whether masters keep no former versions, and no history lists the row.
    */
   protobuf_c_boolean has_no_history;
+  /*
+   * In a row of labels or an object's row: the tokens of the typed rows that it needs; at most 256.
+   */
+  size_t n_references;
+  ProtobufCBinaryData *references;
+  /*
+   * In a typed row of training: the model or head that has learned from what `tokens` stand for.
+   * The receipt of an erasure names it.
+   */
+  char *learner;
 };
 #define SFMEDIR__V1__ROW_FACTS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__row_facts__descriptor) \
-    , {0,NULL}, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0,NULL, SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED, 0, 0 }
+    , {0,NULL}, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0,NULL, SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED, 0, 0, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -433,10 +456,31 @@ struct  Sfmedir__V1__RowContent
    * In a typed row: the form of `value` for other sites and researchers, or empty.
    */
   ProtobufCBinaryData shared_value;
+  /*
+   * In a row of labels from format 2 on: which diagnoses other sites get. Absent: those that are
+   * one word, unless `names_patient` is set.
+   */
+  Sfmedir__V1__SharedDiagnoses *shared_diagnoses;
 };
 #define SFMEDIR__V1__ROW_CONTENT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__row_content__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, {0,NULL} }
+    , (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, {0,NULL}, NULL }
+
+
+/*
+ * The values of the label `diagnosis` that may leave their site.
+ */
+struct  Sfmedir__V1__SharedDiagnoses
+{
+  ProtobufCMessage base;
+  /*
+   * A bit for each distinct value in the order of the labels, the lowest for the first.
+   */
+  uint64_t positions;
+};
+#define SFMEDIR__V1__SHARED_DIAGNOSES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shared_diagnoses__descriptor) \
+    , 0 }
 
 
 /*
@@ -817,6 +861,9 @@ void   sfmedir__v1__sealed_row__init
 /* Sfmedir__V1__RowContent methods */
 void   sfmedir__v1__row_content__init
                      (Sfmedir__V1__RowContent         *message);
+/* Sfmedir__V1__SharedDiagnoses methods */
+void   sfmedir__v1__shared_diagnoses__init
+                     (Sfmedir__V1__SharedDiagnoses         *message);
 /* Sfmedir__V1__SharedContent methods */
 void   sfmedir__v1__shared_content__init
                      (Sfmedir__V1__SharedContent         *message);
@@ -863,6 +910,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__reports_examined__descripto
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__sealed_row__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__shared_diagnoses__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__shared_content__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__token_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erased_name__descriptor;

@@ -354,6 +354,14 @@ struct  Sfmedir__V1__ReadRowsRequest
    * With `command_digits`: selects only rows that were written since this time.
    */
   uint64_t command_since_milliseconds;
+  /*
+   * Instead of a selection: asks for the next 1000 erased or admitted names after `id`.
+   */
+  protobuf_c_boolean erased;
+  /*
+   * With `type`: whether the kept former versions come too.
+   */
+  protobuf_c_boolean with_versions;
   Sfmedir__V1__ReadRowsRequest__SelectionCase selection_case;
   union {
     ProtobufCBinaryData history_of;
@@ -367,7 +375,7 @@ struct  Sfmedir__V1__ReadRowsRequest
 };
 #define SFMEDIR__V1__READ_ROWS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_rows_request__descriptor) \
-    , {0,NULL}, SFMEDIR__V1__ROW_KIND__ROW_KIND_UNSPECIFIED, 0, 0, 0, SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__NOT_SET, {0} }
+    , {0,NULL}, SFMEDIR__V1__ROW_KIND__ROW_KIND_UNSPECIFIED, 0, 0, 0, 0, 0, SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__NOT_SET, {0} }
 
 
 /*
@@ -400,10 +408,15 @@ struct  Sfmedir__V1__ReadRowsReply
    * For `unmarked`: the `id` of the next request; empty after the last subject.
    */
   ProtobufCBinaryData next;
+  /*
+   * For `erased`, in order.
+   */
+  size_t n_erased_names;
+  Sfmedir__V1__ErasedName **erased_names;
 };
 #define SFMEDIR__V1__READ_ROWS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_rows_reply__descriptor) \
-    , 0,NULL, 0, 0,NULL, 0, 0,NULL, {0,NULL} }
+    , 0,NULL, 0, 0,NULL, 0, 0,NULL, {0,NULL}, 0,NULL }
 
 
 /*

@@ -11,8 +11,11 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "gate.pb-c.h"
 #include "patients.pb-c.h"
+#include "review.pb-c.h"
 #include "trust.pb-c.h"
+#include "versions.pb-c.h"
 
 typedef struct Sfmedir__V1__DicomAttributes Sfmedir__V1__DicomAttributes;
 typedef struct Sfmedir__V1__AttributeValues Sfmedir__V1__AttributeValues;
@@ -20,6 +23,7 @@ typedef struct Sfmedir__V1__DerivedAttributes Sfmedir__V1__DerivedAttributes;
 typedef struct Sfmedir__V1__ObjectSummary Sfmedir__V1__ObjectSummary;
 typedef struct Sfmedir__V1__SlicePlaces Sfmedir__V1__SlicePlaces;
 typedef struct Sfmedir__V1__FileMetadata Sfmedir__V1__FileMetadata;
+typedef struct Sfmedir__V1__FormsRenewed Sfmedir__V1__FormsRenewed;
 typedef struct Sfmedir__V1__FileIdentity Sfmedir__V1__FileIdentity;
 typedef struct Sfmedir__V1__StoreHeader Sfmedir__V1__StoreHeader;
 typedef struct Sfmedir__V1__ItemFailure Sfmedir__V1__ItemFailure;
@@ -28,6 +32,9 @@ typedef struct Sfmedir__V1__CheckFilesRequest Sfmedir__V1__CheckFilesRequest;
 typedef struct Sfmedir__V1__CheckFilesReply Sfmedir__V1__CheckFilesReply;
 typedef struct Sfmedir__V1__ListedStudy Sfmedir__V1__ListedStudy;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
+typedef struct Sfmedir__V1__SpoolQuestion Sfmedir__V1__SpoolQuestion;
+typedef struct Sfmedir__V1__SpooledInstance Sfmedir__V1__SpooledInstance;
+typedef struct Sfmedir__V1__SpoolAnswer Sfmedir__V1__SpoolAnswer;
 typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
 typedef struct Sfmedir__V1__InstanceState Sfmedir__V1__InstanceState;
 typedef struct Sfmedir__V1__SubjectTarget Sfmedir__V1__SubjectTarget;
@@ -38,6 +45,8 @@ typedef struct Sfmedir__V1__TargetOutcome Sfmedir__V1__TargetOutcome;
 typedef struct Sfmedir__V1__ChangeReply Sfmedir__V1__ChangeReply;
 typedef struct Sfmedir__V1__RemoveRequest Sfmedir__V1__RemoveRequest;
 typedef struct Sfmedir__V1__MoveRequest Sfmedir__V1__MoveRequest;
+typedef struct Sfmedir__V1__CheckPixelsRequest Sfmedir__V1__CheckPixelsRequest;
+typedef struct Sfmedir__V1__CheckPixelsReply Sfmedir__V1__CheckPixelsReply;
 typedef struct Sfmedir__V1__WithholdRequest Sfmedir__V1__WithholdRequest;
 typedef struct Sfmedir__V1__Objections Sfmedir__V1__Objections;
 typedef struct Sfmedir__V1__GetPatientsRequest Sfmedir__V1__GetPatientsRequest;
@@ -52,6 +61,7 @@ typedef struct Sfmedir__V1__ListEntriesReply Sfmedir__V1__ListEntriesReply;
 typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
 typedef struct Sfmedir__V1__TrainingQuestion Sfmedir__V1__TrainingQuestion;
+typedef struct Sfmedir__V1__TrainingRecord Sfmedir__V1__TrainingRecord;
 typedef struct Sfmedir__V1__ExclusionQuestion Sfmedir__V1__ExclusionQuestion;
 typedef struct Sfmedir__V1__HeadQuestion Sfmedir__V1__HeadQuestion;
 typedef struct Sfmedir__V1__PooledSums Sfmedir__V1__PooledSums;
@@ -321,10 +331,41 @@ struct  Sfmedir__V1__FileMetadata
    */
   uint32_t display_width;
   uint32_t display_height;
+  /*
+   * In a DICOM file with a pseudonymised form: the version of the rules that have made that form.
+   * The first rules state none (docs/formats/pseudonym.md#forms-of-the-first-release).
+   */
+  uint32_t form_rules;
+  /*
+   * If a stranger had the Patient ID and the birth date first: the id of the file's patient, from
+   * which its pseudonym is derived too. Other sites do not get it.
+   */
+  ProtobufCBinaryData namesake;
+  /*
+   * Whether the owner was set to take its pictures for synthetic. Until they are checked, only
+   * `burnt_in_text` and `may_show_face` keep such a file at its site.
+   */
+  protobuf_c_boolean is_synthetic;
 };
 #define SFMEDIR__V1__FILE_METADATA__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_metadata__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0, 0, {0,NULL}, 0 }
+
+
+/*
+ * The value of the typed row which says that no object of a series has an outdated form.
+ */
+struct  Sfmedir__V1__FormsRenewed
+{
+  ProtobufCMessage base;
+  /*
+   * The version of the rules of pseudonymisation.
+   */
+  uint32_t rules;
+};
+#define SFMEDIR__V1__FORMS_RENEWED__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__forms_renewed__descriptor) \
+    , 0 }
 
 
 /*
@@ -584,10 +625,88 @@ struct  Sfmedir__V1__CheckInstancesRequest
    */
   size_t n_studies;
   Sfmedir__V1__ListedStudy **studies;
+  /*
+   * Instead of instances: a question that only a gateway may ask.
+   */
+  Sfmedir__V1__SpoolQuestion *spool;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_request__descriptor) \
-    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
+    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL }
+
+
+/*
+ * A gateway's question about its spool (docs/formats/spool.md).
+ */
+struct  Sfmedir__V1__SpoolQuestion
+{
+  ProtobufCMessage base;
+  /*
+   * Keys to open, each sealed for the site; at most 100.
+   */
+  size_t n_sealed_keys;
+  ProtobufCBinaryData *sealed_keys;
+  /*
+   * Instances that `erasures` may cover; at most 1000.
+   */
+  size_t n_instances;
+  Sfmedir__V1__SpooledInstance **instances;
+  size_t n_erasures;
+  Sfmedir__V1__PendingErasure **erasures;
+};
+#define SFMEDIR__V1__SPOOL_QUESTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__spool_question__descriptor) \
+    , 0,NULL, 0,NULL, 0,NULL }
+
+
+/*
+ * What a spooled object, a query or a request for commitment states about one instance.
+ */
+struct  Sfmedir__V1__SpooledInstance
+{
+  ProtobufCMessage base;
+  /*
+   * Absent in a request for commitment.
+   */
+  Sfmedir__V1__ListedStudy *study;
+  char *series_uid;
+  char *instance_uid;
+  uint64_t arrived_at_milliseconds;
+};
+#define SFMEDIR__V1__SPOOLED_INSTANCE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__spooled_instance__descriptor) \
+    , NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * An owner's answer to a SpoolQuestion.
+ */
+struct  Sfmedir__V1__SpoolAnswer
+{
+  ProtobufCMessage base;
+  /*
+   * The X-Wing key for which the site's gateways seal their keys.
+   */
+  ProtobufCBinaryData public_key;
+  /*
+   * For each sealed key in order: the key, or nothing if it was not sealed for this site.
+   */
+  size_t n_keys;
+  ProtobufCBinaryData *keys;
+  /*
+   * The positions of the instances that an erasure covers.
+   */
+  size_t n_erased;
+  uint32_t *erased;
+  /*
+   * The positions of those that may be of another person.
+   */
+  size_t n_doubtful;
+  uint32_t *doubtful;
+};
+#define SFMEDIR__V1__SPOOL_ANSWER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__spool_answer__descriptor) \
+    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -616,10 +735,11 @@ struct  Sfmedir__V1__CheckInstancesReply
    */
   size_t n_barred_studies;
   Sfmedir__V1__StoreReply **barred_studies;
+  Sfmedir__V1__SpoolAnswer *spool;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_reply__descriptor) \
-    , 0,NULL, 0, 0, 0,NULL }
+    , 0,NULL, 0, 0, 0,NULL, NULL }
 
 
 /*
@@ -853,10 +973,15 @@ struct  Sfmedir__V1__RemoveRequest
    * files of a wider subject's last removal.
    */
   protobuf_c_boolean restores;
+  /*
+   * Instead of targets: parts of what another cluster keeps out. Each gets an outcome.
+   */
+  size_t n_imported;
+  Sfmedir__V1__KeptOut **imported;
 };
 #define SFMEDIR__V1__REMOVE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_request__descriptor) \
-    , {0,NULL}, 0,NULL, 0 }
+    , {0,NULL}, 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -880,6 +1005,48 @@ struct  Sfmedir__V1__MoveRequest
 #define SFMEDIR__V1__MOVE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__move_request__descriptor) \
     , {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A request to check the pixels of some series before all others.
+ */
+struct  Sfmedir__V1__CheckPixelsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000 subjects. A caller without the role uploader may name only the ids of series.
+   */
+  size_t n_targets;
+  Sfmedir__V1__SubjectTarget **targets;
+  /*
+   * How long the owner may wait for the checks; at most 10 s.
+   */
+  uint64_t wait_milliseconds;
+};
+#define SFMEDIR__V1__CHECK_PIXELS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_pixels_request__descriptor) \
+    , 0,NULL, 0 }
+
+
+/*
+ * What is left of the requested checks.
+ */
+struct  Sfmedir__V1__CheckPixelsReply
+{
+  ProtobufCMessage base;
+  /*
+   * The number of the named series that wait. Failed ones do not.
+   */
+  uint64_t waiting_series;
+  Sfmedir__V1__PixelStatus *status;
+  /*
+   * The number of files that this daemon has checked since its start.
+   */
+  uint64_t checked_files;
+};
+#define SFMEDIR__V1__CHECK_PIXELS_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_pixels_reply__descriptor) \
+    , 0, NULL, 0 }
 
 
 /*
@@ -1168,10 +1335,14 @@ struct  Sfmedir__V1__ListEntriesRequest
    * A label with a `text_key`. If it is present, the reply has only its whole text.
    */
   Sfmedir__V1__Label *long_report;
+  /*
+   * Whether to list what the site keeps out instead, from `after` on. Only admins may ask.
+   */
+  protobuf_c_boolean kept_out;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, 0, 0, NULL }
+    , {0,NULL}, 0, 0, 0, NULL, 0, 0, NULL, 0 }
 
 
 /*
@@ -1223,10 +1394,19 @@ struct  Sfmedir__V1__FileEntry
    * researcher: for the central file of a series, and with `with_stored_labels`.
    */
   Sfmedir__V1__PatientRecord *patient;
+  /*
+   * In the view for researchers: whether `withheld` is set only because of the file's pixels.
+   */
+  protobuf_c_boolean is_held;
+  /*
+   * In a listing for research: whether the file comes with painted boxes. Its size and its digest
+   * then differ from those in `metadata`.
+   */
+  protobuf_c_boolean is_painted;
 };
 #define SFMEDIR__V1__FILE_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_entry__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, 0,NULL, {0,NULL}, 0, NULL }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, 0,NULL, {0,NULL}, 0, NULL, 0, 0 }
 
 
 /*
@@ -1255,10 +1435,19 @@ struct  Sfmedir__V1__ListEntriesReply
    */
   size_t n_erased_patients;
   Sfmedir__V1__ErasedPatient **erased_patients;
+  /*
+   * The answer to `kept_out`.
+   */
+  size_t n_kept_out;
+  Sfmedir__V1__KeptOut **kept_out;
+  /*
+   * With `kept_out`: the `after` of the next page. It is never empty.
+   */
+  ProtobufCBinaryData kept_out_after;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_reply__descriptor) \
-    , 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
+    , 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, 0,NULL, {0,NULL} }
 
 
 /*
@@ -1366,16 +1555,21 @@ struct  Sfmedir__V1__NodeStatusReply
    * Why the encoder's inference server cannot be used now, or empty.
    */
   char *encoder_problem;
+  /*
+   * The check of pixels; only from an owner.
+   */
+  Sfmedir__V1__PixelStatus *pixels;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL }
 
 
 typedef enum {
   SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__NOT_SET = 0,
   SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_EXCLUSIONS = 1,
-  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_HEAD = 2
+  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_HEAD = 2,
+  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_RECORD = 14
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__CASE)
 } Sfmedir__V1__TrainingQuestion__SubjectCase;
 
@@ -1389,11 +1583,37 @@ struct  Sfmedir__V1__TrainingQuestion
   union {
     Sfmedir__V1__ExclusionQuestion *exclusions;
     Sfmedir__V1__HeadQuestion *head;
+    Sfmedir__V1__TrainingRecord *record;
   };
 };
 #define SFMEDIR__V1__TRAINING_QUESTION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__training_question__descriptor) \
     , SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__NOT_SET, {0} }
+
+
+/*
+ * A request to record that a campaign learns from pictures, for the receipts of later erasures.
+ */
+struct  Sfmedir__V1__TrainingRecord
+{
+  ProtobufCMessage base;
+  /*
+   * The campaign's name.
+   */
+  char *campaign;
+  ProtobufCBinaryData terms_digest;
+  /*
+   * Whether the campaign makes a pooled head, and not a model.
+   */
+  protobuf_c_boolean is_head;
+  /*
+   * The names of the pictures. Absent: they are not known, so every receipt names the campaign.
+   */
+  Sfmedir__V1__ExclusionQuestion *pictures;
+};
+#define SFMEDIR__V1__TRAINING_RECORD__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__training_record__descriptor) \
+    , (char *)protobuf_c_empty_string, {0,NULL}, 0, NULL }
 
 
 /*
@@ -1463,10 +1683,14 @@ struct  Sfmedir__V1__HeadQuestion
    * The digest of the terms; each campaign needs its own approval.
    */
   ProtobufCBinaryData terms_digest;
+  /*
+   * The campaign's name, for the receipts of later erasures.
+   */
+  char *campaign;
 };
 #define SFMEDIR__V1__HEAD_QUESTION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_question__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, NULL, {0,NULL} }
+    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, NULL, {0,NULL}, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -1530,10 +1754,18 @@ struct  Sfmedir__V1__HeadAnswer
    * of the site's pictures.
    */
   uint64_t margin;
+  /*
+   * The number of pictures that the gate holds back because of their pixels.
+   */
+  uint64_t held;
+  /*
+   * Whether the masters have a record of the pictures in the moments.
+   */
+  protobuf_c_boolean is_recorded;
 };
 #define SFMEDIR__V1__HEAD_ANSWER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_answer__descriptor) \
-    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
+    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -1556,10 +1788,19 @@ struct  Sfmedir__V1__TrainingAnswer
    */
   ProtobufCBinaryData exclusions_version;
   Sfmedir__V1__HeadAnswer *head;
+  /*
+   * For each name: whether it is a stored file that the gate holds back because of its pixels.
+   */
+  size_t n_held;
+  protobuf_c_boolean *held;
+  /*
+   * Whether the masters have the TrainingRecord. They keep none at level 1.
+   */
+  protobuf_c_boolean is_recorded;
 };
 #define SFMEDIR__V1__TRAINING_ANSWER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__training_answer__descriptor) \
-    , 0, 0,NULL, {0,NULL}, NULL }
+    , 0, 0,NULL, {0,NULL}, NULL, 0,NULL, 0 }
 
 
 /* Sfmedir__V1__DicomAttributes methods */
@@ -1580,6 +1821,9 @@ void   sfmedir__v1__slice_places__init
 /* Sfmedir__V1__FileMetadata methods */
 void   sfmedir__v1__file_metadata__init
                      (Sfmedir__V1__FileMetadata         *message);
+/* Sfmedir__V1__FormsRenewed methods */
+void   sfmedir__v1__forms_renewed__init
+                     (Sfmedir__V1__FormsRenewed         *message);
 /* Sfmedir__V1__FileIdentity methods */
 void   sfmedir__v1__file_identity__init
                      (Sfmedir__V1__FileIdentity         *message);
@@ -1604,6 +1848,15 @@ void   sfmedir__v1__listed_study__init
 /* Sfmedir__V1__CheckInstancesRequest methods */
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message);
+/* Sfmedir__V1__SpoolQuestion methods */
+void   sfmedir__v1__spool_question__init
+                     (Sfmedir__V1__SpoolQuestion         *message);
+/* Sfmedir__V1__SpooledInstance methods */
+void   sfmedir__v1__spooled_instance__init
+                     (Sfmedir__V1__SpooledInstance         *message);
+/* Sfmedir__V1__SpoolAnswer methods */
+void   sfmedir__v1__spool_answer__init
+                     (Sfmedir__V1__SpoolAnswer         *message);
 /* Sfmedir__V1__CheckInstancesReply methods */
 void   sfmedir__v1__check_instances_reply__init
                      (Sfmedir__V1__CheckInstancesReply         *message);
@@ -1634,6 +1887,12 @@ void   sfmedir__v1__remove_request__init
 /* Sfmedir__V1__MoveRequest methods */
 void   sfmedir__v1__move_request__init
                      (Sfmedir__V1__MoveRequest         *message);
+/* Sfmedir__V1__CheckPixelsRequest methods */
+void   sfmedir__v1__check_pixels_request__init
+                     (Sfmedir__V1__CheckPixelsRequest         *message);
+/* Sfmedir__V1__CheckPixelsReply methods */
+void   sfmedir__v1__check_pixels_reply__init
+                     (Sfmedir__V1__CheckPixelsReply         *message);
 /* Sfmedir__V1__WithholdRequest methods */
 void   sfmedir__v1__withhold_request__init
                      (Sfmedir__V1__WithholdRequest         *message);
@@ -1676,6 +1935,9 @@ void   sfmedir__v1__node_status_reply__init
 /* Sfmedir__V1__TrainingQuestion methods */
 void   sfmedir__v1__training_question__init
                      (Sfmedir__V1__TrainingQuestion         *message);
+/* Sfmedir__V1__TrainingRecord methods */
+void   sfmedir__v1__training_record__init
+                     (Sfmedir__V1__TrainingRecord         *message);
 /* Sfmedir__V1__ExclusionQuestion methods */
 void   sfmedir__v1__exclusion_question__init
                      (Sfmedir__V1__ExclusionQuestion         *message);
@@ -1700,6 +1962,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__derived_attributes__descrip
 extern const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__forms_renewed__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__item_failure__descriptor;
@@ -1708,6 +1971,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_request__descri
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__spool_question__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_instance__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__spool_answer__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor;
@@ -1718,6 +1984,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__move_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_pixels_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_pixels_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor;
@@ -1732,6 +2000,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descrip
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__training_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__pooled_sums__descriptor;

@@ -102,13 +102,33 @@ typedef enum _Sfmedir__V1__OmissionReason {
    */
   SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NOT_PSEUDONYMISED = 2,
   /*
-   * The pixels may identify the patient.
+   * The pixels show text that cannot be painted out.
    */
   SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_PIXELS = 3,
   /*
    * The record cannot be opened, so that nothing is known.
    */
-  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNREADABLE = 4
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNREADABLE = 4,
+  /*
+   * The pixels wait for their check.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNCHECKED = 5,
+  /*
+   * The series shows a head.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_HEAD = 6,
+  /*
+   * A person has blocked the picture.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_BLOCKED = 7,
+  /*
+   * The pixels could not be checked.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_CHECK_FAILED = 8,
+  /*
+   * Nothing can look for text, and the file is no original slice of a CT, MR or PET scan.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NO_DETECTOR = 9
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__OMISSION_REASON)
 } Sfmedir__V1__OmissionReason;
 
@@ -448,7 +468,8 @@ struct  Sfmedir__V1__ListSeriesRequest
   protobuf_c_boolean pseudonymised;
   Sfmedir__V1__Purpose purpose;
   /*
-   * Whether the replies say what the purpose leaves out. A researcher gets no omissions.
+   * Whether the replies say what the purpose leaves out. A researcher learns nothing about withheld
+   * patients.
    */
   protobuf_c_boolean with_omissions;
 };
@@ -942,10 +963,14 @@ struct  Sfmedir__V1__GetFileHeader
    * the daemon uses its copy of the site's own cases. Otherwise 0.
    */
   uint64_t as_of_milliseconds;
+  /*
+   * Whether text was painted out. `metadata` then has the size and the digest of that copy.
+   */
+  protobuf_c_boolean is_painted;
 };
 #define SFMEDIR__V1__GET_FILE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_header__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, 0 }
 
 
 /*

@@ -9,7 +9,9 @@
 PROTOBUF_C__BEGIN_DECLS
 
 
+#include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "review.pb-c.h"
 
 typedef struct Sfmedir__V1__ReaderRequest Sfmedir__V1__ReaderRequest;
 typedef struct Sfmedir__V1__ReaderFrame Sfmedir__V1__ReaderFrame;
@@ -17,6 +19,10 @@ typedef struct Sfmedir__V1__ReaderPreview Sfmedir__V1__ReaderPreview;
 typedef struct Sfmedir__V1__ReaderReply Sfmedir__V1__ReaderReply;
 typedef struct Sfmedir__V1__UnpackJob Sfmedir__V1__UnpackJob;
 typedef struct Sfmedir__V1__UnpackEvent Sfmedir__V1__UnpackEvent;
+typedef struct Sfmedir__V1__PixelPart Sfmedir__V1__PixelPart;
+typedef struct Sfmedir__V1__PixelJob Sfmedir__V1__PixelJob;
+typedef struct Sfmedir__V1__PixelFrame Sfmedir__V1__PixelFrame;
+typedef struct Sfmedir__V1__PixelReply Sfmedir__V1__PixelReply;
 
 
 /* --- enums --- */
@@ -98,6 +104,29 @@ typedef enum _Sfmedir__V1__UnpackStep {
   SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_FAILED = 9
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__UNPACK_STEP)
 } Sfmedir__V1__UnpackStep;
+/*
+ * What a reader does with the bulk of a PixelJob (docs/design/pixels.md).
+ */
+typedef enum _Sfmedir__V1__PixelTask {
+  SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_UNSPECIFIED = 0,
+  /*
+   * Loads the parts as the networks of the text detector.
+   */
+  SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_LOAD = 1,
+  /*
+   * Looks for heads in the parts, which are files of one series.
+   */
+  SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_FIND_HEADS = 2,
+  /*
+   * Looks for heads and for text.
+   */
+  SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_FIND_ALL = 3,
+  /*
+   * Fills the boxes in the bulk, a PNG or JPEG file. The reply's bulk is the painted file.
+   */
+  SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_PAINT = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PIXEL_TASK)
+} Sfmedir__V1__PixelTask;
 
 /* --- messages --- */
 
@@ -158,10 +187,14 @@ struct  Sfmedir__V1__ReaderRequest
    * Whether samples stay YBR_FULL if the file has that colour space, and are not converted to RGB.
    */
   protobuf_c_boolean keeps_ybr;
+  /*
+   * A job to check or to paint pixels. The answers to a check are PixelReply messages.
+   */
+  Sfmedir__V1__PixelJob *pixels;
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL}, 0 }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL}, 0, NULL }
 
 
 /*
@@ -334,6 +367,110 @@ struct  Sfmedir__V1__UnpackEvent
     , SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_UNSPECIFIED, 0, {0,NULL}, {0,NULL} }
 
 
+/*
+ * One of the files in the bulk of a PixelJob.
+ */
+struct  Sfmedir__V1__PixelPart
+{
+  ProtobufCMessage base;
+  uint32_t size_bytes;
+  /*
+   * Whether it is a DICOM file that has only the pixels of the frame `first_frame`.
+   */
+  protobuf_c_boolean is_excerpt;
+  /*
+   * The first frame to look at, counted from 0.
+   */
+  uint32_t first_frame;
+};
+#define SFMEDIR__V1__PIXEL_PART__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__pixel_part__descriptor) \
+    , 0, 0, 0 }
+
+
+/*
+ * A job to check or to paint pixels.
+ */
+struct  Sfmedir__V1__PixelJob
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__PixelTask task;
+  size_t n_parts;
+  Sfmedir__V1__PixelPart **parts;
+  size_t n_boxes;
+  Sfmedir__V1__ReviewBox **boxes;
+};
+#define SFMEDIR__V1__PIXEL_JOB__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__pixel_job__descriptor) \
+    , SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_UNSPECIFIED, 0,NULL, 0,NULL }
+
+
+/*
+ * What a reader has found in one frame.
+ */
+struct  Sfmedir__V1__PixelFrame
+{
+  ProtobufCMessage base;
+  /*
+   * The size in pixels, as the frame is displayed.
+   */
+  uint32_t width;
+  uint32_t height;
+  /*
+   * The areas with text.
+   */
+  size_t n_boxes;
+  Sfmedir__V1__PictureRegion **boxes;
+  /*
+   * How much the frame looks like a section through a head, from 0 to 100.
+   */
+  uint32_t head_percent;
+  /*
+   * Whether the frame is a page of text or a form.
+   */
+  protobuf_c_boolean is_document;
+  /*
+   * Whether the frame shows nothing, and so says nothing about a head.
+   */
+  protobuf_c_boolean is_empty;
+};
+#define SFMEDIR__V1__PIXEL_FRAME__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__pixel_frame__descriptor) \
+    , 0, 0, 0,NULL, 0, 0, 0 }
+
+
+/*
+ * The progress of a check. A reader sends one for each frame and each failure, and a last one.
+ */
+struct  Sfmedir__V1__PixelReply
+{
+  ProtobufCMessage base;
+  /*
+   * Why the part cannot be checked, or why the job has failed. Empty otherwise.
+   */
+  char *failure;
+  /*
+   * The part that this reply is about, counted from 0.
+   */
+  uint32_t part;
+  /*
+   * The number of all frames of that part's file.
+   */
+  uint32_t frame_count;
+  /*
+   * The findings in the part's next frame.
+   */
+  Sfmedir__V1__PixelFrame *frame;
+  /*
+   * Whether the job ends with this reply.
+   */
+  protobuf_c_boolean is_last;
+};
+#define SFMEDIR__V1__PIXEL_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__pixel_reply__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0, NULL, 0 }
+
+
 /* Sfmedir__V1__ReaderRequest methods */
 void   sfmedir__v1__reader_request__init
                      (Sfmedir__V1__ReaderRequest         *message);
@@ -352,16 +489,33 @@ void   sfmedir__v1__unpack_job__init
 /* Sfmedir__V1__UnpackEvent methods */
 void   sfmedir__v1__unpack_event__init
                      (Sfmedir__V1__UnpackEvent         *message);
+/* Sfmedir__V1__PixelPart methods */
+void   sfmedir__v1__pixel_part__init
+                     (Sfmedir__V1__PixelPart         *message);
+/* Sfmedir__V1__PixelJob methods */
+void   sfmedir__v1__pixel_job__init
+                     (Sfmedir__V1__PixelJob         *message);
+/* Sfmedir__V1__PixelFrame methods */
+void   sfmedir__v1__pixel_frame__init
+                     (Sfmedir__V1__PixelFrame         *message);
+/* Sfmedir__V1__PixelReply methods */
+void   sfmedir__v1__pixel_reply__init
+                     (Sfmedir__V1__PixelReply         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__frame_choice__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__unpack_step__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__pixel_task__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_frame__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_preview__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__unpack_job__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__unpack_event__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__pixel_part__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__pixel_job__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__pixel_frame__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__pixel_reply__descriptor;
 
 PROTOBUF_C__END_DECLS
 

@@ -31,6 +31,7 @@ typedef struct Sfmedir__V1__SitePurge Sfmedir__V1__SitePurge;
 typedef struct Sfmedir__V1__Release Sfmedir__V1__Release;
 typedef struct Sfmedir__V1__PurgeResult Sfmedir__V1__PurgeResult;
 typedef struct Sfmedir__V1__Bulletin Sfmedir__V1__Bulletin;
+typedef struct Sfmedir__V1__PendingErasure Sfmedir__V1__PendingErasure;
 typedef struct Sfmedir__V1__ParticipantKey Sfmedir__V1__ParticipantKey;
 typedef struct Sfmedir__V1__ErasedPatient Sfmedir__V1__ErasedPatient;
 typedef struct Sfmedir__V1__ErasureOrder Sfmedir__V1__ErasureOrder;
@@ -567,10 +568,42 @@ struct  Sfmedir__V1__Bulletin
    * Whether the key control entity has an audit key, so that daemons send it their audit.
    */
   protobuf_c_boolean keeps_audit;
+  /*
+   * The erasures of the receiver's site that wait for a purge. Only gateways get this list.
+   */
+  size_t n_erasures;
+  Sfmedir__V1__PendingErasure **erasures;
 };
 #define SFMEDIR__V1__BULLETIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__bulletin__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0,NULL, NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0 }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0,NULL, NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL }
+
+
+/*
+ * What a gateway needs of an order to erase.
+ */
+struct  Sfmedir__V1__PendingErasure
+{
+  ProtobufCMessage base;
+  uint64_t number;
+  uint64_t ordered_at_milliseconds;
+  /*
+   * Whether the site is erased with all its keys.
+   */
+  protobuf_c_boolean whole_site;
+  /*
+   * Whether the order names nothing but patients.
+   */
+  protobuf_c_boolean is_of_patients;
+  /*
+   * The order's ids of patients, studies and series. Empty if the masters keep their tombstones.
+   */
+  size_t n_subject_ids;
+  ProtobufCBinaryData *subject_ids;
+};
+#define SFMEDIR__V1__PENDING_ERASURE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__pending_erasure__descriptor) \
+    , 0, 0, 0, 0, 0,NULL }
 
 
 /*
@@ -608,14 +641,19 @@ struct  Sfmedir__V1__ErasedPatient
   size_t n_tokens;
   ProtobufCBinaryData *tokens;
   /*
-   * The objects in other patients' studies whose removed files name this patient.
+   * Objects that have only such files as `former_files`, if the order has no room for all of those.
    */
   size_t n_former_objects;
   ProtobufCBinaryData *former_objects;
+  /*
+   * The replaced files in other patients' studies that name this patient.
+   */
+  size_t n_former_files;
+  ProtobufCBinaryData *former_files;
 };
 #define SFMEDIR__V1__ERASED_PATIENT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erased_patient__descriptor) \
-    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL }
+    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -661,7 +699,8 @@ struct  Sfmedir__V1__ErasureOrder
   size_t n_patients;
   Sfmedir__V1__ErasedPatient **patients;
   /*
-   * The number of an earlier order whose data may be stored again; 0 in an order that erases.
+   * The number of an earlier order whose data may be stored again; 0 in an order that erases. The
+   * largest number stands for the erasures that an import has brought.
    */
   uint64_t lifts;
   /*
@@ -760,10 +799,15 @@ struct  Sfmedir__V1__ErasureOutcome
    * Whether the masters keep tombstones of the order's studies and patients, as from level 2 on.
    */
   protobuf_c_boolean keeps_tombstones;
+  /*
+   * The models and pooled heads that have learned from what was erased (RowFacts.learner).
+   */
+  size_t n_learners;
+  char **learners;
 };
 #define SFMEDIR__V1__ERASURE_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_outcome__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0, 0, 0, 0 }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0, 0, 0, 0, 0,NULL }
 
 
 /*
@@ -1142,6 +1186,9 @@ void   sfmedir__v1__purge_result__init
 /* Sfmedir__V1__Bulletin methods */
 void   sfmedir__v1__bulletin__init
                      (Sfmedir__V1__Bulletin         *message);
+/* Sfmedir__V1__PendingErasure methods */
+void   sfmedir__v1__pending_erasure__init
+                     (Sfmedir__V1__PendingErasure         *message);
 /* Sfmedir__V1__ParticipantKey methods */
 void   sfmedir__v1__participant_key__init
                      (Sfmedir__V1__ParticipantKey         *message);
@@ -1205,6 +1252,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__site_purge__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__release__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__pending_erasure__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__participant_key__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erased_patient__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor;

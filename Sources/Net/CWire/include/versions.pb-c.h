@@ -9,10 +9,13 @@
 PROTOBUF_C__BEGIN_DECLS
 
 
+#include "archive.pb-c.h"
 
 typedef struct Sfmedir__V1__VersionDigest Sfmedir__V1__VersionDigest;
 typedef struct Sfmedir__V1__InstanceTombstone Sfmedir__V1__InstanceTombstone;
 typedef struct Sfmedir__V1__Tombstones Sfmedir__V1__Tombstones;
+typedef struct Sfmedir__V1__WholeRemoval Sfmedir__V1__WholeRemoval;
+typedef struct Sfmedir__V1__KeptOut Sfmedir__V1__KeptOut;
 
 
 /* --- enums --- */
@@ -114,6 +117,56 @@ struct  Sfmedir__V1__Tombstones
     , 0,NULL, 0 }
 
 
+/*
+ * The removal of a whole series or study.
+ */
+struct  Sfmedir__V1__WholeRemoval
+{
+  ProtobufCMessage base;
+  /*
+   * The id of the subject's first row with tombstones.
+   */
+  ProtobufCBinaryData row_id;
+  uint64_t at_milliseconds;
+};
+#define SFMEDIR__V1__WHOLE_REMOVAL__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__whole_removal__descriptor) \
+    , {0,NULL}, 0 }
+
+
+/*
+ * A part of what a site keeps out, on its way to another cluster (docs/formats/export.md). It is
+ * also the value of the typed rows in which that cluster keeps it.
+ */
+struct  Sfmedir__V1__KeptOut
+{
+  ProtobufCMessage base;
+  /*
+   * The key of the ids and tokens in this part, 32 bytes. The row that lists the keys has none.
+   */
+  ProtobufCBinaryData key;
+  size_t n_erased;
+  Sfmedir__V1__ErasedName **erased;
+  /*
+   * The tokens of Patient IDs of erased patients who are withheld.
+   */
+  size_t n_objections;
+  ProtobufCBinaryData *objections;
+  size_t n_instances;
+  Sfmedir__V1__InstanceTombstone **instances;
+  size_t n_wholes;
+  Sfmedir__V1__WholeRemoval **wholes;
+  /*
+   * Only in the row that lists the keys of all imported parts.
+   */
+  size_t n_keys;
+  ProtobufCBinaryData *keys;
+};
+#define SFMEDIR__V1__KEPT_OUT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_out__descriptor) \
+    , {0,NULL}, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL }
+
+
 /* Sfmedir__V1__VersionDigest methods */
 void   sfmedir__v1__version_digest__init
                      (Sfmedir__V1__VersionDigest         *message);
@@ -123,12 +176,20 @@ void   sfmedir__v1__instance_tombstone__init
 /* Sfmedir__V1__Tombstones methods */
 void   sfmedir__v1__tombstones__init
                      (Sfmedir__V1__Tombstones         *message);
+/* Sfmedir__V1__WholeRemoval methods */
+void   sfmedir__v1__whole_removal__init
+                     (Sfmedir__V1__WholeRemoval         *message);
+/* Sfmedir__V1__KeptOut methods */
+void   sfmedir__v1__kept_out__init
+                     (Sfmedir__V1__KeptOut         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__departure__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__version_digest__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__instance_tombstone__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__tombstones__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__whole_removal__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__kept_out__descriptor;
 
 PROTOBUF_C__END_DECLS
 

@@ -119,16 +119,18 @@ public struct ReportEdition: WireMessage, Equatable {
   public var date: String = ""
   public var status: ReportStatus = ReportStatus(rawValue: 0)
   public var replaces: [String] = []
+  public var isPartial: Bool = false
 
   public init() {}
   public init(
     id: String = "", date: String = "", status: ReportStatus = ReportStatus(rawValue: 0),
-    replaces: [String] = []
+    replaces: [String] = [], isPartial: Bool = false
   ) {
     self.id = id
     self.date = date
     self.status = status
     self.replaces = replaces
+    self.isPartial = isPartial
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportEdition>) { sfmedir__v1__report_edition__init(c) }
@@ -137,6 +139,7 @@ public struct ReportEdition: WireMessage, Equatable {
     try a.copy(&date, &c.date)
     try a.copy(&status, &c.status)
     try a.copy(&replaces, &c.replaces, &c.n_replaces)
+    try a.copy(&isPartial, &c.is_partial)
   }
 }
 
@@ -179,6 +182,7 @@ public struct RowEffect: WireEnum {
   public static let unspecified = RowEffect(rawValue: 0)
   public static let attached = RowEffect(rawValue: 1)
   public static let tombstone = RowEffect(rawValue: 2)
+  public static let referenced = RowEffect(rawValue: 15)
 }
 
 public struct RowFacts: WireMessage, Equatable {
@@ -193,12 +197,15 @@ public struct RowFacts: WireMessage, Equatable {
   public var effect: RowEffect = RowEffect(rawValue: 0)
   public var isRequired: Bool = false
   public var hasNoHistory: Bool = false
+  public var learner: String = ""
+  public var references: [[UInt8]] = []
 
   public init() {}
   public init(
     parent: [UInt8] = [], consents: [[UInt8]] = [], withheld: Bool = false, collection: String = "",
     removed: [UInt32] = [], deleted: Bool = false, type: UInt32 = 0, tokens: [[UInt8]] = [],
-    effect: RowEffect = RowEffect(rawValue: 0), isRequired: Bool = false, hasNoHistory: Bool = false
+    effect: RowEffect = RowEffect(rawValue: 0), isRequired: Bool = false,
+    hasNoHistory: Bool = false, learner: String = "", references: [[UInt8]] = []
   ) {
     self.parent = parent
     self.consents = consents
@@ -211,6 +218,8 @@ public struct RowFacts: WireMessage, Equatable {
     self.effect = effect
     self.isRequired = isRequired
     self.hasNoHistory = hasNoHistory
+    self.learner = learner
+    self.references = references
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RowFacts>) { sfmedir__v1__row_facts__init(c) }
@@ -226,6 +235,8 @@ public struct RowFacts: WireMessage, Equatable {
     try a.copy(&effect, &c.effect)
     try a.copy(&isRequired, &c.is_required)
     try a.copy(&hasNoHistory, &c.has_no_history)
+    try a.copy(&learner, &c.learner)
+    try a.copy(&references, &c.references, &c.n_references)
   }
 }
 
@@ -296,6 +307,7 @@ public struct RowAction: WireEnum {
   public static let edit = RowAction(rawValue: 10)
   public static let derive = RowAction(rawValue: 11)
   public static let identify = RowAction(rawValue: 12)
+  public static let review = RowAction(rawValue: 20)
 }
 
 public struct RowContent: WireMessage, Equatable {
@@ -307,12 +319,14 @@ public struct RowContent: WireMessage, Equatable {
   public var value: [UInt8] = []
   public var namesPatient: Bool = false
   public var sharedValue: [UInt8] = []
+  public var sharedDiagnoses: SharedDiagnoses?
 
   public init() {}
   public init(
     person: String = "", writtenAtMilliseconds: UInt64 = 0,
     action: RowAction = RowAction(rawValue: 0), labels: [Label] = [], patient: String = "",
-    value: [UInt8] = [], namesPatient: Bool = false, sharedValue: [UInt8] = []
+    value: [UInt8] = [], namesPatient: Bool = false, sharedValue: [UInt8] = [],
+    sharedDiagnoses: SharedDiagnoses? = nil
   ) {
     self.person = person
     self.writtenAtMilliseconds = writtenAtMilliseconds
@@ -322,6 +336,7 @@ public struct RowContent: WireMessage, Equatable {
     self.value = value
     self.namesPatient = namesPatient
     self.sharedValue = sharedValue
+    self.sharedDiagnoses = sharedDiagnoses
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RowContent>) { sfmedir__v1__row_content__init(c) }
@@ -334,6 +349,23 @@ public struct RowContent: WireMessage, Equatable {
     try a.copy(&value, &c.value)
     try a.copy(&namesPatient, &c.names_patient)
     try a.copy(&sharedValue, &c.shared_value)
+    try a.copy(&sharedDiagnoses, &c.shared_diagnoses)
+  }
+}
+
+public struct SharedDiagnoses: WireMessage, Equatable {
+  public var positions: UInt64 = 0
+
+  public init() {}
+  public init(
+    positions: UInt64 = 0
+  ) {
+    self.positions = positions
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SharedDiagnoses>) { sfmedir__v1__shared_diagnoses__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SharedDiagnoses, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&positions, &c.positions)
   }
 }
 

@@ -246,11 +246,14 @@ public struct ReadRowsRequest: WireMessage, Equatable {
   public var latestCommands: UInt32 = 0
   public var firstRows: UInt32 = 0
   public var commandSinceMilliseconds: UInt64 = 0
+  public var erased: Bool = false
+  public var withVersions: Bool = false
 
   public init() {}
   public init(
     selection: Selection? = nil, id: [UInt8] = [], afterKind: RowKind = RowKind(rawValue: 0),
-    latestCommands: UInt32 = 0, firstRows: UInt32 = 0, commandSinceMilliseconds: UInt64 = 0
+    latestCommands: UInt32 = 0, firstRows: UInt32 = 0, commandSinceMilliseconds: UInt64 = 0,
+    erased: Bool = false, withVersions: Bool = false
   ) {
     self.selection = selection
     self.id = id
@@ -258,6 +261,8 @@ public struct ReadRowsRequest: WireMessage, Equatable {
     self.latestCommands = latestCommands
     self.firstRows = firstRows
     self.commandSinceMilliseconds = commandSinceMilliseconds
+    self.erased = erased
+    self.withVersions = withVersions
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadRowsRequest>) { sfmedir__v1__read_rows_request__init(c) }
@@ -304,6 +309,8 @@ public struct ReadRowsRequest: WireMessage, Equatable {
     try a.copy(&latestCommands, &c.latest_commands)
     try a.copy(&firstRows, &c.first_rows)
     try a.copy(&commandSinceMilliseconds, &c.command_since_milliseconds)
+    try a.copy(&erased, &c.erased)
+    try a.copy(&withVersions, &c.with_versions)
   }
 }
 
@@ -314,11 +321,12 @@ public struct ReadRowsReply: WireMessage, Equatable {
   public var isCut: Bool = false
   public var subjectIDs: [[UInt8]] = []
   public var next: [UInt8] = []
+  public var erasedNames: [ErasedName] = []
 
   public init() {}
   public init(
     rows: [SealedRow] = [], undoDays: UInt32 = 0, commands: [[UInt8]] = [], isCut: Bool = false,
-    subjectIDs: [[UInt8]] = [], next: [UInt8] = []
+    subjectIDs: [[UInt8]] = [], next: [UInt8] = [], erasedNames: [ErasedName] = []
   ) {
     self.rows = rows
     self.undoDays = undoDays
@@ -326,6 +334,7 @@ public struct ReadRowsReply: WireMessage, Equatable {
     self.isCut = isCut
     self.subjectIDs = subjectIDs
     self.next = next
+    self.erasedNames = erasedNames
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadRowsReply>) { sfmedir__v1__read_rows_reply__init(c) }
@@ -336,6 +345,7 @@ public struct ReadRowsReply: WireMessage, Equatable {
     try a.copy(&isCut, &c.is_cut)
     try a.copy(&subjectIDs, &c.subject_ids, &c.n_subject_ids)
     try a.copy(&next, &c.next)
+    try a.copy(&erasedNames, &c.erased_names, &c.n_erased_names)
   }
 }
 

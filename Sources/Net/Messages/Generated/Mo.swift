@@ -204,6 +204,9 @@ public struct FileMetadata: WireMessage, Equatable {
   public var places: SlicePlaces?
   public var displayWidth: UInt32 = 0
   public var displayHeight: UInt32 = 0
+  public var formRules: UInt32 = 0
+  public var namesake: [UInt8] = []
+  public var isSynthetic: Bool = false
 
   public init() {}
   public init(
@@ -212,7 +215,8 @@ public struct FileMetadata: WireMessage, Equatable {
     dicom: DicomAttributes? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
     burntInText: Bool = false, noCase: String = "", frameSpacingMicrometres: UInt32 = 0,
     mayShowFace: Bool = false, damage: String = "", attachedBytes: UInt32 = 0, header: [UInt8] = [],
-    places: SlicePlaces? = nil, displayWidth: UInt32 = 0, displayHeight: UInt32 = 0
+    places: SlicePlaces? = nil, displayWidth: UInt32 = 0, displayHeight: UInt32 = 0,
+    formRules: UInt32 = 0, namesake: [UInt8] = [], isSynthetic: Bool = false
   ) {
     self.fileName = fileName
     self.format = format
@@ -235,6 +239,9 @@ public struct FileMetadata: WireMessage, Equatable {
     self.places = places
     self.displayWidth = displayWidth
     self.displayHeight = displayHeight
+    self.formRules = formRules
+    self.namesake = namesake
+    self.isSynthetic = isSynthetic
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileMetadata>) { sfmedir__v1__file_metadata__init(c) }
@@ -260,6 +267,25 @@ public struct FileMetadata: WireMessage, Equatable {
     try a.copy(&places, &c.places)
     try a.copy(&displayWidth, &c.display_width)
     try a.copy(&displayHeight, &c.display_height)
+    try a.copy(&formRules, &c.form_rules)
+    try a.copy(&namesake, &c.namesake)
+    try a.copy(&isSynthetic, &c.is_synthetic)
+  }
+}
+
+public struct FormsRenewed: WireMessage, Equatable {
+  public var rules: UInt32 = 0
+
+  public init() {}
+  public init(
+    rules: UInt32 = 0
+  ) {
+    self.rules = rules
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FormsRenewed>) { sfmedir__v1__forms_renewed__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FormsRenewed, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&rules, &c.rules)
   }
 }
 
@@ -507,16 +533,18 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
   public var studyUid: String = ""
   public var seriesUid: String = ""
   public var studies: [ListedStudy] = []
+  public var spool: SpoolQuestion?
 
   public init() {}
   public init(
     instanceUids: [String] = [], studyUid: String = "", seriesUid: String = "",
-    studies: [ListedStudy] = []
+    studies: [ListedStudy] = [], spool: SpoolQuestion? = nil
   ) {
     self.instanceUids = instanceUids
     self.studyUid = studyUid
     self.seriesUid = seriesUid
     self.studies = studies
+    self.spool = spool
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesRequest>) { sfmedir__v1__check_instances_request__init(c) }
@@ -525,6 +553,80 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
     try a.copy(&studyUid, &c.study_uid)
     try a.copy(&seriesUid, &c.series_uid)
     try a.copy(&studies, &c.studies, &c.n_studies)
+    try a.copy(&spool, &c.spool)
+  }
+}
+
+public struct SpoolQuestion: WireMessage, Equatable {
+  public var sealedKeys: [[UInt8]] = []
+  public var instances: [SpooledInstance] = []
+  public var erasures: [PendingErasure] = []
+
+  public init() {}
+  public init(
+    sealedKeys: [[UInt8]] = [], instances: [SpooledInstance] = [], erasures: [PendingErasure] = []
+  ) {
+    self.sealedKeys = sealedKeys
+    self.instances = instances
+    self.erasures = erasures
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SpoolQuestion>) { sfmedir__v1__spool_question__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SpoolQuestion, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sealedKeys, &c.sealed_keys, &c.n_sealed_keys)
+    try a.copy(&instances, &c.instances, &c.n_instances)
+    try a.copy(&erasures, &c.erasures, &c.n_erasures)
+  }
+}
+
+public struct SpooledInstance: WireMessage, Equatable {
+  public var study: ListedStudy?
+  public var seriesUid: String = ""
+  public var instanceUid: String = ""
+  public var arrivedAtMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    study: ListedStudy? = nil, seriesUid: String = "", instanceUid: String = "",
+    arrivedAtMilliseconds: UInt64 = 0
+  ) {
+    self.study = study
+    self.seriesUid = seriesUid
+    self.instanceUid = instanceUid
+    self.arrivedAtMilliseconds = arrivedAtMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SpooledInstance>) { sfmedir__v1__spooled_instance__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SpooledInstance, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&study, &c.study)
+    try a.copy(&seriesUid, &c.series_uid)
+    try a.copy(&instanceUid, &c.instance_uid)
+    try a.copy(&arrivedAtMilliseconds, &c.arrived_at_milliseconds)
+  }
+}
+
+public struct SpoolAnswer: WireMessage, Equatable {
+  public var publicKey: [UInt8] = []
+  public var keys: [[UInt8]] = []
+  public var erased: [UInt32] = []
+  public var doubtful: [UInt32] = []
+
+  public init() {}
+  public init(
+    publicKey: [UInt8] = [], keys: [[UInt8]] = [], erased: [UInt32] = [], doubtful: [UInt32] = []
+  ) {
+    self.publicKey = publicKey
+    self.keys = keys
+    self.erased = erased
+    self.doubtful = doubtful
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SpoolAnswer>) { sfmedir__v1__spool_answer__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SpoolAnswer, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&publicKey, &c.public_key)
+    try a.copy(&keys, &c.keys, &c.n_keys)
+    try a.copy(&erased, &c.erased, &c.n_erased)
+    try a.copy(&doubtful, &c.doubtful, &c.n_doubtful)
   }
 }
 
@@ -533,16 +635,18 @@ public struct CheckInstancesReply: WireMessage, Equatable {
   public var bucketLagMilliseconds: UInt64 = 0
   public var removed: Bool = false
   public var barredStudies: [StoreReply] = []
+  public var spool: SpoolAnswer?
 
   public init() {}
   public init(
     instances: [InstanceState] = [], bucketLagMilliseconds: UInt64 = 0, removed: Bool = false,
-    barredStudies: [StoreReply] = []
+    barredStudies: [StoreReply] = [], spool: SpoolAnswer? = nil
   ) {
     self.instances = instances
     self.bucketLagMilliseconds = bucketLagMilliseconds
     self.removed = removed
     self.barredStudies = barredStudies
+    self.spool = spool
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesReply>) { sfmedir__v1__check_instances_reply__init(c) }
@@ -551,6 +655,7 @@ public struct CheckInstancesReply: WireMessage, Equatable {
     try a.copy(&bucketLagMilliseconds, &c.bucket_lag_milliseconds)
     try a.copy(&removed, &c.removed)
     try a.copy(&barredStudies, &c.barred_studies, &c.n_barred_studies)
+    try a.copy(&spool, &c.spool)
   }
 }
 
@@ -769,14 +874,17 @@ public struct RemoveRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
   public var targets: [SubjectTarget] = []
   public var restores: Bool = false
+  public var imported: [KeptOut] = []
 
   public init() {}
   public init(
-    command: [UInt8] = [], targets: [SubjectTarget] = [], restores: Bool = false
+    command: [UInt8] = [], targets: [SubjectTarget] = [], restores: Bool = false,
+    imported: [KeptOut] = []
   ) {
     self.command = command
     self.targets = targets
     self.restores = restores
+    self.imported = imported
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveRequest>) { sfmedir__v1__remove_request__init(c) }
@@ -784,6 +892,7 @@ public struct RemoveRequest: WireMessage, Equatable {
     try a.copy(&command, &c.command)
     try a.copy(&targets, &c.targets, &c.n_targets)
     try a.copy(&restores, &c.restores)
+    try a.copy(&imported, &c.imported, &c.n_imported)
   }
 }
 
@@ -806,6 +915,47 @@ public struct MoveRequest: WireMessage, Equatable {
     try a.copy(&command, &c.command)
     try a.copy(&targets, &c.targets, &c.n_targets)
     try a.copy(&collection, &c.collection)
+  }
+}
+
+public struct CheckPixelsRequest: WireMessage, Equatable {
+  public var targets: [SubjectTarget] = []
+  public var waitMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    targets: [SubjectTarget] = [], waitMilliseconds: UInt64 = 0
+  ) {
+    self.targets = targets
+    self.waitMilliseconds = waitMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckPixelsRequest>) { sfmedir__v1__check_pixels_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckPixelsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&targets, &c.targets, &c.n_targets)
+    try a.copy(&waitMilliseconds, &c.wait_milliseconds)
+  }
+}
+
+public struct CheckPixelsReply: WireMessage, Equatable {
+  public var waitingSeries: UInt64 = 0
+  public var status: PixelStatus?
+  public var checkedFiles: UInt64 = 0
+
+  public init() {}
+  public init(
+    waitingSeries: UInt64 = 0, status: PixelStatus? = nil, checkedFiles: UInt64 = 0
+  ) {
+    self.waitingSeries = waitingSeries
+    self.status = status
+    self.checkedFiles = checkedFiles
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckPixelsReply>) { sfmedir__v1__check_pixels_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckPixelsReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&waitingSeries, &c.waiting_series)
+    try a.copy(&status, &c.status)
+    try a.copy(&checkedFiles, &c.checked_files)
   }
 }
 
@@ -1074,13 +1224,14 @@ public struct ListEntriesRequest: WireMessage, Equatable {
   public var target: SubjectTarget?
   public var withStoredLabels: Bool = false
   public var onlySubjects: Bool = false
+  public var keptOut: Bool = false
   public var longReport: Label?
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
     removed: Bool = false, target: SubjectTarget? = nil, withStoredLabels: Bool = false,
-    onlySubjects: Bool = false, longReport: Label? = nil
+    onlySubjects: Bool = false, keptOut: Bool = false, longReport: Label? = nil
   ) {
     self.after = after
     self.limit = limit
@@ -1089,6 +1240,7 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     self.target = target
     self.withStoredLabels = withStoredLabels
     self.onlySubjects = onlySubjects
+    self.keptOut = keptOut
     self.longReport = longReport
   }
 
@@ -1101,6 +1253,7 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     try a.copy(&target, &c.target)
     try a.copy(&withStoredLabels, &c.with_stored_labels)
     try a.copy(&onlySubjects, &c.only_subjects)
+    try a.copy(&keptOut, &c.kept_out)
     try a.copy(&longReport, &c.long_report)
   }
 }
@@ -1123,6 +1276,8 @@ public struct FileEntry: WireMessage, Equatable {
   public var namesFormerPatient: Bool = false
   public var patient: PatientRecord?
   public var attributes: [AttributeValues] = []
+  public var isHeld: Bool = false
+  public var isPainted: Bool = false
 
   public init() {}
   public init(
@@ -1131,7 +1286,7 @@ public struct FileEntry: WireMessage, Equatable {
     withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, position: [UInt8] = [],
     isUnreadable: Bool = false, seriesID: [UInt8] = [], studyID: [UInt8] = [],
     patientID: [UInt8] = [], namesFormerPatient: Bool = false, patient: PatientRecord? = nil,
-    attributes: [AttributeValues] = []
+    attributes: [AttributeValues] = [], isHeld: Bool = false, isPainted: Bool = false
   ) {
     self.fileID = fileID
     self.site = site
@@ -1150,6 +1305,8 @@ public struct FileEntry: WireMessage, Equatable {
     self.namesFormerPatient = namesFormerPatient
     self.patient = patient
     self.attributes = attributes
+    self.isHeld = isHeld
+    self.isPainted = isPainted
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileEntry>) { sfmedir__v1__file_entry__init(c) }
@@ -1171,6 +1328,8 @@ public struct FileEntry: WireMessage, Equatable {
     try a.copy(&namesFormerPatient, &c.names_former_patient)
     try a.copy(&patient, &c.patient)
     try a.copy(&attributes, &c.attributes, &c.n_attributes)
+    try a.copy(&isHeld, &c.is_held)
+    try a.copy(&isPainted, &c.is_painted)
   }
 }
 
@@ -1179,17 +1338,22 @@ public struct ListEntriesReply: WireMessage, Equatable {
   public var more: Bool = false
   public var subjectIDs: [[UInt8]] = []
   public var erasedPatients: [ErasedPatient] = []
+  public var keptOut: [KeptOut] = []
+  public var keptOutAfter: [UInt8] = []
   public var reportText: String = ""
 
   public init() {}
   public init(
     files: [FileEntry] = [], more: Bool = false, subjectIDs: [[UInt8]] = [],
-    erasedPatients: [ErasedPatient] = [], reportText: String = ""
+    erasedPatients: [ErasedPatient] = [], keptOut: [KeptOut] = [], keptOutAfter: [UInt8] = [],
+    reportText: String = ""
   ) {
     self.files = files
     self.more = more
     self.subjectIDs = subjectIDs
     self.erasedPatients = erasedPatients
+    self.keptOut = keptOut
+    self.keptOutAfter = keptOutAfter
     self.reportText = reportText
   }
 
@@ -1199,6 +1363,8 @@ public struct ListEntriesReply: WireMessage, Equatable {
     try a.copy(&more, &c.more)
     try a.copy(&subjectIDs, &c.subject_ids, &c.n_subject_ids)
     try a.copy(&erasedPatients, &c.erased_patients, &c.n_erased_patients)
+    try a.copy(&keptOut, &c.kept_out, &c.n_kept_out)
+    try a.copy(&keptOutAfter, &c.kept_out_after)
     try a.copy(&reportText, &c.report_text)
   }
 }
@@ -1263,6 +1429,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var filesToRecode: UInt64 = 0
   public var encoderProblem: String = ""
   public var seriesToDerive: UInt64 = 0
+  public var pixels: PixelStatus?
 
   public init() {}
   public init(
@@ -1271,7 +1438,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     problem: String = "", codeSpace: String = "", indexedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
-    filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0
+    filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
+    pixels: PixelStatus? = nil
   ) {
     self.node = node
     self.role = role
@@ -1293,6 +1461,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.filesToRecode = filesToRecode
     self.encoderProblem = encoderProblem
     self.seriesToDerive = seriesToDerive
+    self.pixels = pixels
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -1317,6 +1486,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&filesToRecode, &c.files_to_recode)
     try a.copy(&encoderProblem, &c.encoder_problem)
     try a.copy(&seriesToDerive, &c.series_to_derive)
+    try a.copy(&pixels, &c.pixels)
   }
 }
 
@@ -1324,6 +1494,7 @@ public struct TrainingQuestion: WireMessage, Equatable {
   public enum Subject: Equatable, Sendable {
     case exclusions(ExclusionQuestion)
     case head(HeadQuestion)
+    case record(TrainingRecord)
   }
 
   public var subject: Subject?
@@ -1345,15 +1516,45 @@ public struct TrainingQuestion: WireMessage, Equatable {
       case .head(let v):
         c.subject_case.rawValue = 2
         c.head = v.wire(in: a)
+      case .record(let v):
+        c.subject_case.rawValue = 14
+        c.record = v.wire(in: a)
       case nil: break
       }
     } else {
       switch c.subject_case.rawValue {
       case 1: subject = .exclusions(try .init(wire: c.exclusions, in: a))
       case 2: subject = .head(try .init(wire: c.head, in: a))
+      case 14: subject = .record(try .init(wire: c.record, in: a))
       default: break
       }
     }
+  }
+}
+
+public struct TrainingRecord: WireMessage, Equatable {
+  public var campaign: String = ""
+  public var termsDigest: [UInt8] = []
+  public var isHead: Bool = false
+  public var pictures: ExclusionQuestion?
+
+  public init() {}
+  public init(
+    campaign: String = "", termsDigest: [UInt8] = [], isHead: Bool = false,
+    pictures: ExclusionQuestion? = nil
+  ) {
+    self.campaign = campaign
+    self.termsDigest = termsDigest
+    self.isHead = isHead
+    self.pictures = pictures
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TrainingRecord>) { sfmedir__v1__training_record__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__TrainingRecord, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&campaign, &c.campaign)
+    try a.copy(&termsDigest, &c.terms_digest)
+    try a.copy(&isHead, &c.is_head)
+    try a.copy(&pictures, &c.pictures)
   }
 }
 
@@ -1389,12 +1590,13 @@ public struct HeadQuestion: WireMessage, Equatable {
   public var wantsMoments: Bool = false
   public var pooled: PooledSums?
   public var termsDigest: [UInt8] = []
+  public var campaign: String = ""
 
   public init() {}
   public init(
     label: String = "", classes: [String] = [], encoder: String = "", maximumPictures: UInt32 = 0,
     minimumPatients: UInt32 = 0, minimumClassPatients: UInt32 = 0, wantsMoments: Bool = false,
-    pooled: PooledSums? = nil, termsDigest: [UInt8] = []
+    pooled: PooledSums? = nil, termsDigest: [UInt8] = [], campaign: String = ""
   ) {
     self.label = label
     self.classes = classes
@@ -1405,6 +1607,7 @@ public struct HeadQuestion: WireMessage, Equatable {
     self.wantsMoments = wantsMoments
     self.pooled = pooled
     self.termsDigest = termsDigest
+    self.campaign = campaign
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadQuestion>) { sfmedir__v1__head_question__init(c) }
@@ -1418,6 +1621,7 @@ public struct HeadQuestion: WireMessage, Equatable {
     try a.copy(&wantsMoments, &c.wants_moments)
     try a.copy(&pooled, &c.pooled)
     try a.copy(&termsDigest, &c.terms_digest)
+    try a.copy(&campaign, &c.campaign)
   }
 }
 
@@ -1452,11 +1656,14 @@ public struct HeadAnswer: WireMessage, Equatable {
   public var precision: UInt64 = 0
   public var precisionWithout: UInt64 = 0
   public var margin: UInt64 = 0
+  public var isRecorded: Bool = false
+  public var held: UInt64 = 0
 
   public init() {}
   public init(
     pictures: [UInt32] = [], unlabelled: UInt64 = 0, withheld: UInt64 = 0, obstacle: String = "",
-    queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0, margin: UInt64 = 0
+    queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0, margin: UInt64 = 0,
+    isRecorded: Bool = false, held: UInt64 = 0
   ) {
     self.pictures = pictures
     self.unlabelled = unlabelled
@@ -1466,6 +1673,8 @@ public struct HeadAnswer: WireMessage, Equatable {
     self.precision = precision
     self.precisionWithout = precisionWithout
     self.margin = margin
+    self.isRecorded = isRecorded
+    self.held = held
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadAnswer>) { sfmedir__v1__head_answer__init(c) }
@@ -1478,6 +1687,8 @@ public struct HeadAnswer: WireMessage, Equatable {
     try a.copy(&precision, &c.precision)
     try a.copy(&precisionWithout, &c.precision_without)
     try a.copy(&margin, &c.margin)
+    try a.copy(&isRecorded, &c.is_recorded)
+    try a.copy(&held, &c.held)
   }
 }
 
@@ -1486,16 +1697,20 @@ public struct TrainingAnswer: WireMessage, Equatable {
   public var excluded: [Bool] = []
   public var exclusionsVersion: [UInt8] = []
   public var head: HeadAnswer?
+  public var isRecorded: Bool = false
+  public var held: [Bool] = []
 
   public init() {}
   public init(
     isUploading: Bool = false, excluded: [Bool] = [], exclusionsVersion: [UInt8] = [],
-    head: HeadAnswer? = nil
+    head: HeadAnswer? = nil, isRecorded: Bool = false, held: [Bool] = []
   ) {
     self.isUploading = isUploading
     self.excluded = excluded
     self.exclusionsVersion = exclusionsVersion
     self.head = head
+    self.isRecorded = isRecorded
+    self.held = held
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TrainingAnswer>) { sfmedir__v1__training_answer__init(c) }
@@ -1504,6 +1719,8 @@ public struct TrainingAnswer: WireMessage, Equatable {
     try a.copy(&excluded, &c.excluded, &c.n_excluded)
     try a.copy(&exclusionsVersion, &c.exclusions_version)
     try a.copy(&head, &c.head)
+    try a.copy(&isRecorded, &c.is_recorded)
+    try a.copy(&held, &c.held, &c.n_held)
   }
 }
 
@@ -1519,6 +1736,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/Remove", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let move = Method<MoveRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/Move", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let checkPixels = Method<CheckPixelsRequest, CheckPixelsReply>(
+    "sfmedir.v1.ImageOwner/CheckPixels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let withhold = Method<WithholdRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/Withhold", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listObjections = Method<Empty, Objections>(
@@ -1527,6 +1746,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/GetPatients", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let changePatients = Method<ChangePatientsRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/ChangePatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let review = Method<ReviewRequest, ReviewReply>(
+    "sfmedir.v1.ImageOwner/Review", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let setLabels = Method<LabelRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/SetLabels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let history = Method<ChangeSelection, HistoryReply>(

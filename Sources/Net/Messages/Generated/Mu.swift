@@ -11,6 +11,11 @@ public struct OmissionReason: WireEnum {
   public static let notPseudonymised = OmissionReason(rawValue: 2)
   public static let pixels = OmissionReason(rawValue: 3)
   public static let unreadable = OmissionReason(rawValue: 4)
+  public static let unchecked = OmissionReason(rawValue: 5)
+  public static let head = OmissionReason(rawValue: 6)
+  public static let blocked = OmissionReason(rawValue: 7)
+  public static let checkFailed = OmissionReason(rawValue: 8)
+  public static let noDetector = OmissionReason(rawValue: 9)
 }
 
 public struct Omission: WireMessage, Equatable {
@@ -868,17 +873,19 @@ public struct GetFileHeader: WireMessage, Equatable {
   public var metadata: FileMetadata?
   public var fileBytes: UInt64 = 0
   public var asOfMilliseconds: UInt64 = 0
+  public var isPainted: Bool = false
 
   public init() {}
   public init(
     fileID: [UInt8] = [], site: String = "", metadata: FileMetadata? = nil, fileBytes: UInt64 = 0,
-    asOfMilliseconds: UInt64 = 0
+    asOfMilliseconds: UInt64 = 0, isPainted: Bool = false
   ) {
     self.fileID = fileID
     self.site = site
     self.metadata = metadata
     self.fileBytes = fileBytes
     self.asOfMilliseconds = asOfMilliseconds
+    self.isPainted = isPainted
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileHeader>) { sfmedir__v1__get_file_header__init(c) }
@@ -888,6 +895,7 @@ public struct GetFileHeader: WireMessage, Equatable {
     try a.copy(&metadata, &c.metadata)
     try a.copy(&fileBytes, &c.file_bytes)
     try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
+    try a.copy(&isPainted, &c.is_painted)
   }
 }
 

@@ -27,13 +27,15 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var unpack: UnpackJob?
   public var digestKey: [UInt8] = []
   public var keepsYbr: Bool = false
+  public var pixels: PixelJob?
 
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], withModel: Bool = false,
     previewSide: UInt32 = 0, encoderSide: UInt32 = 0, encoder: String = "",
     withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false,
-    unpack: UnpackJob? = nil, digestKey: [UInt8] = [], keepsYbr: Bool = false
+    unpack: UnpackJob? = nil, digestKey: [UInt8] = [], keepsYbr: Bool = false,
+    pixels: PixelJob? = nil
   ) {
     self.choice = choice
     self.frames = frames
@@ -47,6 +49,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.unpack = unpack
     self.digestKey = digestKey
     self.keepsYbr = keepsYbr
+    self.pixels = pixels
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -63,6 +66,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&unpack, &c.unpack)
     try a.copy(&digestKey, &c.digest_key)
     try a.copy(&keepsYbr, &c.keeps_ybr)
+    try a.copy(&pixels, &c.pixels)
   }
 }
 
@@ -244,6 +248,122 @@ public struct UnpackEvent: WireMessage, Equatable {
     try a.copy(&offset, &c.offset)
     try a.copy(&path, &c.path)
     try a.copy(&linkTarget, &c.link_target)
+  }
+}
+
+public struct PixelPart: WireMessage, Equatable {
+  public var sizeBytes: UInt32 = 0
+  public var isExcerpt: Bool = false
+  public var firstFrame: UInt32 = 0
+
+  public init() {}
+  public init(
+    sizeBytes: UInt32 = 0, isExcerpt: Bool = false, firstFrame: UInt32 = 0
+  ) {
+    self.sizeBytes = sizeBytes
+    self.isExcerpt = isExcerpt
+    self.firstFrame = firstFrame
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PixelPart>) { sfmedir__v1__pixel_part__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PixelPart, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sizeBytes, &c.size_bytes)
+    try a.copy(&isExcerpt, &c.is_excerpt)
+    try a.copy(&firstFrame, &c.first_frame)
+  }
+}
+
+public struct PixelTask: WireEnum {
+  public typealias Wire = Sfmedir__V1__PixelTask
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = PixelTask(rawValue: 0)
+  public static let load = PixelTask(rawValue: 1)
+  public static let findHeads = PixelTask(rawValue: 2)
+  public static let findAll = PixelTask(rawValue: 3)
+  public static let paint = PixelTask(rawValue: 4)
+}
+
+public struct PixelJob: WireMessage, Equatable {
+  public var task: PixelTask = PixelTask(rawValue: 0)
+  public var parts: [PixelPart] = []
+  public var boxes: [ReviewBox] = []
+
+  public init() {}
+  public init(
+    task: PixelTask = PixelTask(rawValue: 0), parts: [PixelPart] = [], boxes: [ReviewBox] = []
+  ) {
+    self.task = task
+    self.parts = parts
+    self.boxes = boxes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PixelJob>) { sfmedir__v1__pixel_job__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PixelJob, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&task, &c.task)
+    try a.copy(&parts, &c.parts, &c.n_parts)
+    try a.copy(&boxes, &c.boxes, &c.n_boxes)
+  }
+}
+
+public struct PixelFrame: WireMessage, Equatable {
+  public var width: UInt32 = 0
+  public var height: UInt32 = 0
+  public var boxes: [PictureRegion] = []
+  public var headPercent: UInt32 = 0
+  public var isDocument: Bool = false
+  public var isEmpty: Bool = false
+
+  public init() {}
+  public init(
+    width: UInt32 = 0, height: UInt32 = 0, boxes: [PictureRegion] = [], headPercent: UInt32 = 0,
+    isDocument: Bool = false, isEmpty: Bool = false
+  ) {
+    self.width = width
+    self.height = height
+    self.boxes = boxes
+    self.headPercent = headPercent
+    self.isDocument = isDocument
+    self.isEmpty = isEmpty
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PixelFrame>) { sfmedir__v1__pixel_frame__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PixelFrame, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&width, &c.width)
+    try a.copy(&height, &c.height)
+    try a.copy(&boxes, &c.boxes, &c.n_boxes)
+    try a.copy(&headPercent, &c.head_percent)
+    try a.copy(&isDocument, &c.is_document)
+    try a.copy(&isEmpty, &c.is_empty)
+  }
+}
+
+public struct PixelReply: WireMessage, Equatable {
+  public var failure: String = ""
+  public var part: UInt32 = 0
+  public var frameCount: UInt32 = 0
+  public var frame: PixelFrame?
+  public var isLast: Bool = false
+
+  public init() {}
+  public init(
+    failure: String = "", part: UInt32 = 0, frameCount: UInt32 = 0, frame: PixelFrame? = nil,
+    isLast: Bool = false
+  ) {
+    self.failure = failure
+    self.part = part
+    self.frameCount = frameCount
+    self.frame = frame
+    self.isLast = isLast
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PixelReply>) { sfmedir__v1__pixel_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PixelReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&failure, &c.failure)
+    try a.copy(&part, &c.part)
+    try a.copy(&frameCount, &c.frame_count)
+    try a.copy(&frame, &c.frame)
+    try a.copy(&isLast, &c.is_last)
   }
 }
 

@@ -422,6 +422,7 @@ public struct Bulletin: WireMessage, Equatable {
   public var coordinator: String = ""
   public var participants: [ParticipantKey] = []
   public var keepsAudit: Bool = false
+  public var erasures: [PendingErasure] = []
 
   public init() {}
   public init(
@@ -430,7 +431,7 @@ public struct Bulletin: WireMessage, Equatable {
     purge: PurgeRound? = nil, released: [String] = [], rootSerial: UInt64 = 0,
     directory: [NodeAddress] = [], promotion: Promotion? = nil, isOfStandby: Bool = false,
     keysSerial: UInt64 = 0, holdsExpiry: Bool = false, coordinator: String = "",
-    participants: [ParticipantKey] = [], keepsAudit: Bool = false
+    participants: [ParticipantKey] = [], keepsAudit: Bool = false, erasures: [PendingErasure] = []
   ) {
     self.sequence = sequence
     self.keysSequence = keysSequence
@@ -449,6 +450,7 @@ public struct Bulletin: WireMessage, Equatable {
     self.coordinator = coordinator
     self.participants = participants
     self.keepsAudit = keepsAudit
+    self.erasures = erasures
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Bulletin>) { sfmedir__v1__bulletin__init(c) }
@@ -470,6 +472,36 @@ public struct Bulletin: WireMessage, Equatable {
     try a.copy(&coordinator, &c.coordinator)
     try a.copy(&participants, &c.participants, &c.n_participants)
     try a.copy(&keepsAudit, &c.keeps_audit)
+    try a.copy(&erasures, &c.erasures, &c.n_erasures)
+  }
+}
+
+public struct PendingErasure: WireMessage, Equatable {
+  public var number: UInt64 = 0
+  public var orderedAtMilliseconds: UInt64 = 0
+  public var wholeSite: Bool = false
+  public var isOfPatients: Bool = false
+  public var subjectIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    number: UInt64 = 0, orderedAtMilliseconds: UInt64 = 0, wholeSite: Bool = false,
+    isOfPatients: Bool = false, subjectIDs: [[UInt8]] = []
+  ) {
+    self.number = number
+    self.orderedAtMilliseconds = orderedAtMilliseconds
+    self.wholeSite = wholeSite
+    self.isOfPatients = isOfPatients
+    self.subjectIDs = subjectIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PendingErasure>) { sfmedir__v1__pending_erasure__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PendingErasure, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&number, &c.number)
+    try a.copy(&orderedAtMilliseconds, &c.ordered_at_milliseconds)
+    try a.copy(&wholeSite, &c.whole_site)
+    try a.copy(&isOfPatients, &c.is_of_patients)
+    try a.copy(&subjectIDs, &c.subject_ids, &c.n_subject_ids)
   }
 }
 
@@ -497,16 +529,18 @@ public struct ErasedPatient: WireMessage, Equatable {
   public var studyIDs: [[UInt8]] = []
   public var tokens: [[UInt8]] = []
   public var formerObjects: [[UInt8]] = []
+  public var formerFiles: [[UInt8]] = []
 
   public init() {}
   public init(
     patientID: [UInt8] = [], studyIDs: [[UInt8]] = [], tokens: [[UInt8]] = [],
-    formerObjects: [[UInt8]] = []
+    formerObjects: [[UInt8]] = [], formerFiles: [[UInt8]] = []
   ) {
     self.patientID = patientID
     self.studyIDs = studyIDs
     self.tokens = tokens
     self.formerObjects = formerObjects
+    self.formerFiles = formerFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasedPatient>) { sfmedir__v1__erased_patient__init(c) }
@@ -515,6 +549,7 @@ public struct ErasedPatient: WireMessage, Equatable {
     try a.copy(&studyIDs, &c.study_ids, &c.n_study_ids)
     try a.copy(&tokens, &c.tokens, &c.n_tokens)
     try a.copy(&formerObjects, &c.former_objects, &c.n_former_objects)
+    try a.copy(&formerFiles, &c.former_files, &c.n_former_files)
   }
 }
 
@@ -613,6 +648,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
   public var lockDays: UInt32 = 0
   public var isRefused: Bool = false
   public var keepsTombstones: Bool = false
+  public var learners: [String] = []
 
   public init() {}
   public init(
@@ -620,7 +656,8 @@ public struct ErasureOutcome: WireMessage, Equatable {
     awaitedSlaves: [String] = [], awaitedObjects: [[UInt8]] = [], unknownShadows: UInt64 = 0,
     stage: ErasureStage = ErasureStage(rawValue: 0), undoDays: UInt32 = 0,
     deletions: [SlaveDeletion] = [], movedStudies: [[UInt8]] = [], generation: UInt32 = 0,
-    lockDays: UInt32 = 0, isRefused: Bool = false, keepsTombstones: Bool = false
+    lockDays: UInt32 = 0, isRefused: Bool = false, keepsTombstones: Bool = false,
+    learners: [String] = []
   ) {
     self.number = number
     self.erasedFiles = erasedFiles
@@ -636,6 +673,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
     self.lockDays = lockDays
     self.isRefused = isRefused
     self.keepsTombstones = keepsTombstones
+    self.learners = learners
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOutcome>) { sfmedir__v1__erasure_outcome__init(c) }
@@ -654,6 +692,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
     try a.copy(&lockDays, &c.lock_days)
     try a.copy(&isRefused, &c.is_refused)
     try a.copy(&keepsTombstones, &c.keeps_tombstones)
+    try a.copy(&learners, &c.learners, &c.n_learners)
   }
 }
 

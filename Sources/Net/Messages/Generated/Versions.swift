@@ -90,3 +90,54 @@ public struct Tombstones: WireMessage, Equatable {
   }
 }
 
+public struct WholeRemoval: WireMessage, Equatable {
+  public var rowID: [UInt8] = []
+  public var atMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    rowID: [UInt8] = [], atMilliseconds: UInt64 = 0
+  ) {
+    self.rowID = rowID
+    self.atMilliseconds = atMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WholeRemoval>) { sfmedir__v1__whole_removal__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__WholeRemoval, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&rowID, &c.row_id)
+    try a.copy(&atMilliseconds, &c.at_milliseconds)
+  }
+}
+
+public struct KeptOut: WireMessage, Equatable {
+  public var key: [UInt8] = []
+  public var erased: [ErasedName] = []
+  public var objections: [[UInt8]] = []
+  public var instances: [InstanceTombstone] = []
+  public var wholes: [WholeRemoval] = []
+  public var keys: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    key: [UInt8] = [], erased: [ErasedName] = [], objections: [[UInt8]] = [],
+    instances: [InstanceTombstone] = [], wholes: [WholeRemoval] = [], keys: [[UInt8]] = []
+  ) {
+    self.key = key
+    self.erased = erased
+    self.objections = objections
+    self.instances = instances
+    self.wholes = wholes
+    self.keys = keys
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeptOut>) { sfmedir__v1__kept_out__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeptOut, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&key, &c.key)
+    try a.copy(&erased, &c.erased, &c.n_erased)
+    try a.copy(&objections, &c.objections, &c.n_objections)
+    try a.copy(&instances, &c.instances, &c.n_instances)
+    try a.copy(&wholes, &c.wholes, &c.n_wholes)
+    try a.copy(&keys, &c.keys, &c.n_keys)
+  }
+}
+
