@@ -13,6 +13,7 @@ extension ImageOwner {
     case nil: try await call.send(TrainingAnswer(isUploading: !uploads.isQuiet(for: .seconds(10))))
     case .exclusions(let question): try await call.send(exclusions(question, call.context))
     case .head(let question): try await answer(question, call)
+    case .record: throw RPCError(.unimplemented, "this owner keeps no record of training")
     }
   }
 
