@@ -67,6 +67,7 @@ public struct RowType: Sendable {
     PatientRecord.rowType,
     DerivedAttributes.rowType,
     Tombstones.rowType,
+    ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,
     ReportPart.rowType, ReportsExamined.rowType,
   ]
 

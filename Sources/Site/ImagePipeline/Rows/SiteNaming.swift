@@ -26,6 +26,8 @@ public struct SiteNaming: Sendable {
     case pixels = 7
     /// A Patient ID together with other values of a patient.
     case alias = 8
+    /// A device or a diagnosis, about which people decide.
+    case review = 10
   }
 
   private let key: SecretBytes

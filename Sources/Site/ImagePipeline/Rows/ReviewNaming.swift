@@ -1,0 +1,16 @@
+import Base
+import Cases
+import Messages
+
+/// The ids of the subjects of a review that are no files (docs/formats/ids.md#tokens).
+extension SiteNaming {
+  /// Returns the id of a device. Files that name no device share one for each modality or format.
+  public func deviceID(_ device: ReviewDevice) -> [UInt8] {
+    let values = [
+      device.modality, device.manufacturer, device.model, device.station, device.serial,
+    ]
+    var id = token(.review, ["device"] + values)
+    id[0] = ReviewScope.deviceDigit << 4 | id[0] & 15
+    return id
+  }
+}
