@@ -182,19 +182,23 @@ extension [Label] {
 
 extension FileMetadata {
   /// Returns the file's labels that may appear in a summary of similar cases, which is filed with
-  /// another patient's images: the diagnoses that are codes, with their coding system and source,
+  /// another patient's images: the known diagnoses, with their coding system and source,
   /// and the labels with the given keys. Labels whose value identifies the patient are left out.
   public func summaryLabels(adding keys: Set<String>) -> [Label] {
     let harmless = labels.filter { !namesPatient($0.value) }
-    let codes = harmless.codes
+    let known = harmless.filter {
+      [Label.diagnosis, Label.system, Label.source].contains($0.key) && Diagnosis.isKnown($0.value)
+    }
     return harmless.filter {
-      keys.contains($0.key) || codes.contains(Label(key: $0.key, value: $0.value))
+      keys.contains($0.key) || known[Label.diagnosis] != nil && known.contains($0)
     }
   }
 
-  /// Whether the text contains the patient's name, id or birth date, or the accession number.
+  /// Whether the text contains the patient's name or id, the accession number, or the date of the
+  /// birth or the study in any spelling.
   public func namesPatient(_ text: String) -> Bool {
     let dicom = dicom ?? DicomAttributes()
+    if TrueDays([dicom.studyDate, dicom.birthDate]).occur(in: Phrase(text)) { return true }
     let names = dicom.patientName.split { !$0.isLetter }.map(String.init)
     let own = names + patientIDs + [dicom.accession, dicom.birthDate]
     let text = text.lowercased()
