@@ -155,3 +155,17 @@ extension SearchablePicture {
   /// journal.
   public var embeddingMark: [UInt8] { sealedEmbedding.suffix(Self.embeddingMarkBytes) }
 }
+
+extension ObjectID {
+  private static let formMark = Array("form1".utf8)
+
+  /// Whether the id says that no file of the object has an outdated pseudonymised form. Masters
+  /// cannot read forms, and let an owner replace only an object without this mark to renew them
+  /// (docs/formats/pseudonym.md#forms-of-the-first-release).
+  public var hasFormMark: Bool { bytes.suffix(Self.formMark.count).elementsEqual(Self.formMark) }
+
+  /// The id with the mark in its last bytes.
+  public var withFormMark: ObjectID {
+    ObjectID(marking: Array(bytes.dropLast(Self.formMark.count)) + Self.formMark)
+  }
+}
