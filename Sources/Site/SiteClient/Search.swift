@@ -89,6 +89,7 @@ package struct Search {
       for series in study where !isFull {
         guard let central = Instance(series.central) else { continue }
         var set = totals.adding(series: series, central)
+        set.name(personOf: series.central ?? FileEntry(), meeting: query.keys)
         // Each instance has its own values.
         if query.level < .instance { set.add(derived, of: series) }
         guard query.keys.filter({ set[$0.path[0]] != nil }).match(set) else { continue }
@@ -133,7 +134,7 @@ package struct Search {
   private mutating func add(_ candidates: [Match]) async throws {
     var known = candidates.first?.attributes ?? DataSet()
     // If the catalogue lacks an attribute of one series, the files are read.
-    for tag in derived.compactMap(\.tag)
+    for tag in derived.compactMap(\.tag) + [.issuer]
     where candidates.contains(where: { $0.attributes[tag] == nil }) {
       known[tag] = nil
     }
@@ -167,12 +168,15 @@ package struct Search {
   {
     try count(opened: rows.count)
     var found: [FileID: DataSet] = [:]
+    // The issuer of a person's alias is compared already, and overrides the one in the file.
+    let named = Set(rows.filter { $0.attributes[.issuer] != nil }.map(\.instance.id))
+    let keysOfFile = keys.filter { $0.path[0] != .issuer }
     let takesAll = query.includesAll && query.level == .instance
     unreadable += try await HeaderReader.readIntact(of: rows.map(\.instance.id), library) {
       id, object in
       var set = object.dataSet.explicit
       set.describeFrames(storedIn: object.transferSyntax)
-      guard keys.match(set) else { return }
+      guard (named.contains(id) ? keysOfFile : keys).match(set) else { return }
       // Private attributes and sequences can have megabytes.
       let all = set.elements.filter { takesAll && $0.tag.group % 2 == 0 && $0.tag.vr != .sq }
       found[id] = set.copyInUTF8(of: tags + all.map(\.tag))

@@ -10,12 +10,14 @@ import io
 import itertools
 import re
 
+from cluster.lab.dicom.objects import encoded, scan
 from cluster.lab.harness import COMMAND_SECONDS, DEFAULT_MODEL, PROGRAMS, ROOT, DevCluster, run
 
 TUTORIAL = ROOT / "docs/start/tutorial.md"
 # Each guide begins with the state that the earlier ones have left.
 GUIDES = [
     ROOT / f"docs/use/{name}.md" for name in ("page", "search", "research", "undo-and-leave")]
+PATIENTS = ROOT / "docs/use/patients.md"
 PYTHON_README = ROOT / "Clients/python/README.md"
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -89,7 +91,7 @@ def _use_token(cluster, monkeypatch, *roles):
 
 
 def test_the_guides_work_as_they_are_written(lab, encoder, monkeypatch):
-    assert set(ROOT.glob("docs/use/*.md")) == {*GUIDES, ROOT / "docs/use/dicomweb.md"}
+    assert set(ROOT.glob("docs/use/*.md")) == {*GUIDES, PATIENTS, ROOT / "docs/use/dicomweb.md"}
     folder = lab.folder()
     cluster = DevCluster(PROGRAMS, folder / "sfmedir-dev")
     lab.callback(cluster.dev, "down", check=False)
@@ -102,3 +104,23 @@ def test_the_guides_work_as_they_are_written(lab, encoder, monkeypatch):
         reader.follow(guide)
     _use_token(cluster, monkeypatch, "reader", "uploader")
     reader.follow(PYTHON_README, languages=("python",))
+
+
+def test_the_guide_to_patients_works_as_it_is_written(lab, monkeypatch):
+    cluster, folder = lab.cluster("--masters", 1, "--slaves", 3), lab.folder()
+    for number, name, born, sex, date in [
+        ("4711", "Example^Anna", "19580714", "F", "20240304"),
+        ("4711", "Example^Anna", "19580717", "F", "20260113"),
+        ("5020", "Sample^Ben", "19911120", "M", "20250101"),
+        ("ER-0815", "Emergency^Male", "", "M", "20260201"),
+        ("6100", "Model^Clara", "19700102", "F", "20260220"),
+    ]:
+        one = scan(PatientID=number, PatientName=name, PatientBirthDate=born, PatientSex=sex,
+                   StudyDate=date, AccessionNumber=f"A{date[:4]}-{date[4:]}")
+        (folder / "scan.dcm").write_bytes(encoded(one))
+        cluster.command("upload", folder / "scan.dcm")
+    _use_token(cluster, monkeypatch, "reader", "uploader")
+    reader = Reader(lab.folder(), "none")
+    reader.shell(f"export PATH={PROGRAMS}:$PATH SFMEDIR_CONFIG={cluster.config}")
+    reader.follow(PATIENTS)
+    assert len(cluster.command("patient", "show", "ER-0815")[0]["studies"]) == 2
