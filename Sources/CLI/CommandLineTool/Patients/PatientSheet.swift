@@ -68,15 +68,19 @@ struct PatientSheet {
     output.print(printable(plan.text))
   }
 
-  /// Shows whom an erasure of the ids takes. If the site's owner cannot say, it warns instead: an
-  /// erasure needs no owner.
+  /// Shows whom an erasure of the ids takes. Throws if the site's owner cannot say, because
+  /// nobody may order or sign an erasure unseen.
   func printErasure(of ids: [[UInt8]], in cluster: ClusterConnection) async throws {
     let shares: [ErasurePreview.Share]
     do {
       shares = try await cluster.site(.imageOwner).patients.preview(ofErasing: ids).shares
     } catch {
       try Task.checkCancellation()
-      return warn(CommandFailure(error).message)
+      var failure = CommandFailure(error, during: "showing the patients of this erasure")
+      failure.advice =
+        "nothing was ordered or signed; repeat the command when an owner's daemon of this version"
+        + " answers at your site"
+      throw failure
     }
     if shares.isEmpty { return warn("nothing with these ids is stored at your site") }
     output.print("The erasure takes these studies for good, with removed and replaced copies:\n")
