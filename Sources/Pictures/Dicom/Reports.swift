@@ -42,7 +42,7 @@ extension DicomObject {
   }
 
   /// The text of a structured report, or nil if the object is no report of findings. A text above
-  /// ``maximumReportBytes`` is cut after that limit, and must be refused.
+  /// ``maximumReportBytes`` is cut a few bytes after that limit.
   public var reportText: String? {
     let classUID = dataSet.string(.classUID) ?? ""
     // Detections by software, key images and records of doses are no findings.

@@ -24,6 +24,7 @@ extension RowCommit {
   package var level: UInt32 {
     let kinds = rows.map(\.kind) + conditions.map(\.kind)
     return kinds.contains(.typed) || !tokenCounts.isEmpty || !erasedNames.isEmpty
+      || rows.contains { !$0.stated.references.isEmpty }
       ? ClusterLevel.ofTypedRows : ClusterLevel.first
   }
 }

@@ -193,7 +193,9 @@ package struct StateMachine: StateTable {
         .apply()
     case .eraseFiles(let erase): return try erasureTable.apply(erase)
     case .keepObjections(let rows): return try exclusionTable.keep(objections: rows, at: time)
-    case .tick(let tick): try advanceRunningTime(tick)
+    case .tick(let tick):
+      try advanceRunningTime(tick)
+      try RowReferences.dropAbandoned(in: self)
     case .keepAudit(let keep): try auditTable.apply(keep, of: command)
     case .setCodes(let set): return try pictureTable.apply(set)
     case .forgetHistory(let forget): try rowHistory.apply(forget)

@@ -15,7 +15,9 @@ struct StateSchema {
   ///
   /// A step changes no fact, and adds no column: older programs insert without naming columns. They
   /// also ignore a new table, so only commands of a higher level may depend on its content.
-  static let additions: [String] = [AuditTable.schema, TypedRowIndex.schema, ErasedNames.schema]
+  static let additions: [String] = [
+    AuditTable.schema, TypedRowIndex.schema, ErasedNames.schema, RowReferences.schema,
+  ]
 
   init(_ database: Database) { self.database = database }
 

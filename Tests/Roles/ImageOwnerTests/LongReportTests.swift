@@ -4,9 +4,12 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import SiteRules
 import TestScheduling
 import TestSupport
 import Testing
+
+@testable import ImageOwner
 
 @Suite(.calls, .teardown) struct LongReportTests {
   private let fixture: OwnerFixture
@@ -46,14 +49,65 @@ import Testing
     #expect(try await reports(of: picture.fileID) == ["A" + text])
   }
 
-  @Test func aReportAboveTheLimitIsRefusedWithItsCause() async throws {
+  @Test func aLabelAboveTheLimitIsRefusedButAFileIsStoredAndCountsAsCut() async throws {
     let long = text + String(repeating: " More.", count: 1000)
     let stored = try await fixture.store(slice())
-    let refusals = await [
-      fixture.refusal(report(long).file()),
-      refusalOf { try await fixture.label(.id(stored.studyID), ["report": long]) },
-    ]
-    #expect(refusals.map { $0?.message.contains("524288") } == [true, true])
-    #expect(try await fixture.listed().count == 1)
+    let refusal = await refusalOf { try await fixture.label(.id(stored.studyID), ["report": long]) }
+    #expect(refusal?.message.contains("524288") == true)
+    let document = try await fixture.store(report(long))
+    #expect(try await fixture.fetch(document.fileID).file == report(long).file())
+    let kept = try #require(await reports(of: document.fileID).first)
+    #expect(kept.hasPrefix(text) && kept.hasSuffix(Label.reportHeadMark))
+  }
+
+  @Test func atLevelOneAFileIsStoredWithACutTextThatTheJobCompletes() async throws {
+    fixture.state(level: 1)
+    let document = try await fixture.store(report(text))
+    let cut = try #require(await reports(of: document.fileID).first)
+    #expect(cut.utf8.count <= Label.cutReportBytes && cut.hasSuffix(Label.reportHeadMark))
+    #expect(try await rows(of: ReportPart.rowType) == 0)
+    fixture.state(level: 2)
+    try await Backfill.reports.passUnlessEnded(at: fixture.owner)
+    #expect(try await reports(of: document.fileID) == [text])
+  }
+
+  @Test func aTextThatWasCutJustBeforeTheUpgradeIsCompletedByItsUpload() async throws {
+    fixture.state(level: 1)
+    try await fixture.race(at: MasterCloudMethods.putObject) { [fixture, text] in
+      try await fixture.store(report(text))
+    } with: {
+      fixture.state(level: 2)
+      try await Backfill.reports.passUnlessEnded(at: fixture.owner)
+    }
+    #expect(try await reports(of: fixture.listed()[0].fileID) == [text])
+  }
+
+  @Test func theJobMarksNoPatientAfterItsFirstCompletePass() async throws {
+    try await Backfill.reports.passUnlessEnded(at: fixture.owner)
+    try await fixture.store(slice())
+    try await fixture.store(TestImages.png())
+    try await Backfill.reports.passUnlessEnded(at: fixture.owner)
+    #expect(try await rows(of: ReportsExamined.rowType) == 1)
+  }
+
+  @Test func anErasureTakesTheRowsOfAReportUnlessAnotherPatientHasItsText() async throws {
+    let document = try await fixture.store(report(text))
+    let parts = try await rows(of: ReportPart.rowType)
+    let labels = [Label(key: Label.report, value: text)]
+    let picture = try await fixture.store(TestImages.png(), labels: labels)
+    try await fixture.label(.id(document.studyID), ["report": "A" + text])
+    try await fixture.label(.id(document.studyID), ["report": "Normal."])
+    #expect(try await rows(of: ReportPart.rowType) == 2 * parts && parts > 1)
+    try await fixture.network.erase([document.patientID])
+    #expect(try await rows(of: ReportPart.rowType) == parts)
+    #expect(try await reports(of: picture.fileID) == [text])
+    try await fixture.network.erase([picture.patientID])
+    #expect(try await fixture.store(report(text)).dropped != "")
+    #expect(try await rows(of: ReportPart.rowType) == 0)
+  }
+
+  private func rows(of type: RowType) async throws -> Int {
+    let request = ReadRowsRequest(selection: .type(type.number))
+    return try await fixture.owner.rows.read(request, .background()).rows.count
   }
 }

@@ -11,8 +11,9 @@ import sys
 
 import pytest
 from pydicom import Dataset
-from pydicom.uid import CTImageStorage, generate_uid
+from pydicom.uid import BasicTextSRStorage, CTImageStorage, generate_uid
 
+from cluster.lab.dicom.objects import attributes, document, encoded
 from cluster.lab.harness import ROOT, noise_png, run
 
 READER = ROOT / "Clients/reader/read_archive.py"
@@ -322,3 +323,25 @@ def test_both_readers_restore_the_same_files_of_a_cluster(lab, options):
     assert done.returncode == 0
     assert sorted(digests(ours).values()) == sorted(digests(theirs).values())
     assert described_by_reader(ours) == described_by_export(theirs)
+
+
+def test_both_readers_restore_long_reports(lab):
+    cluster = lab.cluster("--slaves", 3, "--masters", 1, "--no-web")
+    folder, text = lab.folder(), 12000 * "Läsion. " + "Pneumothorax."
+    content = [attributes(ValueType="TEXT", TextValue="Finding. " * 9000 + "End.")]
+    report = encoded(document(BasicTextSRStorage, Modality="SR", ContentSequence=content))
+    (folder / "report.dcm").write_bytes(report)
+    cluster.command("upload", folder / "report.dcm", write_slice(folder / "slice.dcm"))
+    cluster.command("label", folder / "slice.dcm", f"report=Earlier. {text}")
+    cluster.command("label", folder / "slice.dcm", f"report={text}")
+    cluster.dev("down")
+
+    slaves = sorted(cluster.folder.glob("state/scs-*"))
+    theirs, ours = lab.folder() / "out", lab.folder()
+    cluster.sfmedir("restore", *slaves, "--key", cluster.sheet, "--files", theirs)
+    done = read_archive(ours, slaves, [cluster.sheet])
+    assert done.returncode == 0, done.stderr
+    assert hashlib.sha256(report).hexdigest() in digests(ours).values()
+    assert sorted(digests(ours).values()) == sorted(digests(theirs).values())
+    assert f",report,{text}," in (theirs / "main/labels.csv").read_text(encoding="utf-8")
+    assert [text] in [line["labels"].get("report") for line in manifest(ours)]

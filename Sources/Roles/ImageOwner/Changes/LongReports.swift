@@ -8,7 +8,8 @@ extension ImageOwner {
   /// The rows never change, so an undo only has to take back the label.
   func store(_ reports: [LongReport], _ context: CallContext) async throws {
     let committer = Committer(.derive, at: self, context)
-    for report in reports {
+    var seen: Set<[UInt8]> = []
+    for report in reports where seen.insert(report.label.textKey).inserted {
       try await committer.attempting { draft in
         let names = LongReport.rowNames(of: report.label)
         try await draft.load([], .samples, typed: names.map(\.id))

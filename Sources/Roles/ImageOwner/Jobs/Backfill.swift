@@ -16,6 +16,9 @@ struct Backfill: Sendable {
   let level: SubjectLevel
   /// The token that a row has when its parent is done.
   let mark: [UInt8]
+  /// For a job that only data of format 1 need: the row that says that all subjects are done. New
+  /// subjects then get no mark.
+  var end: PlainRow?
   /// Drafts the rows for one subject, of which the draft has all objects.
   let fill: @Sendable (Subject, Draft) async throws -> Void
 
@@ -34,13 +37,30 @@ struct Backfill: Sendable {
       guard runsJobs() else { return .idle }
       do {
         guard try await owner.keepsTypedRows else { return .after(.seconds(5)) }
-        try await pass(at: owner)
+        try await passUnlessEnded(at: owner)
         passes += 1
         return .after(Self.pauses.delay(afterFailures: passes))
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
         // This worker need not report that the masters are unreachable.
         return .idle
       }
+    }
+  }
+
+  /// Makes a pass, and ends a job that can end if no subject has failed. It reads the end each
+  /// time, because a restore can take it back.
+  func passUnlessEnded(at owner: ImageOwner) async throws {
+    let draft = try Draft(at: owner, .background())
+    if let end {
+      try await draft.load(row: end.name)
+      if draft[end.name].version > 0 { return }
+    }
+    guard try await pass(at: owner) == 0, let end else { return }
+    let committer = Committer(.derive, at: owner, .background())
+    try await committer.attempting { draft in
+      try await draft.load([], .samples, typed: [end.name.id])
+      if draft[end.name].version == 0 { draft[end.name] = end }
+      try await committer.commit(draft)
     }
   }
 

@@ -12,18 +12,36 @@ extension Backfill {
   private static let reportRules: UInt32 = 1
   private static let reportMark = ReportsExamined.rowType.mark(ofVersion: Int(reportRules))
 
+  private static var reportsExamined: PlainRow {
+    var row = PlainRow(ReportsExamined.rowType.name(for: reportMark))
+    row.set(ReportsExamined(rules: reportRules), parent: nil)
+    return row
+  }
+
   /// The job that removes overruled diagnoses from stored labels, and reads again the structured
   /// reports and PDF files of format 1, which lack the end of their text and their predecessors.
-  static let reports = Backfill(name: "reports", level: .patient, mark: reportMark) {
-    patient, draft in
+  static let reports = Backfill(
+    name: "reports", level: .patient, mark: reportMark, end: reportsExamined
+  ) { patient, draft in
     try Overruling(draft: draft).examine(patient)
     for object in draft.found.objects(of: patient)
-    where object.common.labels.contains(where: { $0.isReport && $0.edition == nil }) {
+    where object.common.labels.contains(where: { $0.isReport && $0.edition == nil })
+      || object.common.labels.contains(where: \.awaitsWholeText)
+    {
       try await StoredReports(object: object, draft: draft).readAgain()
     }
     let name = ReportsExamined.rowType.name(for: patient.bytes)
     try await draft.load(row: name)
     draft[name].set(ReportsExamined(rules: reportRules), parent: patient, tokens: [reportMark])
+  }
+}
+
+extension ImageOwner {
+  /// Reads the whole text of a report that was cut at level 1, if the upgrade has come during its
+  /// upload. ``Backfill/reports`` may have ended without it.
+  func completeReports(of patient: Subject) async {
+    guard (try? await keepsTypedRows) == true else { return }
+    _ = try? await Backfill.reports.fill([patient], at: self)
   }
 }
 
@@ -39,7 +57,7 @@ private struct StoredReports {
     let reads = MasterReads(leader: owner.master)
     let records = try await FileListing(masters: reads, keys: owner.keys)
       .records(of: object.id, ListFilesRequest(withRemainders: true), .background())
-    let isCut = object.common.labels.contains(where: \.mayBeCut)
+    let isCut = object.common.labels.contains { $0.mayBeCut || $0.awaitsWholeText }
     for file in records.flatMap(\.files) {
       let opened = try view.open(file)
       let subject = Subject.file(opened.id)
@@ -59,7 +77,6 @@ private struct StoredReports {
     }
   }
 
-  /// Returns nil if the text exceeds the limit. Searches then keep treating it as incomplete.
   private func text(of content: PlainFile, isCut: Bool) async throws -> Label? {
     guard case .whole(let bytes) = content,
       let dicom = try await compute({ try? DicomObject(bytes) })
@@ -69,8 +86,8 @@ private struct StoredReports {
       let job = ReadJob(.indexed).keyed(by: draft.naming.pixelDigestKey)
       text = try await owner.readers.read(content, job, for: nil).documentText
     }
-    return text.flatMap {
-      try? Label(
+    return text.map {
+      Label(
         textOfFile: $0, instanceUID: dicom.summary.instanceUID, predecessors: dicom.predecessors)
     }
   }

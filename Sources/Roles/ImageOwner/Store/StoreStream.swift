@@ -199,13 +199,13 @@ struct StoreStream: Sendable {
       try PreparedFile(file, reading, naming: owner.naming, pseudonymises: owner.pseudonymises)
     }
     // Inflating takes seconds, and the shared threads must stay free for other uploads.
-    let result =
+    var result =
       file.isDeflated
       ? try await owner.inflating.run(for: caller) { try await blocking(prepared) } : try prepared()
     guard !slot.header.onlyIntact || result.metadata.damage.isEmpty else {
       throw RPCError(.damagedObject, "the object is damaged: \(result.metadata.damage)")
     }
-    try await owner.store(result.longReports, call.context)
+    if result.hasLongText, try await !owner.keepsTypedRows { result.cutText() }
     return result
   }
 

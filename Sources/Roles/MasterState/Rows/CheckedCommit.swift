@@ -48,6 +48,9 @@ struct CheckedCommit: StateTable, CheckedUpload {
     try keyTable.requireOpen(keys.union(record?.pictures.indexKeys ?? []))
     for row in writtenInOrder {
       try checkParent(of: row)
+      guard try row.stated.references.allSatisfy(rowReferences(of: site).accepts) else {
+        throw RPCError(.rowChanged, "the row '\(row.name)' refers to a row that is gone")
+      }
       toggled += try fileTable.files(changedBy: row, at: site)
     }
     for row in writtenInOrder where row.kind == .object { try checkObject(row) }

@@ -117,6 +117,7 @@ package struct RowHistory: StateTable {
     let site: String
     let parent: [UInt8]
     let number: Int64
+    let version: Int64
   }
 
   /// Returns whether the log entry `forget` would delete anything. Such an entry deletes former
@@ -131,9 +132,13 @@ package struct RowHistory: StateTable {
   private func versions(for forget: ForgetHistory, limit: Int) throws -> [Former] {
     func select(_ condition: String, _ values: [DatabaseValue]) throws -> [Former] {
       try database.all(
-        "SELECT kind, id, site, parent, number FROM rows WHERE replaced_at > 0 AND \(condition)"
-          + " LIMIT ?", values + [.number(limit)]
-      ) { Former(name: RowName($0), site: $0.text(2), parent: $0.blob(3), number: $0.integer(4)) }
+        "SELECT kind, id, site, parent, number, version FROM rows WHERE replaced_at > 0"
+          + " AND \(condition) LIMIT ?", values + [.number(limit)]
+      ) {
+        Former(
+          name: RowName($0), site: $0.text(2), parent: $0.blob(3), number: $0.integer(4),
+          version: $0.integer(5))
+      }
     }
     let expired = try select(
       "replaced_after < ? ORDER BY replaced_after, number",
@@ -150,6 +155,7 @@ package struct RowHistory: StateTable {
     for former in try versions(for: forget, limit: Self.versionsAtOnce) {
       let rows = rowTable(of: former.site)
       try database.query("DELETE FROM rows WHERE number = ?", [.integer(former.number)])
+      try rowReferences(of: former.site).remove(former.name, version: former.version)
       try rows.dropIfEmpty(former.parent, of: former.name.kind)
       if former.name.kind.canBeDeleted, try rows.versions(of: former.name).count == 1,
         try rows.present(former.name)?.stated.deleted == true

@@ -60,6 +60,7 @@ package enum RowRules {
     case .labels where FileID.isMarked(row.id): SeriesID.isMarked(parent)
     case .labels: Subject(row.id) != nil && parent.isEmpty
     case .typed where parent.isEmpty: row.stated.effect != .attached
+    case .typed where row.stated.effect == .referenced: false
     case .typed: Subject(parent).map { $0.level != .file } ?? false
     default: false
     }
@@ -73,10 +74,16 @@ package enum RowRules {
     if row.kind == .series || row.kind == .object { allowed.collection = facts.collection }
     if row.kind == .object { allowed.removed = facts.removed }
     if row.kind.canBeDeleted, row.version > 1 { allowed.deleted = facts.deleted }
+    if row.kind.canRefer { allowed.references = facts.references }
+    for tokens in [facts.tokens, facts.references] {
+      guard tokens.count <= RowLimits.tokens,
+        tokens.allSatisfy({ $0.count == ObjectLimits.tokenBytes })
+      else { return false }
+    }
     if row.kind == .typed {
-      guard facts.type > 0, [.unspecified, .attached, .tombstone].contains(facts.effect),
-        facts.tokens.count <= RowLimits.tokens,
-        facts.tokens.allSatisfy({ $0.count == ObjectLimits.tokenBytes })
+      guard facts.type > 0,
+        [.unspecified, .attached, .tombstone, .referenced].contains(facts.effect),
+        facts.effect != .referenced || facts.tokens.count == 1
       else { return false }
       allowed.type = facts.type
       allowed.tokens = facts.tokens

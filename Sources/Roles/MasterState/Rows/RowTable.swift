@@ -124,6 +124,7 @@ package struct RowTable: StateTable {
         .number(UInt32(bigEndian: row.sealed, at: 1) ?? 0), .number(date), .blob(row.encoded()),
       ])
     try keyTable.count(Set(row.keys(at: site)), of: site, by: 1)
+    try rowReferences(of: site).add(row)
     if row.stated.withheld != (old?.stated.withheld ?? false) {
       try exclusionTable.noteChange(of: row.id, at: site)
     }
@@ -136,6 +137,7 @@ package struct RowTable: StateTable {
     try index.replace(row, by: nil)
     let parents = try database.all("SELECT parent FROM \(Self.named)", key(name)) { $0.blob(0) }
     try database.query("DELETE FROM \(Self.named)", key(name))
+    try rowReferences(of: site).remove(name)
     for parent in Set(parents) { try dropIfEmpty(parent, of: name.kind) }
   }
 
@@ -154,7 +156,9 @@ package struct RowTable: StateTable {
   /// Deletes the remaining rows of a site that has no objects left.
   func dropAll() throws {
     if try database.hasRow("objects WHERE site = ?", [.text(site)]) { return }
-    for table in ["rows", "typed_keys", "key_usage", "budgets"] {
+    for table in [
+      "rows", "typed_keys", "row_references", "awaited_references", "key_usage", "budgets",
+    ] {
       try database.query("DELETE FROM \(table) WHERE site = ?", [.text(site)])
     }
     try exclusionTable.noteChange(of: [], at: site)

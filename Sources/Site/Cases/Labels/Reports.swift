@@ -11,6 +11,8 @@ extension Label {
   public static let inlineReportBytes = 8 << 10
   /// The size of the beginning that the label of a long report keeps.
   public static let reportHeadBytes = 1 << 10
+  /// The size to which format 1 cuts the text of a file.
+  public static let cutReportBytes = 8128
   /// What follows the beginning of a long report in its label.
   public static let reportHeadMark = " […]"
 
@@ -29,7 +31,12 @@ extension Label {
   public var isLongReport: Bool { !textKey.isEmpty }
 
   /// Whether the report has the size to which format 1 has cut longer ones.
-  public var mayBeCut: Bool { isUnnamedReport && (8125...8128).contains(value.utf8.count) }
+  public var mayBeCut: Bool {
+    isUnnamedReport && (0...3).contains(Self.cutReportBytes - value.utf8.count)
+  }
+
+  /// Whether the text of a file was cut only because the cluster was at level 1.
+  public var awaitsWholeText: Bool { edition?.isPartial == true && !isLongReport }
 
   /// An upper bound for the encoded size of a report's edition and key.
   public var detailBytes: Int {

@@ -220,12 +220,22 @@ public struct PreparedFile: Sendable {
         refusedInstances = Array(rejectedInstances.prefix(Self.maximumRejected))
       }
     } else if let text = whole?.reportText ?? reading.documentText {
-      let label = try Label(
+      let label = Label(
         textOfFile: text, instanceUID: summary.instanceUID, predecessors: whole?.predecessors ?? [])
       let stored = [label].storedForm(naming)
       description.identity?.metadata?.labels = stored.labels
       longReports += stored.reports
     }
+  }
+
+  /// Whether the file is a report whose text needs rows of its own.
+  public var hasLongText: Bool { longReports.contains(where: \.label.isTextOfFile) }
+
+  /// Keeps only as much of the file's own text as a cluster at level 1 can store.
+  public mutating func cutText() {
+    guard let at = longReports.firstIndex(where: \.label.isTextOfFile) else { return }
+    let label = longReports.remove(at: at).cutLabel
+    description.identity?.metadata?.labels = [label]
   }
 
   /// What other sites get, and what rebuilds the original from it.

@@ -9,7 +9,7 @@ import SiteRules
 /// The text of a report that is too long for a label (docs/formats/labels.md#long-reports).
 ///
 /// The text has typed rows of its own, which come with no record. Only its label has the key that
-/// names and opens them, so an erasure of the label destroys the text.
+/// names and opens them. Masters drop them with the last row that has such a label.
 public struct LongReport: Sendable {
   /// The label that stands for the text.
   public let label: Label
@@ -29,6 +29,11 @@ public struct LongReport: Sendable {
     text = whole.value
   }
 
+  /// The label with as much of a file's text as format 1 holds.
+  var cutLabel: Label {
+    Label(key: label.key, value: text, edition: label.edition).cut(toBytes: Label.cutReportBytes)
+  }
+
   /// Returns the first versions of the rows with the text.
   public func rows() -> [PlainRow] {
     let bytes = Array(text.utf8)
@@ -38,7 +43,7 @@ public struct LongReport: Sendable {
       let sealed = SealedRecord.seal(
         part, key: key, authenticating: name.id, entropy: Runtime.entropy)
       var row = PlainRow(name)
-      row.set(ReportPart(sealed: sealed), parent: nil)
+      row.set(ReportPart(sealed: sealed), parent: nil, tokens: [label].references)
       return row
     }
   }
@@ -98,6 +103,12 @@ public struct LongReport: Sendable {
 }
 
 extension [Label] {
+  /// The tokens of the rows of the long reports, for the facts of the row that has these labels.
+  public var references: [[UInt8]] {
+    Set(compactMap { LongReport.rowNames(of: $0).first?.id })
+      .sorted { $0.lexicographicallyPrecedes($1) }
+  }
+
   /// Returns the labels as they are stored, and the long reports whose rows must be stored first.
   public func storedForm(_ naming: SiteNaming) -> (labels: [Label], reports: [LongReport]) {
     let reports = map { LongReport($0, naming: naming) }
@@ -129,18 +140,24 @@ extension [Label] {
 }
 
 extension Label {
-  /// Creates the label with the text of a structured report or a PDF. Throws if it is too long.
+  /// Creates the label with the text of a structured report or a PDF, as far as the limit allows.
   ///
   /// - Parameter predecessors: the SOP Instance UIDs of the reports that this one replaces.
-  public init(textOfFile text: String, instanceUID: String, predecessors: [String])
-    throws(PipelineError)
-  {
-    guard text.utf8.count <= Self.maximumReportBytes else {
-      throw .unusableLabels("the report has more than \(Self.maximumReportBytes) bytes of text")
-    }
+  public init(textOfFile text: String, instanceUID: String, predecessors: [String]) {
     let edition = ReportEdition(
       id: instanceUID.shortened(toBytes: 256), status: .ofFile, replaces: predecessors)
-    self.init(key: Self.report, value: text, edition: edition)
+    self = Label(key: Self.report, value: text, edition: edition)
+      .cut(toBytes: Self.maximumReportBytes)
+  }
+
+  /// Ends a longer text with the mark by which a search knows that it has not read all.
+  fileprivate func cut(toBytes limit: Int) -> Label {
+    guard value.utf8.count > limit else { return self }
+    var label = self
+    label.value =
+      value.shortened(toBytes: limit - Self.reportHeadMark.utf8.count) + Self.reportHeadMark
+    label.edition?.isPartial = true
+    return label
   }
 }
 

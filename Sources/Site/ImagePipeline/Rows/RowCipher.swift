@@ -41,6 +41,7 @@ public struct PlainRow: Sendable {
     var row = self
     row.version &+= 1
     row.command = command.id
+    if name.kind == .labels { row.facts.references = content.labels.references }
     row.content.person = command.person
     row.content.action = command.action
     row.content.writtenAtMilliseconds = Runtime.clock.wallMilliseconds()
