@@ -5,6 +5,7 @@ import ImagePipeline
 import MasterState
 import Messages
 import SiteClient
+import SiteRules
 
 /// Exports a site from the slaves' data into a folder: its decrypted files, its labels, its lists
 /// of cases, and which patients have objected to sharing and training (docs/formats/export.md).
@@ -17,6 +18,7 @@ package final class ArchiveExport {
   private let naming: SiteNaming?
   private var tables: [String: AtomicFile] = [:]
   private var objections: [String] = []
+  private var unnamedObjections: [[UInt8]] = []
   private var lists: [CaseList] = []
   private var listedIDs: Set<FileID> = []
   private var listedFiles: [FileEntry] = []
@@ -48,6 +50,7 @@ package final class ArchiveExport {
   private func write() async throws {
     try walk.forEachRow(.consent, at: site) { row in
       if row.facts.withheld, !row.content.patient.isEmpty { objections.append(row.content.patient) }
+      if row.facts.withheld, row.content.patient.isEmpty { unnamedObjections.append(row.name.id) }
     }
     try walk.forEachRow(.list, at: site) { row in
       if let list = try? CaseList(decoding: row.content.value), list.listID == row.name.id {
@@ -64,10 +67,27 @@ package final class ArchiveExport {
       SiteTables.text(of: SiteTables(listedFiles, objections: [], lists: lists).listRows),
       to: SiteTables.listFile)
     try append(SiteTables.text(of: patients.cells), to: PatientTable.fileName)
+    if let key = naming?.idKey { try KeptOutTable.write(keptOut(key: key), to: folder) }
     // The manifest comes last, and so shows that the export is complete.
     for name in tables.keys.sorted(by: { $1 == ExportManifest.fileName && $0 != $1 }) {
       try tables[name]?.commit()
     }
+  }
+
+  private func keptOut(key: [UInt8]) throws -> [KeptOut] {
+    var own = KeptOut(key: key)
+    let names = walk.state.erasedNames(of: site)
+    while case let page = try names.entries(after: own.erased.last?.name ?? []), !page.isEmpty {
+      own.erased += page
+    }
+    own.objections = try unnamedObjections.filter { try names.entry($0).erasure > 0 }
+    var parts = [own]
+    let types = [Tombstones.rowType.number, KeptOut.rowType.number]
+    try walk.forEachRow(.typed, of: types, at: site) { row in
+      let part = KeptOut(row: row.name.id, type: row.facts.type, value: row.content.value, key: key)
+      if let part { parts.append(part) }
+    }
+    return parts
   }
 
   private func append(_ bytes: [UInt8], to name: String) throws {

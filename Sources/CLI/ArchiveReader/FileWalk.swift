@@ -217,13 +217,16 @@ struct FileWalk {
 
   /// Decrypts the current version of each row of one kind, and passes it to `body`. Serves the
   /// kinds of rows that are not read with the files.
-  func forEachRow(_ kind: RowKind, at site: String, _ body: (PlainRow) throws -> Void) throws {
+  func forEachRow(
+    _ kind: RowKind, of types: [UInt32]? = nil, at site: String, _ body: (PlainRow) throws -> Void
+  ) throws {
     let rows = state.rowTable(of: site)
     var last = RowName(kind, [])
     while let name = try rows.names(after: last, limit: 1).first, name.kind == kind,
       let sealed = try rows.present(name)
     {
       last = name
+      if types?.contains(sealed.facts?.type ?? 0) == false { continue }
       if let row = try? RowCipher(site: site, keys: archive.keys).open(sealed) {
         try body(row)
       } else {

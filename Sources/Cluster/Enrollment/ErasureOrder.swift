@@ -6,6 +6,14 @@ extension ErasureOrder {
   /// The size limit of an order. A receipt repeats the order, and one message must hold both.
   public static let maximumBytes = 256 << 10
 
+  /// The value of `lifts` that stands for all erasures which an import has brought.
+  public static let imported = UInt64.max
+
+  /// Names the erasure that this order lifts.
+  public var liftedErasure: String {
+    lifts == Self.imported ? "each imported erasure" : "erasure \(lifts)"
+  }
+
   /// The bytes that the certificate authority signs to confirm this order to erase data for good: a
   /// fixed prefix, and the encoded order without its signature.
   public var signedBytes: [UInt8] {

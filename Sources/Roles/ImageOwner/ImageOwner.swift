@@ -53,6 +53,7 @@ public final class ImageOwner: Sendable {
   let recodings = Locked<[ObjectID?: UInt8]>([:])
   /// The ids of objects that cannot be decoded. Re-coding does not try them again.
   let unreadable = Locked<Set<ObjectID>>([])
+  let imports = Locked(ImportState.impossible)
   private let knownNaming = Locked<SiteNaming?>(nil)
   private let status: NodeStatus
   private let listing: FileListing
@@ -217,6 +218,11 @@ public final class ImageOwner: Sendable {
         let ids = try await TargetResolver(draft).erasedIDs(of: request.target ?? SubjectTarget())
         return ListEntriesReply(
           subjectIDs: ids, erasedPatients: try await ErasedPatients(draft: draft).describe(ids))
+      }
+    }
+    if request.keptOut {
+      return try await admitted(context) {
+        try await KeptOutTransfer(at: self, context).page(after: request.after)
       }
     }
     if let label = request.longReport {

@@ -66,7 +66,7 @@ public struct RowType: Sendable {
   public static let all: [RowType] = [
     PatientRecord.rowType,
     DerivedAttributes.rowType,
-    Tombstones.rowType,
+    Tombstones.rowType, KeptOut.rowType,
     ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,
     ReportPart.rowType, ReportsExamined.rowType,
   ]

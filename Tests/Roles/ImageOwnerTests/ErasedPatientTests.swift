@@ -118,6 +118,49 @@ import Testing
     #expect(try await fixture.listed().isEmpty)
   }
 
+  @Test func aNewPlainPictureIsStoredUnlessItsUploadBeganBeforeTheErasure() async throws {
+    var order = try await order(for: fixture.store(file(1)).patientID)
+    let labels = [Label](["patient": "P-4711"])
+    try await fixture.race(at: MasterCloudMethods.putObject) { [fixture] in
+      let stalled = await refusalOf { try await fixture.store(TestImages.png(), labels: labels) }
+      #expect(stalled?.reason == .erasureInDoubt)
+    } with: {
+      order.orderedAtMilliseconds = Runtime.clock.wallMilliseconds()
+      try await fixture.network.carryOut(order)
+    }
+    await eventually { Runtime.clock.wallMilliseconds() > order.orderedAtMilliseconds }
+    #expect(try await fixture.store(TestImages.png(), labels: labels).dropped == "")
+    #expect(try await fixture.listed().count == 1)
+  }
+
+  @Test(arguments: [false, true])
+  func aMergeAtTheSameTimeAsAnErasureHasNoEffect(isErasedSurvivor: Bool) async throws {
+    let her = try await fixture.store(file(1))
+    let him = try await fixture.store(file(2, .bernd))
+    let order = try await order(for: her.patientID)
+    let pair = isErasedSurvivor ? [him.patientID, her.patientID] : [her.patientID, him.patientID]
+    try await fixture.race(at: MasterCloudMethods.commit) { [fixture] in
+      let refusal = await refusalOf { try await fixture.decide(.merge, [pair[0]], into: pair[1]) }
+      #expect(refusal?.reason == .notStored)
+    } with: {
+      let outcome = try await fixture.network.carryOut(order)
+      #expect(outcome.erasedFiles == 1)
+    }
+    #expect(try await fixture.listed().map(\.patientID) == [him.patientID])
+    #expect(try await !textOfAllRows().contains("Albers"))
+  }
+
+  @Test(arguments: [false, true])
+  func aMergeBetweenThePreviewAndTheErasureVoidsTheOrder(isErasedSurvivor: Bool) async throws {
+    let her = try await fixture.store(file(1))
+    let him = try await fixture.store(file(2, .bernd))
+    let order = try await order(for: her.patientID)
+    let pair = isErasedSurvivor ? [him.patientID, her.patientID] : [her.patientID, him.patientID]
+    try await fixture.decide(.merge, [pair[0]], into: pair[1])
+    #expect(try await fixture.network.carryOut(order).isRefused)
+    #expect(try await fixture.listed().count == 2)
+  }
+
   @Test func officersAdmitOneStudyOrLiftAll() async throws {
     let erasure = try await eraseHer().number
     let undated = file(2, [.studyDate: ""])
@@ -163,8 +206,9 @@ import Testing
 
   @Test func replacedCopiesInTheStudyOfAnotherPatientGoToo() async throws {
     let her = try await fixture.store(file(1))
-    try await fixture.store(file(2))
+    let wrong = try await fixture.store(file(2))
     let right = try await fixture.store(file(2, [.patientID: "P-2", .patientName: "Brandt^Bernd"]))
+    #expect(try await order(for: her.patientID).patients.map(\.formerFiles) == [[wrong.fileID]])
     #expect(try await fixture.network.carryOut(order(for: her.patientID)).erasedFiles == 2)
     #expect(try await fixture.listed(removed: true).isEmpty)
     #expect(try await fixture.listed().map(\.fileID) == [right.fileID])

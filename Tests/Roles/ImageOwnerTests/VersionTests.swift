@@ -134,6 +134,15 @@ import Testing
     #expect(try await fixture.store(corrected(to: "B", from: "C", at: "20260303")).removedIDs != [])
   }
 
+  @Test func anOlderLosslessCopyIsRefusedAndNotDroppedBesideALossyOne() async throws {
+    var record = DataSet([DicomTag(0x0400, 0x0562, .dt): "20260302"])
+    record.set(DicomTag(0x0400, 0x0550, .sq), items: [DataSet([.patientName: "B"])])
+    var corrected = slice(1, [.patientName: "C"]).compressedWithLoss
+    corrected.set(DicomTag(0x0400, 0x0561, .sq), items: [record])
+    try await fixture.store(corrected)
+    #expect(await fixture.refusal(slice(1, [.patientName: "B"]).file())?.reason == .lossyCorrection)
+  }
+
   @Test func aRepeatedFileNeedsNoFurtherCallAndNoShadow() async throws {
     let files = (1...20).map { slice($0).file() }
     try await fixture.store(all: files)

@@ -93,6 +93,33 @@ import Testing
     #expect(try await erasure(of: stranger.consent) == 0)
   }
 
+  /// The restore has taken back the correction that gave the second study to another patient.
+  @Test func aRepeatedOrderTakesReplacedFilesThatAreVisibleAgain() async throws {
+    var misfiled = him
+    misfiled.commit.rows[2].facts?.parent = her.patient
+    try await sample.store(her, misfiled)
+    var order = order([her.study])
+    order.patients[0].formerFiles = [him.fileID]
+    #expect(try await carryOut(order, isRepeated: true) == 3)
+    #expect(try await sample.records().map { $0.files.map(\.erased) } == [[true, false]])
+    #expect(try await erasure(of: him.fileID) == 1)
+    // The corrected copy must be able to return.
+    #expect(try await erasure(of: him.instance) == 0)
+  }
+
+  @Test func theLabelsOfAMergedPatientGoWithTheErasure() async throws {
+    try await sample.store(her, him)
+    try await sample.commit(SealedRow(.labels, him.patient), row(of: her, tokens: [him.patient]))
+    try await sample.commit(study(of: him, movedTo: her.patient))
+    // A study that the merged patient once had keeps the rows of that id.
+    var left = SampleObject(3)
+    left.commit.rows[2].facts?.parent = him.patient
+    try await sample.store(left)
+    try await sample.commit(study(of: left, movedTo: SampleObject(4).patient))
+    #expect(try await carryOut(order([her.study, him.study])) == 4)
+    #expect(try await !sample.rows().contains { $0.kind == .labels })
+  }
+
   @Test func aRepeatedOrderThatNamesNoStudiesSparesALaterOne() async throws {
     var later = SampleObject(3)
     later.commit.rows[2].facts?.parent = her.patient

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from cluster.lab.dicom.objects import encoded, scan
+from cluster.lab.dicom.objects import changed, encoded, scan
 from cluster.lab.harness import wait_for
 
 
@@ -165,3 +165,36 @@ def test_officers_decide_about_an_undated_study_as_its_refusal_says(lab):
     site.cluster.command("rm", "--erase", other[-1])
     assert site.upload(admitted)["status"] == "stored"
     assert "erased" in site.upload(barred)["remark"]
+
+
+def test_a_restore_to_before_a_correction_serves_no_file_with_the_erased_name(lab):
+    site = Site(lab)
+    site.upload(misfiled := scan(PatientID=site.erased.PatientID))
+    time.sleep(1.5)
+    before = int(1000 * time.time())
+    time.sleep(1.5)
+    corrected = changed(misfiled, PatientID="200", PatientName="Brandt^Bernd")
+    site.upload(corrected)
+    site.decide()
+    site.cluster.dev("down")
+    site.restore("--before", before)
+    site.cluster.up(check=False)
+    site.scans.append(misfiled)
+    assert site.exported() == ([False, True, True, False], True)
+    assert "erased" in site.upload(misfiled)["remark"]
+    assert site.upload(corrected)["status"] == "stored"
+
+
+def test_nobody_orders_or_signs_an_erasure_that_no_owner_can_show(lab):
+    site = Site(lab)
+    olga, otto = (site.cluster.admit(name, "officer") for name in ("olga", "otto"))
+    site.cluster.dev("down", "--kill", "kce-1")
+    config = site.cluster.folder / "config/kce-1.toml"
+    config.write_text(config.read_text().replace("officers_needed = 1", "officers_needed = 2"))
+    site.cluster.dev("up", "--restart", "kce-1")
+    site.cluster.command("rm", "--erase", site.ids[0], config=olga, refusal="signatures")
+    site.cluster.dev("down", "--kill", "mo-1")
+    [decision] = site.cluster.command("admin", "decision", config=otto)
+    for words in (["admin", "decision", "--sign", decision["id"]], ["rm", "--erase", site.ids[1]]):
+        site.cluster.command(*words, config=otto, refusal="nothing was ordered or signed")
+    assert site.cluster.command("admin", "decision", config=otto) == [decision]

@@ -27,6 +27,8 @@ package struct SiteExport {
   package internal(set) var lists: [CaseList] = []
   /// Which studies are of one person. An export of version 1.0.0-rc.1 does not say.
   package private(set) var patients: [PatientTable.Row] = []
+  /// The erasures and tombstones of the exporting site.
+  package private(set) var keptOut: [KeptOut] = []
   /// What the person must know about this export before relying on the import.
   package internal(set) var remarks: [String] = []
   let folder: String
@@ -52,6 +54,11 @@ package struct SiteExport {
     }
     if Runtime.disk.exists("\(self.folder)/\(PatientTable.fileName)") {
       try read(PatientTable.fileName, PatientTable.columns) { try $0.addPatientRow($1) }
+    }
+    if Runtime.disk.exists("\(self.folder)/\(KeptOutTable.fileName)") {
+      try read(KeptOutTable.fileName, KeptOutTable.columns) {
+        try KeptOutTable.add($1, to: &$0.keptOut)
+      }
     }
     try read(ExportManifest.fileName, ExportManifest.columns, or: ExportManifest.layouts) {
       try $0.addFile($1)

@@ -16,6 +16,8 @@ package struct SiteTables {
   static let objectionColumns = ["patient", "sha256"]
   static let listColumns = ["list", "author", "name", "sha256", "frame", "label", "note"]
 
+  /// The site's erasures and tombstones.
+  package var keptOut: [KeptOut] = []
   /// The exported files, sorted by their digests.
   private let files: [(entry: FileEntry, metadata: FileMetadata)]
   private let digests: [[UInt8]: String]
@@ -77,6 +79,7 @@ package struct SiteTables {
 
   package func write(to folder: String) throws {
     for (name, bytes) in texts { try Runtime.disk.write(bytes, to: "\(folder)/\(name)") }
+    try KeptOutTable.write(keptOut, to: folder)
   }
 
   /// The rows of an export's labels.csv, one for each label: the SHA-256 of a file, the label's

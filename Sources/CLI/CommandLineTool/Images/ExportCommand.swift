@@ -19,8 +19,8 @@ struct ExportCommand: ClusterCommand {
       Reports, free labels, and pictures that may show text or a face are left out.
 
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
-      withheld patients, and the tables of labels, patients, objections and lists. 'sfmedir \
-      import' reads such a folder. It requires the roles uploader, reader and admin.
+      withheld patients, and the tables of labels, patients, objections, lists and erasures. \
+      'sfmedir import' reads such a folder. It requires the roles uploader, reader and admin.
 
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule --pseudonymised
@@ -67,6 +67,11 @@ struct ExportCommand: ClusterCommand {
       for role in [Role.uploader, .reader, .admin] { try cluster.require(role) }
       let files = try await site.allFiles()
       tables = try await SiteTables(files, objections: site.objections(), lists: site.allLists())
+      if let keptOut = try await site.keptOut() {
+        tables?.keptOut = keptOut
+      } else {
+        output.remark("the export lacks the erasures; upgrade all daemons, and export again")
+      }
       export = Export(ofSite: files)
     } else {
       export = try await plan(at: site)

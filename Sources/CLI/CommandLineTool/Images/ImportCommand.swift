@@ -14,9 +14,10 @@ struct ImportCommand: ClusterCommand {
     abstract: "Take in a folder that 'export --all' has written.",
     discussion: """
       Records the objections, then stores the files under their original names, with their \
-      patients, labels and lists. Each file must have the SHA-256 that the manifest states. \
+      patients, labels and lists. What the other cluster has erased, replaced or removed stays out \
+      here too. Each file must have the SHA-256 that the manifest states. \
       Nothing is shared: new series go to the collection 'default'. After an interruption, run it \
-      again. It requires the role uploader, and for lists also admin.
+      again. It requires the role uploader, and for lists and erasures also admin.
 
       It also takes an export of archive format 0: see docs/operate/upgrade-from-format-0.md.
 
@@ -37,7 +38,9 @@ struct ImportCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     let export = try SiteExport(folder: folder, site: cluster.person.site)
     for remark in export.remarks { output.remark(remark) }
-    for role in export.lists.isEmpty ? [Role.uploader] : [.uploader, .admin] {
+    for role in export.lists.isEmpty && export.keptOut.isEmpty
+      ? [Role.uploader] : [.uploader, .admin]
+    {
       try cluster.require(role)
     }
     let owner = try cluster.site(.imageOwner)
@@ -68,6 +71,10 @@ struct ImportCommand: ClusterCommand {
         problems.append(
           CommandFailure(.someFailed, "files \(kind) wait until all others are stored"))
       }
+    }
+    // After the files, because a stranger's study can resemble those of an erased patient.
+    do { try await owner.keepOut(export.keptOut) } catch {
+      problems.append(CommandFailure(error, during: "importing \(KeptOutTable.fileName)"))
     }
     problems += try await restoreRejected(among: outcomes.compactMap(\.stored), at: owner)
     let report = UploadReport(

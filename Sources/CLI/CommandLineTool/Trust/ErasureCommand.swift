@@ -19,7 +19,7 @@ struct ErasureCommand: ClusterCommand {
       What was erased cannot be stored again, nor can the earlier studies of an erased patient. \
       Officers lift a mistaken erasure with --lift; that brings no file back. If a study is \
       refused as 'ErasureInDoubt', they admit it with --lift --study, or erase its id to have it \
-      dropped.
+      dropped. For an erasure that 'sfmedir import' has brought, they give no number.
 
       Anybody can check a saved receipt: openssl pkeyutl -verify -rawin -digest sha256 -certin \
       -inkey FILE.pem -sigfile FILE.sig -in FILE
@@ -56,7 +56,7 @@ struct ErasureCommand: ClusterCommand {
     if receipt.waits, number == nil {
       throw ValidationError("--wait and --receipt require the number of an erasure")
     }
-    guard !lift || number ?? 0 != 0 && !receipt.waits else {
+    guard !lift || number != 0 && (number != nil || !study.isEmpty) && !receipt.waits else {
       throw ValidationError("--lift requires the number of an erasure, and gives no receipt")
     }
     guard lift || study.isEmpty else { throw ValidationError("--study requires --lift") }
@@ -67,7 +67,9 @@ struct ErasureCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
-    guard let number else { return try await listErasures(calls, output) }
+    guard let number = number ?? (lift ? ErasureOrder.imported : nil) else {
+      return try await listErasures(calls, output)
+    }
     guard lift else { return try await receipt.show(number, calls, output) }
     let order = try await calls.call(
       TrustMethods.orderErasure, ErasureOrder(lifts: number, admittedStudies: studies),
@@ -118,7 +120,7 @@ extension Erasure {
       ? "erasure \(order.number) has no effect: it was refused, or a restore has undone it"
       : order.lifts == 0
         ? "erasure \(order.number) is finished; its receipt is no longer kept"
-        : "erasure \(order.lifts) is lifted"
+        : "\(order.liftedErasure) is lifted"
           + (order.liftsWhole ? "" : " for \(SubjectCounts(of: order.admittedStudies).text)")
           + "; send the files again"
     guard !wantsReceipt else { throw CommandFailure(.notFound, text, code: "NOT_FOUND") }
@@ -216,7 +218,7 @@ extension ErasureCommand {
       output.emit(erasure.line)
       var counts = SubjectCounts(of: order.subjectIDs)
       counts.files = erasure.outcome?.erasedFiles ?? counts.files
-      let files = order.lifts == 0 ? counts.text : "lifts \(order.lifts)"
+      let files = order.lifts == 0 ? counts.text : "lifts \(order.liftedErasure)"
       table.add([
         "\(order.number)", Units.time(milliseconds: order.orderedAtMilliseconds), order.site,
         order.unknownShadows ? "unknown shadows" : order.wholeSite ? "the whole site" : files,

@@ -92,6 +92,8 @@ final class Draft {
       for survey in replies.flatMap(\.surveys) where keepsTypedRows {
         surveys[survey.name] = survey
       }
+      let state = ImportState(of: self, after: owner.imports.withLock { $0 })
+      owner.imports.withLock { $0 = state }
     }
   }
 

@@ -12,6 +12,10 @@ struct Removal {
   static func answer(_ request: RemoveRequest, at owner: ImageOwner, _ context: CallContext)
     async throws -> ChangeReply
   {
+    guard request.imported.isEmpty else {
+      return try await KeptOutTransfer(at: owner, context)
+        .store(request.imported, as: CommandID(request.command))
+    }
     let committer = Committer(
       request.restores ? .restore : .remove, id: CommandID(request.command), at: owner, context)
     var reached: [[UInt8]] = []

@@ -10,6 +10,9 @@ import SiteRules
 struct ErasedPatients {
   let draft: Draft
 
+  /// The most replaced files of one patient for which an order is sure to have room.
+  private static let namedFiles = 8000
+
   /// Returns a description of each patient among the ids who has a study; none at level 1.
   func describe(_ ids: [[UInt8]]) async throws -> [ErasedPatient] {
     let patients = ids.filter { Subject($0)?.level == .patient }
@@ -23,13 +26,30 @@ struct ErasedPatients {
       let aliases =
         register[objects[0].lineage.patient]?.confirmed
         ?? register.statements(in: objects).map(\.alias)
-      described.append(
-        ErasedPatient(
-          patientID: id, studyIDs: Set(objects.map(\.lineage.study)).sorted().map(\.bytes),
-          tokens: Array(Set(aliases.flatMap(draft.naming.erasedTokens(of:)))),
-          formerObjects: try await formerObjects(of: id, named: aliases).map(\.id.bytes)))
+      var patient = ErasedPatient(
+        patientID: id, studyIDs: Set(objects.map(\.lineage.study)).sorted().map(\.bytes),
+        tokens: Array(Set(aliases.flatMap(draft.naming.erasedTokens(of:)))))
+      try await addRemovedFiles(of: formerObjects(of: id, named: aliases), to: &patient)
+      described.append(patient)
     }
     return described
+  }
+
+  /// Names the files themselves, because a restore can make them visible, and a rewrite gives their
+  /// object another id. Only if they are too many does an object stand for all its files.
+  private func addRemovedFiles(of objects: [FoundObject], to patient: inout ErasedPatient)
+    async throws
+  {
+    try await draft.load(objects.map(\.id.bytes), .everything)
+    for object in objects.sorted(by: { $0.id < $1.id }) {
+      let all = draft.found.files(of: object)
+      let removed = all.filter { !draft.isVisible($0) }.map(\.file.fileID)
+      if removed.count == all.count, patient.formerFiles.count + all.count > Self.namedFiles {
+        patient.formerObjects.append(object.id.bytes)
+      } else {
+        patient.formerFiles += removed
+      }
+    }
   }
 
   /// Returns the objects that name the patient, in studies that corrected files have given to

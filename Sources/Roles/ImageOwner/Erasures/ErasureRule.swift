@@ -11,78 +11,116 @@ import SiteRules
 ///
 /// Refusals name no person, because the audit keeps them.
 struct ErasureRule {
+  /// What shows whether a study is later than an erasure.
+  enum Dating {
+    /// The Study Date, or nil if the files state none.
+    case stated(CalendarDay?)
+    /// The start of the upload. It dates a file without DICOM attributes, which can state no date.
+    case uploaded(Timestamp)
+  }
+
+  /// Derives the ids of the study and the series, in this cluster or in a former one.
+  typealias Place = (SiteNaming) -> (study: StudyID, series: SeriesID?)
+
   private let draft: Draft
+  private let place: Place
   private let study: StudyID
   private let series: SeriesID?
-  private let day: CalendarDay?
+  private let dating: Dating
   private let patient: PatientAlias
+  private let tokens: AliasTokens
 
-  /// Prepares the question. The next lookup of the draft takes it along, and must name the study.
-  ///
-  /// - Parameter date: the Study Date, or empty.
-  init(
-    study: StudyID, series: SeriesID? = nil, date: String, patient: PatientAlias, in draft: Draft
-  ) {
+  /// Prepares the question. The next lookup of the draft takes it along, and must name the study
+  /// and ``KeptOut/keysRow``.
+  init(_ dating: Dating, patient: PatientAlias, in draft: Draft, place: @escaping Place) {
     self.draft = draft
-    self.study = study
-    self.series = series
+    self.place = place
+    self.dating = dating
     self.patient = patient
-    day = CalendarDay(date)
+    let own = place(draft.naming)
+    study = own.study
+    series = own.series
+    tokens = draft.naming.tokens(of: patient)
     draft.erased.ask(for: [study.bytes, series?.bytes ?? [], tokens.id])
   }
 
-  init(for file: PreparedFile, in draft: Draft) {
+  init(for file: PreparedFile, began: Timestamp, in draft: Draft) {
     let metadata = file.labelledMetadata
-    let named = draft.naming.lineage(of: metadata)
     self.init(
-      study: named.study, series: named.series, date: metadata.dicom?.studyDate ?? "",
+      metadata.dicom.map { .stated(CalendarDay($0.studyDate)) } ?? .uploaded(began),
       patient: PatientAlias(
-        id: metadata.patient.id, issuer: file.statedIDs.issuer, of: metadata.dicom), in: draft)
+        id: metadata.patient.id, issuer: file.statedIDs.issuer, of: metadata.dicom), in: draft
+    ) { naming in
+      let named = naming.lineage(of: metadata)
+      return (named.study, named.series)
+    }
   }
-
-  private var tokens: AliasTokens { draft.naming.tokens(of: patient) }
 
   /// Returns why the study's files are dropped or refused, or nil if they may be stored.
   func refusal() async throws -> RPCError? {
-    let admission = draft.erased[study.bytes].admission
+    if let own = try await refusal(by: nil) { return own }
+    try await draft.loadImported(importedNames)
+    for former in draft.formerNamings {
+      if let imported = try await refusal(by: former) { return imported }
+    }
+    return nil
+  }
+
+  private func importedNames(by former: SiteNaming) -> [[UInt8]] {
+    [place(former).study.bytes, place(former).series?.bytes ?? []] + former.tokens(of: patient).all
+      + former.tokens(ofPeopleLike: patient) + former.tokens(ofSamePersonAs: patient)
+  }
+
+  /// Applies the erasures of a former cluster, or for nil those of this one.
+  private func refusal(by former: SiteNaming?) async throws -> RPCError? {
+    let admission =
+      former == nil
+      ? draft.erased[study.bytes].admission : draft.importedAdmission { place($0).study }
     func erasure(of names: [[UInt8]]) -> ErasedName? {
-      names.map { draft.erased[$0] }.filter { $0.erasure > admission }.max {
-        $0.erasure < $1.erasure
-      }
+      names.map { former == nil ? draft.erased[$0] : draft.importedErasure(of: $0) }
+        .filter { $0.erasure > admission }.max { $0.erasure < $1.erasure }
     }
-    if let found = erasure(of: [study.bytes, series?.bytes ?? []]) {
-      let what = found.name == study.bytes ? "the study" : "this series of the study"
-      return RPCError(.instanceErased, "erasure \(found.erasure) has erased \(what) \(study)")
+    func title(_ found: ErasedName) -> String {
+      "erasure \(found.erasure)" + (former == nil ? "" : " of a former cluster")
     }
-    let tokens = tokens
+    let ids = former.map(place) ?? (study: study, series: series)
+    if let found = erasure(of: [ids.study.bytes, ids.series?.bytes ?? []]) {
+      let what = found.name == ids.study.bytes ? "the study" : "this series of the study"
+      return RPCError(.instanceErased, "\(title(found)) has erased \(what) \(study)")
+    }
     guard draft.found.objects(named: study.bytes).isEmpty else { return nil }
     draft.erased.depend(on: tokens.id)
-    guard let latest = erasure(of: [tokens.id]), !isLater(than: latest) else { return nil }
+    let named = former?.tokens(of: patient) ?? tokens
+    guard let latest = erasure(of: [named.id]), !isLater(than: latest) else { return nil }
 
-    let similar = draft.naming.tokens(ofPeopleLike: patient)
-    let same = draft.naming.tokens(ofSamePersonAs: patient)
-    draft.erased.ask(for: similar + same + [tokens.exact])
+    let similar = (former ?? draft.naming).tokens(ofPeopleLike: patient)
+    let same = (former ?? draft.naming).tokens(ofSamePersonAs: patient) + [named.exact]
+    if former == nil { draft.erased.ask(for: similar + same) }
     try await draft.load([], .samples, typed: [tokens.exact])
     // A stored patient who has just these values, and was not erased, is somebody else.
     let isStored = !draft.rows(withToken: tokens.exact).isEmpty
-    if isStored, erasure(of: same + [tokens.exact]) == nil, try await wasStored(before: latest) {
-      return nil
-    }
-    let exact = erasure(of: isStored ? [tokens.exact] : same + [tokens.exact])
-    if let exact, let day, day.number < exact.westernDay {
+    if isStored, erasure(of: same) == nil, try await wasStored(before: latest) { return nil }
+    let exact = erasure(of: isStored ? [named.exact] : same)
+    if let exact, case .stated(let day?) = dating, day.number < exact.westernDay {
       return RPCError(
-        .instanceErased,
-        "erasure \(exact.erasure) has erased the patient of the earlier study \(study)")
+        .instanceErased, "\(title(exact)) has erased the patient of the earlier study \(study)")
     }
     guard let found = exact ?? erasure(of: similar), !isLater(than: found) else { return nil }
+    guard case .stated(let day) = dating else {
+      return RPCError(
+        .erasureInDoubt,
+        "this upload had begun before \(title(found)) erased a patient with its Patient ID; send"
+          + " the file again only if it is new, or of somebody else")
+    }
     let doubt =
       exact == nil
       ? "has the Patient ID of an erased patient, and similar values"
       : day == nil
         ? "is of an erased patient, and has no date" : "is from the day of its patient's erasure"
+    let number = former == nil ? " \(found.erasure)" : ""
     return RPCError(
       .erasureInDoubt,
-      "the study \(doubt); officers admit it with 'sfmedir admin erasure \(found.erasure) --lift"
+      "the study \(doubt); officers admit it with 'sfmedir admin erasure\(number) --lift"
         + " --study \(study)', or keep it out with 'sfmedir rm --erase' and that id")
   }
 
@@ -97,7 +135,10 @@ struct ErasureRule {
   }
 
   private func isLater(than erasure: ErasedName) -> Bool {
-    day.map { $0.number > erasure.day } ?? false
+    switch dating {
+    case .stated(let day): day.map { $0.number > erasure.day } ?? false
+    case .uploaded(let began): began.milliseconds > erasure.erasedAtMilliseconds
+    }
   }
 
   /// Answers which studies of a PACS an erasure keeps out.
@@ -105,12 +146,13 @@ struct ErasureRule {
     guard studies.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) studies")
     }
-    let rules = studies.map {
+    let rules = studies.map { listed in
       ErasureRule(
-        study: draft.naming.studyID(uid: $0.studyUid), date: $0.date,
-        patient: $0.patient ?? PatientAlias(), in: draft)
+        .stated(CalendarDay(listed.date)), patient: listed.patient ?? PatientAlias(), in: draft
+      ) { ($0.studyID(uid: listed.studyUid), nil) }
     }
-    try await draft.load(rules.map(\.study.bytes), .samples)
+    try await draft.load(rules.map(\.study.bytes), .samples, typed: [KeptOut.keysRow.id])
+    try await draft.loadImported { former in rules.flatMap { $0.importedNames(by: former) } }
     var replies: [StoreReply] = []
     for (index, rule) in zip(UInt32(0)..., rules) {
       guard let refusal = try await rule.refusal() else { continue }

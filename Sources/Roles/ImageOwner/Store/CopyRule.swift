@@ -19,19 +19,28 @@ struct CopyRule {
   private let sender: Sender
   /// The series and the study that the files name.
   private let place: Lineage
+  /// The metadata of any one of the files.
+  private let metadata: FileMetadata
 
   /// Reads the stored copies and the tombstones of the files, which the draft has looked up.
   init(for files: [PreparedFile], from sender: Sender, in draft: Draft) async throws {
     self.draft = draft
     self.sender = sender
     ledger = TombstoneLedger(draft)
-    place = draft.naming.lineage(of: files[0].labelledMetadata)
+    let metadata = files[0].labelledMetadata
+    self.metadata = metadata
+    place = draft.naming.lineage(of: metadata)
     let unstored = files.filter {
       !draft.found.copies($0.id.bytes).contains(where: draft.isVisible)
     }
     let instances = unstored.compactMap(\.instanceToken?.bytes)
     let subjects = instances.isEmpty ? [] : place.removable
     try await ledger.load(instances, in: subjects)
+    try await draft.loadImported { former in
+      TombstoneLedger.names(
+        of: unstored.flatMap { [$0.id(by: former).bytes, $0.instance(by: former)] },
+        in: former.lineage(of: metadata).removable)
+    }
     let known = unstored.map(\.instanceName).filter { !draft.found.copies($0).isEmpty }
     let removed = try await ledger.findKeptCopies(of: known, in: subjects)
     let compared = instances.compactMap(comparedCopy)
@@ -56,7 +65,7 @@ struct CopyRule {
     }
     let instance = file.instanceToken?.bytes ?? []
     let match = draft.found.match(instance)
-    if match.erased || draft.found.match(file.id.bytes).erased {
+    if match.erased || draft.found.match(file.id.bytes).erased || wasErasedFormerly(file) {
       throw RPCError(.instanceErased, "officers have erased this file")
     }
     if match.rejected { throw RPCError(.instanceRejected, "a rejection note names this instance") }
@@ -66,16 +75,29 @@ struct CopyRule {
     // Another picture is not what a person has removed, so its sender must keep it.
     let refusal = try await refusalBesideRemovedCopy(of: file)
     if let refusal, refusal.reason == .instanceConflict { throw refusal }
-    let isKnown = ledger.tombstones(of: instance).contains { $0.version != nil }
+    let isKnown = tombstones(of: file).contains { $0.all.contains { $0.version != nil } }
     try checkTombstones(of: file, as: isKnown ? try await read(file) : nil, present: nil)
-    for subject in place.removable.reversed() where !instance.isEmpty {
-      guard let time = ledger.removal(of: subject),
+    for (at, subject) in place.removable.enumerated().reversed() where !instance.isEmpty {
+      guard
+        let time = ledger.removal(of: subject)
+          ?? draft.importedRemoval(of: { $0.lineage(of: metadata).removable[at] }),
         sender.isBound(byRemovalAt: time, now: Runtime.clock.wallTime())
       else { continue }
       throw removal(of: "its \(subject.level == .study ? "study" : "series") \(subject.bytes.hex)")
     }
     if let refusal { throw refusal }
     return .store(replacing: nil)
+  }
+
+  /// Whether a former cluster has erased the file, or its instance while no copy of that is here.
+  private func wasErasedFormerly(_ file: PreparedFile) -> Bool {
+    draft.formerNamings.contains { former in
+      let admission = draft.importedAdmission { $0.lineage(of: metadata).study }
+      let isStored = draft.found.copies(file.instanceName).contains(where: draft.isVisible)
+      return [file.id(by: former).bytes, isStored ? [] : file.instance(by: former)].contains {
+        draft.importedErasure(of: $0).erasure > admission
+      }
+    }
   }
 
   /// Compares a file of a gateway or of the web with the last removed copy of its instance.
@@ -118,11 +140,11 @@ struct CopyRule {
     let new = try await read(file)
     // A copy that cannot be opened is of no use, and its removal can be undone.
     guard stored.opened?.identity?.metadata != nil else {
-      try checkTombstones(of: file, as: new, present: VersionDigest())
+      try checkTombstones(of: file, as: new, present: { _ in VersionDigest() })
       return .store(replacing: stored)
     }
     let old = try await ledger.files.read(stored, withTrailer: new.hasTrailer)
-    let present = old.version(key: draft.naming.versionKey)
+    let present = old.version(key:)
     let found: VersionRule.Relation
     do { found = try await relation(of: file, new, to: stored, old) } catch {
       // A replaced version is dropped also in an encoding that would be refused.
@@ -151,18 +173,33 @@ struct CopyRule {
       file.identity, InstanceContent(try await file.original().attributes().explicit))
   }
 
+  /// Returns the tombstones of the file's instance in this cluster and in each former one.
+  private func tombstones(of file: PreparedFile) -> [(naming: SiteNaming, all: [InstanceTombstone])]
+  {
+    let own = ledger.tombstones(of: file.instanceName)
+    return [(naming: draft.naming, all: own)]
+      + draft.formerNamings.map {
+        (naming: $0, all: draft.importedTombstones(of: file.instance(by: $0), hasOwn: !own.isEmpty))
+      }
+  }
+
+  /// Throws if a tombstone keeps the file out.
+  ///
+  /// - Parameter present: returns the version of the visible copy under a key.
   private func checkTombstones(
-    of file: PreparedFile, as copy: VersionRule.Copy?, present: VersionDigest?
+    of file: PreparedFile, as copy: VersionRule.Copy?, present: (([UInt8]) -> VersionDigest)?
   ) throws {
-    guard
-      let tombstone = sender.obstacle(
-        among: ledger.tombstones(of: file.instanceName), to: file.id,
-        of: copy?.version(key: draft.naming.versionKey), present: present,
-        now: Runtime.clock.wallTime())
-    else { return }
-    let name = "the file \(tombstone.fileID.hex)"
-    guard tombstone.departure == .replaced else { throw removal(of: name) }
-    throw RPCError(.instanceReplaced, "a correction has replaced this version, \(name)")
+    for (index, found) in tombstones(of: file).enumerated() where !found.all.isEmpty {
+      let key = found.naming.versionKey
+      guard
+        let tombstone = sender.obstacle(
+          among: found.all, to: file.id(by: found.naming), of: copy?.version(key: key),
+          present: present?(key), now: Runtime.clock.wallTime())
+      else { continue }
+      let name = "the file \(tombstone.fileID.hex)" + (index == 0 ? "" : " of a former cluster")
+      guard tombstone.departure == .replaced else { throw removal(of: name) }
+      throw RPCError(.instanceReplaced, "a correction has replaced this version, \(name)")
+    }
   }
 
   private func removal(of name: String) -> RPCError {
@@ -219,4 +256,13 @@ struct CopyRule {
 extension PreparedFile {
   /// The token of the file's instance, or its id if it has none.
   fileprivate var instanceName: [UInt8] { instanceToken?.bytes ?? id.bytes }
+
+  fileprivate func id(by naming: SiteNaming) -> FileID {
+    naming.fileID(fileDigest: metadata.fileDigest)
+  }
+
+  /// Returns the token of the file's instance, which is empty if it has none.
+  fileprivate func instance(by naming: SiteNaming) -> [UInt8] {
+    naming.token(.instance, metadata.dicom?.instanceUid ?? "")
+  }
 }

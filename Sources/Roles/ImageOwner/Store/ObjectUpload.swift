@@ -50,6 +50,11 @@ struct ObjectUpload {
       var replies = try await committer.attempting {
         try await attempt(files, $0, refusal: refusal, sealed: &sealed)
       }
+      if files[0].file.metadata.labels.contains(where: \.awaitsWholeText),
+        let patient = replies.lazy.compactMap({ Subject($0.patientID) }).first
+      {
+        await owner.completeReports(of: patient)
+      }
       // Other uploads may have committed meanwhile.
       rejected += try await removeInstances(rejectedBy: files[0])
       replies[0].removedIDs += rejected.map(\.bytes)
@@ -74,7 +79,7 @@ struct ObjectUpload {
     _ files: [Arrival], _ draft: Draft, refusal: RPCError?, sealed: inout SealedObject?
   ) async throws -> [StoreReply] {
     var placement = SeriesPlacement(of: files[0], in: draft)
-    let erasures = ErasureRule(for: files[0].file, in: draft)
+    let erasures = ErasureRule(for: files[0].file, began: began, in: draft)
     try await placement.load(files.map(\.file), expectsNew: expectsNew && sealed == nil)
     if let barred = try await erasures.refusal() { return files.map { $0.slot.reply(barred) } }
     let rule = try await copyRule(for: files, in: draft)
@@ -92,6 +97,8 @@ struct ObjectUpload {
         }
       } catch { replies.append(arrival.reply(error)) }
     }
+    // The text of a file that is dropped or refused must not be stored.
+    try await owner.store((new + present.map(\.arrival)).flatMap(\.file.longReports), draft.context)
     if !new.isEmpty { try await placement.placeSeries() }
     try await placement.label(new.map(\.file), present.map(\.copy))
     for (arrival, copy) in present {

@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// Drafts the rows for arriving files of one kind: their study, their series, their labels, and the
 /// removal of the copies that they replace (docs/design/studies.md).
@@ -51,10 +52,13 @@ struct SeriesPlacement {
   func load(_ files: [PreparedFile], expectsNew: Bool = false) async throws {
     let isAlone = metadata.dicom == nil && consents.isEmpty && metadata.labels[Label.study] == nil
     let mayBeShared = !requested.isEmpty || !draft.owner.rules.isEmpty
+    let imports = draft.owner.imports.withLock { $0 }
     // Only a lookup tells whether the cluster's level allows long or several reports.
     if expectsNew, isAlone, !mayBeShared, metadata.fileBytes <= Self.unaskedBytes,
-      labels.count(where: \.isReport) <= 1, !labels.contains(where: \.isLongReport)
+      labels.count(where: \.isReport) <= 1, !labels.contains(where: \.isLongReport),
+      imports != .seen
     {
+      if imports == .notSeen { draft.assumeAbsent([KeptOut.keysRow]) }
       return draft.assumeAbsent([.series(named.series), .study(named.study)])
     }
     var names: [[UInt8]] = files.flatMap { [$0.id.bytes, $0.instanceToken?.bytes ?? []] }
@@ -66,7 +70,7 @@ struct SeriesPlacement {
       of: instances, in: instances.isEmpty ? [] : named.removable)
     let (typed, surveyed) = person.names(for: named.study)
     try await draft.load(
-      names, .descriptions, study: named.study, typed: typed + tombstones,
+      names, .descriptions, study: named.study, typed: typed + tombstones + [KeptOut.keysRow.id],
       surveyed: surveyed + consents.map(\.bytes))
     try await draft.findLost(
       among: files.map(\.id).filter {
@@ -86,6 +90,7 @@ struct SeriesPlacement {
   // MARK: Study and series
 
   func placeSeries() async throws {
+    try await draft.takeOverObjections(of: metadata.patientIDs)
     let name = RowName.series(named.series)
     let isNew = draft[name].version == 0 || draft.damaged.contains(name)
     if isNew { draft[name].facts.parent = named.study.bytes }
@@ -181,6 +186,7 @@ struct SeriesPlacement {
     described.labels = draft.labels(of: .series(named.series)).overridden(by: metadata.labels)
     var row = PlainRow(RowName(.object, object.record.objectID))
     row.facts = RowFacts(parent: named.series.bytes)
+    row.facts.references = metadata.labels.filter(\.isTextOfFile).references
     row.objectKey = object.key
     defer { draft[row.name] = row }
     if collection.isEmpty { return nil }

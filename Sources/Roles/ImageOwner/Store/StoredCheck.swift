@@ -50,11 +50,17 @@ struct StoredCheck {
       return CheckInstancesReply(bucketLagMilliseconds: state.bucketLagMilliseconds)
     }
     let tokens = request.instanceUids.map { draft.naming.token(.instance, $0) }
-    let wholes = wholes(in: request)
+    let wholes = wholes(in: request, by: draft.naming)
+    draft.erased.ask(for: wholes.map(\.bytes))
     try await draft.load(
       tokens + wholes.map(\.bytes), .descriptions,
       study: request.studyUid.isEmpty ? nil : draft.naming.studyID(uid: request.studyUid),
-      typed: TombstoneLedger.names(of: tokens, in: wholes))
+      typed: TombstoneLedger.names(of: tokens, in: wholes) + [KeptOut.keysRow.id])
+    try await draft.loadImported { former in
+      let subjects = self.wholes(in: request, by: former)
+      let instances = request.instanceUids.map { former.token(.instance, $0) }
+      return TombstoneLedger.names(of: instances + subjects.map(\.bytes), in: subjects)
+    }
     let ledger = TombstoneLedger(draft)
     try await ledger.load(tokens, in: wholes)
     let unexplained = tokens.filter { token in
@@ -64,13 +70,23 @@ struct StoredCheck {
         && copies.contains { !known.contains($0.file.fileID) }
     }
     try await ledger.findKeptCopies(of: unexplained, in: wholes)
-    let isRemoved = wholes.contains {
-      ledger.removal(of: $0) != nil || draft.found.match($0.bytes).erased
+    let admission = draft.importedAdmission { $0.studyID(uid: request.studyUid) }
+    func wasErased(_ name: (SiteNaming) -> [UInt8]) -> Bool {
+      draft.formerNamings.contains { draft.importedErasure(of: name($0)).erasure > admission }
+    }
+    let isRemoved = wholes.enumerated().contains { at, subject in
+      ledger.removal(of: subject) != nil || draft.found.match(subject.bytes).erased
+        || draft.importedRemoval { self.wholes(in: request, by: $0)[at] } != nil
+        || wasErased { self.wholes(in: request, by: $0)[at].bytes }
     }
     let states = zip(request.instanceUids, tokens).map { uid, token in
       guard let copy = draft.found.copies(token).first(where: draft.isVisible) else {
-        let erased = draft.found.match(token).erased
-        let removed = isRemoved || ledger.tombstones(of: token).lastRemoval != nil
+        let erased = draft.found.match(token).erased || wasErased { $0.token(.instance, uid) }
+        let own = ledger.tombstones(of: token)
+        let imported = draft.formerNamings.flatMap {
+          draft.importedTombstones(of: $0.token(.instance, uid), hasOwn: !own.isEmpty)
+        }
+        let removed = isRemoved || (own + imported).lastRemoval != nil
         return InstanceState(erased: erased, removed: removed && !erased)
       }
       guard let metadata = copy.opened?.metadata, let dicom = metadata.dicom,
@@ -82,10 +98,10 @@ struct StoredCheck {
   }
 
   /// Returns the study and the series that the request names.
-  private func wholes(in request: CheckInstancesRequest) -> [Subject] {
+  private func wholes(in request: CheckInstancesRequest, by naming: SiteNaming) -> [Subject] {
     if request.studyUid.isEmpty { return [] }
     let dicom = DicomAttributes(studyUid: request.studyUid, seriesUid: request.seriesUid)
-    let place = draft.naming.lineage(of: FileMetadata(dicom: dicom))
+    let place = naming.lineage(of: FileMetadata(dicom: dicom))
     return request.seriesUid.isEmpty ? [.study(place.study)] : place.removable
   }
 }

@@ -54,6 +54,7 @@ struct ErasureRequest {
     guard named.isSuperset(of: ids), Set(ids).count == ids.count,
       request.patients.allSatisfy({ patient in
         patient.studyIDs.allSatisfy { Subject($0)?.level == .study }
+          && patient.formerFiles.allSatisfy { Subject($0)?.level == .file }
           && (patient.tokens + patient.formerObjects).allSatisfy {
             $0.count == ObjectLimits.tokenBytes
           }
@@ -62,7 +63,7 @@ struct ErasureRequest {
     return request.patients.sorted { $0.patientID.lexicographicallyPrecedes($1.patientID) }.map {
       ErasedPatient(
         patientID: $0.patientID, studyIDs: sorted($0.studyIDs), tokens: sorted($0.tokens),
-        formerObjects: sorted($0.formerObjects))
+        formerObjects: sorted($0.formerObjects), formerFiles: sorted($0.formerFiles))
     }
   }
 
@@ -78,7 +79,7 @@ struct ErasureRequest {
       return "erase the site \(order.site) with ALL its files and keys, and revoke its owners"
     }
     if order.lifts != 0 {
-      let start = "lift erasure \(order.lifts) at site \(order.site), so that "
+      let start = "lift \(order.liftedErasure) at site \(order.site), so that "
       return start
         + (order.liftsWhole
           ? "ALL that it has erased can be stored again"

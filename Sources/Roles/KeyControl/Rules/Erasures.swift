@@ -51,6 +51,7 @@ extension KeyStoreContents {
   }
 
   private func checkLifting(by request: ErasureOrder) throws(RPCError) {
+    if request.lifts == ErasureOrder.imported, !request.liftsWhole { return }
     let found = state.erasures.lasting.first { $0.order?.number == request.lifts }
     guard let found, found.order?.site == request.site, found.order?.lifts == 0 else {
       throw RPCError(.notFound, "the site \(request.site) has no erasure \(request.lifts) in force")

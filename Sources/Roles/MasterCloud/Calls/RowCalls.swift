@@ -75,6 +75,12 @@ struct RowCalls: Sendable {
       }
       return try await call.send(ReadRowsReply(subjectIDs: found.unmarked, next: found.next))
     }
+    if request.erased, permits(.typed, context) {
+      let found = try await queries.read(context) {
+        try $0.erasedNames(of: site).entries(after: request.id)
+      }
+      return try await call.send(ReadRowsReply(erasedNames: found))
+    }
     let (selected, isCut) = try await selection(for: request, in: dates, context)
     var hasSent = false
     func send(_ rows: [SealedRow]) async throws {

@@ -38,6 +38,21 @@ package struct ErasedNames: StateTable {
     return entry
   }
 
+  /// Returns the entries of the next 1,000 names after `last`. An erasure of level 1 has left no
+  /// number, so its files and instances get the lowest one.
+  package func entries(after last: [UInt8]) throws -> [ErasedName] {
+    try database.all(
+      """
+      SELECT name FROM erased_names WHERE site = ?1 AND name > ?2
+      UNION SELECT name FROM tombstones WHERE site = ?1 AND name > ?2 ORDER BY name LIMIT 1000
+      """, [.text(site), .blob(last)]
+    ) { $0.blob(0) }.map { name in
+      var found = try entry(name)
+      if found.erasure == 0, found.admission == 0 { found.erasure = 1 }
+      return found
+    }
+  }
+
   /// Whether an order that erases this name has begun, and is not complete.
   func isBeingErased(_ name: [UInt8]) throws -> Bool {
     try database.hasRow(

@@ -22,6 +22,8 @@ struct ErasureScope: StateTable {
   /// before the upgrade.
   let keepsNames: Bool
   private let described: [[UInt8]: ErasedPatient]
+  private let formerFiles: Set<[UInt8]>
+  private let formerObjects: Set<[UInt8]>
 
   /// The number of files that one log entry erases, which bounds its work. An entry may exceed it
   /// by one object, and by replaced copies.
@@ -43,6 +45,8 @@ struct ErasureScope: StateTable {
     isRepeated = erase.isRepeated
     keepsNames = try database.level() >= 2 || order.needsLevelTwo
     described = Dictionary(order.patients.map { ($0.patientID, $0) }) { first, _ in first }
+    formerFiles = Set(order.patients.flatMap(\.formerFiles))
+    formerObjects = Set(order.patients.flatMap(\.formerObjects))
   }
 
   // MARK: Files
@@ -75,7 +79,11 @@ struct ErasureScope: StateTable {
         for study in patient.studyIDs where found.count < Self.filesAtOnce {
           try add(objects(of: study))
         }
-        try add(patient.formerObjects.compactMap { ObjectID($0) }) { !$0.isVisible }
+        // After a restore to a time before the correction, the replaced files are visible.
+        try add(patient.formerObjects.compactMap { ObjectID($0) }) { isRepeated || !$0.isVisible }
+        for file in patient.formerFiles where found.count < Self.filesAtOnce {
+          found += try copies(ofFile: file).filter { isRepeated || !$0.file.isVisible }
+        }
         continue
       }
       found += try copies(ofFile: id)
@@ -85,10 +93,15 @@ struct ErasureScope: StateTable {
       }
     }
     // A correction may have left the former copy of an instance in another series.
-    let others = try found.flatMap {
+    let others = try found.filter { !isFormer($0) }.flatMap {
       try fileTable.copies(named: $0.file.instanceToken, at: order.site)
     }
     return found + others.filter { !$0.file.isVisible }
+  }
+
+  /// Whether a correction has given the copy's instance to another patient.
+  func isFormer(_ copy: FileTable.Copy) -> Bool {
+    formerFiles.contains(copy.file.fileID) || formerObjects.contains(copy.objectID.bytes)
   }
 
   /// Returns the removed copies of pictures that were stored again for another patient. The former

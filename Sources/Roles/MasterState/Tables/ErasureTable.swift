@@ -64,7 +64,7 @@ package struct ErasureTable: StateTable {
     for copy in copies { try note(copy.file.fileID, in: copy.objectID.bytes, by: order) }
     let changed = try forget(copies, isOrdered: true)
     try objectTable.refresh(changed)
-    for copy in copies { try exclusionTable.keepTombstones(of: copy.file, by: scope) }
+    for copy in copies { try exclusionTable.keepTombstones(of: copy, by: scope) }
     if try scope.nextCopies().isEmpty {
       try scope.dropRows()
       try complete(order)
@@ -107,7 +107,7 @@ package struct ErasureTable: StateTable {
     try complete(order)
     let event = AuditEvent(
       action: "lifted an erasure", files: order.admittedStudies,
-      detail: "order \(order.number) of \(order.signers): erasure \(order.lifts)", isAlarm: true)
+      detail: "order \(order.number) of \(order.signers): \(order.liftedErasure)", isAlarm: true)
     return Applied(outcome: LogOutcome(), erased: event)
   }
 

@@ -28,10 +28,12 @@ package struct ExclusionTable: StateTable {
   }
 
   /// Bars a file that was just erased. From level 2 on, its id and its instance stay allowed if a
-  /// visible copy remains, because that copy belongs to another patient.
-  func keepTombstones(of file: ObjectFile, by scope: ErasureScope) throws {
+  /// visible copy remains, because that copy belongs to another patient. So does an instance whose
+  /// corrected copy is removed, or is lost by a restore.
+  func keepTombstones(of copy: FileTable.Copy, by scope: ErasureScope) throws {
     let site = scope.order.site
-    for name in [file.fileID, file.instanceToken] where !name.isEmpty {
+    let file = copy.file
+    for name in [file.fileID, scope.isFormer(copy) ? [] : file.instanceToken] where !name.isEmpty {
       if scope.keepsNames {
         if try fileTable.has(name, at: site) { continue }
         try erasedNames(of: site).add([name], by: scope.order)

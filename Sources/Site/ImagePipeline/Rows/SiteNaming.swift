@@ -46,6 +46,18 @@ public struct SiteNaming: Sendable {
     labelRoot = root
   }
 
+  /// Derives the ids and tokens that a former cluster of the site has given. Its pseudonyms and its
+  /// keys of labels do not follow from `idKey`, so those of the result mean nothing.
+  public init(former idKey: [UInt8]) {
+    key = SecretBytes(idKey)
+    pseudonymKey = key
+    labelRoot = key
+  }
+
+  /// The key of ids and tokens, with which another cluster recognizes what this site keeps out. It
+  /// opens nothing, and no other key follows from it.
+  public var idKey: [UInt8] { key.withBytes { Array($0) } }
+
   /// Derives the id of a file from its content.
   ///
   /// - Parameter fileDigest: SHA-256 of the original file, not of the pseudonymised one.
