@@ -34,7 +34,7 @@ import Testing
       #expect(try cluster.digests(ofExport: "restored/main") == before)
       try await cluster.restore(keyStore: true, masters: true)
       try await cluster.require(["sfmedir export after --all"])
-      #expect(try cluster.digests(ofExport: "after") == before && before.count == ids.count + 5)
+      #expect(try cluster.digests(ofExport: "after") == before && before.count == ids.count + 6)
       #expect(try await cluster.identical(erased) == 0)
 
       try await admin.lines("undo", #require(wrong.last?["command_id"]?.text), "--yes")

@@ -52,10 +52,10 @@ def test_cut_reports_are_read_again_and_overruled_ones_stop_counting(lab, releas
     cluster.programs = PROGRAMS
     cluster.up()
     assert (count("--label", "diagnosis=C49"), count("--label", "diagnosis=L02")) == (0, 1)
+    assert upload(report(f"{LONG}Large hernia."))[0] == 0
     # The cut texts prove no absence.
     assert count("--text", "no pneumothorax") == 2
     refusals = [
-        upload(report(LONG)),
         cluster.attempt("label", "A1", f"report={LONG}"),
         cluster.attempt("label", "A1", "report=One.", "report=Two."),
     ]
@@ -67,8 +67,9 @@ def test_cut_reports_are_read_again_and_overruled_ones_stop_counting(lab, releas
     wait_for(
         "the reports that were read again",
         lambda: (
-            [count("--text", word) for word in ("pneumothorax", "effusion", "sarcoma")] == [1, 1, 0]
+            [count("--text", word) for word in ("pneumothorax", "effusion", "hernia", "sarcoma")]
+            == [1, 1, 1, 0]
         ),
     )
-    assert count("--text", "no pneumothorax") == 3
+    assert count("--text", "no pneumothorax") == 4
     assert upload(report(LONG))[0] == 0
