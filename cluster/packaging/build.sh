@@ -4,7 +4,7 @@
 #
 #   build.sh [--for-release | --debug BUILD_FOLDER]
 #
-# With --for-release a missing encoder is an error, and release.sh makes the repository.
+# With --for-release a missing model is an error, and release.sh makes the repository.
 # With --debug it packs the debug build of that folder into .build-deb-debug. These packages are
 # for tests: they are not compressed, and lintian does not check them.
 set -euo pipefail
@@ -40,7 +40,7 @@ cp -r "$packaging/debian" "$out/work/"
 cd "$out/work"
 
 programs=$out/work/programs
-"$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir sfmedir-reader \
+"$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir sfmedir-{reader,detector} \
   "${daemons[@]/#/sfmedir-}" sfmedir-{learn,coordinator,participant,trainer}
 
 if [ "$kind" = release ] && grep -q SFMEDIR_TRANSPORT_FAULTS "$programs/sfmedir-scs"; then
@@ -130,12 +130,14 @@ install_files() {
   done
   for role in mcs mo mu; do install_seal_key "$role"; done
   install_program sfmedir-reader 8
+  install_program sfmedir-detector 8 sfmedir-mo
   install_unit sfmedir-mcs witness
   cat "$packaging"/units/{sfmedir-scs@.service,common.conf} \
     >"debian/sfmedir-scs/$units/sfmedir-scs@.service"
   install -D -m 644 "$repository/Models/default.safetensors" \
     debian/sfmedir-model/usr/share/sfmedir/models/default.safetensors
   install_encoder debian/sfmedir-model/usr/share/sfmedir/models/encoder.safetensors
+  install_text_detector debian/sfmedir-model/usr/share/sfmedir/models/text-detector
 }
 
 install_learning() {
@@ -159,6 +161,15 @@ install_encoder() {
   else
     echo "WARNING: sfmedir-model has no encoder; see 'sfmedir admin model fetch --help'" >&2
   fi
+}
+
+install_text_detector() {
+  local folder=${SFMEDIR_TEXT_DETECTOR:-${XDG_CACHE_HOME:-$HOME/.cache}/sfmedir/text-detector}
+  local fetch=("$programs/sfmedir" admin model fetch --text-detector --out "$1")
+  if [ -d "$folder" ]; then fetch+=("$folder"); fi
+  "${fetch[@]}" && return
+  echo "WARNING: sfmedir-model has no text detector; see 'sfmedir admin model fetch --help'" >&2
+  [ "$option" != --for-release ]
 }
 
 write_changelog

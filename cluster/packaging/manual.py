@@ -125,7 +125,7 @@ def page(program, section, date):
             lines += prose(command.get("discussion", "")) + options(own)
     lines += [".SH OPTIONS" if len(commands) == 1 else ".SH COMMON OPTIONS", *options(common)]
     lines += [".SH DOCUMENTS", escape(DOCUMENTS)]
-    if name in ("sfmedir-trainer", "sfmedir-reader"):
+    if name in ("sfmedir-trainer", "sfmedir-reader", "sfmedir-detector"):
         # It has no configuration and no state of its own.
         parent = "participant" if name == "sfmedir-trainer" else "mo"
         lines += [".SH SEE ALSO", f"\\fBsfmedir\\-{parent}\\fR(8)"]

@@ -23,7 +23,8 @@ SWIFT = "Apache-2.0 WITH Swift-exception"
 LICENCES = {
     "hdrhistogram-swift": APACHE, "swift-argument-parser": SWIFT, "swift-asn1": APACHE,
     "swift-crypto": APACHE, "swift-log": APACHE, "swift-numerics": SWIFT, "tomlkit": "MIT",
-    "encoder.safetensors": APACHE,
+    "encoder.safetensors": APACHE, "ch_PP-OCRv4_det_infer.onnx": APACHE,
+    "ch_PP-OCRv4_rec_infer.onnx": APACHE,
 }
 # Code that Swift packages have copied. By module: its repository, its licence, and the file and
 # pattern that give its version.
@@ -127,7 +128,7 @@ def debian_libraries(programs):
 
 
 def models(root):
-    for file in sorted(root.glob("usr/share/sfmedir/models/*")):
+    for file in sorted(root.glob("usr/share/sfmedir/models/**/*.*")):
         digest = hashlib.sha256(file.read_bytes()).hexdigest()
         model = {
             "type": "machine-learning-model", "bom-ref": file.name, "name": file.name,

@@ -23,6 +23,8 @@ package struct DevSettings: Sendable {
   /// The absolute path of the encoder file, or an empty string for no encoder. Nil keeps the
   /// present setting; a new cluster has no encoder.
   package var encoder: String?
+  /// The same for the folder of the text detector.
+  package var textDetector: String?
   /// The optional roles that the development cluster shall run: gateway, web server, coordinator or
   /// participant. A daemon of each is added if the cluster has none. Each owner gets its own
   /// participant.
@@ -85,6 +87,7 @@ package struct DevCluster: Sendable {
       folder: folder, executableDirectory: ChildProcess.programFolder)
     var plan = try plan(for: folder, settings, processes)
     plan.encoderPath = settings.encoder ?? plan.encoderPath
+    plan.textDetectorFolder = settings.textDetector ?? plan.textDetectorFolder
     try add(settings.addedRoles, to: &plan, processes)
     try processes.checkExecutables(plan.nodes)
     try folder.create()

@@ -23,6 +23,7 @@ struct DevConfigurationText {
     planner.model = plan.modelPath
     // Once the encoder is fetched, the changed configuration makes `dev up` restart the daemon.
     planner.encoder = Runtime.disk.exists(plan.encoderPath) ? plan.encoderPath : nil
+    planner.textDetector = TextDetectorSource.setting(for: plan.textDetectorFolder, in: folder.path)
     if plan.pagePort != 0 { planner.page = Address(host: "127.0.0.1", port: plan.pagePort) }
     for (role, nodes) in Dictionary(grouping: plan.nodes, by: \.role) {
       let all = nodes.map { ServiceClient.Endpoint($0.address, node: $0.name) }

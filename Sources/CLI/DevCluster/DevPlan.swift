@@ -62,6 +62,8 @@ package struct DevPlan: Sendable, Equatable {
   var modelPath: String
   /// The path of the encoder file, or an empty string if the cluster has no encoder.
   package var encoderPath = ""
+  /// The folder of the text detector, an empty string for none, or nil if nobody has chosen.
+  package var textDetectorFolder: String?
   /// The port of the web server for browsers; 0 without one.
   var pagePort: UInt16 = 0
   /// Whether the key control entity has created its keys.
@@ -107,6 +109,7 @@ package struct DevPlan: Sendable, Equatable {
     [
       "format": .integer(Self.format), "cluster": .string(Self.cluster),
       "model": .string(modelPath), "encoder": .string(encoderPath),
+      "text_detector": textDetectorFolder.map { .string($0) } ?? .null,
       "page_port": JSONValue(pagePort), "threshold": JSONValue(sharing.threshold),
       "shadows": JSONValue(sharing.shadows), "initialised": .bool(isInitialised),
       "repair_after_seconds": repair.repairAfterSeconds.map { JSONValue($0) } ?? .null,
@@ -145,6 +148,7 @@ package struct DevPlan: Sendable, Equatable {
     }
     self.init(nodes: nodes, modelPath: model)
     encoderPath = object.string("encoder") ?? ""
+    textDetectorFolder = object.string("text_detector")
     pagePort = object.integer("page_port").flatMap(UInt16.init(exactly:)) ?? 0
     sharing.threshold = Int(threshold)
     sharing.shadows = Int(shadows)

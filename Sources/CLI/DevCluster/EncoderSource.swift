@@ -143,17 +143,22 @@ package enum EncoderSource {
     return model
   }
 
-  private static func download(_ name: String, _ output: Output) async throws -> ModelFiles {
+  /// Returns the URL of the files of a model on the hub. `example` is a valid name, for the error.
+  static func hubFolder(of name: String, like example: String) throws -> String {
     guard
       name.wholeMatch(
         of: /[A-Za-z0-9][\w.\-]{0,48}\/[A-Za-z0-9][\w.\-]{0,48}/.asciiOnlyWordCharacters()) != nil
     else {
       throw CommandFailure(
-        .notFound, printable("\(name) is neither a folder nor a name like \(standardName)"))
+        .notFound, printable("\(name) is neither a folder nor a name like \(example)"))
     }
     let hub = variable("HF_ENDPOINT") ?? "https://huggingface.co"
+    return "\(hub.hasSuffix("/") ? String(hub.dropLast()) : hub)/\(name)/resolve/main"
+  }
+
+  private static func download(_ name: String, _ output: Output) async throws -> ModelFiles {
+    let folder = try hubFolder(of: name, like: standardName)
     output.remark("fetching the encoder \(name)")
-    let folder = "\(hub.hasSuffix("/") ? String(hub.dropLast()) : hub)/\(name)/resolve/main"
     var files = ModelFiles()
     for file in settings + [weights] {
       func failure(_ reason: String) -> CommandFailure {

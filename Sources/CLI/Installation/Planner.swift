@@ -56,6 +56,8 @@ package struct Planner: Sendable {
   package var sealKeyFile = "/etc/credstore/sfmedir-kce.seal-key"
   package var model = "/usr/share/sfmedir/models/default.safetensors"
   package var encoder: String? = "/usr/share/sfmedir/models/encoder.safetensors"
+  /// The folder of the text detector, or nil for that of the package.
+  package var textDetector: String?
   /// Lines of TOML for the first KCE; a standby inherits them. At first, one person is the only
   /// officer.
   package var policy = [
@@ -115,7 +117,8 @@ package struct Planner: Sendable {
     switch node.role {
     case .keyControl: Self.lines(["seal_key_file": sealKeyFile])
     case .slave: Self.lines(["data_directory": node.store?.folder.map { $0 + "/segments" }])
-    case .imageOwner: Self.lines(["model": model, "encoder": encoder])
+    case .imageOwner:
+      Self.lines(["model": model, "encoder": encoder, "text_detector": textDetector])
     case .imageUser: Self.lines(["model": model, "encoder": encoder, "page_url": pageURL])
     case .participant: daemons("image_owner", .imageOwner)
     case .gateway:

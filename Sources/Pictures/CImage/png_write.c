@@ -101,4 +101,67 @@ SfmedirImageStatus sfmedir_png_encode_gray16(
     return encode(&picture, out, out_size, message);
 }
 
+typedef struct {
+    const uint8_t *next;
+    size_t left;
+} PngInput;
+
+static void take(png_structp png, png_bytep into, size_t count) {
+    PngInput *input = png_get_io_ptr(png);
+    if (count > input->left) png_error(png, "the file ends before its picture does");
+    memcpy(into, input->next, count);
+    input->next += count;
+    input->left -= count;
+}
+
+/// Makes an area opaque black, or gives it the first colour of the palette.
+static void fill(png_structp png, png_infop info, SfmedirImageArea area) {
+    const size_t depth = png_get_bit_depth(png, info);
+    const size_t bits = depth * png_get_channels(png, info);
+    const size_t alpha_bytes = png_get_color_type(png, info) & PNG_COLOR_MASK_ALPHA ? depth / 8 : 0;
+    for (size_t y = area.top; y < area.bottom; y++)
+        for (size_t x = area.left; x < area.right; x++) {
+            uint8_t *pixel = png_get_rows(png, info)[y] + x * bits / 8;
+            if (bits < 8) {
+                *pixel &= (uint8_t) ~(((1u << bits) - 1) << (8 - bits - x * bits % 8));
+                continue;
+            }
+            memset(pixel, 0, bits / 8 - alpha_bytes);
+            memset(pixel + bits / 8 - alpha_bytes, 255, alpha_bytes);
+        }
+}
+
+SfmedirImageStatus sfmedir_png_paint(
+    const uint8_t *bytes, size_t size, const SfmedirImageArea *areas, size_t count, uint8_t **out,
+    size_t *out_size, SfmedirImageMessage *message) {
+    PngSink sink = {.message = message};
+    PngSink *volatile state = &sink;
+    PngInput input = {bytes, size};
+    png_structp reader = png_create_read_struct(PNG_LIBPNG_VER_STRING, &sink, on_error, on_warning);
+    png_structp png = png_create_write_struct(PNG_LIBPNG_VER_STRING, &sink, on_error, on_warning);
+    png_infop info = reader != NULL && png != NULL ? png_create_info_struct(reader) : NULL;
+    volatile SfmedirImageStatus status = SFMEDIR_IMAGE_CORRUPT;
+    if (info == NULL) {
+        status = image_fail(message, SFMEDIR_IMAGE_OUT_OF_MEMORY, "libpng cannot be started");
+    } else if (setjmp(png_jmpbuf(reader)) == 0) {
+        if (setjmp(png_jmpbuf(png)) == 0) {
+            png_set_read_fn(reader, &input, take);
+            png_read_png(reader, info, PNG_TRANSFORM_IDENTITY, NULL);
+            for (size_t at = 0; at < count; at++) fill(reader, info, areas[at]);
+            png_set_write_fn(png, &sink, append, flush);
+            png_write_png(png, info, PNG_TRANSFORM_IDENTITY, NULL);
+            status = SFMEDIR_IMAGE_OK;
+        }
+    }
+    png_destroy_write_struct(&png, NULL);
+    png_destroy_read_struct(&reader, &info, NULL);
+    if (status != SFMEDIR_IMAGE_OK) {
+        free(state->bytes);
+        return status;
+    }
+    *out = state->bytes;
+    *out_size = state->size;
+    return status;
+}
+
 void sfmedir_image_free(uint8_t *bytes) { free(bytes); }

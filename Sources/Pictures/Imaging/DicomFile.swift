@@ -33,6 +33,29 @@ struct DicomFile: FrameSource {
     try rendering.frame(index, samples.decode(isExcerpt ? 0 : index))
   }
 
+  func layers(_ index: Int) throws(ImageError) -> (Frame, layers: [ShownImage]) {
+    var decoded = try samples.decodeAllBits(isExcerpt ? 0 : index)
+    let hidden = samples.unusedBits(of: decoded)
+    samples.dropUnusedBits(of: &decoded)
+    let frame = try rendering.frame(index, decoded)
+    let stored = samples.stored
+    func layer(_ values: [UInt16]) -> ShownImage {
+      ShownImage(
+        width: stored.columns, height: stored.rows, channels: stored.samplesPerPixel,
+        bitsPerSample: 16, samples: values)
+    }
+    // A palette may give a letter the colour of its background, and a modality table its grey.
+    var layers = stored.photometric == "PALETTE COLOR" ? [frame.shown] : []
+    let values = StoredValues(decoded.bytes, samples.format)
+    if case .codes(let codes, _) = values {
+      layers.append(layer(codes))
+    } else {
+      let range = GrayRange(black: values.extremes.lowerBound, white: values.extremes.upperBound)
+      layers.append(layer(values.map(range.level)))
+    }
+    return (frame, layers + (hidden.map { [layer($0)] } ?? []))
+  }
+
   /// Decodes all frames once, and returns their digest: the SHA-256 of their GMAC, which is much
   /// faster than SHA-256 alone. An attacker needs the key to make two pictures collide.
   func read(_ wanted: Set<Int>, key: [UInt8] = [], each: (Int, Frame) -> Void) throws(ImageError)

@@ -114,6 +114,13 @@ struct DicomSamples: Sendable {
   }
 
   func decode(_ index: Int) throws(ImageError) -> Decoded {
+    var frame = try decodeAllBits(index)
+    dropUnusedBits(of: &frame)
+    return frame
+  }
+
+  /// Decodes a frame, but leaves the unused bits in its samples.
+  func decodeAllBits(_ index: Int) throws(ImageError) -> Decoded {
     var frame = Decoded(bytes: [], isYBR: stored.photometric.hasPrefix("YBR_FULL"))
     switch source {
     case .native(let all, let isPlanar, let swapsPairs):
@@ -124,13 +131,39 @@ struct DicomSamples: Sendable {
     case .compressed(let frames, let codec):
       try decompress(frames[index], codec, into: &frame)
     }
+    return frame
+  }
+
+  /// Returns the unused bits of each sample, in which old devices store overlays, or nil if they
+  /// are all zero or only extend the sign.
+  func unusedBits(of frame: Decoded) -> [UInt16]? {
+    guard bitsStored < stored.bitsAllocated else { return nil }
+    func bits<Word: FixedWidthInteger & UnsignedInteger>(_: Word.Type) -> [UInt16] {
+      let unused = ~((Word.max >> (Word.bitWidth - bitsStored)) << shift)
+      let sign: Word = isSigned ? 1 << (shift + bitsStored - 1) : 0
+      return frame.bytes.withUnsafeBytes { bytes in
+        bytes.bindMemory(to: Word.self).map { word in
+          let rest = word & sign != 0 && word & unused == unused ? 0 : word & unused
+          return UInt16(truncatingIfNeeded: rest | rest >> 16)
+        }
+      }
+    }
+    let layer =
+      switch format.bytes {
+      case 1: bits(UInt8.self)
+      case 2: bits(UInt16.self)
+      default: bits(UInt32.self)
+      }
+    return layer.reduce(0, |) == 0 ? nil : layer
+  }
+
+  func dropUnusedBits(of frame: inout Decoded) {
     switch format.bytes {
     case _ where bitsStored == 8 * format.bytes: break
     case 1: dropUnusedBits(&frame.bytes, UInt8.self)
     case 2: dropUnusedBits(&frame.bytes, UInt16.self)
     default: dropUnusedBits(&frame.bytes, UInt32.self)
     }
-    return frame
   }
 
   /// Interprets a 16-bit attribute, such as the padding value, like a sample.

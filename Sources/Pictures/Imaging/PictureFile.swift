@@ -93,6 +93,14 @@ public struct PictureFile: Sendable {
     return try source.frame(index)
   }
 
+  /// Decodes one frame for the search for text. Its layers have all that the frame's pixels hold,
+  /// whatever window or transparency a viewer applies. They are upright, but their pixels need not
+  /// be square.
+  package func layers(ofFrame index: Int) throws(ImageError) -> (Frame, layers: [ShownImage]) {
+    guard (0..<frameCount).contains(index) else { throw .noSuchFrame(index) }
+    return try source.layers(index)
+  }
+
   /// Decodes the frames with the indices `wanted`, from 0, and passes each index and its frame to
   /// `each`, in ascending order. No frame is decoded twice.
   ///
@@ -120,10 +128,16 @@ protocol FrameSource: Sendable {
   var places: [SlicePlace] { get }
   /// Decodes a frame. The caller has checked the index.
   func frame(_ index: Int) throws(ImageError) -> Frame
+  func layers(_ index: Int) throws(ImageError) -> (Frame, layers: [ShownImage])
 }
 
 extension FrameSource {
   var exclusion: Exclusion? { nil }
   var frameSpacing: Double? { nil }
   var places: [SlicePlace] { [] }
+
+  func layers(_ index: Int) throws(ImageError) -> (Frame, layers: [ShownImage]) {
+    let frame = try frame(index)
+    return (frame, [frame.values.image])
+  }
 }

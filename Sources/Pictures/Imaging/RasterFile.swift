@@ -29,6 +29,37 @@ struct RasterFile: FrameSource {
     }
   }
 
+  func layers(_ index: Int) throws(ImageError) -> (Frame, layers: [ShownImage]) {
+    let (pixels, orientation) = try decode(channels: header.channels)
+    let geometry = Geometry(orientation: orientation)
+    let layers = ([pixels.samples] + (pixels.alpha.map { [$0] } ?? [])).map { samples in
+      let stored = ShownImage(
+        width: pixels.width, height: pixels.height,
+        channels: samples.count / (pixels.width * pixels.height), bitsPerSample: pixels.bits,
+        samples: samples)
+      return orientation == 1 ? stored : ShownImage(planes: stored.planes.map(geometry.upright))
+    }
+    return (pixels.frame(geometry), layers)
+  }
+
+  func painted(_ areas: [PaintedArea]) throws(ImageError) -> [UInt8] {
+    // Decoding refuses all files that the painters would misread.
+    let geometry = Geometry(orientation: try decode(channels: 1).orientation)
+    let stored = areas.filter { $0.isIn(frame: 0) }.map {
+      $0.stored(width: Int(header.width), height: Int(header.height), geometry)
+    }
+    var out: UnsafeMutablePointer<UInt8>?
+    var size = 0
+    var message = SfmedirImageMessage()
+    let status =
+      isPng
+      ? sfmedir_png_paint(bytes, bytes.count, stored, stored.count, &out, &size, &message)
+      : sfmedir_jpeg_paint(bytes, bytes.count, stored, stored.count, &out, &size, &message)
+    try message.check(status)
+    defer { sfmedir_image_free(out) }
+    return [UInt8](UnsafeBufferPointer(start: out, count: size))
+  }
+
   private func decode(channels: UInt32) throws(ImageError) -> (
     pixels: RasterPixels, orientation: Int
   ) {

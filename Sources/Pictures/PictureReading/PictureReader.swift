@@ -39,9 +39,11 @@ package struct PictureReader {
   ///     reader's program links its library.
   ///   - unpack: a function that unpacks one archive or compressed file, and returns whether it has
   ///     succeeded. It is passed in for the same reason.
+  ///   - finder: the networks that find text, if this program has them.
   package static func serve(
-    on descriptor: Int32, failure: String?, textOfPDF: @escaping (ArraySlice<UInt8>) -> String,
-    unpack: (UnpackChannel) throws -> Bool
+    on descriptor: Int32, failure: String?,
+    textOfPDF: @escaping (ArraySlice<UInt8>) -> String = { _ in "" },
+    unpack: (UnpackChannel) throws -> Bool = { _ in false }, finder: (any TextFinder)? = nil
   ) throws {
     let socket = ReaderSocket(descriptor: descriptor)
     try socket.send(ReaderReply(failure: failure ?? ""))
@@ -52,6 +54,10 @@ package struct PictureReader {
       if let job = request.unpack {
         let isComplete = try unpack(UnpackChannel(job: job, socket: socket))
         try socket.send(UnpackEvent(step: isComplete ? .finished : .failed))
+        continue
+      }
+      if let job = request.pixels, job.task != .paint {
+        try PixelWorker(finder: finder).answer(job, bulk: bulk) { try socket.send($0) }
         continue
       }
       let (reply, result) = reader.answer(request, bulk: bulk)
@@ -76,6 +82,11 @@ package struct PictureReader {
   {
     var answer = Answer(request: request, model: request.withModel ? model : nil)
     switch request.choice {
+    case _ where request.pixels != nil:
+      let areas = request.pixels?.boxes.map(PaintedArea.init) ?? []
+      do { return (answer.reply, try PaintedArea.paint(areas, in: bulk)) } catch {
+        answer.recordFailure(error)
+      }
     case .indexed, .middle, .listed:
       answer.read(bulk)
       if request.choice == .indexed, answer.reply.hasNoPicture, let pdf = try? DicomObject(bulk).pdf

@@ -47,6 +47,14 @@ public struct ReadJob: Sendable {
     sampleBytes = sizeBytes
   }
 
+  /// Creates a job that returns a PNG or JPEG file with these boxes filled.
+  init(painting boxes: [ReviewBox]) {
+    self.init(.samples)
+    request.pixels = PixelJob(task: .paint, boxes: boxes)
+    // The largest picture has 512 MB of samples, and may not compress.
+    sampleBytes = 1 << 30
+  }
+
   init(_ encoder: EncoderModel) {
     model = nil
     self.encoder = encoder

@@ -25,6 +25,8 @@ public final class ReaderPool: Sendable {
     /// The most seconds of processor time for decoding a file of less than 256 KiB. A larger file
     /// gets a second more for each 256 KiB.
     public var small = 10.0
+    /// The most seconds of processor time for the search for text in one frame.
+    public var text = 120.0
     /// The seconds of wall time after which a reader that gets no processor time is ended.
     public var stalled = 30.0
     /// The seconds of wall time for which a file waits for a busy reader process to become free,
@@ -35,9 +37,9 @@ public final class ReaderPool: Sendable {
   }
 
   /// The work of a reader. Readers for the encoder are large, so they are few and decode no files.
-  /// Background readers decode files and run the encoder.
+  /// Background readers decode files and run the encoder. Those for text are `sfmedir-detector`.
   enum Duty {
-    case files, encoder, background
+    case files, encoder, background, text
   }
 
   /// A process, and the queue that waits for it.
@@ -59,6 +61,14 @@ public final class ReaderPool: Sendable {
     let cause: String
     /// Whether the file may have caused the end. That is not so after a kill by an operator.
     let isCrash: Bool
+
+    /// The error if this is the second loss with a file.
+    var second: RPCError {
+      RPCError(
+        .readerLost,
+        "two readers were lost with this file (\(cause)); check the memory and the load of "
+          + "the daemon's machine, and try again")
+    }
   }
 
   private enum Event: String, CaseIterable {
@@ -67,6 +77,9 @@ public final class ReaderPool: Sendable {
 
   public static let programName = "sfmedir-reader"
   public static var installedProgram: String { "\(ChildProcess.programFolder)/\(programName)" }
+  static func detectorProgram(beside reader: String) -> String {
+    "\(reader.parentFolder)/sfmedir-detector"
+  }
   /// The most files that one reader gets. It bounds what a reader sees after a file has taken it
   /// over.
   static let filesPerReader = 1000
@@ -168,12 +181,7 @@ public final class ReaderPool: Sendable {
       report(.timeout, "\(verdict)", file, caller)
     } catch let loss as Loss {
       report(loss.isCrash ? .crash : .lost, loss.cause, file, caller)
-      guard loss.isCrash else {
-        throw RPCError(
-          .readerLost,
-          "two readers were lost with this file (\(loss.cause)); check the memory and the load of "
-            + "the daemon's machine, and try again")
-      }
+      guard loss.isCrash else { throw loss.second }
       verdict = .crashed
     }
     let key = try await compute(digest)
@@ -198,6 +206,50 @@ public final class ReaderPool: Sendable {
     return EncodedPicture(tokens: reading.tokens, encoder.configuration)
   }
 
+  /// Runs a check of pixels in a reader of low priority. Returns nil, or why the reader has ended
+  /// with a file.
+  ///
+  /// - Parameters:
+  ///   - restarts: a function that is called after the loss of a reader, and returns whether a new
+  ///     one must begin the job again.
+  ///   - receive: a function that gets each reply.
+  func check(
+    _ job: PixelJob, files: [[UInt8]], with detector: TextDetector?, restarts: () -> Bool,
+    receive: @escaping @Sendable (PixelReply) throws -> Void
+  ) async throws -> Unreadable? {
+    let bulk: [UInt8] = files.reduce(into: [], +=)
+    guard host == nil else {
+      try await blocking { try PixelWorker(finder: nil).answer(job, bulk: bulk, send: receive) }
+      return nil
+    }
+    let largest = files.map(\.count).max() ?? 0
+    let seconds = limits.small + Double(largest >> 18) + (detector == nil ? 0 : limits.text)
+    var isFresh = false
+    while true {
+      let reader = takeReader(for: detector == nil ? .background : .text, isFresh: isFresh)
+      do {
+        try await run(on: reader) { process in
+          try process.load(detector)
+          try process.check(job, bulk: bulk, allowing: seconds, receive: receive)
+        }
+        keep(reader)
+        return nil
+      } catch ReaderProcess.Fault.tooSlow {
+        report(.timeout, "the check of its pixels takes too long", bulk, nil)
+        return .tooSlow(seconds: Int(seconds.rounded(.up)))
+      } catch let loss as Loss {
+        report(isFresh && loss.isCrash ? .crash : .lost, loss.cause, bulk, nil)
+        guard restarts() else { return .crashed }
+        guard isFresh else {
+          isFresh = true
+          continue
+        }
+        guard loss.isCrash else { throw loss.second }
+        return .crashed
+      }
+    }
+  }
+
   public func collect(into page: inout MetricsPage) {
     for event in Event.allCases {
       page.counter(
@@ -219,10 +271,7 @@ public final class ReaderPool: Sendable {
     defer { place?.leave() }
     let turn = duty == .files ? try await waitForUsualReader() : nil
     defer { turn?.leave() }
-    let waiting = idle.withLock { idle in
-      idle.lastIndex { !isFresh && $0.duty == duty }.map { idle.remove(at: $0) }
-    }
-    let reader = waiting ?? Reader(duty)
+    let reader = takeReader(for: duty, isFresh: isFresh)
     let reading = try await run(on: reader) { [self] process in
       try process.load(job.model)
       try process.load(job.encoder)
@@ -236,12 +285,23 @@ public final class ReaderPool: Sendable {
       }
       return try process.receive(job)
     }
-    if reader.process?.files ?? .max < Self.filesPerReader {
-      idle.withLock { idle in
-        if idle.count(where: { $0.duty == duty }) < quickPlaces { idle.append(reader) }
-      }
-    }
+    keep(reader)
     return reading
+  }
+
+  private func takeReader(for duty: Duty, isFresh: Bool) -> Reader {
+    let waiting = idle.withLock { idle in
+      idle.lastIndex { !isFresh && $0.duty == duty }.map { idle.remove(at: $0) }
+    }
+    return waiting ?? Reader(duty)
+  }
+
+  /// Keeps a reader for later files, unless it has had enough of them.
+  private func keep(_ reader: Reader) {
+    guard reader.process?.files ?? .max < Self.filesPerReader else { return }
+    idle.withLock { idle in
+      if idle.count(where: { $0.duty == reader.duty }) < quickPlaces { idle.append(reader) }
+    }
   }
 
   /// Waits until one of the usual readers is free, or returns nil after `limits.reuse`. The start
@@ -265,9 +325,12 @@ public final class ReaderPool: Sendable {
     try await reader.queue.host {
       let files = reader.process?.files ?? 0
       do {
+        let path = reader.duty == .text ? Self.detectorProgram(beside: program) : program
         let process =
-          try reader.process ?? ReaderProcess(program: program, stallSeconds: limits.stalled)
-        if reader.process == nil, reader.duty == .background { process.lowerPriority(toNice: 15) }
+          try reader.process ?? ReaderProcess(program: path, stallSeconds: limits.stalled)
+        if reader.process == nil, [.background, .text].contains(reader.duty) {
+          process.lowerPriority(toNice: 15)
+        }
         reader.process = process
         return try await body(process)
       } catch {

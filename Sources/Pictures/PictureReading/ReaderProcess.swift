@@ -23,6 +23,7 @@ final class ReaderProcess: @unchecked Sendable {
   /// The versions of its model and its encoder.
   private var model: String?
   private var encoder: String?
+  private var detector: String?
   private var end: ChildProcess.End?
   /// The clocks at the start of the present request, in seconds.
   private var start = (wall: 0.0, processor: 0.0)
@@ -90,6 +91,36 @@ final class ReaderProcess: @unchecked Sendable {
     try socket.send(ReaderRequest(encoder: wanted.version), bulk: wanted.file)
     try expectSuccess()
     encoder = wanted.version
+  }
+
+  func load(_ wanted: TextDetector?) throws {
+    guard let wanted, wanted.version != detector else { return }
+    begin(allowing: Self.setUpSeconds)
+    let parts = wanted.files.map { PixelPart(sizeBytes: UInt32($0.count)) }
+    try socket.send(
+      ReaderRequest(pixels: PixelJob(task: .load, parts: parts)),
+      bulk: wanted.files.reduce(into: [], +=))
+    let (reply, _): (PixelReply, [UInt8]) = try socket.receive(maximumBulkBytes: 0)
+    guard reply.failure.isEmpty else {
+      throw RPCError(.noModel, ReaderReply(failure: reply.failure).failureText)
+    }
+    detector = wanted.version
+  }
+
+  /// Runs a check of pixels, with `seconds` of processor time for each frame.
+  func check(
+    _ job: PixelJob, bulk: [UInt8], allowing seconds: Double, receive: (PixelReply) throws -> Void
+  ) throws {
+    files += job.parts.count
+    begin(allowing: seconds)
+    try socket.send(ReaderRequest(pixels: job), bulk: bulk)
+    while true {
+      let (reply, _): (PixelReply, [UInt8]) = try socket.receive(maximumBulkBytes: 0)
+      try receive(reply)
+      if reply.isLast { return }
+      try Task.checkCancellation()
+      begin(allowing: seconds)
+    }
   }
 
   func beginFile(allowing seconds: Double) {

@@ -48,8 +48,8 @@ public struct Reading: Sendable {
   /// The text of the PDF that a DICOM file encapsulates, if it has one.
   public private(set) var documentText: String?
   /// The decompressed pixel values of the requested DICOM frames, if the job was made with
-  /// ``ReadJob/init(samplesOf:sizeBytes:keepsYBR:)``. Such a job has no other result. For all other
-  /// jobs the array is empty.
+  /// ``ReadJob/init(samplesOf:sizeBytes:keepsYBR:)``. Such a job has no other result. A job that
+  /// paints returns its file here. For all other jobs the array is empty.
   public private(set) var samples: [UInt8] = []
   /// The encoder's output, which is the only result of a job for the encoder.
   private(set) var tokens: [Float] = []
@@ -109,7 +109,7 @@ public struct Reading: Sendable {
       return
     }
     if job.request.choice == .samples, reply.failure.isEmpty {
-      try require(bulk.count == job.maximumBulkBytes)
+      try require(bulk.count == job.maximumBulkBytes || job.request.pixels != nil)
       samples = bulk
       return
     }

@@ -1,8 +1,6 @@
 import ArgumentParser
 import Base
 import CPoppler
-import CSandbox
-import CSystem
 import Dicom
 import Glibc
 import PictureReading
@@ -18,26 +16,12 @@ struct Reader: ParsableCommand {
       """,
     version: Build.version)
 
-  /// The limit of the process's address space. The largest picture needs about half of it.
-  private static let memoryBytes: UInt64 = 4 << 30
-
   func run() throws {
     guard isatty(STDIN_FILENO) == 0 else { throw CleanExit.helpRequest() }
-    // Keep freed memory for the next file: new pages cost as much as decoding a small picture.
-    sfm_sandbox_keep_freed_memory()
     sfmedir_pdf_prepare()
     let locale = newlocale(1 << LC_CTYPE, "C.UTF-8", nil)
-    // These two protections are optional, because containers may forbid them.
-    _ = (sfm_sandbox_raise_oom_score(), sfm_sandbox_limit_files(nil, nil))
-    let missing = [
-      ("parent-death signal", sfm_sandbox_follow_parent()),
-      ("protection from other processes", sfm_protect_process()),
-      ("memory limit", sfm_sandbox_limit_address_space(Self.memoryBytes)),
-      ("seccomp", sfm_sandbox_allow_only_computing()),
-    ].first { $1 != 0 }
     try? PictureReader.serve(
-      on: STDIN_FILENO,
-      failure: missing.map { "it cannot confine itself (\($0): \(String(cString: strerror($1))))" },
+      on: STDIN_FILENO, failure: Confinement.enter(),
       textOfPDF: Self.text, unpack: { try ArchiveReader.unpack($0, locale: locale) })
   }
 

@@ -41,6 +41,8 @@ public final class ImageOwner: Sendable {
   /// embeddings.
   let headQuestions = AdmissionGate(name: "sums for heads", places: 1, bytes: 1, queueLimit: 4)
   let readers: ReaderPool
+  /// The weights that find text in pixels, if the owner has them.
+  let textDetector: TextDetector?
   /// Wakes the re-coding worker when there may be objects to embed or slices to describe.
   let newObjects = Wakeup()
   /// Wakes the rewriting worker when officers may have erased files.
@@ -61,7 +63,7 @@ public final class ImageOwner: Sendable {
   public init(
     identity: Identity, certificateExpiresAt: @escaping @Sendable () -> Timestamp,
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
-    anyMaster: ServiceClient? = nil,
+    anyMaster: ServiceClient? = nil, textDetector: TextDetector? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
     pseudonymises: Bool = true, headApproval: HeadApproval? = nil, audit: (any AuditTrail)? = nil,
     entropy: any Entropy = Runtime.entropy, logger: Logger
@@ -69,6 +71,7 @@ public final class ImageOwner: Sendable {
     self.identity = identity
     self.models = models
     self.readers = readers
+    self.textDetector = textDetector
     self.keys = keys
     self.master = master
     self.limits = limits

@@ -17,6 +17,8 @@ extension NodeDaemon {
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
+    let detectorFolder =
+      try file.optionalAbsolutePath("text_detector") ?? TextDetector.packagedFolder
     let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)
     let rules = try file.tables("rules").map { try CollectionRule($0) }
     let pseudonymises = try file.boolean("pseudonymise", default: true)
@@ -27,12 +29,18 @@ extension NodeDaemon {
       return approval
     }
     try file.finish()
-    @Sendable func load() throws -> (ModelSet, summary: String) {
+    @Sendable func load() throws -> ((ModelSet, TextDetector?), summary: String) {
       let models = try ModelSet(modelPath: modelPath, encoderPath: encoderPath)
       try ReaderPool.check()
-      return (models, models.summary)
+      // The weights may not have been fetched yet. Damaged ones are an error.
+      let detector =
+        try TextDetector.exists(in: detectorFolder) ? TextDetector(folder: detectorFolder) : nil
+      try detector?.check()
+      let text = detector.map { "text detector \($0.version)" } ?? "no text detector"
+      return ((models, detector), "\(models.summary), \(text)")
     }
-    return NodeDaemon(.imageOwner, settings, loading: load) { node, router, models in
+    return NodeDaemon(.imageOwner, settings, loading: load) { node, router, loaded in
+      let (models, textDetector) = loaded
       let (leader, anyMaster) = try await node.clients(of: masters)
       let keys = try await node.keys(sealedWith: sealKey)
       try await models.checkCodeSpace(with: keys)
@@ -43,7 +51,8 @@ extension NodeDaemon {
         identity: node.identity,
         certificateExpiresAt: { node.certificates.identity.expiresAt },
         models: models, readers: readers, keys: keys, master: leader,
-        anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
+        anyMaster: anyMaster, textDetector: textDetector, limits: limits, rules: rules,
+        pseudonymises: pseudonymises,
         headApproval: headApproval, audit: node.audit, logger: node.logger)
       owner.register(on: &router)
       return OwnerServices(owner: owner, readers: readers, node: node)

@@ -217,6 +217,7 @@ struct DevUpCommand: ToolCommand {
     if settings.encoder == EncoderSource.standardPath {
       try await EncoderSource.provideStandard(output)
     }
+    settings.textDetector = try TextDetectorSource.chosenFolder()
     let (cluster, started, rows) = try await DevCluster.up(
       folder, settings: settings, timeout: .seconds(wait),
       logger: WarningLog.logger(output: output, verbose: dev.verbose)

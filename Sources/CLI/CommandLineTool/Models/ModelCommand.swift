@@ -3,7 +3,7 @@ import ArgumentParser
 struct ModelCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "model",
-    abstract: "Fetch the encoder of the search.",
+    abstract: "Fetch the encoder of the search, or the text detector.",
     discussion: """
       Owners and users read the files that their configuration names \
       (docs/operate/change-the-model.md). \

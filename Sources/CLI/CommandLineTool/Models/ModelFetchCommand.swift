@@ -8,7 +8,7 @@ import Terminal
 struct ModelFetchCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "fetch",
-    abstract: "Get the pretrained encoder, which lets searches know any kind of picture.",
+    abstract: "Get the pretrained encoder of the search, or the detector of text in pixels.",
     discussion: """
       Downloads a model from the Hugging Face hub, or from the mirror in HF_ENDPOINT, checks its \
       SHA-256, and converts it. Without a network, name a folder with its config.json and \
@@ -21,12 +21,19 @@ struct ModelFetchCommand: ToolCommand {
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
       configuration of owners and users (docs/operate/change-the-model.md).
 
+      With --text-detector it gets the two ONNX files of PP-OCRv4 instead, from the hub or a \
+      folder, and checks their SHA-256. 'sfmedir dev up' finds them by itself, or in the folder \
+      that SFMEDIR_TEXT_DETECTOR names. In a real cluster, set 'text_detector' in the \
+      configuration of owners (docs/design/pixels.md).
+
       EXAMPLE
         sfmedir admin model fetch
+        sfmedir admin model fetch --text-detector
         sfmedir admin model fetch google/vit-base-patch16-224 --out vit.safetensors
         sfmedir admin model fetch https://gpu.example/v2/models/chest --out chest.json
 
-      JSON: one line {"type":"encoder"} with path, name, version, size_bytes.
+      JSON: one line {"type":"encoder"} with path, name, version, size_bytes; or \
+      {"type":"text_detector"} with path, version.
 
       Exit codes: 0 done; 65 wrong digest or invalid model; 66 no such folder; 69 the download \
       failed, or the server does not answer.
@@ -35,12 +42,19 @@ struct ModelFetchCommand: ToolCommand {
   @OptionGroup var outputOptions: OutputOptions
 
   @Argument(
-    help: "A name on the hub, a folder, or the URL of a served model.", completion: .directory)
-  var source = EncoderSource.standardName
+    help: """
+      A name on the hub, a folder, or the URL of a served model (default: \
+      \(EncoderSource.standardName)).
+      """, completion: .directory)
+  var source: String?
+
+  @Flag(help: "Get the text detector (default: \(TextDetectorSource.standardName)).")
+  var textDetector = false
 
   @Option(
     help: ArgumentHelp(
-      "The file to write (default: ~/.cache/sfmedir/encoder.safetensors).", valueName: "file"))
+      "The file to write, or the text detector's folder (default: in ~/.cache/sfmedir).",
+      valueName: "file"))
   var out: String?
 
   @Option(
@@ -49,6 +63,10 @@ struct ModelFetchCommand: ToolCommand {
   var sha256: String?
 
   func validate() throws {
+    let source = source ?? ""
+    if textDetector, sha256 != nil || source.contains("://") {
+      throw ValidationError("--text-detector takes neither --sha256 nor a URL")
+    }
     guard ServedEncoder.isURL(source) else {
       guard source.contains("://") || source.contains("/v2/models/") else { return }
       throw ValidationError("the URL of a server begins with https:// or http://")
@@ -57,10 +75,22 @@ struct ModelFetchCommand: ToolCommand {
     if sha256 != nil { throw ValidationError("a URL takes no --sha256") }
   }
 
-  private func describeServer(in path: String, _ output: Output) async throws -> ExitStatus {
+  private func fetchTextDetector(_ output: Output) async throws -> ExitStatus {
+    let folder = out ?? TextDetectorSource.cachedFolder
+    let version = try await TextDetectorSource.fetch(
+      source ?? TextDetectorSource.standardName, to: folder, output
+    ).version
+    output.emit(["type": "text_detector", "path": .string(folder), "version": .string(version)])
+    output.print("\(printable(folder)): text detector \(version); owners read it at their start")
+    return .success
+  }
+
+  private func describeServer(_ source: String, in path: String, _ output: Output) async throws
+    -> ExitStatus
+  {
     let server: ServedEncoder
     do {
-      server = try await blocking { [source] in try ServedEncoder(url: source) }
+      server = try await blocking { try ServedEncoder(url: source) }
     } catch let error as InferenceError {
       guard case .unreachable = error else { throw CommandFailure(.badInput, "\(error)") }
       throw CommandFailure(
@@ -81,7 +111,11 @@ struct ModelFetchCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    if let out, ServedEncoder.isURL(source) { return try await describeServer(in: out, output) }
+    if textDetector { return try await fetchTextDetector(output) }
+    let source = source ?? EncoderSource.standardName
+    if let out, ServedEncoder.isURL(source) {
+      return try await describeServer(source, in: out, output)
+    }
     let path = out ?? EncoderSource.cachedPath
     let model = try await EncoderSource.fetch(source, digest: sha256, to: path, output)
     output.emit([

@@ -157,6 +157,20 @@ SfmedirImageStatus sfmedir_jpeg_encode(
     const uint8_t *samples, uint32_t width, uint32_t height, int channels, int quality,
     uint8_t **out, size_t *out_size, SfmedirImageMessage *message);
 
+/// A rectangle of stored pixels: the first column and row, and those after the last.
+typedef struct {
+    uint32_t left, top, right, bottom;
+} SfmedirImageArea;
+
+/// Copies a file that can be decoded, with each area in one colour. All areas must be within the
+/// picture. In a JPEG file they grow to whole blocks. Release `*out` with sfmedir_image_free.
+SfmedirImageStatus sfmedir_png_paint(
+    const uint8_t *bytes, size_t size, const SfmedirImageArea *areas, size_t count, uint8_t **out,
+    size_t *out_size, SfmedirImageMessage *message);
+SfmedirImageStatus sfmedir_jpeg_paint(
+    const uint8_t *bytes, size_t size, const SfmedirImageArea *areas, size_t count, uint8_t **out,
+    size_t *out_size, SfmedirImageMessage *message);
+
 void sfmedir_image_free(uint8_t *bytes);
 
 /// The source of one output sample: `count` samples of the input line, starting from `first`.

@@ -1,0 +1,93 @@
+import Base
+import Glibc
+import PictureReading
+import Terminal
+
+/// Gets the weights of the text detector from the Hugging Face hub or from a folder.
+package enum TextDetectorSource {
+  /// The hub's repository with the ONNX files of PP-OCRv4 that the project RapidOCR publishes.
+  package static let standardName = "SWHL/RapidOCR"
+  /// The SHA-256 of each file in `TextDetector.fileNames`. The limits of the check were measured
+  /// with these weights.
+  private static let digests = [
+    "d2a7720d45a54257208b1e13e36a8479894cb74155a5efe29462512d42f49da9",
+    "48fc40f24f6d2a207a2b1091d3437eb3cc3eb6b676dc3ef9c37384005483683b",
+  ]
+
+  package static var cachedFolder: String {
+    "\(EncoderSource.cachedPath.parentFolder)/text-detector"
+  }
+
+  /// Returns the folder that SFMEDIR_TEXT_DETECTOR names, an empty string for "none", or nil if the
+  /// variable is not set. Throws if the folder has no weights.
+  package static func chosenFolder() throws -> String? {
+    guard let named = EncoderSource.variable("SFMEDIR_TEXT_DETECTOR") else { return nil }
+    if named == EncoderSource.none { return "" }
+    guard TextDetector.exists(in: named) else {
+      let path = "\(named)/\(TextDetector.fileNames[0])"
+      throw CommandFailure(DiskError(.open, path, code: ENOENT), during: "the text detector")
+    }
+    return named.absolutePath
+  }
+
+  /// Returns the owners' setting in a development cluster, or nil if their default is right.
+  static func setting(for chosen: String?, in cluster: String) -> String? {
+    guard let chosen else { return TextDetector.exists(in: cachedFolder) ? cachedFolder : nil }
+    guard chosen.isEmpty else { return chosen }
+    // A folder without weights switches those of the package off.
+    return TextDetector.exists(in: TextDetector.packagedFolder) ? cluster : nil
+  }
+
+  /// Reads or downloads the weights, checks their digests, and writes them into `folder`.
+  ///
+  /// - Parameter source: a folder, or a name on the hub.
+  package static func fetch(_ source: String, to folder: String, _ output: Output) async throws
+    -> TextDetector
+  {
+    do {
+      var files: [[UInt8]] = []
+      for (name, digest) in zip(TextDetector.fileNames, digests) {
+        let file = try await read(name, from: source, output)
+        guard sha256(file).hex == digest else {
+          throw CommandFailure(
+            .badInput,
+            printable("\(name) of \(source) has the SHA-256 \(sha256(file).hex), not \(digest)"),
+            advice: "check the source and HF_ENDPOINT; otherwise the file is damaged or replaced")
+        }
+        files.append(file)
+      }
+      try Runtime.disk.createDirectories(folder, mode: 0o755)
+      for (name, bytes) in zip(TextDetector.fileNames, files) {
+        let file = try AtomicFile("\(folder)/\(name)", mode: 0o644)
+        try file.write(bytes)
+        try file.commit(replacing: true)
+      }
+      return TextDetector(files: files)
+    } catch let error as DiskError {
+      throw CommandFailure(error)
+    }
+  }
+
+  private static func read(_ name: String, from source: String, _ output: Output) async throws
+    -> [UInt8]
+  {
+    let limit = TextDetector.maximumFileBytes
+    if Runtime.disk.isDirectory(source) {
+      return try Runtime.disk.read("\(source)/\(name)", maximumBytes: limit)
+    }
+    let url = "\(try EncoderSource.hubFolder(of: source, like: standardName))/PP-OCRv4/\(name)"
+    output.remark("fetching \(name)")
+    let reason: String
+    do {
+      let response = try await HubFile.download(url, maximumBytes: limit, progress: nil)
+      if response.isFound { return response.bytes }
+      reason = "HTTP status \(response.status)"
+    } catch {
+      try Task.checkCancellation()
+      reason = "\(error)"
+    }
+    throw CommandFailure(
+      .unavailable, printable("cannot download \(name) of \(source): \(reason)"),
+      advice: "check the network and HF_ENDPOINT, or name a folder with the file")
+  }
+}

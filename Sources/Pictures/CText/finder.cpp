@@ -1,0 +1,132 @@
+#include "include/ctext.h"
+
+#include "search.hpp"
+
+#include <opencv2/core/ocl.hpp>
+#include <opencv2/imgproc.hpp>
+
+#include <map>
+
+namespace {
+
+thread_local std::string failure;
+
+/// What the finder remembers of the last layer of a stack.
+struct Former {
+    cv::Mat values;
+    Detail seen;
+    std::vector<cv::Rect> boxes;
+};
+
+/// Whether a picture has several lines of text, and little else than an even background.
+bool is_document(const cv::Mat &values, const std::vector<cv::Rect> &boxes) {
+    if (boxes.size() < 5) return false;
+    cv::Mat grey, rest(values.size(), CV_8U, cv::Scalar(255));
+    cv::cvtColor(plain_view(values), grey, cv::COLOR_BGR2GRAY);
+    for (const cv::Rect &box : boxes) rest(box) = 0;
+    // This removes the lines of tables, and handwriting.
+    cv::medianBlur(grey, grey, 9);
+    const int count = cv::countNonZero(rest);
+    cv::Mat distance;
+    cv::absdiff(grey, cv::mean(grey, rest), distance);
+    // Scanned paper is less even than a screen.
+    const int tolerance = cv::mean(grey, rest)[0] > 150 ? 32 : 8;
+    return cv::countNonZero((distance > tolerance) & rest) <= count / 12;
+}
+
+bool are_equal(const cv::Mat &one, const cv::Mat &other) {
+    return one.size() == other.size() && one.type() == other.type()
+           && cv::norm(one, other, cv::NORM_INF) == 0;
+}
+
+/// Whether two pictures have the same fine shapes, such as one text before two slices.
+bool have_same_strokes(const cv::Mat &one, const cv::Mat &other) {
+    if (are_equal(one, other)) return true;
+    cv::Mat first, second;
+    cv::Laplacian(one.clone(), first, CV_32F);
+    cv::Laplacian(other.clone(), second, CV_32F);
+    return first.dot(second) > 0.9 * cv::norm(first) * cv::norm(second);
+}
+
+} // namespace
+
+struct SfmedirTextFinder {
+    Networks networks;
+    std::map<int32_t, Former> stacks;
+    std::vector<SfmedirTextBox> result;
+
+    std::vector<cv::Rect> find(const cv::Mat &values, Former &former, bool continues) {
+        if (are_equal(values, former.values)) return former.boxes;
+        Search search(networks, values);
+        const Detail &detail = search.detail;
+        if (continues && values.type() == former.values.type() && detail.resembles(former.seen)) {
+            std::vector<cv::Rect> areas = detail.gains(former.seen);
+            for (const cv::Rect &box : former.boxes) {
+                if (have_same_strokes(values(box), former.values(box)))
+                    search.boxes.push_back(box);
+                else
+                    areas.push_back(widened(box, 16, 16, values.size()));
+            }
+            for (const cv::Rect &area : joined(areas)) search.look_closely(area);
+        } else {
+            double least, greatest;
+            cv::minMaxLoc(values.reshape(1), &least, &greatest);
+            if (least < greatest) search.look_everywhere();
+            former.seen = detail;
+        }
+        search.complete_lines();
+        former.values = values.clone();
+        return former.boxes = search.boxes;
+    }
+
+    /// Weights that load but find nothing would let every picture pass.
+    void try_sample() {
+        cv::Mat sample(64, 256, CV_8UC3, cv::Scalar::all(0));
+        const cv::Scalar white = cv::Scalar::all(255);
+        cv::putText(sample, "Sample 2468", {20, 40}, cv::FONT_HERSHEY_SIMPLEX, 0.9, white, 2);
+        const std::vector<Line> lines = networks.detect(sample, 1);
+        if (lines.empty() || networks.letters(sample, lines[0].shape, 4) < 4)
+            throw std::runtime_error("the networks do not find the text of a sample");
+    }
+};
+
+void sfmedir_text_prepare(void) {
+    cv::setNumThreads(0);
+    cv::ocl::setUseOpenCL(false);
+}
+
+const char *sfmedir_text_failure(void) { return failure.c_str(); }
+
+SfmedirTextFinder *sfmedir_text_create(
+    const uint8_t *detector, size_t detector_size, const uint8_t *recognizer,
+    size_t recognizer_size) try {
+    std::unique_ptr<SfmedirTextFinder> finder(new SfmedirTextFinder{
+        Networks(
+            {reinterpret_cast<const char *>(detector), detector_size},
+            {reinterpret_cast<const char *>(recognizer), recognizer_size}),
+        {}, {}});
+    finder->try_sample();
+    return finder.release();
+} catch (const std::exception &error) {
+    failure = error.what();
+    return nullptr;
+}
+
+void sfmedir_text_destroy(SfmedirTextFinder *finder) { delete finder; }
+
+bool sfmedir_text_find(
+    SfmedirTextFinder *finder, SfmedirTextLayer layer, int32_t stack, bool continues,
+    SfmedirTextResult *result) try {
+    const cv::Mat values(
+        layer.height, layer.width, CV_16UC(layer.channels), const_cast<uint16_t *>(layer.samples));
+    const std::vector<cv::Rect> boxes = finder->find(values, finder->stacks[stack], continues);
+    finder->result.clear();
+    for (const cv::Rect &box : boxes)
+        finder->result.push_back({box.x, box.y, box.width, box.height});
+    *result = {finder->result.data(), finder->result.size(), is_document(values, boxes)};
+    return true;
+} catch (const std::exception &error) {
+    finder->stacks.clear();
+    failure = error.what();
+    return false;
+}

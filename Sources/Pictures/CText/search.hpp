@@ -1,0 +1,35 @@
+#pragma once
+
+#include "networks.hpp"
+#include "views.hpp"
+
+/// The search for text in one layer.
+class Search {
+  public:
+    Search(Networks &networks, const cv::Mat &values)
+        : detail(values), networks(networks), values(values) {}
+
+    const Detail detail;
+    /// The areas with text that were found so far.
+    std::vector<cv::Rect> boxes;
+
+    void look_everywhere();
+
+    /// Looks at an area in the contrast of its own values.
+    void look_closely(const cv::Rect &area);
+
+    /// Adds to each line its short, faint or unreadable parts. Call it last.
+    void complete_lines();
+
+  private:
+    void look(const cv::Mat &view, double scale, const cv::Rect &area);
+    bool is_text(const Line &line, const cv::Mat &view, bool is_sharp);
+    cv::RotatedRect followed(const cv::RotatedRect &line);
+    cv::Rect box_around(cv::RotatedRect line) const;
+
+    Networks &networks;
+    const cv::Mat &values;
+    /// The lines of text, and what else the detector has marked.
+    std::vector<cv::RotatedRect> lines;
+    std::vector<cv::Rect> pieces;
+};

@@ -1,0 +1,141 @@
+import Glibc
+
+/// The body in a section, as a small picture and the pixels that are inside the skin.
+struct Outline {
+  /// The longest side of the small picture.
+  static let side = 96
+
+  let width: Int
+  let height: Int
+  /// The greys, from 0 for air to about 1.
+  let greys: [Float]
+  /// The pixels of the largest part of the body, without the table and thin bridges.
+  private(set) var inside: [Bool] = []
+  /// The size of the second largest part, as a share of the largest.
+  private(set) var secondPart = 0.0
+  private(set) var columns = 0..<0
+  private(set) var rows = 0..<0
+
+  /// Finds the body in a picture. Returns nil if it shows nothing.
+  init?(_ samples: [UInt16], width: Int, height: Int) {
+    let scale = Double(Self.side) / Double(max(width, height))
+    self.width = max(1, Int(Double(width) * scale + 0.5))
+    self.height = max(1, Int(Double(height) * scale + 0.5))
+    let small = Self.averaged(samples, width, height, to: self.width, self.height)
+    let sorted = small.sorted()
+    var air = sorted[sorted.count / 50]
+    var tissue = sorted[sorted.count - 1 - sorted.count / 50]
+    // Nuclear medicine shows air in white.
+    let corners = [0, self.width - 1, small.count - self.width, small.count - 1].map { small[$0] }
+    if corners.allSatisfy({ $0 > 0.1 * air + 0.9 * tissue }) { swap(&air, &tissue) }
+    guard air != tissue, min(self.width, self.height) >= 8 else { return nil }
+    greys = small.map { [air, tissue] in max(0, min(($0 - air) / (tissue - air), 1.2)) }
+    // The skull is dark in MR, so holes are filled before thin parts are removed.
+    let solid = filled(greys.map { $0 > 0.12 })
+    let parts = parts(of: grown(grown(solid.map(!), by: 2).map(!), by: 2))
+    guard let largest = parts.first, largest.count >= 60 else { return nil }
+    inside = Array(repeating: false, count: greys.count)
+    for at in largest { inside[at] = true }
+    secondPart = Double(parts.dropFirst().first?.count ?? 0) / Double(largest.count)
+    let xs = largest.map { [width = self.width] in $0 % width }
+    columns = (xs.min() ?? 0)..<(xs.max() ?? 0) + 1
+    rows = (largest.min() ?? 0) / self.width..<(largest.max() ?? 0) / self.width + 1
+  }
+
+  /// Returns the grey between pixels, or 0 outside the picture.
+  func grey(_ x: Double, _ y: Double, in values: [Float]? = nil) -> Double {
+    guard x >= 0, y >= 0, x < Double(width - 1), y < Double(height - 1) else { return 0 }
+    let values = values ?? greys
+    let at = Int(y) * width + Int(x)
+    let right = Float(x - floor(x))
+    let upper = values[at] + right * (values[at + 1] - values[at])
+    let lower = values[at + width] + right * (values[at + width + 1] - values[at + width])
+    return Double(upper + Float(y - floor(y)) * (lower - upper))
+  }
+
+  func contains(_ x: Double, _ y: Double) -> Bool {
+    let column = Int(floor(x + 0.5))
+    let row = Int(floor(y + 0.5))
+    return (0..<width).contains(column) && (0..<height).contains(row)
+      && inside[row * width + column]
+  }
+
+  /// Returns the first to the last column of the body in a row.
+  func span(inRow y: Int) -> Range<Int> {
+    let row = inside[y * width..<(y + 1) * width]
+    guard let first = row.firstIndex(of: true), let last = row.lastIndex(of: true) else {
+      return 0..<0
+    }
+    return first - row.startIndex..<last - row.startIndex + 1
+  }
+
+  private static func averaged(
+    _ samples: [UInt16], _ width: Int, _ height: Int, to columns: Int, _ rows: Int
+  ) -> [Float] {
+    func source(_ at: Int, _ count: Int, _ whole: Int) -> Range<Int> {
+      at * whole / count..<max((at + 1) * whole / count, at * whole / count + 1)
+    }
+    return (0..<columns * rows).map { at in
+      let across = source(at % columns, columns, width)
+      let down = source(at / columns, rows, height)
+      var sum = 0
+      for y in down { for x in across { sum &+= Int(samples[y &* width &+ x]) } }
+      return Float(sum) / Float(across.count * down.count)
+    }
+  }
+
+  private func forNeighbours(of at: Int, _ body: (Int) -> Void) {
+    if at % width > 0 { body(at - 1) }
+    if at % width < width - 1 { body(at + 1) }
+    if at >= width { body(at - width) }
+    if at < (height - 1) * width { body(at + width) }
+  }
+
+  private func grown(_ mask: [Bool], by steps: Int) -> [Bool] {
+    guard steps > 0 else { return mask }
+    var result = mask
+    for at in mask.indices where mask[at] { forNeighbours(of: at) { result[$0] = true } }
+    return grown(result, by: steps - 1)
+  }
+
+  /// Adds each pixel that has the mask on all four sides, however far away.
+  private func filled(_ mask: [Bool]) -> [Bool] {
+    var sides = [UInt8](repeating: 0, count: mask.count)
+    func mark(_ line: StrideTo<Int>) {
+      var isBehind = false
+      for at in line {
+        isBehind = isBehind || mask[at]
+        if isBehind { sides[at] += 1 }
+      }
+    }
+    for start in stride(from: 0, to: mask.count, by: width) {
+      mark(stride(from: start, to: start + width, by: 1))
+      mark(stride(from: start + width - 1, to: start - 1, by: -1))
+    }
+    for x in 0..<width {
+      mark(stride(from: x, to: mask.count, by: width))
+      mark(stride(from: mask.count - width + x, to: -1, by: -width))
+    }
+    return sides.map { $0 == 4 }
+  }
+
+  /// Returns the pixels of each connected part, the largest part first.
+  private func parts(of mask: [Bool]) -> [[Int]] {
+    var open = mask
+    var parts: [[Int]] = []
+    for start in mask.indices where open[start] {
+      var part = [start]
+      var next = 0
+      open[start] = false
+      while next < part.count {
+        forNeighbours(of: part[next]) {
+          if open[$0] { part.append($0) }
+          open[$0] = false
+        }
+        next += 1
+      }
+      parts.append(part)
+    }
+    return parts.sorted { $0.count > $1.count }
+  }
+}
