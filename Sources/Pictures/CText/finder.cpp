@@ -29,9 +29,10 @@ bool is_document(const cv::Mat &values, const std::vector<cv::Rect> &boxes) {
     const int count = cv::countNonZero(rest);
     cv::Mat distance;
     cv::absdiff(grey, cv::mean(grey, rest), distance);
-    // Scanned paper is less even than a screen.
-    const int tolerance = cv::mean(grey, rest)[0] > 150 ? 32 : 8;
-    return cv::countNonZero((distance > tolerance) & rest) <= count / 12;
+    // Scanned paper is less even than a screen, and an ultrasound picture can be nearly black.
+    const bool is_paper = cv::mean(grey, rest)[0] > 150;
+    const int others = cv::countNonZero((distance > (is_paper ? 32 : 8)) & rest);
+    return others <= count / (is_paper ? 12 : 200);
 }
 
 bool are_equal(const cv::Mat &one, const cv::Mat &other) {
@@ -67,7 +68,7 @@ struct SfmedirTextFinder {
                 else
                     areas.push_back(widened(box, 16, 16, values.size()));
             }
-            for (const cv::Rect &area : joined(areas)) search.look_closely(area);
+            for (const cv::Rect &area : joined(areas)) search.look_at_change(area);
         } else {
             double least, greatest;
             cv::minMaxLoc(values.reshape(1), &least, &greatest);

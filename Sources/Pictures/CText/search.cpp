@@ -4,8 +4,6 @@
 
 namespace {
 
-/// The fewest letters and digits of a line. A side marker has fewer.
-constexpr int least_letters = 3;
 /// The enlargement at which the detector sees letters that are 7 pixels high.
 constexpr double fine_scale = 1.5;
 /// The longest side of the detector's input.
@@ -37,6 +35,7 @@ void Search::look_everywhere() {
         if (!is_covered(widened(area, -12, -12, values.size()), boxes)) look_closely(area);
 }
 
+/// Looks at an area in the contrast of its own values.
 void Search::look_closely(const cv::Rect &area) {
     const int side = int(longest_side / fine_scale), overlap = 64;
     for (int y = 0; y == 0 || y + overlap < area.height; y += side - overlap)
@@ -44,12 +43,19 @@ void Search::look_closely(const cv::Rect &area) {
             const cv::Rect tile = cv::Rect(area.x + x, area.y + y, side, side) & area;
             const size_t before = boxes.size();
             look(plain_view(values(tile)), fine_scale, tile);
-            if (boxes.size() > before || std::max(tile.width, tile.height) < 56) continue;
+            if (boxes.size() > before || std::max(tile.width, tile.height) < 72) continue;
             look(stroke_view(values(tile).clone()), fine_scale, tile);
             // The detector takes very large letters for single signs.
-            if (boxes.size() == before && std::min(tile.width, tile.height) >= 40)
+            if (boxes.size() == before && tile.height >= 48 && tile.width >= 112)
                 look(plain_view(values(tile)), fine_scale / 3, tile);
         }
+}
+
+void Search::look_at_change(const cv::Rect &area) {
+    // Anatomy hardly ever gains sharp detail along such a length.
+    const bool is_evident = area.width >= 80 && area.height <= 64;
+    least_letters = is_evident ? usual_letters - 1 : usual_letters;
+    look_closely(area);
 }
 
 void Search::complete_lines() {
@@ -99,9 +105,11 @@ void Search::look(const cv::Mat &view, double scale, const cv::Rect &area) {
 bool Search::is_text(const Line &line, const cv::Mat &view, bool is_sharp) {
     const double length = line.shape.size.aspectRatio();
     if (length < 1.2) return false;
-    const bool is_sure = length >= 2.5 && line.score >= 0.97f && line.shape.size.height <= 60;
-    if (is_sure && is_sharp) return true;
-    const int needed = is_sure ? least_letters - 1 : least_letters;
+    const float height = line.shape.size.height;
+    const bool is_sure = is_sharp && length >= 2.5 && line.score >= 0.97f && height <= 40;
+    if (is_sure && length >= 3.5) return true;
+    // Whole organs look like a few huge letters.
+    const int needed = is_sure ? usual_letters - 1 : least_letters + (height > 64 ? 2 : 0);
     return networks.letters(view, line.shape, needed) >= needed;
 }
 
@@ -126,7 +134,7 @@ cv::RotatedRect Search::followed(const cv::RotatedRect &line) {
         for (const cv::Rect2f &part : parts) {
             const bool is_in_line = std::abs(part.y + part.height / 2 - middle.y) < height / 3;
             const float gap = std::max(part.x - right, left - part.x - part.width);
-            if (!is_in_line || gap > 2.5f * height) continue;
+            if (!is_in_line || part.height > 1.6f * height || gap > 2.5f * height) continue;
             left = std::min(left, part.x);
             right = std::max(right, part.x + part.width);
         }

@@ -90,8 +90,9 @@ Detail::Detail(const cv::Mat &values) : size(values.size()) {
     cv::Sobel(real, down, CV_32F, 0, 1, 1);
     slope = cell_means(cv::abs(across) + cv::abs(down));
     brightness = cell_means(real);
-    // Rounding alone gives a smooth picture this much.
-    energy = cell_means(cv::abs(corners)) + 1.5;
+    // Without this base, noise that is cut off at black would come and go like text.
+    energy = cell_means(cv::abs(corners));
+    energy += 1.5 + 0.3 * cv::mean(energy)[0];
 }
 
 bool Detail::resembles(const Detail &other) const {

@@ -57,7 +57,9 @@ package struct DicomPainting: Sendable {
     set.set(
       DicomTag(number: DicomTag.pixelData.number, stored.bitsAllocated > 8 ? .ow : .ob),
       bytes: pixels)
-    return set.file()
+    // A file in this syntax does not state the types that the other one needs.
+    let isImplicit = object.transferSyntax == TransferSyntax.implicitLittleEndian
+    return isImplicit ? set.file(transferSyntax: object.transferSyntax) : set.file()
   }
 
   /// Returns the bytes of a dark pixel. A grey frame gets one of its own values, so that its range

@@ -50,7 +50,8 @@ struct HeadSigns {
     if isProfile, domeError < 0.055, tallness > 0.6, millimetres > 0 || symmetry < 0.55 { return 1 }
     guard isFree, tallness > 0.93, millimetres == 0 || millimetres > 130 else { return 0 }
     let isDisc = tallness < 1.08 && max(brightLayer, darkLayer) < 0.04
-    return !isDisc && (domeError < 0.07 || domeError < 0.22 && symmetry > 0.55) ? 0.4 : 0
+    let hasFaintSkull = domeError < 0.07 && max(brightLayer - 0.05, darkLayer) > 0.05
+    return !isDisc && (hasFaintSkull || domeError < 0.3 && symmetry > 0.45) ? 0.4 : 0
   }
 
   /// Whether the signs suffice for a picture whose orientation is not known.

@@ -29,6 +29,14 @@ struct Outline {
     let corners = [0, self.width - 1, small.count - self.width, small.count - 1].map { small[$0] }
     if corners.allSatisfy({ $0 > 0.1 * air + 0.9 * tissue }) { swap(&air, &tissue) }
     guard air != tissue, min(self.width, self.height) >= 8 else { return nil }
+    // Outside its round field of view, a CT may be much darker than air. Then the rim is even.
+    let rim = (0..<48).map { [columns = self.width, rows = self.height] step in
+      let angle = Double(step) * .pi / 24
+      let x = Double(columns) * (0.5 + 0.46 * cos(angle))
+      return small[Int(Double(rows) * (0.5 + 0.46 * sin(angle))) * columns + Int(x)]
+    }.sorted()
+    let isEven = rim[30] - rim[6] < 0.02 * (tissue - air)
+    if isEven, rim[6] < 0.3 * air + 0.7 * tissue { air = rim[6] }
     greys = small.map { [air, tissue] in max(0, min(($0 - air) / (tissue - air), 1.2)) }
     // The skull is dark in MR, so holes are filled before thin parts are removed.
     let solid = filled(greys.map { $0 > 0.12 })

@@ -29,7 +29,8 @@ import Testing
     #expect(try file.storedValues(frame: 0) == (-20..<(-8)).map(Float.init))
     #expect(try file.storedValues(frame: 1) == [-8, -7, -6, -5, -4, -8, -8, -1, 0, -8, -8, 3])
     let object = try DicomObject(copy)
-    #expect(object.transferSyntax == TransferSyntax.explicitLittleEndian)
+    let expected: TestDicom.Syntax = syntax == .implicitLittle ? syntax : .explicitLittle
+    #expect(object.transferSyntax == expected.rawValue)
     #expect(object.dataSet.string(.burnedInAnnotation) == "NO")
     let methods = object.dataSet.items(DicomTag(0x0012, 0x0064, .sq))
     #expect(methods.map { $0.string(.codeValue) } == ["113101"])
