@@ -133,6 +133,9 @@ class Workload:
         for one in erased:
             del self._files[one]
             self._note(("file", one), None, is_ordered)
+        if all(other.patient != file.patient for other in self._files.values()):
+            # The purge takes the Patient ID out of the objection.
+            self._note(("objection", file.patient), None, False)
 
     def differences(self, export):
         """Returns each fact of an export that the model forbids, with the allowed values."""

@@ -19,10 +19,11 @@ extension Label {
   public var isReport: Bool { key == Self.report }
 
   /// Whether the label has the text of its own file, a structured report or a PDF.
-  public var isTextOfFile: Bool { edition?.status == .ofFile }
+  // Swift 6.3.1's optimiser crashes if it inlines this into `isNamedReport`.
+  @inline(never) public var isTextOfFile: Bool { edition?.status == .ofFile }
 
   /// Whether the label is a version of a report that its sender has identified, as in HL7.
-  var isNamedReport: Bool { edition != nil && !isTextOfFile }
+  @inline(never) var isNamedReport: Bool { edition != nil && !isTextOfFile }
 
   /// Whether the label is a report from a table or from a person.
   var isUnnamedReport: Bool { isReport && edition == nil }
