@@ -188,7 +188,7 @@ def _tiles(scan: pydicom.Dataset) -> Iterator[Plane]:
         from nibabel.nicom import dicomwrappers
     mosaic = dicomwrappers.wrapper_from_data(scan)
     if not mosaic.is_mosaic:
-        # A pseudonymised mosaic keeps the number of its slices, but not their direction.
+        # Without Siemens' header, only the number of the slices is known.
         count = int(scan.get("ImagesInAcquisition") or 1)
         side = int(np.ceil(np.sqrt(count)))
         rows = np.hsplit(_plane(scan.pixel_array, [scan]).values, side)

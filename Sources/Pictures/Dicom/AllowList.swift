@@ -1,9 +1,9 @@
 /// Builds a data set from the attributes that may leave the site. All others are left out.
 struct AllowList {
   private enum Treatment: Substring {
-    /// Copy the value if it is well-formed.
+    /// Copy the value if it is well-formed. A code string keeps its known values.
     case keep
-    /// Filter a sequence or a text, shift a date, or replace a UID.
+    /// Filter a sequence, check a text, shift a date or a time, or replace a UID.
     case clean
     case empty
     case dummy
@@ -21,22 +21,25 @@ struct AllowList {
     return rules
   }()
 
-  private static let removed = "REMOVED"
-  private static let publicSchemes: Set = ["DCM", "SCT", "SRT", "SNM3", "UCUM", "LN"]
+  static let removed = "REMOVED"
 
-  private let original: DicomSummary
-  private let values: PatientValues
-  private let keys: Pseudonymiser
-  /// The words of the patient's name and id. They are removed even if the vocabulary allows them,
-  /// because a patient can be called Hand or Post.
-  private let nameWords: Set<String>
+  let original: DicomSummary
+  let values: PatientValues
+  let keys: Pseudonymiser
+  let check: TextCheck
+  /// The start of the study in seconds after midnight.
+  let studySeconds: Int?
+  /// Whether the result has a private attribute.
+  private(set) var hasPrivate = false
+  /// Whether the result has a text that is not ASCII.
+  private(set) var needsUnicode = false
 
   init(for original: DicomSummary, _ values: PatientValues, _ keys: Pseudonymiser) {
     self.original = original
     self.values = values
     self.keys = keys
-    nameWords = Set(
-      Vocabulary.words(in: "\(original.patientName) \(Patient.id(from: original.patientID))"))
+    check = TextCheck(values: values)
+    studySeconds = Self.time(in: original.studyTime[...])?.seconds
   }
 
   /// Whether the object is a segmentation, a parametric map or an object of radiotherapy. The
@@ -46,42 +49,120 @@ struct AllowList {
       || ["SEG", "RTDOSE"].contains(summary.modality)
   }
 
-  func apply(to set: DataSet) throws(StaysAtSite) -> DataSet {
+  mutating func apply(to set: DataSet) throws(StaysAtSite) -> DataSet {
     var result = DataSet()
     result.isBigEndian = set.isBigEndian
+    var blocks: [UInt32: [UInt32: SafePrivate.Entry]] = [:]
     for element in set.elements {
-      guard let (treatment, vr) = Self.rules[element.tag.number] else { continue }
-      let tag = DicomTag(number: element.tag.number, vr)
-      switch (treatment, element.value) {
-      case (.empty, _): result.set(tag, "")
-      case (.dummy, _) where set.string(tag) == nil: result.set(tag, "")
-      case (.dummy, _): result.set(tag, vr == .tm ? "000000" : Self.removed)
-      case (.clean, _) where vr == .sq:
-        let items = set.items(tag).filter { $0.isBigEndian == set.isBigEndian }
-        result.set(tag, items: try items.map { item throws(StaysAtSite) in try apply(to: item) })
-      case (.clean, .bytes): result.set(tag, set.string(tag).map { clean($0, tag, in: set) } ?? "")
-      case (.keep, .bytes(let bytes)):
-        if let type = Self.type(of: bytes, found: element.tag.vr, expected: vr) {
-          result[DicomTag(number: tag.number, type)] = element.value
-        } else if case let numbers = set.numbers(tag).compactMap({ Int(exactly: $0) }),
-          !numbers.isEmpty
-        {
-          // Pictures are made from numbers of the wrong type too, and must not change.
-          if vr == .ds || vr == .is {
-            result.set(tag, numbers.map(String.init).joined(separator: "\\"))
-          }
-          if vr == .us { result.set(tag, numbers[0]) }
-        }
-      default: continue
-      }
-      // The form of these values is right, but their content is the sender's.
-      if treatment == .keep || tag == .codeValue, let bytes = result.bytes(tag),
-        values.occur(in: bytes, as: vr)
+      let number = element.tag.number
+      if element.tag.group % 2 == 0 {
+        try add(element, of: set, to: &result)
+      } else if number & 0xFF00 == 0 {
+        blocks[number] = SafePrivate.block(of: DicomTag(number: number, .lo), in: set)
+      } else if case let creator = number & 0xFFFF_0000 | number >> 8 & 0xFF,
+        let entry = blocks[creator]?[number & 0xFF]
       {
-        throw .namesPatient(attribute: tag)
+        let tag = DicomTag(number: number, entry.vr)
+        try add(private: tag, entry, of: set, to: &result)
+        guard result[tag] != nil else { continue }
+        let name = DicomTag(number: creator, .lo)
+        result.set(name, set.string(name) ?? "")
+        hasPrivate = true
       }
     }
     return result
+  }
+
+  private mutating func add(_ element: DataSet.Element, of set: DataSet, to result: inout DataSet)
+    throws(StaysAtSite)
+  {
+    if element.tag == .imageComments, let text = set.string(.imageComments),
+      SafePrivate.isDiffusionComment(text)
+    {
+      return result.set(.imageComments, text)
+    }
+    guard let (treatment, vr) = Self.rules[element.tag.number] else { return }
+    let tag = DicomTag(number: element.tag.number, vr)
+    switch (treatment, element.value) {
+    case (.empty, _): result.set(tag, "")
+    case (.dummy, _) where set.string(tag) == nil: result.set(tag, "")
+    case (.dummy, _): result.set(tag, vr == .tm ? "000000" : Self.removed)
+    case (.clean, _) where vr == .sq: result.set(tag, items: try items(tag, of: set))
+    case (.clean, .bytes(let bytes)) where vr == .ob:
+      guard let profile = ColourProfile.cleaned(bytes) else { return }
+      if values.occur(in: profile[...]) { throw .namesPatient(attribute: tag) }
+      result.set(tag, bytes: profile)
+    case (.clean, .bytes):
+      let text = set.string(tag).map { clean($0, tag, in: set) } ?? ""
+      if text.utf8.contains(where: { $0 >= 0x80 }) { needsUnicode = true }
+      result.set(tag, text)
+    case (.keep, .bytes(let bytes)) where vr == .cs:
+      if let codes = clean(codes: bytes, tag) { result.set(tag, codes) }
+    case (.keep, .bytes(let bytes)):
+      if let number = renumbered(tag, in: set) { return result.set(tag, number) }
+      copy(bytes, tag, of: set, to: &result)
+      try requireHarmless(tag, in: result)
+    default: return
+    }
+  }
+
+  private mutating func add(
+    private tag: DicomTag, _ entry: SafePrivate.Entry, of set: DataSet, to result: inout DataSet
+  ) throws(StaysAtSite) {
+    if entry.vr == .sq { return result.set(tag, items: try items(tag, of: set)) }
+    guard let bytes = set.bytes(tag), let found = set.type(of: tag) else { return }
+    switch entry.vr {
+    case .ob:
+      if let header = SiemensHeader.cleaned(bytes, check) { result.set(tag, bytes: header) }
+    case .cs, .lo:
+      guard let text = set.string(tag), text.utf8.count <= 64, text.allSatisfy(\.isASCII),
+        check.admits(text, as: .device)
+      else { return }
+      result.set(tag, text)
+    default:
+      // A value without a type is little endian in any file.
+      let isTyped = found != .un && found != .ob
+      let stated = DicomTag(number: tag.number, isTyped ? found : entry.vr)
+      let expected = SafePrivate.Entry(vr: stated.vr, count: entry.count)
+      let bytes = SafePrivate.withoutFlags(bytes, expected)
+      guard isTyped || !set.isBigEndian || entry.vr.isText,
+        SafePrivate.fits(bytes, expected, isBigEndian: set.isBigEndian)
+      else { return }
+      result[stated] = .bytes(bytes)
+      try requireHarmless(stated, in: result)
+    }
+  }
+
+  private mutating func items(_ tag: DicomTag, of set: DataSet) throws(StaysAtSite) -> [DataSet] {
+    var items: [DataSet] = []
+    for item in set.items(tag) where item.isBigEndian == set.isBigEndian {
+      items.append(try apply(to: item))
+    }
+    return items
+  }
+
+  private func copy(
+    _ bytes: ArraySlice<UInt8>, _ tag: DicomTag, of set: DataSet, to result: inout DataSet
+  ) {
+    if let type = Self.type(of: bytes, found: set.type(of: tag) ?? .un, expected: tag.vr) {
+      result[DicomTag(number: tag.number, type)] = .bytes(bytes)
+    } else if case let numbers = set.numbers(tag).compactMap({ Int(exactly: $0) }), !numbers.isEmpty
+    {
+      // Pictures are made from numbers of the wrong type too, and must not change.
+      if tag.vr == .ds || tag.vr == .is {
+        result.set(tag, numbers.map(String.init).joined(separator: "\\"))
+      }
+      if tag.vr == .us { result.set(tag, numbers[0]) }
+    }
+  }
+
+  /// The form of a copied value is right, but its content is the sender's. Without the value the
+  /// picture could mean something else, so the whole object stays.
+  private func requireHarmless(_ tag: DicomTag, in result: DataSet) throws(StaysAtSite) {
+    guard let bytes = result.bytes(tag),
+      values.occur(in: bytes, as: tag.vr, isBigEndian: result.isBigEndian)
+    else { return }
+    throw .namesPatient(attribute: tag)
   }
 
   /// The type to write, or nil if the value is not what its tag promises.
@@ -90,11 +171,8 @@ struct AllowList {
   ) -> ValueRepresentation? {
     let isValid: Bool
     switch expected {
-    case .ds, .is: isValid = bytes.isNumericText
-    case .cs:
-      isValid = bytes.unpadded.allSatisfy {
-        $0.isCapital || $0.isDigit || " _-/\\".utf8.contains($0)
-      }
+    // A date such as 2026-03-17 has only the characters of numbers.
+    case .ds, .is: isValid = bytes.numbers(as: expected, isBigEndian: false) != nil
     case .ui: isValid = DicomUID.isValid(String(decoding: bytes.unpadded.prefix(65), as: UTF8.self))
     case .us, .ss, .ow:
       // The standard lets several attributes have any of these types.
@@ -104,34 +182,8 @@ struct AllowList {
     }
     return isValid ? expected : nil
   }
+}
 
-  private func clean(_ text: String, _ tag: DicomTag, in set: DataSet) -> String {
-    switch tag.vr {
-    case .ui:
-      return text.split(separator: "\\").prefix(8).map { keys.keyed(uid: String($0)) }
-        .joined(separator: "\\")
-    case .da, .dt:
-      // A date far from the study may be publicly known, and would then reveal the shift.
-      guard let study = CalendarDay(original.studyDate) else { return "" }
-      let isNear = CalendarDay(text).map { abs($0.number - study.number) <= 30 } ?? false
-      return keys.shifted(date: isNear ? text : original.studyDate, of: original)
-    default: break
-    }
-    if tag == .codeValue || tag == .codingScheme {
-      let isPublic = Self.publicSchemes.contains(set.string(.codingScheme) ?? "")
-      return isPublic && text.utf8.count <= 16 ? text : Self.removed
-    }
-    // These decide how a CT looks, so they stay even if the patient has such a name.
-    if tag == .rescaleType, let unit = set.rescaleType, ["HU", "US"].contains(unit) { return unit }
-    let stackID = DicomTag(0x0020, 0x9056, .sh)
-    if tag == stackID, let number = UInt8(text) { return String(number) }
-    var words = Vocabulary.words(in: text).filter {
-      Vocabulary.allowed.contains($0) && !nameWords.contains($0)
-    }
-    let limit = tag.vr == .sh || tag.vr == .cs ? 16 : 64
-    words = Array(words.prefix(16))
-    while words.reduce(-1, { $0 + 1 + $1.utf8.count }) > limit { words.removeLast() }
-    let mayBeEmpty = tag == .seriesDescription || tag == .bodyPart
-    return words.isEmpty && !mayBeEmpty ? Self.removed : words.joined(separator: " ")
-  }
+extension DicomTag {
+  fileprivate static let imageComments = DicomTag(0x0020, 0x4000, .lt)
 }

@@ -68,7 +68,8 @@ struct CleanPixels {
     for tag in numbers {
       if let value = original.integer(tag), clean.integer(tag) != value { clean.set(tag, value) }
     }
-    if original[.photometricInterpretation] != nil, clean[.photometricInterpretation] == nil,
+    if original[.photometricInterpretation] != nil,
+      clean.string(.photometricInterpretation) == nil,
       StoredPixels.interpretations.contains(stored.photometric)
     {
       clean.set(.photometricInterpretation, stored.photometric)

@@ -5,6 +5,8 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
   case report
   case document
   case derived
+  /// The object is of no use without a part that cannot leave.
+  case needs(Part)
   case unknownEncoding
   /// A shared part has the patient's name or id, or a true date. `attribute` is nil for a picture
   /// that is not DICOM.
@@ -12,8 +14,15 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
   case cannotBeRebuilt
   case burnedIn(BurnedInRisk)
 
+  public enum Part: String, Sendable {
+    case ownAttributes = "an object of this class is useless without its own attributes"
+    case orderOfFrames = "the attribute that tells its frames apart cannot be shared"
+    case slideLabel = "the picture shows the label of a slide"
+  }
+
   public var description: String {
     switch self {
+    case .needs(let part): part.rawValue
     case .unparsable(let error): error.description
     case .noPicture: "the object has no picture"
     case .report: "the object is a report"

@@ -1,5 +1,4 @@
-/// The words that may remain in the free text of a pseudonymised file, and the splitting of texts
-/// into words.
+/// The most common words of descriptions, and the splitting of texts into words.
 package enum Vocabulary {
   /// The words for parts of the body whose scans may include the face.
   static let head = list(
@@ -28,7 +27,7 @@ package enum Vocabulary {
     THIN ROUTINE STANDARD SPINE BODY FDG 1H UNSPECIFIED
     """)
 
-  package static let allowed = head.union(belowHead).union(technique)
+  static let allowed = head.union(belowHead).union(technique)
 
   /// Splits a text into its runs of letters and digits, and returns them in capitals.
   package static func words(in text: String) -> [String] {

@@ -32,7 +32,6 @@ extension SeriesFilter {
   private static let cappedAge: UInt32 = 90
   /// The age from which a range counts as open at its end.
   private static let openAge: UInt32 = 120
-  private static let denials: Set = ["NO", "NON", "WITHOUT", "WO"]
   private static let pseudonymName = "PSEUDONYM"
 
   fileprivate var hasDates: Bool { since > 0 || until > 0 }
@@ -65,14 +64,15 @@ extension SeriesFilter {
       return "reports, names or true ids; filter their diagnoses by label"
     }
     let isKnown = Self.withoutPseudonyms(in: fragments).allSatisfy { start in
-      Vocabulary.allowed.contains { $0.hasPrefix(start) }
+      Lexicon.descriptions.words.contains { $0.hasPrefix(start) }
     }
     return isKnown ? nil : "names, true ids or free descriptions"
   }
 
   /// Whether a pseudonymised description can have the word. A denial would ask for a report.
   private static func isDescription(_ word: String) -> Bool {
-    Vocabulary.allowed.contains(word) && !denials.contains(word)
+    let folded = Lexicon.folded(word[...])
+    return Lexicon.descriptions.words.contains(folded) && !Lexicon.denials.words.contains(folded)
   }
 
   private static func isPseudonymisedUID(_ text: String) -> Bool { text.hasPrefix("2.25.") }

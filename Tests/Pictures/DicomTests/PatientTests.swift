@@ -35,10 +35,11 @@ import Testing
   }
 
   @Test(arguments: [
-    (DicomTag.imageType, "ORIGINAL\\MILLER"), (.seriesNumber, "19600302"),
+    (DicomTag(0x0018, 0x1152, .is), "19600302"), (DicomTag(0x0018, 0x1152, .is), "2022\\2\\22"),
     (DicomTag(0x0018, 0x0050, .ds), "54321.0"), (DicomTag(0x0008, 0x1150, .ui), "1.2.54321"),
     (DicomTag(0x0028, 0x1201, .ow), "..Jörg ."), (.pixelData, "MILLER1."),
-    (.seriesNumber, "20220222"), (DicomTag(0x0008, 0x1150, .ui), "1.2.20220222093000"),
+    (DicomTag(0x0018, 0x0080, .ds), "220222"),
+    (DicomTag(0x0008, 0x1150, .ui), "1.2.20220222093000"),
   ]) func aValueOfThePatientInAKeptPartKeepsTheObject(tag: DicomTag, text: String) {
     let file = slice {
       $0.set(.accession, "54321")

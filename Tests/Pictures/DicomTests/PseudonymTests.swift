@@ -19,7 +19,7 @@ import Testing
     let set = object.dataSet
     let summary = object.summary
     #expect(set.bytes(.pixelData) == ArraySlice(1...8) && set.integer(.rows) == 2)
-    #expect([summary.age, summary.sex, summary.seriesDescription] == ["063Y", "M", "AX CHEST"])
+    #expect([summary.age, summary.sex, summary.seriesDescription] == ["063Y", "M", ""])
     #expect(set.items(sourceImages).first?.string(.referencedInstanceUID) == summary.instanceUID)
   }
 
@@ -38,9 +38,10 @@ import Testing
       slice {
         $0.set(.age, "104Y")
         $0.set(.patientName, "Chest^Ann")
+        $0.set(.seriesDescription, "ax chest")
         $0.set(seriesDate, "20000101")
       })
-    #expect(object.summary.age == "090Y" && object.summary.seriesDescription == "AX")
+    #expect(object.summary.age == "090Y" && object.summary.seriesDescription == "")
     #expect(object.dataSet.string(seriesDate) == object.summary.studyDate)
     #expect(try checked(slice { $0.set(.studyDate, "19000101") }).summary.studyDate == "")
   }
@@ -80,7 +81,7 @@ import Testing
 
   @Test func aHeadStaysAHeadWithoutItsDescription() throws {
     #expect(try checked(slice { $0.set(.studyDescription, "Head and chest") }).summary.isHead)
-    #expect(try !checked(slice()).summary.isHead)
+    #expect(try !checked(slice { $0.set(.bodyPart, "CHEST") }).summary.isHead)
   }
 
   @Test func aWrongRemainderDoesNotGiveTheOriginal() throws {

@@ -215,7 +215,7 @@ import Testing
   }
 
   @Test func filesThatMayNameThePatientStayAtTheSite() async throws {
-    let named = slice(2, [.imageType: "MILLER"])
+    let named = slice(2, [DicomTag(0x0018, 0x0050, .ds): "20200304"])
     let damaged = Array(slice(4).file().dropLast(100))
     for file in [report("text").file(), named.file(), slice(3, [.modality: "US"]).file(), damaged] {
       let reply = try await fixture.store(file, into: "research")

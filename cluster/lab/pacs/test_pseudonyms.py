@@ -24,7 +24,8 @@ TEXT, NUMBER, DATE, TIME = "XMARKERX", "918273645", "20170623", "134759.8642"
 VALUES = {"DA": DATE, "DT": DATE + TIME, "TM": TIME, "UI": "1.2." + NUMBER, "DS": NUMBER,
           "IS": NUMBER, "AS": "097Y", "US": 54321, "UL": 54321, "FD": 54321, "FL": 54321,
           "OB": TEXT.encode(), "OW": TEXT.encode(), "UN": TEXT.encode()}
-RETAINED = {"PatientAge", "PatientSex", "SeriesDescription"}
+RETAINED = {"PatientAge", "PatientSex", "SeriesDescription", "ProtocolName", "ContrastBolusAgent"}
+SAFE_PRIVATE = ("SIEMENS", "GEMS_", "PHILIPS", "IMAGE PRIVATE HEADER")
 
 
 def markers():
@@ -104,7 +105,9 @@ def compare(original, received):
                if element.tag in TABLE and element.VR != "SQ" and not element.is_empty
                and element.keyword not in RETAINED and element.value not in ("000000", "REMOVED")}
     for element in after.iterall():
-        assert not element.is_private and (element.tag, str(element.value)) not in secrets, element
+        assert (element.tag, str(element.value)) not in secrets, element
+        if element.tag.is_private_creator:
+            assert element.value.upper().startswith(SAFE_PRIVATE), element
     try:
         expected = rendered(before)
     except (AttributeError, RuntimeError, TypeError, ValueError):

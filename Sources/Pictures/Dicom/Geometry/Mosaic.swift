@@ -2,7 +2,7 @@
 package struct Mosaic: Sendable {
   package let slices: Int
 
-  /// Images in Acquisition. A pseudonymised file has no private attributes, and states them here.
+  /// Images in Acquisition. A pseudonymised file states them here too.
   static let publicCount = DicomTag(0x0020, 0x1002, .is)
 
   /// The number of tiles in a row of the mosaic.
