@@ -145,7 +145,8 @@ package struct RecordReader: StateTable {
     record.files = []
     record.partBytes = []
     if audience.site != entry.site { record.sealedSummary = [] }
-    if !audience.isUser { record.sharedSummary = [] }
+    // An owner learns from it whether an old object has a pseudonymised form to renew.
+    if !audience.isUser, !audience.isOwner || entry.id.hasFormMark { record.sharedSummary = [] }
     let typed = try typedRowIndex(of: entry.site).names(attachedAbove: entry)
     record.rows = try (entry.rowNames + typed).compactMap { try row($0, at: entry.site) }
     return record

@@ -14,6 +14,7 @@ package enum Gate {
     package var hasSharedForm: Bool
     /// Why the files must never leave the site, or empty.
     package var staysAtSite: String
+    fileprivate let hasOutdatedForm: Bool
     /// The risks that were found, and that nobody has accepted.
     package var risks: Set<PixelRisk> = []
 
@@ -27,6 +28,7 @@ package enum Gate {
       self.isWithheld = isWithheld
       self.hasSharedForm = hasSharedForm && files != nil
       staysAtSite = files?.staysAtSite ?? ""
+      hasOutdatedForm = files?.hasOutdatedForm == true
       if files?.burntInText == true { risks.insert(.text) }
       if files?.mayShowFace == true { risks.insert(.face) }
       risks.subtract(accepted)
@@ -37,6 +39,7 @@ package enum Gate {
   package enum Refusal: Error, Equatable, Sendable, CustomStringConvertible {
     case withheld
     case staysAtSite(String)
+    case outdatedForm
     case noSharedForm
     case pixels([PixelRisk])
 
@@ -44,6 +47,9 @@ package enum Gate {
       switch self {
       case .withheld: "the patient is withheld"
       case .staysAtSite(let why): why
+      case .outdatedForm:
+        "an earlier version has pseudonymised the file; the owner does that again in the"
+          + " background after 'sfmedir admin upgrade'"
       case .noSharedForm:
         "the file was stored with pseudonymise = false, or was removed or withheld just now"
       case .pixels(let risks):
@@ -54,6 +60,7 @@ package enum Gate {
     package var reason: OmissionReason {
       switch self {
       case .withheld: .withheld
+      case .outdatedForm: .unchecked
       case .staysAtSite, .noSharedForm: .notPseudonymised
       case .pixels: .pixels
       }
@@ -65,6 +72,7 @@ package enum Gate {
     if files.isWithheld { return .failure(.withheld) }
     guard purpose == .research else { return .success(Permit(isOnlyForCare: false)) }
     if !files.staysAtSite.isEmpty { return .failure(.staysAtSite(files.staysAtSite)) }
+    if files.hasOutdatedForm { return .failure(.outdatedForm) }
     if !files.risks.isEmpty {
       return .failure(.pixels(PixelRisk.allCases.filter(files.risks.contains)))
     }

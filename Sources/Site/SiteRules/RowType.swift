@@ -68,6 +68,7 @@ public struct RowType: Sendable {
     DerivedAttributes.rowType,
     Tombstones.rowType, KeptOut.rowType,
     ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,
+    FormsRenewed.rowType,
     ReportPart.rowType, ReportsExamined.rowType,
   ]
 

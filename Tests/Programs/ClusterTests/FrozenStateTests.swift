@@ -48,7 +48,9 @@ import Testing
       try await cluster.killAllAndRestart()
       #expect(try await cluster.level() == 2)
       try await cluster.uploadSeries(1)
-      try await frozen.expectAnswers(in: cluster, except: ["quotas"])
+      // The owner is writing the objects with outdated pseudonymised forms anew.
+      try await frozen.expectAnswers(
+        in: cluster, except: ["quotas", "sealed_bytes", "collection"])
       try await eventually("equal states") { try await cluster.differingTables() == [] }
 
       // Blocks of both formats rebuild the masters, at the level that they had.
@@ -103,6 +105,8 @@ private struct FrozenState {
   }
 
   /// Expects each recorded line again. A later version may add lines and keys.
+  ///
+  /// - Parameter changed: the names of answers, and keys of files, that may differ.
   func expectAnswers(in cluster: TestCluster, except changed: [String]) async throws {
     let names = ["files", "lists", "history", "members", "grants", "quotas", "campaign", "audit"]
     for name in names where !changed.contains(name) {
@@ -117,6 +121,7 @@ private struct FrozenState {
         else { return false }
         // The first release had no words for some methods, and repeated their names.
         let same = old.filter { $0.key != "action" || old["method"] != "sfmedir.v1." + $0.value }
+          .filter { name != "files" || !changed.contains($0.key) }
         return !lines.contains { new in same.allSatisfy { new[$0.key] == $0.value } }
       }
       #expect(recorded.count > 2 && missing.isEmpty, "\(name) lacks \(missing.prefix(2))")

@@ -25,21 +25,24 @@ public struct TestObject: Sendable {
   ///   - files: of one series.
   ///   - labels: for the series. `patient` and `study` place a file that is not DICOM.
   ///   - encoder: embeds the key slices.
+  ///   - change: alters each file before it is sealed.
   public init(
     _ files: [[UInt8]], name: String = "a.png", labels: [Label] = [], site: String = "main",
     keys: KeyRing? = nil, into collection: String = CollectionName.defaultName,
-    model: HashModel? = nil, encoder: EncoderModel? = nil, pseudonymises: Bool = true
+    model: HashModel? = nil, encoder: EncoderModel? = nil, pseudonymises: Bool = true,
+    change: (inout PreparedFile) throws -> Void = { _ in }
   ) async throws {
     let keys = keys ?? TestImages.keys(site: site)
     let model = try model ?? TestImages.model()
     let naming = try SiteNaming(site: site, keys: keys)
-    let prepared = try files.map { bytes in
+    var prepared = try files.map { bytes in
       let file = try IncomingFile(bytes: bytes, path: name, labels: labels)
       // A few files are described in this process, which saves the start of a reader.
       let job = files.count <= 8 ? ReadJob(.indexed, model: model) : file.job(with: model)
       return try PreparedFile(
         file, PictureReader.read(bytes, job), naming: naming, pseudonymises: pseudonymises)
     }
+    for index in prepared.indices { try change(&prepared[index]) }
     let sealed = try await ObjectSealer(site: site, model: model, keys: keys)
       .seal(prepared, by: .forTests)
     var bytes: [UInt8] = []

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cluster.lab.dicom.objects import changed, encoded, picture, scan, tiny_series
+from cluster.lab.dicom.objects import changed, decoded, encoded, picture, scan, tiny_series
 from cluster.lab.dicom.sites import Archive
 from cluster.lab.harness import PROGRAMS, ROOT, DevCluster, free_port, run, wait_for
 from cluster.lab.pacs.gateway import Gateway
@@ -110,6 +110,8 @@ class People:
             # It has no words for newer methods either.
             if line["type"] == "entry":
                 line.pop("action", None)
+            # It changes with the file's pseudonymised form.
+            line.pop("sealed_bytes", None)
         return [line for line in lines if line["type"] not in ("summary", "list", "daemon")]
 
     def verify(self, earlier):
@@ -234,6 +236,41 @@ def test_corrections_and_removals_of_the_release_stay_in_force(lab, released):
     wait_for("the expiry", lambda: cluster.attempt("ls", "--removed")[1][-1].get("files", 0) == 0)
     expect_in_force(2)
     assert upload(plain)["dropped_by_reason"] == {"InstanceReplaced": 1}
+
+
+@pytest.mark.timeout(2 * 3600)
+def test_forms_of_the_release_wait_until_they_are_made_again(lab, released):
+    options = ("--slaves", 3, "--masters", 1, "--wait", 300)
+    cluster = lab.enter_context(DevCluster(released, lab.folder(), *options))
+
+    def exported(*words):
+        folder = lab.folder() / "export"
+        cluster.attempt("export", folder, series, *words)
+        return sorted(path.read_bytes() for path in folder.rglob("*.dcm"))
+
+    def identities(files):
+        names = "PatientID PatientName StudyDate StudyInstanceUID SOPInstanceUID".split()
+        return sorted([str(one.get(name)) for name in names] for one in map(decoded, files))
+
+    folder = lab.folder()
+    slices = tiny_series(3, SeriesDescription="CHEST W/O CONTRAST", SeriesNumber=260301)
+    for number, one in enumerate(slices):
+        (folder / f"{number}.dcm").write_bytes(encoded(one))
+    series = cluster.command("upload", folder)[0]["series_id"]
+    before = exported("--pseudonymised")
+    assert [decoded(file).SeriesDescription for file in before] == ["CHEST CONTRAST"] * 3
+    cluster.dev("down")
+    cluster.programs = PROGRAMS
+    cluster.up()
+    assert not exported("--pseudonymised")
+
+    cluster.command("admin", "upgrade")
+    after = wait_for("the new forms", lambda: exported("--pseudonymised"))
+    assert identities(after) == identities(before)
+    for one in map(decoded, after):
+        assert (one.SeriesDescription, one.SeriesNumber) == ("CHEST W/O CONTRAST", None)
+    assert exported() == sorted(map(encoded, slices))
+    assert status(cluster)["healthy"]
 
 
 def tombstones(cluster):

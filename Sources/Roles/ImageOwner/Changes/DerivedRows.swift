@@ -80,8 +80,13 @@ extension Draft {
   }
 
   private func set(_ value: DerivedAttributes, of series: SeriesID, isCurrent: Bool) {
+    // A series that begins now needs no row of its own to say that its forms are current.
+    let hasCurrentForms =
+      before(.series(series)).version == 0 && self[.series(series)].facts.parent != []
+      || before(.derived(series)).facts.tokens.contains(FormsRenewed.mark)
     self[.derived(series)].set(
-      value, parent: .series(series), tokens: isCurrent ? [DerivedAttributes.mark] : [])
+      value, parent: .series(series),
+      tokens: [isCurrent ? DerivedAttributes.mark : [], hasCurrentForms ? FormsRenewed.mark : []])
   }
 }
 
@@ -110,7 +115,9 @@ struct OutdatedSeries: Sendable {
   /// Notes the series of those committed rows that lack their mark.
   func note(_ rows: [PlainRow]) {
     for row in rows where row.facts.type == DerivedAttributes.rowType.number {
-      guard row.facts.tokens.isEmpty, let series = SeriesID(row.facts.parent) else { continue }
+      guard !row.facts.tokens.contains(DerivedAttributes.mark),
+        let series = SeriesID(row.facts.parent)
+      else { continue }
       waiting.withLock { if $0.count < Self.maximumWaiting { $0.insert(series) } }
     }
   }

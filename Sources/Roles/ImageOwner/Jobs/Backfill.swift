@@ -21,9 +21,12 @@ struct Backfill: Sendable {
   var end: PlainRow?
   /// Drafts the rows for one subject, of which the draft has all objects.
   let fill: @Sendable (Subject, Draft) async throws -> Void
+  /// The work on some subjects that needs commits of its own. It is done before their rows are
+  /// drafted, and may be repeated.
+  var prepare: (@Sendable ([Subject], ImageOwner) async throws -> Void)?
 
   /// All jobs of this version.
-  static let all: [Backfill] = [PatientRegister.job, .attributes, .reports]
+  static let all: [Backfill] = [PatientRegister.job, .attributes, .reports, .forms]
 
   static let subjectsAtOnce = 32
   /// The pauses between passes. Later passes repeat what has failed, and find the uploads that
@@ -86,8 +89,9 @@ struct Backfill: Sendable {
   /// Fills in the rows of these subjects in one commit. After a failure it halves the batch, so
   /// that one subject does not stop the others.
   func fill(_ subjects: [Subject], at owner: ImageOwner) async throws -> Int {
-    let committer = Committer(.derive, at: owner, .background())
     do {
+      try await prepare?(subjects, owner)
+      let committer = Committer(.derive, at: owner, .background())
       try await committer.attempting { draft in
         try await draft.load(subjects.map(\.bytes), .objects)
         for subject in subjects where !draft.found.objects(of: subject).isEmpty {

@@ -11,6 +11,8 @@ struct ObjectRewrite {
   let owner: ImageOwner
   /// The objects to replace. Invariant: not empty.
   let sources: [RewriteSource]
+  /// Whether to pseudonymise the files again. The sources must not be shared then.
+  var renewsForms = false
 
   /// The number of versions of a row that fit into one commit.
   private static let maximumVersions = 128
@@ -25,6 +27,10 @@ struct ObjectRewrite {
         files += batch
       }
     }
+    // An object leaves as a whole or not at all.
+    if renewsForms, let reason = files.map(\.metadata.staysAtSite).first(where: { !$0.isEmpty }) {
+      files = try await compute { [files] in try files.map { try $0.staying(because: reason) } }
+    }
     // The owner may have pseudonymised only some of them.
     guard let first = files.first, case let kind = first.kind,
       sources.count == 1 || files.allSatisfy({ $0.kind == kind })
@@ -33,7 +39,8 @@ struct ObjectRewrite {
       site: owner.identity.site, model: owner.models.model, keys: owner.keys.ring
     )
     .seal(exchange(&files, with: []), by: owner.readers)
-    object.record.objectID = nextID().bytes
+    let isMarked = ObjectID(object.record.objectID)?.hasFormMark == true
+    object.record.objectID = (isMarked ? nextID().withFormMark : nextID()).bytes
     let replaced = sources.map {
       RowVersion(kind: .object, id: $0.view.id.bytes, version: $0.present.version)
     }
@@ -80,6 +87,14 @@ struct ObjectRewrite {
     }
   }
 
+  /// Returns the frames that searches find, if the object is one file with several.
+  private func searchedFrames(of view: CaseView) async throws -> [UInt32] {
+    guard view.summary.common?.frames ?? 0 > 1 else { return [] }
+    let request = LookupRequest(names: [view.id.bytes], withPictures: true)
+    let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, .background())
+    return replies.flatMap(\.records).flatMap(\.pictures).map(\.frame)
+  }
+
   /// Fetches and decrypts as many of the first wanted files as one call returns, at least one.
   private func fetch(_ wanted: ArraySlice<ObjectFile>, of view: CaseView) async throws
     -> [PreparedFile]
@@ -87,6 +102,7 @@ struct ObjectRewrite {
     let ids = wanted.prefix(FetchBatch.maximumFiles).map(\.fileID)
     let context = CallContext.background()
     let naming = try owner.naming
+    let frames = try await searchedFrames(of: view)
     return try await context.retrying(attempts: 4) { [master = owner.master] in
       let call = try await master.open(MasterCloudMethods.fetchFiles, CallOptions(within: context))
       try await call.sendLast(FetchFilesRequest(fileIDs: ids, objectID: view.id.bytes))
@@ -106,7 +122,11 @@ struct ObjectRewrite {
             ? call.receiveBulk(count: file.sealedBytes, maximum: .max)
             : opened.sealedContent(from: source)
           prepared.append(
-            try await compute { try PreparedFile(opened, sealed: sealed, naming: naming) })
+            try await compute { [renewsForms] in
+              let same = try PreparedFile(opened, sealed: sealed, frames: frames, naming: naming)
+              guard renewsForms else { return same }
+              return try same.pseudonymisedAgain(naming, namesake: same.metadata.namesake)
+            })
         } catch let error as PipelineError {
           throw RPCError(.dataLoss, "file \(file.fileID.hex): \(error)")
         }

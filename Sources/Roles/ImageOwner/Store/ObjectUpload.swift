@@ -16,6 +16,8 @@ struct ObjectUpload {
   /// The error of an attempt whose rows do not fit into one commit.
   private struct TooManyRows: Error {}
 
+  private typealias Sealed = (object: SealedObject, namesake: [UInt8])
+
   init(_ committer: Committer, expectsNew: Bool, began: Timestamp) {
     self.committer = committer
     self.began = began
@@ -46,7 +48,7 @@ struct ObjectUpload {
       // An uploader does not send a stored rejection note again. So its instances must be removed
       // before the note is committed.
       rejected = try await removeInstances(rejectedBy: files[0])
-      var sealed: SealedObject?
+      var sealed: Sealed?
       var replies = try await committer.attempting {
         try await attempt(files, $0, refusal: refusal, sealed: &sealed)
       }
@@ -76,7 +78,7 @@ struct ObjectUpload {
   /// - Parameter sealed: the object of an earlier attempt, which is reused if it has the same
   ///   files.
   private func attempt(
-    _ files: [Arrival], _ draft: Draft, refusal: RPCError?, sealed: inout SealedObject?
+    _ files: [Arrival], _ draft: Draft, refusal: RPCError?, sealed: inout Sealed?
   ) async throws -> [StoreReply] {
     var placement = SeriesPlacement(of: files[0], in: draft)
     let erasures = ErasureRule(for: files[0].file, began: began, in: draft)
@@ -121,8 +123,10 @@ struct ObjectUpload {
     placement.derive(from: new.map(\.file))
     try await rule.admit(new.map(\.file))
     guard files.count == 1 || committer.fitsObject(draft) else { throw TooManyRows() }
-    let object = try await seal(new.map(\.file), reusing: sealed)
-    sealed = object
+    let namesake = try await draft.namesake(for: new[0].file.metadata, in: placement.lineage)
+    let earlier = sealed?.namesake == namesake ? sealed?.object : nil
+    let object = try await seal(new.map(\.file), namesake: namesake, reusing: earlier)
+    sealed = (object, namesake)
     let objection = placement.place(object)
     let shadowBytes = try await committer.commit(draft, with: object)
     if placement.hasStoredFiles, !object.record.pictures.isEmpty {
@@ -141,11 +145,17 @@ struct ObjectUpload {
     return try await CopyRule(for: files.map(\.file), from: sender, in: draft)
   }
 
-  private func seal(_ files: [PreparedFile], reusing earlier: SealedObject?) async throws
-    -> SealedObject
+  private func seal(_ files: [PreparedFile], namesake: [UInt8], reusing earlier: SealedObject?)
+    async throws -> SealedObject
   {
     if let earlier, Set(earlier.record.files.map(\.fileID)) == Set(files.map(\.id.bytes)) {
       return earlier
+    }
+    var files = files
+    if !namesake.isEmpty {
+      files = try await compute { [files, naming = try owner.naming] in
+        try files.map { try $0.pseudonymisedAgain(naming, namesake: namesake) }
+      }
     }
     return try await ObjectSealer(
       site: owner.identity.site, model: owner.models.model, keys: owner.keys.ring

@@ -26,6 +26,8 @@ struct Replacement: StateTable, CheckedUpload {
   }
 
   private static let changed = RPCError(.rowChanged, "the replaced objects have changed")
+  /// The room for the attributes that a file gains with a new pseudonymised form.
+  private static let renewedHeaderBytes: UInt64 = 32 << 10
 
   var series: SeriesID? { old[0].series }
   private var rows: RowTable { rowTable(of: record.site) }
@@ -90,6 +92,13 @@ struct Replacement: StateTable, CheckedUpload {
   private func checkNeed(_ records: [ObjectRecord], at time: Timestamp) throws {
     // No quota counts the upload. Another version of zstd may need a few more bytes.
     let bytes = records.reduce(0) { $0 + $1.sealedBytes }
+    // The mark lets this happen once, so a stolen owner cannot replace a renewed archive.
+    if old.count == 1, !old[0].id.hasFormMark, id.hasFormMark,
+      try database.level() >= ClusterLevel.ofTypedRows
+    {
+      let room = 2 * bytes + UInt64(record.fileCount) * Self.renewedHeaderBytes
+      return try require(record.sealedBytes <= room, "at most double")
+    }
     try require(record.sealedBytes <= bytes + bytes / 8, "not grow")
     if old.count == 1 {
       return try require(record.fileCount < records[0].fileCount, "free some space")

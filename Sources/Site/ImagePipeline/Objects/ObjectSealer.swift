@@ -5,6 +5,7 @@ import Keys
 import Messages
 import PictureReading
 import Similarity
+import SiteRules
 
 /// Encrypts files of one series as an object (docs/formats/object.md).
 public struct ObjectSealer: Sendable {
@@ -53,8 +54,10 @@ public struct ObjectSealer: Sendable {
     let key = spooled?.objectKey ?? SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
     let objectKeys = ObjectKeys(own: key)
     let cipher = PictureCipher(objectKeys)
+    let id = ObjectID(marking: entropy.bytes(ObjectID.byteCount))
+    let isOutdated = files.contains { $0.metadata.hasOutdatedForm }
     var record = ObjectRecord(
-      objectID: ObjectID(marking: entropy.bytes(ObjectID.byteCount)).bytes, site: site,
+      objectID: (isOutdated ? id : id.withFormMark).bytes, site: site,
       pictures: try pictures.map { try cipher.picture(at: $0, as: $1, by: model, keys: keys) },
       sharedSummary: PartCipher(summaryUnder: objectKeys.shared)
         .seal(ObjectSummary(files.map(\.description.shared), first: files[0].id)),

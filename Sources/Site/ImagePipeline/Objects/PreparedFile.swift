@@ -31,9 +31,9 @@ public struct PreparedFile: Sendable {
   /// The tokens of its Series Instance UID and its accession number.
   private(set) var tokens: [[UInt8]] = []
   /// What the shadows will hold, unless the file is spooled.
-  private(set) var bytes: [UInt8]
+  var bytes: [UInt8]
   let spooled: SpooledFile?
-  private(set) var description: PlainDescription
+  var description: PlainDescription
   /// The frames that searches may find.
   let pictures: [(frame: UInt32, description: PictureDescription?)]
 
@@ -132,11 +132,15 @@ public struct PreparedFile: Sendable {
     if !isLarge { description.identity?.bind(to: file.bytes) }
   }
 
-  /// Prepares a stored file of one frame for being written into another object. This is CPU-bound,
+  /// Prepares a stored file for being written into another object. This is CPU-bound,
   /// so do not call it on an event loop.
   ///
-  /// - Parameter sealed: the file's encrypted content.
-  public init(_ stored: OpenedFile, sealed: [UInt8], naming: SiteNaming) throws(PipelineError) {
+  /// - Parameters:
+  ///   - sealed: the file's encrypted content.
+  ///   - frames: the frames that searches find, if the file has several.
+  public init(_ stored: OpenedFile, sealed: [UInt8], frames: [UInt32] = [], naming: SiteNaming)
+    throws(PipelineError)
+  {
     // A master could omit the remainder, which has a seal of its own.
     guard !stored.description.needsRemainder || !stored.description.remainder.isEmpty else {
       throw .malformedRecord("its remainder is missing")
@@ -147,7 +151,8 @@ public struct PreparedFile: Sendable {
 
     bytes = try stored.storedContent(sealed)
     description = stored.description
-    pictures = stored.metadata.noCase.isEmpty ? [(0, nil)] : []
+    let found = stored.metadata.frames > 1 ? frames : [0]
+    pictures = stored.metadata.noCase.isEmpty ? found.map { ($0, nil) } : []
     let dicom = stored.metadata.dicom ?? DicomAttributes()
     instanceToken = InstanceToken(naming.token(.instance, dicom.instanceUid))
     tokens = [naming.token(.series, dicom.seriesUid), naming.token(.accession, dicom.accession)]
@@ -193,6 +198,7 @@ public struct PreparedFile: Sendable {
     let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
     let summary = object.summary
     description.shared.dicom = DicomAttributes(summary)
+    description.shared.formRules = Pseudonymiser.rules
     statedIDs = StatedIDs(object.dataSet)
     description.shared.places = SlicePlaces(of: object.dataSet)
     attributes = DerivedAttributes(reading: object.dataSet)
@@ -239,14 +245,20 @@ public struct PreparedFile: Sendable {
   }
 
   /// What other sites get, and what rebuilds the original from it.
-  private typealias SharedForm = (file: [UInt8], remainder: [UInt8], dicom: DicomAttributes?)
+  typealias SharedForm = (
+    file: [UInt8], remainder: [UInt8], dicom: DicomAttributes?, places: SlicePlaces?
+  )
 
   /// Pseudonymises a DICOM file. That includes pictures that may show text, so that a later rule
   /// can share them.
-  private func pseudonymised(_ naming: SiteNaming) throws(StaysAtSite) -> SharedForm {
+  func pseudonymised(_ naming: SiteNaming, namesake: [UInt8] = []) throws(StaysAtSite) -> SharedForm
+  {
     let risks = description.shared.burntInText ? BurnedInRisk.allCases : []
-    let result = try naming.pseudonymiser(allowing: Set(risks)).pseudonymise(bytes)
-    return (result.file, result.remainder, DicomAttributes(result.summary))
+    let result = try naming.pseudonymiser(allowing: Set(risks), namesake: namesake)
+      .pseudonymise(bytes)
+    // The places have the Acquisition Number, which can be a true date.
+    let places = SlicePlaces(of: result.attributes)
+    return (result.file, result.remainder, DicomAttributes(result.summary), places)
   }
 
   private func cleaned(_ labels: [Label]) throws(StaysAtSite) -> SharedForm {
@@ -257,10 +269,10 @@ public struct PreparedFile: Sendable {
       throw .namesPatient(attribute: nil)
     }
     // Arrays with the same storage need no second comparison.
-    return (isSame ? bytes : clean.file, remainder, nil)
+    return (isSame ? bytes : clean.file, remainder, nil, nil)
   }
 
-  private mutating func share(_ form: SharedForm, named name: String)
+  mutating func share(_ form: SharedForm, named name: String)
     throws(StaysAtSite)
   {
     let original = description.shared
@@ -276,7 +288,9 @@ public struct PreparedFile: Sendable {
       frames: original.frames, fileBytes: UInt64(bytes.count),
       fileDigest: isSame ? original.fileDigest : sha256(bytes), dicom: form.dicom,
       pseudonymised: true, burntInText: original.burntInText, noCase: original.noCase,
-      mayShowFace: original.mayShowFace, places: original.places)
+      mayShowFace: original.mayShowFace, places: form.places)
+    description.shared.formRules = original.formRules
+    description.shared.isSynthetic = original.isSynthetic
     description.shared.displayWidth = original.displayWidth
     description.shared.displayHeight = original.displayHeight
     if isSame { return }
@@ -288,7 +302,7 @@ public struct PreparedFile: Sendable {
     description.shared.attachedBytes = UInt32(attached.sealed.count)
   }
 
-  private mutating func keepAtSite(_ reason: String) {
+  mutating func keepAtSite(_ reason: String) {
     description.shared.staysAtSite = reason
     description.identity?.metadata?.staysAtSite = reason
   }

@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import Keys
 import Messages
 import SiteRules
@@ -85,6 +86,13 @@ public final class CaseView: Sendable {
     // A dishonest owner could fill the catalogues of other sites with texts.
     summary.common?.header = []
     if keys.own == nil { summary.common?.labels = [] }
+    // Only the summary for other sites says whether the files have a pseudonymised form at all.
+    if keys.own != nil, common.hasOutdatedForm,
+      let shared = try? Self.summary(of: record, ObjectKeys(shared: keys.shared)).common,
+      !shared.pseudonymised
+    {
+      summary.common?.formRules = Pseudonymiser.rules
+    }
     return summary
   }
 
@@ -110,6 +118,9 @@ public final class CaseView: Sendable {
   public var rows: [RowName: PlainRow] { joined.plain }
 
   var attached: [AttachedValue] { isLeftOut ? [] : joined.attached }
+
+  /// Whether the files wait for a pseudonymised form of the present rules.
+  package var hasOutdatedForm: Bool { summary.common?.hasOutdatedForm == true }
 
   public var visibleFiles: Int { Int(record.fileCount) - hidden.count }
 

@@ -155,8 +155,8 @@ public struct SiteNaming: Sendable {
     }
   }
 
-  func pseudonymiser(allowing risks: Set<BurnedInRisk> = []) -> Pseudonymiser {
-    pseudonymKey.withBytes { Pseudonymiser(secret: $0, allowing: risks) }
+  func pseudonymiser(allowing risks: Set<BurnedInRisk>, namesake: [UInt8]) -> Pseudonymiser {
+    pseudonymKey.withBytes { Pseudonymiser(secret: $0, allowing: risks, namesake: namesake) }
   }
 
   private func id<Kind>(_ values: [String]) -> Identifier<Kind> {
