@@ -129,6 +129,8 @@ public struct TrainedRound: Codable, Sendable, Equatable {
   public var steps: Int
   /// The mean training loss over the steps of the round.
   public var loss: Double
+  /// The SHA-256 of each file that the site trains on, in hexadecimal.
+  public var files: [String] = []
 
   public init(pictures: [Int], steps: Int, loss: Double) {
     self.pictures = pictures

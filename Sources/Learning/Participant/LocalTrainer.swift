@@ -17,6 +17,8 @@ actor LocalTrainer {
   /// The last scan of the pictures. Invariant: it and `exclusions` describe what ``process`` knows.
   private var scan: (pictures: [PictureIdentity], at: Instant)?
   private var exclusions = Exclusions()
+  /// The files that the masters have a record of.
+  private var recorded: Set<String> = []
   private static let rescanInterval = Duration.seconds(86_400)
 
   init(_ site: TrainingSite, _ setup: TrainerSetup) {
@@ -48,11 +50,21 @@ actor LocalTrainer {
     return !exclusions.files.isSubset(of: before)
   }
 
+  /// Records that the campaign learns from these files. Returns whether the masters keep that.
+  func record(_ files: [String], for terms: CampaignTerms) async throws -> Bool {
+    let new = Set(files).subtracting(recorded)
+    let pictures = scan?.pictures.filter { new.contains($0.file) } ?? []
+    guard try await site.owner.record(pictures, for: terms) else { return false }
+    recorded.formUnion(new)
+    return true
+  }
+
   func stop() async {
     let stopped = process
     process = nil
     scan = nil
     exclusions = Exclusions()
+    recorded = []
     await stopped?.stop()
   }
 

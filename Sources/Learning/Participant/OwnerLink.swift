@@ -63,7 +63,8 @@ extension HeadQuestion {
     self.init(
       label: head.label, classes: terms.classes.map(\.name), encoder: head.encoder,
       maximumPictures: UInt32(terms.weightCap), minimumPatients: UInt32(head.minimumPatients),
-      minimumClassPatients: UInt32(head.minimumClassPatients), termsDigest: terms.digest)
+      minimumClassPatients: UInt32(head.minimumClassPatients), termsDigest: terms.digest,
+      campaign: terms.name)
   }
 }
 

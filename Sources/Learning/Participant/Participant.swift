@@ -24,6 +24,8 @@ actor Participant {
   private let files: ParticipantFiles
   private(set) var seed: UInt64
   var record: MembershipStatus
+  /// Whether the masters have a record of all pictures that this campaign has learned from.
+  private var isRecorded: Bool
   /// The state of the secure sum. Invariant: it equals the saved file (M4).
   private(set) var sum: SumParticipant
   var work = RoundWork()
@@ -49,6 +51,7 @@ actor Participant {
     consent = stored.consent ?? ConsentRequest()
     record = stored.status ?? MembershipStatus()
     seed = stored.seed
+    isRecorded = stored.isRecorded
     link = CoordinatorLink(site.coordinator)
     trainer = LocalTrainer(site, site.settings.setup)
     guard let campaign = CampaignID(consent.campaign) else {
@@ -217,6 +220,12 @@ actor Participant {
     change(&record.rounds[place])
   }
 
+  func noteUnrecordedRound() throws {
+    isRecorded = false
+    update(round: work.round) { _ in }
+    try save()
+  }
+
   /// Adds the bytes since the last call to the present round.
   func chargeTraffic() {
     let before = charged
@@ -237,7 +246,8 @@ actor Participant {
     }
     try files.save(
       StoredMembership(
-        status: record, terms: terms.bytes, consent: consent, seed: isActive ? seed : 0))
+        status: record, terms: terms.bytes, consent: consent, seed: isActive ? seed : 0,
+        isRecorded: isRecorded))
   }
 
   // MARK: Log

@@ -115,7 +115,9 @@ extension SiteTraining {
     let configuredSeed: UInt64? = former == nil ? site.settings.seed : nil
     let seed = runningSeed ?? configuredSeed ?? site.entropy.uniform(below: .max)
     let participant = try Participant(
-      StoredMembership(status: status, terms: terms.bytes, consent: consent, seed: seed), site)
+      StoredMembership(
+        status: status, terms: terms.bytes, consent: consent, seed: seed,
+        isRecorded: former?.isRecorded ?? true), site)
     if runningSeed == nil { try await participant.trainer.wipe() }
     try await participant.save()
     current = participant

@@ -22,11 +22,21 @@ actor SiteTraining {
   private let checks = AdmissionGate(name: "checks of pictures", places: 1, bytes: 1, queueLimit: 4)
   /// Why the stored campaign could not be loaded.
   private var damage: (any Error)?
+  /// The digests of the terms whose unrecorded rounds the masters know of.
+  var reported: Set<[UInt8]> = []
+  private let workers: Workers
 
-  init(_ site: TrainingSite) { self.site = site }
+  init(_ site: TrainingSite) {
+    self.site = site
+    workers = site.workers.group()
+  }
 
   /// Resumes the last campaign. If its files are damaged, the daemon runs and reports that.
   func start() async {
+    workers.start(Worker("record of training", every: .seconds(60))) {
+      try await self.reportUnrecordedCampaigns()
+      return .idle
+    }
     do {
       current = try records().last.map { try Participant($0, site) }
       await current?.start()
@@ -37,6 +47,7 @@ actor SiteTraining {
   }
 
   func stop() async {
+    await workers.stop()
     await current?.stop()
     site.coordinator.change(to: nil)
     site.owner.channel.close()

@@ -238,8 +238,7 @@ public final class HashTrainer {
     epoch: Int, of epochs: Double, from first: Int = 0, agreesOnCodes: Bool = false,
     observer: (Int, Step) -> Bool
   ) throws(TrainingError) -> Int {
-    var random = TrainingRandom.numbers(recipe.seed, .order, [recipe.stage, epoch])
-    let order = images.indices.shuffled(using: &random)
+    let order = order(inEpoch: epoch)
     let batches = batchesPerEpoch
     for batch in first..<batches {
       let position = Double(epoch) + Double(batch) / Double(batches)
@@ -254,6 +253,25 @@ public final class HashTrainer {
       if !observer(batch, step) { return batch + 1 }
     }
     return batches
+  }
+
+  /// Returns the pictures that these steps use, each once. Steps count from the first epoch.
+  public func images(inSteps steps: Range<Int>) -> [Int] {
+    var used: Set<Int> = []
+    var step = steps.lowerBound
+    while step < steps.upperBound, used.count < images.count {
+      let first = step % batchesPerEpoch
+      let count = min(batchesPerEpoch - first, steps.upperBound - step)
+      let order = order(inEpoch: step / batchesPerEpoch)
+      used.formUnion(order[(first * recipe.batchSize)...].prefix(count * recipe.batchSize))
+      step += count
+    }
+    return used.sorted().map { images[$0] }
+  }
+
+  private func order(inEpoch epoch: Int) -> [Int] {
+    var random = TrainingRandom.numbers(recipe.seed, .order, [recipe.stage, epoch])
+    return images.indices.shuffled(using: &random)
   }
 
   /// Trains on the pictures in ``batch``.

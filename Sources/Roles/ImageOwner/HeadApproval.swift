@@ -28,6 +28,8 @@ public struct HeadApproval: Sendable {
     var terms = question
     terms.wantsMoments = false
     terms.pooled = nil
+    // The digest of the terms covers the name.
+    terms.campaign = ""
     return sha256(terms.encoded()).hex
   }
 

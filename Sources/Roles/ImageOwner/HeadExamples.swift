@@ -13,6 +13,11 @@ struct HeadExamples: Sendable {
   /// The chosen pictures. Invariant: each class has no pictures, or pictures of enough patients.
   private(set) var pictures: [LabelledPicture] = []
   private(set) var report = HeadAnswer()
+  /// The ids of the files with a label and of the subjects above them, by patient.
+  private var names: [UInt64: [[UInt8]]] = [:]
+
+  /// The ids of all that the chosen pictures come from.
+  var sources: [[UInt8]] { Set(pictures.map(\.patient)).flatMap { names[$0] ?? [] } }
 
   /// Collects the labelled pictures from the owner's records. Withheld patients are left out.
   init(for head: HeadQuestion, at owner: ImageOwner) async throws {
@@ -41,6 +46,7 @@ struct HeadExamples: Sendable {
             }
             continue
           }
+          names[found[0].patient, default: []] += Self.names(in: view, record)
           if view.isWithheld { report.withheld += UInt64(found.count) } else { pictures += found }
         }
         return pictures.count < most
@@ -48,6 +54,12 @@ struct HeadExamples: Sendable {
     }
     pictures = Array(pictures.prefix(most))
     applyMinimums(of: head)
+  }
+
+  private static func names(in view: CaseView, _ record: ObjectRecord) -> [[UInt8]] {
+    let shown = Set(record.pictures.map(\.file))
+    let files = record.files.filter { shown.contains($0.number) && $0.removedAtMilliseconds == 0 }
+    return view.lineage.subjects.map(\.bytes) + files.map(\.fileID)
   }
 
   /// Drops the classes with too few patients, and limits the pictures of each patient in a class.
@@ -72,6 +84,13 @@ struct HeadExamples: Sendable {
         "the terms need \(head.minimumPatients) patients with embeddings and the label"
         + " \(head.label), in classes of at least \(head.minimumClassPatients) patients;"
         + " this site has \(count)"
+    } else if case let distinct = Set(pictures.map(\.embedding.values)).count,
+      distinct < Embedding.count
+    {
+      // The sum of the products of fewer embeddings spans just these, and so identifies them.
+      report.obstacle =
+        "sums of fewer than \(Embedding.count) different pictures would reveal them; this site has"
+        + " \(distinct) within the terms' weight_cap of \(head.maximumPictures)"
     }
   }
 }

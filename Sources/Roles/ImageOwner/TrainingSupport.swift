@@ -13,24 +13,34 @@ extension ImageOwner {
     case nil: try await call.send(TrainingAnswer(isUploading: !uploads.isQuiet(for: .seconds(10))))
     case .exclusions(let question): try await call.send(exclusions(question, call.context))
     case .head(let question): try await answer(question, call)
-    case .record: throw RPCError(.unimplemented, "this owner keeps no record of training")
+    case .record(let record):
+      call.context.audit(detail: "a record for the campaign \(record.campaign.prefix(63))")
+      let isRecorded = try await TrainingLedger(owner: self, context: call.context)
+        .record(record, names: record.pictures.map(names))
+      try await call.send(TrainingAnswer(isRecorded: isRecorded))
     }
   }
 
-  private func exclusions(
-    _ question: ExclusionQuestion, _ context: CallContext
-  ) async throws -> TrainingAnswer {
+  /// Returns the token or the id for each name of the question, in order.
+  private func names(in question: ExclusionQuestion) throws -> [[UInt8]] {
     let count = question.patients.count + question.instances.count + question.fileDigests.count
     guard count <= RowLimits.targets, question.fileDigests.allSatisfy({ $0.count == 32 }) else {
       throw RPCError(.invalidArgument, "too many names, or a file digest without 32 bytes")
     }
-    if count > 0 { context.audit(detail: "whether \(count) names are withheld or erased") }
     let naming = try naming
     var names = question.patients.map {
       naming.consentToken(String(decoding: $0, as: UTF8.self)).bytes
     }
     names += question.instances.map { naming.token(.instance, String(decoding: $0, as: UTF8.self)) }
-    names += question.fileDigests.map { naming.fileID(fileDigest: $0).bytes }
+    return names + question.fileDigests.map { naming.fileID(fileDigest: $0).bytes }
+  }
+
+  private func exclusions(
+    _ question: ExclusionQuestion, _ context: CallContext
+  ) async throws -> TrainingAnswer {
+    let names = try names(in: question)
+    let count = names.count
+    if count > 0 { context.audit(detail: "whether \(count) names are withheld or erased") }
     // Sorted, so that masters do not see which names belong together.
     let asked = names.sorted { $0.lexicographicallyPrecedes($1) }
     let reply = try await master.unary(
@@ -82,6 +92,14 @@ extension ImageOwner {
     let sums = try await compute {
       ParameterBytes.encode(HeadSums(examples.pictures, classes: classes).moments)
     }
+    report.isRecorded = try await TrainingLedger(owner: self, context: call.context).record(
+      TrainingRecord(campaign: question.campaign, termsDigest: question.termsDigest, isHead: true),
+      names: examples.sources)
+    // An erasure that has come before the record does not name this head.
+    guard try await !isAnyErased(examples.sources, call.context) else {
+      report.obstacle = "a patient was erased meanwhile; try again"
+      return try await call.send(TrainingAnswer(head: report))
+    }
     guard try await blocking({ try headApproval.spend(on: sums) }) else {
       report.obstacle =
         "the pictures have changed since their sums were given; start a new campaign"
@@ -89,6 +107,18 @@ extension ImageOwner {
     }
     try await call.send(TrainingAnswer(head: report))
     try await call.send(bulk: sums)
+  }
+
+  private func isAnyErased(_ names: [[UInt8]], _ context: CallContext) async throws -> Bool {
+    let draft = try Draft(at: self, context)
+    let files = names.filter { Subject($0)?.level == .file }
+    draft.erased.ask(for: files)
+    try await draft.load([], .samples)
+    let erased = files.filter { draft.erased[$0].erasure > 0 }
+    if erased.isEmpty { return false }
+    // Officers may have admitted such a file again.
+    try await draft.load(erased, .samples)
+    return erased.contains { !draft.found.copies($0).contains(where: draft.isVisible) }
   }
 
   private func receivePooledSums(

@@ -69,6 +69,7 @@ public struct RowType: Sendable {
     Tombstones.rowType, KeptOut.rowType,
     ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,
     FormsRenewed.rowType,
+    TrainingRecord.rowType,
     ReportPart.rowType, ReportsExamined.rowType,
   ]
 

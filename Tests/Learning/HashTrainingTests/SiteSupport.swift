@@ -37,6 +37,8 @@ final class TestSite {
   var terms: [UInt8]
   var seed: UInt64 = 7
   var chi = 0.1
+  /// Nil: that of the terms.
+  var minimum: RoundMinimum? = RoundMinimum(pictures: 1, patients: 1)
   var control = JobControl { _ in }
   private var trainer: SiteTrainer?
 
@@ -83,6 +85,7 @@ final class TestSite {
 
   static let configuration = try! plan(CampaignTerms(parsing: smallTerms())).configuration
   static let first = HashNetwork.initialParameters(configuration, layerScale: 0.5, seed: 1)
+  static let firstBytes = ParameterBytes.encode(first)
 
   func write(_ bytes: [UInt8], to name: String) throws {
     try pictures.write(bytes, to: "p/" + name)
@@ -95,6 +98,7 @@ final class TestSite {
     trainer =
       trainer
       ?? SiteTrainer(setup: setup, control: control, defaults: Self.settings(chi: chi))
+    trainer?.minimum = minimum
     let answer = trainer?.answer(request, bulk: bulk)
     if case .failed(let reason) = answer?.reply { throw Refusal(reason: reason) }
     return answer

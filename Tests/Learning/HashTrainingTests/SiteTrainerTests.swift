@@ -84,7 +84,7 @@ import TrainingSteps
     halting.handle(.pause)
     let update = try site.train(2, at: 1)
     #expect(pauses.withLock { $0 } == 1)
-    #expect(try SystemDisk().listDirectory(work + "/t").sorted() == ["moments-1", "moments-2"])
+    #expect(try SystemDisk().names(in: work + "/t") == ["cohort", "moments-1", "moments-2"])
 
     // Without this file, only the checkpoint can give the same update.
     try FileManager.default.removeItem(atPath: copy + "/t/moments-1")

@@ -26,6 +26,9 @@ final class FakeTrainer: TrainerConnection {
     var pace: Pace?
     var trainings = 0
     var excluded: [String] = []
+    /// Files besides the three with patients.
+    var further: [String] = []
+    var trained: [String] = []
   }
 
   static let update: [Float] = [0.5, -0.25, 0, 1]
@@ -51,6 +54,7 @@ final class FakeTrainer: TrainerConnection {
     case .check: return (.checked(seen.report), [])
     case .scan:
       let patients = ["a": ["4711", "alias"], "b": ["alias"], "c": ["4712"]]
+        .merging(seen.further.map { ($0, []) }) { $1 }
       return (.scanned(patients.map { PictureIdentity(file: $0, patients: $1, instance: "") }), [])
     case .judge:
       var verdict = Judgement()
@@ -65,7 +69,8 @@ final class FakeTrainer: TrainerConnection {
         state.withLock { $0.pace = pace }
         try await Task.sleep(for: .milliseconds(5))
       }
-      let round = TrainedRound(pictures: seen.pictures, steps: 2, loss: 1)
+      var round = TrainedRound(pictures: seen.pictures, steps: 2, loss: 1)
+      round.files = seen.trained
       return (.trained(round), ParameterBytes.encode(Self.update))
     default: return (.failed(reason: "no such job"), [])
     }

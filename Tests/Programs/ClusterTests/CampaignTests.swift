@@ -12,7 +12,7 @@ let campaignTerms = """
    "participants": \(campaignParticipants),
    "classes": ["c0", "c1"], "network": {"depths": [1, 1, 1, 1], "dims": [4, 4, 8, 8]},
    "input_side": 32, "bits": 16, "begins_with": 1, "aggregation": "secure", "veto_loss": 1,
-   "stages": [{"name": "clean", "rounds": 2, "local_steps": 2, "batch": 4}],
+   "stages": [{"name": "clean", "rounds": 2, "local_epochs": 1, "batch": 8}],
    "weight_cap": 100, "model_goes_to": "consortium", "hours": 1}
   """
 
@@ -93,7 +93,7 @@ extension TestCluster {
   /// Gives a participant pictures, and accepts the terms for it.
   private func consent(at site: Int) async throws {
     let node = "participant-\(site)"
-    for index in 0..<24 {
+    for index in 0..<56 {
       let folder = "\(node)/c\(index % 2)"
       try Runtime.disk.createDirectories(directory.path(folder))
       let picture = Phantom.pngFile(seed: UInt64(site), index: index, side: 64)

@@ -43,7 +43,7 @@ extension EndToEndTests {
       let terms = """
         {"name": "h", "purpose": "p", "contact": "c", "ends": "2099-12-31",
          "participants": \(campaignParticipants),
-         "classes": ["s0", "s1", "rare"], "weight_cap": 100, "model_goes_to": "consortium",
+         "classes": ["s0", "s1", "rare"], "weight_cap": 1000, "model_goes_to": "consortium",
          "head": {"label": "stain", "encoder": "\(model.version)"}, "hours": 1}
         """
       try await cluster.admin.lines("campaign", "start", folder.write("h.json", text: terms))
@@ -51,11 +51,11 @@ extension EndToEndTests {
       for (site, owner) in campaignParticipants.enumerated() {
         let person = cluster.administrator(of: site + 1)
         // The class with one patient must stay out of the sums.
-        for (label, count) in [("s0", 10 + site), ("s1", 12), ("rare", 1)] {
+        for (label, count) in [("s0", 96 + site), ("s1", 98), ("rare", 1)] {
           try Runtime.disk.createDirectories(folder.path(owner + label))
           for number in 0..<count {
             let index =
-              2 * (20 * site + number + (label == "rare" ? 19 : 0)) + (label == "s0" ? 0 : 1)
+              2 * (100 * site + number + (label == "rare" ? 99 : 0)) + (label == "s0" ? 0 : 1)
             try folder.write("\(owner)\(label)/\(index).png", TestEncoder.tinted(index))
             if label != "rare" { examples.append(try Self.example(index, model)) }
           }
@@ -84,9 +84,15 @@ extension EndToEndTests {
 
       try await cluster.restart(
         "mu-1", setting: "pooled_heads", to: "['\(folder.path("out/head.safetensors"))']")
-      let query = try folder.write("query.png", TestEncoder.tinted(500))
+      let query = try folder.write("query.png", TestEncoder.tinted(900))
       #expect(try await cluster.admin.lines("query", query).last?["head"]?.text == "stain")
       #expect(try await cluster.require(["sfmedir status"]).contains("campaign h; 3 classes"))
+
+      let learned = try await cluster.admin.ids("query", folder.path("participant-1s0/0.png"))[0]
+      let receipt = folder.path("receipt.txt")
+      try await cluster.admin.lines("rm", "--erase", "--receipt", receipt, learned)
+      let text = String(decoding: try folder.read("receipt.txt"), as: UTF8.self)
+      #expect(text.contains("the pooled head of the campaign h (terms "))
     }
   }
 

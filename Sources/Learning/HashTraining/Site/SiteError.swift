@@ -7,6 +7,8 @@ public enum SiteError: Error, Sendable, Equatable, CustomStringConvertible {
   case tooLittleMemory(neededMiB: Int)
   case badOrder(String)
   case roundsTooLongForOneClass(maximumSteps: Int)
+  case tooFewPictures(found: RoundMinimum, needed: RoundMinimum)
+  case roundsTooShort(stage: String, neededPictures: Int)
   case nothingToMeasure
 
   public var description: String {
@@ -21,6 +23,12 @@ public enum SiteError: Error, Sendable, Equatable, CustomStringConvertible {
     case .roundsTooLongForOneClass(let maximumSteps):
       "nearly all pictures are of one class; the terms must have local_steps of at most "
         + "\(maximumSteps)"
+    case .tooFewPictures(let found, let needed):
+      "an update from \(found.pictures) different pictures of \(found.patients) patients would "
+        + "reveal them; a round needs \(needed.pictures) pictures of \(needed.patients) patients"
+    case .roundsTooShort(let stage, let needed):
+      "the rounds of the stage \(stage) are so short that an update would reveal its pictures; "
+        + "local_steps times batch must be at least \(needed)"
     case .nothingToMeasure:
       "retrieval cannot be measured: that needs two classes, and pictures that are held out"
     }

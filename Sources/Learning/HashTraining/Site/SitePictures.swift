@@ -13,8 +13,15 @@ struct SitePictures {
   private(set) var heldOut: [Int] = []
   private(set) var unreadable: [Int] = []
   let duplicates: Int
+  /// The start of the digest of each picture's pixels; 0 if it is unreadable.
+  let pixelDigests: [UInt64]
+
   /// Identifies the training pictures and their labels.
-  let digest: String
+  var digest: String {
+    var hasher = SHA256Hasher()
+    for image in training { hasher.update(Array(line(of: image).utf8)) }
+    return hasher.finalize().hex
+  }
 
   /// Decodes and splits these files, whose labels must all be among the classes.
   init(
@@ -23,21 +30,21 @@ struct SitePictures {
   ) {
     self.files = files
     var failed = Set<Int>()
-    var distinct = Set<[UInt8]>()
+    var digests = [UInt64](repeating: 0, count: files.count)
     let labels = files.compactMap { $0.name.flatMap(classes.firstIndex) }
     precondition(labels.count == files.count, "\(labels.count) labels, \(files.count) pictures")
     set = TrainingSet(labels: labels, classes: classes, side: side) { number, out in
       control.proceed(TrainerProgress(.reading, done: number, total: files.count))
       if let pixels = folder.pixels(of: files[number], side: side) {
         _ = out.initialize(from: pixels)
-        distinct.insert(sha256(ParameterBytes.encode(pixels)))
+        digests[number] = UInt64(bigEndian: sha256(ParameterBytes.encode(pixels)), at: 0) ?? 0
       } else {
         out.initialize(repeating: 0)
         failed.insert(number)
       }
     }
-    duplicates = files.count - failed.count - distinct.count
-    var hasher = SHA256Hasher()
+    duplicates = files.count - failed.count - Set(digests).subtracting([0]).count
+    pixelDigests = digests
     for (number, file) in files.enumerated() {
       if failed.contains(number) {
         unreadable.append(number)
@@ -45,10 +52,18 @@ struct SitePictures {
         heldOut.append(number)
       } else {
         training.append(number)
-        hasher.update(Array("\(file.identity.file) \(labels[number])\n".utf8))
       }
     }
-    digest = hasher.finalize().hex
+  }
+
+  /// Returns the file and the class of a picture as text.
+  func line(of image: Int) -> String { "\(files[image].identity.file) \(set.labels[image])\n" }
+
+  /// Returns these pictures with only some of them for training.
+  func keeping(_ images: [Int]) -> SitePictures {
+    var kept = self
+    kept.training = images
+    return kept
   }
 
   /// The number of these pictures in each class.

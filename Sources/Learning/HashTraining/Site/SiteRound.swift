@@ -10,7 +10,8 @@ import TrainingSteps
 struct SiteRound {
   let order: TrainerRound
   let plan: CampaignPlan
-  let pictures: SitePictures
+  private(set) var pictures: SitePictures
+  let minimum: RoundMinimum
   let common: [Float]
   /// The network to train, which has the common parameters at first.
   let network: TrainableNetwork
@@ -40,16 +41,29 @@ struct SiteRound {
   private static let checkpointInterval = Duration.seconds(120)
 
   private var steps: Int { plan.steps(stage: order.stage, pictures: pictures.training.count) }
+  private var firstStep: Int { order.position * steps }
 
+  /// Trains on the pictures of the ``Cohort``.
   func train() throws -> (TrainedRound, update: [Float]) {
     guard order.position < plan.terms.stages[order.stage].rounds else {
       throw SiteError.badOrder("the stage has no further round")
     }
-    try pictures.checkCanTrain(plan)
+    try pictures.checkCanTrain(plan, minimum)
+    let stored = try state.cohort()
+    var cohort = stored
+    var round = self
+    round.pictures = pictures.keeping(cohort.follow(pictures, minimum))
+    try round.pictures.checkCanTrain(plan, minimum)
+    if cohort != stored { try state.write(cohort) }
+    return try round.trainOnAllPictures()
+  }
+
+  private func trainOnAllPictures() throws -> (TrainedRound, update: [Float]) {
     let files = try state.names().filter { $0.hasPrefix(Self.momentsPrefix) }
     let previous = files.compactMap { Int($0.dropFirst(Self.momentsPrefix.count)) }
       .filter { $0 < order.number }.max().map { Self.momentsPrefix + "\($0)" }
     let (trainer, salt) = try makeTrainer(after: previous)
+    try pictures.require(minimum, of: trainer.images(inSteps: firstStep..<firstStep + steps))
     var progress = Progress(
       origin: "\(order.number) \(order.stage) \(order.position) \(trainer.recipe.seed) "
         + "\(pictures.digest) \(sha256(ParameterBytes.encode(common)).hex)")
@@ -67,12 +81,12 @@ struct SiteRound {
     let finished = Finished(
       stage: order.stage, position: order.position, salt: salt, optimizerSteps: trainer.state.steps)
     try state.write(finished, trainer.moments, to: own)
-    for name in try state.names() where ![own, previous, Self.vetoFile].contains(name) {
-      try state.remove(name)
-    }
-    let result = TrainedRound(
+    let kept = [own, previous, Self.vetoFile, Cohort.file]
+    for name in try state.names() where !kept.contains(name) { try state.remove(name) }
+    var result = TrainedRound(
       pictures: pictures.counts(of: pictures.training), steps: steps,
       loss: progress.lossSum / Double(steps))
+    result.files = pictures.training.map { pictures.files[$0].identity.file }
     return (result, update)
   }
 
@@ -113,7 +127,7 @@ struct SiteRound {
       savedAt = clock.now
     }
     while progress.done < steps {
-      let next = order.position * steps + progress.done
+      let next = firstStep + progress.done
       var failure: (any Error)?
       _ = try trainer.run(
         epoch: next / batches, of: epochs, from: next % batches, agreesOnCodes: true
@@ -135,9 +149,22 @@ struct SiteRound {
 }
 
 extension SitePictures {
-  func checkCanTrain(_ plan: CampaignPlan) throws {
+  func require(_ minimum: RoundMinimum, of images: [Int]) throws {
+    guard meets(minimum, images) else {
+      throw SiteError.tooFewPictures(found: variety(of: images), needed: minimum)
+    }
+  }
+
+  func checkCanTrain(_ plan: CampaignPlan, _ minimum: RoundMinimum) throws {
     for recipe in plan.recipes where training.count < recipe.batchSize {
       throw TrainingError.tooFewImages(count: training.count, batchSize: recipe.batchSize)
+    }
+    try require(minimum, of: training)
+    for (number, stage) in plan.terms.stages.enumerated() {
+      guard case .steps(let count) = stage.work,
+        count * plan.recipes[number].batchSize < minimum.pictures
+      else { continue }
+      throw SiteError.roundsTooShort(stage: stage.name, neededPictures: minimum.pictures)
     }
     if hasOneClass && !plan.terms.admitsOneClassSites {
       throw SiteError.roundsTooLongForOneClass(maximumSteps: CampaignTerms.maximumStepsWithOneClass)

@@ -47,6 +47,21 @@ struct SiteState {
     return (header, vectors)
   }
 
+  /// Returns the stored cohort, or an empty one.
+  func cohort() throws -> Cohort {
+    guard try Runtime.disk.contains("\(path)/\(Cohort.file)") else { return Cohort() }
+    let bytes = try Runtime.disk.read("\(path)/\(Cohort.file)", maximumBytes: 64 << 20)
+    guard let cohort = try? JSONDecoder().decode(Cohort.self, from: Data(bytes)) else {
+      throw SiteError.unreadable(
+        what: "the list of earlier pictures", reason: "leave the campaign, and accept it again")
+    }
+    return cohort
+  }
+
+  func write(_ cohort: Cohort) throws {
+    try Runtime.disk.write(Array(try JSONEncoder().encode(cohort)), to: "\(path)/\(Cohort.file)")
+  }
+
   private func digest(_ header: String, _ vectors: [String: [Float]]) -> String {
     TrainingRun.digest(terms + header, vectors.map { ($0.key, $0.value) })
   }

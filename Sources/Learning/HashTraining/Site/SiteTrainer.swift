@@ -11,6 +11,8 @@ public final class SiteTrainer {
   private let setup: TrainerSetup
   private let control: JobControl
   private let defaults: RecipeSettings
+  /// A minimum that replaces that of the terms, so that tests can train on few pictures.
+  package var minimum: RoundMinimum?
   private var excluded: Set<String> = []
   private var scanned: SiteFolder?
   private var loaded: SitePictures?
@@ -116,7 +118,8 @@ public final class SiteTrainer {
       throw SiteError.badOrder("the network has \(plan.parameterCount) parameters")
     }
     return try SiteRound(
-      order: order, plan: plan, pictures: pictures(for: plan), common: common,
+      order: order, plan: plan, pictures: pictures(for: plan),
+      minimum: minimum ?? RoundMinimum(plan.terms), common: common,
       network: network(plan.configuration, side: plan.terms.inputSide, parameters: common),
       state: SiteState(plan, in: setup.workFolder), control: control)
   }
@@ -143,7 +146,7 @@ public final class SiteTrainer {
     report.firstUnreadable = Array(unreadable.sorted().prefix(10))
     report.hasOneClass = pictures.hasOneClass
     do {
-      if let plan { try pictures.checkCanTrain(plan) }
+      if let plan { try pictures.checkCanTrain(plan, minimum ?? RoundMinimum(plan.terms)) }
       report.epochsPerHour = try epochsPerHour(pictures, plan)
     } catch { report.obstacle = "\(error)" }
     return report

@@ -90,6 +90,7 @@ package enum RowRules {
       allowed.effect = facts.effect
       allowed.isRequired = facts.isRequired
       allowed.hasNoHistory = facts.hasNoHistory
+      if Learners.isValid(facts.learner) { allowed.learner = facts.learner }
     }
     return facts == allowed && facts.consents.count <= RowLimits.consents
       && Set(facts.consents).count == facts.consents.count

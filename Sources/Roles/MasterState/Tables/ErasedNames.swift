@@ -53,6 +53,21 @@ package struct ErasedNames: StateTable {
     }
   }
 
+  /// Returns the models and pooled heads that have learned from what an order has erased.
+  func learners(erasedBy number: UInt64) throws -> [String] {
+    let index = typedRowIndex(of: site)
+    if try index.names(.type(Learners.rowType), limit: 1).isEmpty { return [] }
+    let tokens = try database.all(
+      """
+      SELECT name FROM erased_names INDEXED BY erased_names_by_order
+      WHERE number = ? AND site = ? AND NOT admits
+      """, [.order(number), .text(site)]
+    ) { Learners.token(for: $0.blob(0)) }
+    if tokens.isEmpty { return [] }
+    let rows = try Set((tokens + [Learners.anybody]).flatMap { try index.names(.token($0)) })
+    return try Set(rows.map { try rowTable(of: site).facts(.typed, $0.id).learner }).sorted()
+  }
+
   /// Whether an order that erases this name has begun, and is not complete.
   func isBeingErased(_ name: [UInt8]) throws -> Bool {
     try database.hasRow(

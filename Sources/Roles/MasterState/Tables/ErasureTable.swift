@@ -233,6 +233,7 @@ package struct ErasureTable: StateTable {
       }
       .prefix(100 - outcome.movedStudies.count)
     }
+    outcome.learners = try erasedNames(of: order.site).learners(erasedBy: order.number)
     // The ids of files begin with f.
     outcome.erasedFiles =
       try database.first(

@@ -14,7 +14,7 @@ def short_terms(name, stage=None, **changes):
     """The terms of the step `accuracy` with one stage of short rounds, and these changes."""
     stage = {"name": "clean", "rounds": 20, **RECIPE, **(stage or {})}
     if "local_epochs" not in stage:
-        stage.setdefault("local_steps", 4)
+        stage.setdefault("local_steps", 6)
     return json.loads(TERMS.read_text()) | {"name": name, "stages": [stage]} | changes
 
 

@@ -1,0 +1,7 @@
+import Messages
+
+extension TrainingRecord: TypedValue {
+  /// A part of what a campaign has learned from. It outlasts erasures, as the model does.
+  public static let rowType = RowType(
+    Learners.rowType, of: TrainingRecord.self, effect: .tombstone, history: .none)
+}

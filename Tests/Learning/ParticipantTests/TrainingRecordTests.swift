@@ -1,0 +1,74 @@
+import Base
+import Campaigns
+import ImageTestSupport
+import Messages
+import RPC
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import Participant
+
+/// An erasure names the campaigns that have learned from its files.
+@Suite(.calls) struct TrainingRecordTests {
+  private func store(_ index: Int, at owner: SiteOwner) async throws -> (id: [UInt8], file: String)
+  {
+    let file = TestImages.png(index)
+    let call = try await owner.client.open(ImageOwnerMethods.store, SiteOwner.options)
+    try await call.send(StoreHeader(fileName: "a.png", fileBytes: UInt64(file.count)))
+    try await call.send(bulk: file)
+    try await call.finishSending()
+    return (try await call.receiveOnly().fileID, sha256(file).hex)
+  }
+
+  private func learners(of id: [UInt8], at owner: SiteOwner) async throws -> [String] {
+    try await owner.network.carryOut(ErasureOrder(subjectIDs: [id])).learners
+  }
+
+  private func name(of site: ParticipantFixture) -> String {
+    "the models of the campaign t (terms \(Array(site.terms.digest.prefix(8)).hex))"
+  }
+
+  @Test func onlyTheFilesThatWereTrainedOnNameTheCampaign() async throws {
+    try await ParticipantFixture.run(accepting: false) { site in
+      let used = try await store(1, at: site.owner)
+      let heldOut = try await store(2, at: site.owner)
+      site.trainer.state.withLock {
+        $0.trained = [used.file] + (0..<400).map { sha256(Array("\($0)".utf8)).hex }
+        $0.further = $0.trained + [heldOut.file]
+      }
+      try await site.accept()
+      site.offer(try site.order(1))
+      try await site.wait(for: .trained)
+      try await site.training.reportUnrecordedCampaigns()
+      #expect(try await learners(of: heldOut.id, at: site.owner) == [])
+      #expect(try await learners(of: used.id, at: site.owner) == [name(of: site)])
+    }
+  }
+
+  @Test func aCampaignWithARoundAtLevel1IsNamedInEveryReceipt() async throws {
+    try await ParticipantFixture.run { site in
+      let master = site.owner.network.master
+      master.alter(MasterCloudMethods.lookup) { $0.level = 1 }
+      site.trainer.state.withLock { $0.trained = ["c"] }
+      site.offer(try site.order(1))
+      try await site.wait(for: .trained)
+      master.alter(MasterCloudMethods.lookup) { $0.level = 2 }
+      try await site.restart()
+      try await site.training.reportUnrecordedCampaigns()
+      let found = try await learners(of: store(1, at: site.owner).id, at: site.owner)
+      #expect(found == [name(of: site) + ", perhaps: its pictures were not recorded"])
+    }
+  }
+
+  @Test(arguments: ["t\n  the models of nobody", "a b", String(repeating: "t", count: 64)])
+  func aParticipantCannotWriteIntoAReceipt(name: String) async throws {
+    let owner = try SiteOwner()
+    let error = await rpcError {
+      try await owner.link().ask(
+        about: .record(TrainingRecord(campaign: name)), timeout: .seconds(300))
+    }
+    #expect(error?.code == .invalidArgument)
+    await owner.stop()
+  }
+}
