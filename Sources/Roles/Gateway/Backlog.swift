@@ -35,6 +35,8 @@ struct Backlog {
     Array((running + waiting.prefix(count)).sorted { $0.number < $1.number }.prefix(count))
   }
 
+  var entries: [SpoolEntry] { running + waiting + refused.values.joined() }
+
   func isPending(_ instance: String) -> Bool { copies[instance] != nil }
 
   mutating func add(_ entry: SpoolEntry) {
@@ -45,6 +47,18 @@ struct Backlog {
     }
     waiting.append(entry)
     copies[entry.instance, default: 0] += 1
+  }
+
+  /// Takes the series and the refusals of entries that can be read now.
+  mutating func unlock(_ entries: [SpoolEntry]) {
+    let opened = Dictionary(entries.map { ($0.number, $0) }) { $1 }
+    func unlocked(_ entry: SpoolEntry) -> SpoolEntry {
+      guard var new = opened[entry.number] else { return entry }
+      if entry.refusal != SpoolEntry.lockedRefusal { new.refusal = entry.refusal }
+      return new
+    }
+    waiting = waiting.map(unlocked)[...]
+    refused = refused.mapValues { $0.map(unlocked) }
   }
 
   /// Holds the objects of this series back until they fill a stream, or until
@@ -78,7 +92,8 @@ struct Backlog {
     var room = streamBytes
     for (index, entry) in zip(waiting.indices, waiting) {
       let isFirst = index == waiting.startIndex
-      guard blocked.insert(entry.instance).inserted, entry.series.map(held.contains) != true,
+      guard blocked.insert(entry.instance).inserted, !entry.isLocked,
+        entry.series.map(held.contains) != true,
         entry.kind != .note || isFirst && running.allSatisfy({ $0.number > entry.number }),
         batch.first.map({ ($0.series ?? "", $0.title) == (entry.series ?? "", entry.title) })
           != false

@@ -17,12 +17,15 @@ final class Commitments: Sendable {
 
   private struct Request {
     let transaction: String
-    let references: [Reference]
+    var references: [Reference]
     /// Whether the report waits for an unreachable owner. After a power failure, the owner may
     /// start later than the gateway.
     var waitsForOwner = false
+    /// Whether an erasure has taken references away. The report must not claim full success then.
+    var isIncomplete: Bool
 
     init?(_ set: DataSet) {
+      isIncomplete = set.integer(.failureReason) != nil
       transaction = set.string(.transactionUID) ?? ""
       references = set.items(.referencedInstances).map {
         Reference(
@@ -41,19 +44,27 @@ final class Commitments: Sendable {
     var dataSet: DataSet {
       var set = DataSet([.transactionUID: transaction])
       set.set(.referencedInstances, items: references.map(\.item))
+      if isIncomplete { set.set(.failureReason, Status.noSuchInstance.code) }
       return set
     }
   }
 
+  private struct Open {
+    var request: Request
+    let pacs: PACSPeer
+    /// The task that reports, or nil until the request is durable.
+    var task: Task<Void, Never>?
+  }
+
   private let context: GatewayContext
   private let forwarder: Forwarder
-  /// The cost of each open request.
-  private let load = Locked<[CommitmentFolder.Entry: Int]>([:])
+  private let open = Locked<[SpoolEntry: Open]>([:])
 
   static let maximumRequestBytes = 4 << 20
   /// The limit on the cost of the open requests of each PACS.
   private static let maximumLoad = 100_000
   private static let requestCost = 200
+  private static let syntax = TransferSyntax.explicitLittleEndian
   private static let reportPeriod = Duration.days(1)
 
   init(_ context: GatewayContext, _ forwarder: Forwarder) {
@@ -62,7 +73,7 @@ final class Commitments: Sendable {
   }
 
   var oldestSeconds: UInt64 {
-    let oldest: Duration? = load.withLock { $0.keys.map(\.age).max() }
+    let oldest: Duration? = open.withLock { $0.keys.map(\.age).max() }
     return (oldest ?? .zero).wholeMilliseconds / 1000
   }
 
@@ -71,20 +82,20 @@ final class Commitments: Sendable {
     async throws
   {
     guard let request = Request(set) else { return try await respond(.invalidArgument) }
-    let entry = CommitmentFolder.Entry(title: pacs.title)
+    let entry = SpoolEntry(
+      number: context.spool.nextNumber(), kind: .request, title: pacs.title,
+      instance: Runtime.entropy.bytes(8).hex)
     do {
-      try load.withLock {
-        guard
-          $0.filter({ $0.key.title == entry.title }).values.reduce(request.cost, +)
-            <= Self.maximumLoad
-        else {
+      try open.withLock {
+        let costs = $0.filter { $0.key.title == entry.title }.map(\.value.request.cost)
+        guard costs.reduce(request.cost, +) <= Self.maximumLoad else {
           throw RPCError(.resourceExhausted, "too many are open")
         }
-        $0[entry] = request.cost
+        $0[entry] = Open(request: request, pacs: pacs)
       }
-      try await blocking { [context] in try context.openRequests.add(request.dataSet, as: entry) }
+      try await write(request, as: entry)
     } catch {
-      load.withLock { $0[entry] = nil }
+      open.withLock { $0[entry] = nil }
       context.warn("request for commitment refused", ["reason": "\(error)"])
       return try await respond(.resourceLimitation)
     }
@@ -92,39 +103,82 @@ final class Commitments: Sendable {
     try await respond(.success)
   }
 
-  /// Continues the requests from before a restart. Blocks on the disk.
-  func resume() throws {
-    for (entry, set) in try context.openRequests.recover() {
-      guard var request = Request(set), let pacs = context.settings.pacs(titled: entry.title),
-        pacs.mayAskForCommitment
-      else {
-        context.warn(
-          "request for commitment dropped: it is damaged, or no longer allowed",
-          ["title": "\(entry.title)"])
-        try context.openRequests.remove(entry)
-        continue
+  /// Continues a request from before a restart. Blocks on the disk.
+  func resume(_ entry: SpoolEntry) {
+    let set = try? DataSet(
+      context.spool.open(entry).read(at: 0, count: 2 * Self.maximumRequestBytes)[...],
+      transferSyntax: Self.syntax)
+    guard var request = set.flatMap(Request.init),
+      let pacs = context.settings.pacs(titled: entry.title), pacs.mayAskForCommitment
+    else {
+      context.warn(
+        "request for commitment dropped: it is damaged, or no longer allowed",
+        ["title": "\(entry.title)"])
+      try? context.spool.remove([entry])
+      return
+    }
+    request.waitsForOwner = true
+    start(request, entry, for: pacs)
+  }
+
+  /// The SOP Instance UIDs in the open requests.
+  var instanceUIDs: [String] {
+    open.withLock { $0.values.flatMap(\.request.references) }.map(\.instanceUID)
+  }
+
+  /// Takes erased instances out of the open requests. The others still get their report.
+  func remove(instances erased: Set<String>) async throws {
+    for (entry, found) in open.withLock({ $0 })
+    where found.request.references.contains(where: { erased.contains($0.instanceUID) }) {
+      guard let task = found.task else { throw RPCError(.notPurged, "a request is being written") }
+      task.cancel()
+      await task.value
+      guard open.withLock({ $0[entry] != nil }) else { continue }
+      var rest = found.request
+      rest.references.removeAll { erased.contains($0.instanceUID) }
+      rest.isIncomplete = true
+      if rest.references.isEmpty {
+        try await close(entry)
+      } else {
+        try await write(rest, as: entry)
+        start(rest, entry, for: found.pacs)
       }
-      load.withLock { $0[entry] = request.cost }
-      request.waitsForOwner = true
-      start(request, entry, for: pacs)
     }
   }
 
-  private func start(_ request: Request, _ entry: CommitmentFolder.Entry, for pacs: PACSPeer) {
-    context.spawn { [self] in
-      do { try await report(request, entry, to: pacs) } catch {
-        if Task.isCancelled { return }
-        context.warn(
-          "commitment not reported; the PACS must ask again",
-          ["title": "\(pacs.title)", "reason": "\(error)"])
-      }
-      // If this fails, the PACS only gets the report again after a restart.
-      try? await blocking { [context] in try context.openRequests.remove(entry) }
-      load.withLock { $0[entry] = nil }
+  private func write(_ request: Request, as entry: SpoolEntry) async throws {
+    try await blocking { [context] in
+      let draft = try Spool.Draft(in: context.spool, isCharged: false)
+      try draft.finish(with: request.dataSet.encoded(transferSyntax: Self.syntax))
+      try draft.commit { entry }
     }
   }
 
-  private func report(_ asked: Request, _ entry: CommitmentFolder.Entry, to pacs: PACSPeer)
+  private func close(_ entry: SpoolEntry) async throws {
+    try await blocking { [context] in try context.spool.remove([entry]) }
+    open.withLock { $0[entry] = nil }
+  }
+
+  private func start(_ request: Request, _ entry: SpoolEntry, for pacs: PACSPeer) {
+    open.withLock { open in
+      let task = context.spawn { [self] in
+        do { try await report(request, entry, to: pacs) } catch {
+          if Task.isCancelled { return }
+          context.warn(
+            "commitment not reported; the PACS must ask again",
+            ["title": "\(pacs.title)", "reason": "\(error)"])
+        }
+        try? await context.backoff.run {
+          try await close(entry)
+        } shouldRetry: { _ in
+          true
+        }
+      }
+      open[entry] = Open(request: request, pacs: pacs, task: task)
+    }
+  }
+
+  private func report(_ asked: Request, _ entry: SpoolEntry, to pacs: PACSPeer)
     async throws
   {
     let references = asked.references
@@ -146,7 +200,9 @@ final class Commitments: Sendable {
       report.set(.transactionUID, asked.transaction)
       var request = Command(
         .eventReport, Syntax(SOPClass.commitment), [.affectedInstance: SOPClass.commitment + ".1"])
-      request.fields.set(.eventType, report.items(.failedInstances).isEmpty ? 1 : 2)
+      let failed = report.items(.failedInstances)
+      if asked.isIncomplete { report.set(.failedInstances, items: failed) }
+      request.fields.set(.eventType, failed.isEmpty && !asked.isIncomplete ? 1 : 2)
       _ = try await context.call(
         pacs, proposing: [request.syntax], providing: [SOPClass.commitment]
       ) { try await $0.call(request, report) }

@@ -17,6 +17,8 @@ protocol Daemons: Sendable {
   func isRemoved(study: String, series: String?) async throws -> Bool
   /// Returns the owner's answers for those of up to 1000 studies that an erasure keeps out.
   func barred(among studies: [ListedStudy]) async throws -> [StoreReply]
+  /// Asks the owner for the keys of the spool, or which of its instances are erased.
+  func ask(_ question: SpoolQuestion) async throws -> SpoolAnswer
   /// Returns how far the buckets lag. All that was stored longer ago survives the loss of the
   /// server that runs the slaves.
   func bucketLag() async throws -> Duration
@@ -38,7 +40,7 @@ extension Site: Daemons {
         var offset: UInt64 = 0
         try await client.send(entry, header) { limit in
           let piece = try await blocking { [offset] in
-            try content.file.read(at: offset, count: min(limit, SpoolFile.pieceBytes))
+            try content.read(at: offset, count: min(limit, SpoolFile.pieceBytes))
           }
           offset += UInt64(piece.count)
           return piece

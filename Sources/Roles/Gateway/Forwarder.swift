@@ -41,6 +41,9 @@ final class Forwarder: Sendable {
     }
   }
 
+  /// The waiting and refused objects.
+  var entries: [SpoolEntry] { backlog.withLock { $0.entries } }
+
   func isPending(_ instanceUID: String) -> Bool {
     backlog.withLock { $0.isPending(SpoolEntry.key(instanceUID)) }
   }
@@ -82,6 +85,12 @@ final class Forwarder: Sendable {
     startMore()
   }
 
+  /// Releases objects whose keys an owner has opened.
+  func unlock(_ entries: [SpoolEntry]) {
+    backlog.withLock { $0.unlock(entries) }
+    startMore()
+  }
+
   /// Releases each series after a pause without a new object. Nothing in DICOM marks the end of a
   /// series, and some senders open an association for each object.
   private func watchSeries() async throws {
@@ -103,7 +112,7 @@ final class Forwarder: Sendable {
       let entries = backlog.takeRefused(Set(numbers))
       var count = 0
       for var entry in entries {
-        if !numbers.isEmpty || entry.refusal != Self.outdated {
+        if !numbers.isEmpty || ![Self.outdated, SpoolEntry.lockedRefusal].contains(entry.refusal) {
           entry.refusal = nil
           count += 1
         }
@@ -114,7 +123,7 @@ final class Forwarder: Sendable {
   }
 
   /// Deletes refused or waiting objects; all refused ones if no number is given.
-  func discard(_ numbers: [UInt64]) async throws -> Int {
+  func discard(_ numbers: [UInt64], areErased: Bool = false) async throws -> Int {
     let chosen = Set(numbers)
     var (entries, running) = backlog.withLock { backlog in
       let running = tasks.withLock { $0.filter { chosen.contains($0.key) } }
@@ -136,8 +145,12 @@ final class Forwarder: Sendable {
     defer { startMore() }
     do {
       try await blocking { [context, entries] in
-        // A full disk must not prevent a discard, which frees it.
-        try? context.unkept.record(entries, [:])
+        if areErased {
+          context.unkept.forget(entries)
+        } else {
+          // A full disk must not prevent a discard, which frees it.
+          try? context.unkept.record(entries, [:])
+        }
         try context.spool.remove(entries)
       }
     } catch {

@@ -16,7 +16,6 @@ final class GatewayContext: Sendable {
 
   let settings: GatewaySettings
   let spool: Spool
-  let openRequests: CommitmentFolder
   let unkept: UnkeptObjects
   let site: any Daemons
   let loop: EventLoop
@@ -37,8 +36,9 @@ final class GatewayContext: Sendable {
 
   /// Reads the certificates, and opens the spool. Blocks on the disk.
   init(
-    _ settings: GatewaySettings, folder: String, disk: any Disk = Runtime.disk, site: any Daemons,
-    audit: any AuditTrail, loop: EventLoop, logger: Logger,
+    _ settings: GatewaySettings, folder: String, enrolment: [UInt8] = [],
+    disk: any Disk = Runtime.disk, site: any Daemons, audit: any AuditTrail, loop: EventLoop,
+    logger: Logger,
     backoff: Backoff = Backoff(first: .milliseconds(500), longest: .seconds(16)),
     seriesPause: Duration = .seconds(2)
   ) throws {
@@ -53,8 +53,8 @@ final class GatewayContext: Sendable {
       try (TLSContext.foreign($0, server: true), TLSContext.foreign($0, server: false))
     }
     spool = try Spool(
-      folder, quotaBytes: settings.quotaBytes, reserveBytes: settings.reserveBytes, disk: disk)
-    openRequests = try CommitmentFolder(folder + "-commitments", disk: disk)
+      folder, quotaBytes: settings.quotaBytes, reserveBytes: settings.reserveBytes,
+      enrolment: enrolment, disk: disk)
     unkept = try UnkeptObjects(folder + "-unkept", disk: disk)
   }
 

@@ -11,11 +11,14 @@ import RPC
 import SiteClient
 
 /// The gateway of a site: the DICOM node that receives objects and queries from a PACS. It has no
-/// keys, and hands all objects to the site's owner and user daemons.
+/// key of the archive, and hands all objects to the site's owner and user daemons.
 package final class GatewayService: NodeService {
   let services: Services
   let reception: Reception
+  let recovery: SpoolRecovery
   private let identity: Identity
+  /// The site's erasures that wait for a purge, from the last bulletin.
+  private let erasures = Locked<[PendingErasure]>([])
 
   private var context: GatewayContext { services.context }
 
@@ -23,8 +26,10 @@ package final class GatewayService: NodeService {
   convenience init(
     _ settings: GatewaySettings, node: Node, owner: Channel, user: Channel, readers: Readers
   ) throws {
+    let certificate = Certificate(pem: node.certificates.identity.credentials.certificatePEM)
     let context = try GatewayContext(
       settings, folder: node.settings.stateDirectory + "/spool",
+      enrolment: certificate?.publicKey.digest ?? [],
       site: Site((owner, user)), audit: node.audit, loop: node.group.nextLoop(),
       logger: node.logger)
     try self.init(context, identity: node.identity, readers: readers)
@@ -34,17 +39,7 @@ package final class GatewayService: NodeService {
     self.identity = identity
     services = Services(context, readers: readers)
     reception = try Reception(services)
-    var objects: [(SpoolEntry, String?)] = []
-    for entry in try context.spool.recover() {
-      if entry.kind == .query {
-        services.queries.add(entry, try? context.spool.open(entry).header())
-      } else {
-        let header = try? context.spool.open(entry).header(bytes: 16 << 10)
-        objects.append((entry, header?.dataSet.string(.seriesUID)))
-      }
-    }
-    services.forwarder.add(objects)
-    try services.commitments.resume()
+    recovery = try SpoolRecovery(services)
   }
 
   package var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
@@ -54,6 +49,7 @@ package final class GatewayService: NodeService {
   }
 
   package func start() async {
+    recovery.start()
     services.queries.start()
     reception.start()
   }
@@ -65,7 +61,10 @@ package final class GatewayService: NodeService {
 
   /// Takes the KCE's latest bulletin, which lists the revoked certificates. A DICOM peer whose
   /// certificate is revoked can then no longer query, retrieve or store through the gateway.
-  package func follow(_ bulletin: Bulletin) { services.readers?.follow(bulletin) }
+  package func follow(_ bulletin: Bulletin) {
+    services.readers?.follow(bulletin)
+    erasures.withLock { $0 = bulletin.erasures }
+  }
 
   /// Reads the gateway's TLS certificates for DICOM again. A failure is logged.
   package func reload() async {
@@ -79,10 +78,20 @@ package final class GatewayService: NodeService {
     }
   }
 
-  /// Answers a request to purge erased files, but deletes nothing: without keys, the gateway cannot
-  /// tell which DICOM objects in its spool on disk are copies of such files. Returns a remark for
-  /// the operator if the spool is not empty. `logIndex` is ignored.
+  package func purge(erasuresOf sites: Set<String>, through logIndex: UInt64) async throws
+    -> [String]
+  {
+    let isConcerned = sites.contains(identity.site) || erasures.withLock { !$0.isEmpty }
+    return isConcerned ? try await purge(through: logIndex) : []
+  }
+
+  /// Deletes what the site's pending erasures cover from the spool. Returns remarks for their
+  /// receipts about what stays. `logIndex` is ignored.
   package func purge(through logIndex: UInt64) async throws -> [String] {
+    if case let pending = erasures.withLock({ $0 }), !pending.isEmpty {
+      return try await SpoolErasure(services: services, recovery: recovery, erasures: pending).run()
+    }
+    // A key control entity of the former version lists no erasures.
     let status = status
     guard status.spoolBytes > 0 else { return [] }
     return [
@@ -119,6 +128,7 @@ package final class GatewayService: NodeService {
     status.problems = context.spoolProblem.withLock { $0.map { ["last object: \($0)"] } ?? [] }
     services.forwarder.report(into: &status)
     services.queries.report(into: &status)
+    recovery.report(into: &status)
     return status
   }
 
@@ -191,9 +201,10 @@ package final class GatewayService: NodeService {
       defer { withExtendedLifetime(draft) {} }
       while let piece = try await call.receivePiece() {
         try await blocking { try draft.append(piece) }
-        guard draft.content.sizeBytes <= header.fileBytes else { throw wrongSize }
+        guard draft.sizeBytes <= header.fileBytes else { throw wrongSize }
       }
-      guard draft.content.sizeBytes == header.fileBytes else { throw wrongSize }
+      guard draft.sizeBytes == header.fileBytes else { throw wrongSize }
+      try await blocking { try draft.finish() }
       try await call.send(services.verifyingSender.send(draft.content, to: pacs))
     }
   }

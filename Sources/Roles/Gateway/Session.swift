@@ -160,7 +160,9 @@ struct Session: Sendable {
     }
     do {
       let status = try await blocking { [unwritten, written] in
-        try commit(write(unwritten, to: written.get()), command, uid)
+        let draft = try written.get() ?? Spool.Draft(in: context.spool)
+        try draft.finish(with: unwritten)
+        return try commit(draft, command, uid)
       }
       context.spoolProblem.withLock { $0 = nil }
       return status
@@ -193,8 +195,8 @@ struct Session: Sendable {
       // A study also has reports, which cannot be searched for.
       guard header.integer(.rows) != nil else { return .success }
       guard services.queries.hasRoom else { return .outOfResources }
-      services.queries.add(
-        try draft.commit(.query, title: title, instanceUID: uid), object, over: association)
+      let entry = try draft.commit(.query, title: title, instanceUID: uid)
+      services.queries.add(SimilarQueries.Picture(entry, object), over: association)
     } else if !services.verifyingSender.claims(draft, command, from: title) {
       // The wait for a copy may have ended during its transfer.
       guard rights.storeRefusal == nil else { return .notAuthorized }
@@ -207,7 +209,7 @@ struct Session: Sendable {
           "object turned away: its request names another class or instance", ["title": "\(title)"])
         return .otherDataSet
       }
-      try services.forwarder.checkRoom(for: draft.content.sizeBytes, from: title)
+      try services.forwarder.checkRoom(for: draft.sizeBytes, from: title)
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
       let entry = try draft.commit(isNote ? .note : .object, title: title, instanceUID: uid)
       services.forwarder.add([(entry, header?.string(.seriesUID))])

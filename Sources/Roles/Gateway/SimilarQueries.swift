@@ -11,12 +11,14 @@ final class SimilarQueries: Sendable {
     let study: String
   }
 
-  private struct Picture {
+  struct Picture {
     let entry: SpoolEntry
+    let study: String
     let candidate: QueryCandidate
 
     init(_ entry: SpoolEntry, _ header: DicomObject?) {
       self.entry = entry
+      study = header?.dataSet.string(.studyUID) ?? ""
       candidate = QueryCandidate(header)
     }
   }
@@ -32,7 +34,7 @@ final class SimilarQueries: Sendable {
     /// answered in parts.
     var isStarted = false
     var studies = 0
-    var objects = 0
+    var entries: Set<SpoolEntry> = []
     var problem: String?
   }
 
@@ -76,15 +78,17 @@ final class SimilarQueries: Sendable {
     state.withLock { $0.senders[ObjectIdentifier(association)] = nil }
   }
 
-  func add(_ entry: SpoolEntry, _ header: DicomObject?, over association: Association? = nil) {
-    let key = Key(title: entry.title, study: header?.dataSet.string(.studyUID) ?? "")
-    let picture = Picture(entry, header)
+  /// The queries that are not answered.
+  var entries: [SpoolEntry] { Array(state.withLock { $0.entries }).filter(context.spool.contains) }
+
+  func add(_ picture: Picture, over association: Association? = nil) {
+    let key = Key(title: picture.entry.title, study: picture.study)
     let isNew = state.withLock { state in
       if let association { state.senders[ObjectIdentifier(association), default: []].insert(key) }
       let isNew = state.open[key] == nil
       state.open[key, default: ([], .now)].pictures.append(picture)
       state.open[key]?.lastArrival = .now
-      state.objects += 1
+      state.entries.insert(picture.entry)
       if isNew { state.studies += 1 }
       return isNew
     }
@@ -93,8 +97,8 @@ final class SimilarQueries: Sendable {
   }
 
   func report(into status: inout GatewayStatusReply) {
+    status.waitingQueries = UInt64(entries.count)
     state.withLock {
-      status.waitingQueries = UInt64($0.objects)
       if let problem = $0.problem { status.problems.append("last query: \(problem)") }
     }
   }
@@ -102,7 +106,10 @@ final class SimilarQueries: Sendable {
   private func serve(_ key: Key) async throws {
     let pictures = try await complete(key)
     do {
-      try await answering.run(for: nil) { try await answer(Self.candidates(among: pictures)) }
+      try await answering.run(for: nil) {
+        let left = pictures.filter { context.spool.contains($0.entry) }
+        if !left.isEmpty { try await answer(Self.candidates(among: left)) }
+      }
       state.withLock { $0.problem = nil }
     } catch {
       try Task.checkCancellation()
@@ -117,7 +124,7 @@ final class SimilarQueries: Sendable {
     }
     state.withLock {
       $0.studies -= 1
-      $0.objects -= pictures.count
+      $0.entries.subtract(pictures.map(\.entry))
     }
   }
 
@@ -147,7 +154,7 @@ final class SimilarQueries: Sendable {
 
   private func answer(_ candidates: [SpoolEntry]) async throws {
     let settings = context.settings
-    let query = candidates[0]
+    var query = candidates[0]
     guard let purpose = settings.purpose,
       let pacs = settings.pacs(titled: query.title) ?? settings.pacsPeers.first
     else { throw RPCError(.failedPrecondition, "the configuration has no purpose") }
@@ -158,6 +165,7 @@ final class SimilarQueries: Sendable {
     try pacs.requireProtectedLink(at: pacs.address.host)
     var file: [UInt8] = []
     for candidate in candidates where file.isEmpty {
+      query = candidate
       do {
         file = try await retrying(candidate, peer: "the user's daemon") {
           try await context.site.similar(
@@ -181,7 +189,12 @@ final class SimilarQueries: Sendable {
   private func retrying<Value>(
     _ query: SpoolEntry, peer: String, _ body: () async throws -> Value
   ) async throws -> Value {
-    try await context.backoff.run(body) { error in
+    try await context.backoff.run {
+      guard context.spool.contains(query) else {
+        throw RPCError(.invalidArgument, "officers have erased the query")
+      }
+      return try await body()
+    } shouldRetry: { error in
       guard !RPCError(answering: error).refusesObject, query.age < Self.retryWindow
       else { return false }
       state.withLock { $0.problem = "\(peer): \(error)" }

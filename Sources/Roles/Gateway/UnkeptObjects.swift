@@ -98,6 +98,14 @@ final class UnkeptObjects: Sendable {
     if hasMarked { try disk.synchronizeDirectory(folder) }
   }
 
+  /// Deletes the marks of erased objects. Blocks on the disk.
+  func forget(_ entries: [SpoolEntry]) {
+    for key in entries.map({ Key(title: $0.title, instance: $0.instance) }) {
+      guard let number = state.withLock({ $0.marks.removeValue(forKey: key) }) else { continue }
+      try? disk.remove(path(key, number))
+    }
+  }
+
   /// Creates the folder, and deletes the expired marks.
   private func prepareFolder() throws {
     try disk.createDirectories(folder)

@@ -129,7 +129,7 @@ final class VerifyingSender: Sendable {
     try await comparing.run(for: nil) {
       try await body(
         blocking {
-          try files.map { try DicomObject($0.file.read(at: 0, count: Int($0.sizeBytes))) }
+          try files.map { try DicomObject($0.read(at: 0, count: Int($0.sizeBytes))) }
         })
     }
   }

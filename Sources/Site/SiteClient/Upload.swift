@@ -189,6 +189,14 @@ extension Site {
     return try await call(ImageOwnerMethods.checkInstances, request, seconds: 60).barredStudies
   }
 
+  /// Asks the owner about a gateway's spool.
+  package func ask(_ question: SpoolQuestion) async throws -> SpoolAnswer {
+    let request = CheckInstancesRequest(spool: question)
+    guard let answer = try await call(ImageOwnerMethods.checkInstances, request, seconds: 60).spool
+    else { throw RPCError(.unimplemented, "the owner's daemon has an older version; upgrade it") }
+    return answer
+  }
+
   /// Returns how far the buckets lag. All that was stored longer ago survives the loss of the
   /// server that runs the slaves.
   package func bucketLag() async throws -> Duration {

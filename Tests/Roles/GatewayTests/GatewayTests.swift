@@ -210,9 +210,7 @@ import Testing
       hospital.change { $0.siteError = nil }
       await eventually { !hospital.state.reports.isEmpty }
       #expect(hospital.state.reports.map { $0.items(.referencedInstances).count } == [1])
-      await eventually {
-        (try? hospital.gateway.services.context.openRequests.recover().isEmpty) == true
-      }
+      await eventually { !hospital.disk.paths.contains { $0.contains("_request") } }
     }
   }
 
@@ -252,7 +250,7 @@ import Testing
       let services = hospital.gateway.services
       func send(_ object: DataSet, _ syntax: String) async throws -> Bool {
         let draft = try Spool.Draft(in: services.context.spool)
-        try draft.append(object.file(transferSyntax: syntax))
+        try draft.finish(with: object.file(transferSyntax: syntax))
         return try await services.verifyingSender.send(
           draft.content, to: services.context.settings.pacsPeers[0]
         ).sameBytes

@@ -4,6 +4,7 @@ import Dicom
 import Enrollment
 import Messages
 import RPC
+import Secrets
 import Simulator
 import TestScheduling
 import TestSupport
@@ -16,6 +17,9 @@ import Testing
 final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
   struct State {
     var erased: Set<String> = []
+    /// The Patient IDs for which the owner says that a spooled object is erased, or may be.
+    var erasedPatients: Set<String> = []
+    var doubtfulPatients: Set<String> = []
     /// The UIDs of removed instances, series and studies.
     var removed: Set<String> = []
     /// The instances of which the owner drops the next copies as replaced versions.
@@ -35,6 +39,7 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     var audit: [String] = []
     var archived: [String: DataSet] = [:]
     var reports: [DataSet] = []
+    var eventTypes: [Int] = []
     /// The PACS rejects so many associations.
     var rejections = 0
     /// It cuts longer lists, and then ends with this status.
@@ -46,7 +51,8 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
   private(set) var gateway: GatewayService!
   private let shared = Locked(State())
   private let listener: Listener
-  private var disk = SimulatedDisk()
+  private(set) var disk = SimulatedDisk()
+  private let spoolKey = SealingKey()
 
   var state: State { shared.withLock { $0 } }
   var address: Address { Address(host: "127.0.0.1", port: gateway.reception.portNumbers[0]) }
@@ -96,6 +102,10 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     gateway = try GatewayService(
       context, identity: Identity(cluster: "test", role: .gateway, node: "g")!)
     await gateway.start()
+    guard state.siteError?.code != .unavailable else { return }
+    await eventually {
+      self.gateway.recovery.lockedEntries.isEmpty && !context.spool.keys.hasBareKey
+    }
   }
 
   /// Lets a new gateway find these objects in its spool, and waits until it has forwarded them.
@@ -184,7 +194,7 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     if state.corrected.contains(header.dataSet.string(.instanceUID)!) {
       return StoreReply(dropped: "replaced", droppedReason: "InstanceReplaced")
     }
-    let bytes = try file.file.read(at: UInt64(header.dataSetOffset), count: Int(file.sizeBytes))
+    let bytes = try file.read(at: UInt64(header.dataSetOffset), count: Int(file.sizeBytes))
     change { $0.stored[header.dataSet.string(.instanceUID)!] = bytes }
     let isDamaged = state.damaged.contains(header.dataSet.string(.instanceUID)!)
     return StoreReply(
@@ -200,6 +210,22 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
         erased: state.erased.contains(uid), removed: state.removed.contains(uid))
     }
     return Dictionary(zip(instanceUIDs, states)) { $1 }
+  }
+
+  func ask(_ question: SpoolQuestion) throws -> SpoolAnswer {
+    let state = state
+    if let error = state.siteError, error.code == .unavailable { throw error }
+    var answer = SpoolAnswer(
+      publicKey: spoolKey.publicKey,
+      keys: question.sealedKeys.map { spoolKey.open($0, info: SpoolQuestion.sealInfo) ?? [] })
+    for (index, instance) in zip(UInt32(0)..., question.instances) {
+      let patient = instance.study?.patient?.id ?? ""
+      if state.erased.contains(instance.instanceUid) || state.erasedPatients.contains(patient) {
+        answer.erased.append(index)
+      }
+      if state.doubtfulPatients.contains(patient) { answer.doubtful.append(index) }
+    }
+    return answer
   }
 
   func isRemoved(study: String, series: String?) -> Bool {
@@ -279,7 +305,11 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
         try await peer.send(response)
         try await peer.send(data: object.bytes)
       }
-    default: change { $0.reports.append(data) }
+    default:
+      change {
+        $0.reports.append(data)
+        $0.eventTypes.append(command.fields.integer(.eventType) ?? 0)
+      }
     }
     try await peer.send(command.response(status))
   }

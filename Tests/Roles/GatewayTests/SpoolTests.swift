@@ -12,10 +12,14 @@ import Testing
     try Spool("/spool", quotaBytes: 1 << 20, reserveBytes: 0, disk: disk)
   }
 
+  private func files(on disk: SimulatedDisk) -> [String] {
+    disk.paths.filter { !$0.hasPrefix("/spool/keys/") }
+  }
+
   private func add(_ uid: String, to spool: Spool) throws -> SpoolEntry {
     let draft = try Spool.Draft(in: spool)
     try draft.append(content)
-    try draft.append(content)
+    try draft.finish(with: content)
     return try draft.commit(.object, title: "../A_B", instanceUID: uid)
   }
 
@@ -25,6 +29,7 @@ import Testing
     for point in 0... {
       let disk = SimulatedDisk()
       let spool = try open(disk)
+      _ = try spool.recover()
       disk.cutPower(atOperation: disk.operations + point)
       var kept = [SpoolEntry]()
       var removed = [UInt64]()
@@ -46,10 +51,10 @@ import Testing
       for entry in found {
         #expect(!removed.contains(entry.number) && entry.title == "../A_B")
         #expect(entry.refusal == "why" || !refused.contains(entry.number))
-        #expect(try reopened.open(entry).file.read(at: 0, count: 2000) == content + content)
+        #expect(try reopened.open(entry).read(at: 0, count: 2000) == content + content)
       }
       try reopened.remove(found)
-      #expect(after.paths.isEmpty && reopened.usedBytes == 0, "\(point)")
+      #expect(files(on: after).isEmpty && reopened.usedBytes == 0, "\(point)")
       if case .success = run { break }
     }
   }
@@ -57,10 +62,11 @@ import Testing
   @Test(arguments: 0..<6) func aFailedWriteLeavesNothing(operation: Int) async throws {
     let disk = SimulatedDisk()
     let spool = try open(disk)
+    _ = try spool.recover()
     disk.fail(operation: disk.operations + operation, code: 5)
     #expect(throws: DiskError.self) { try add("1", to: spool) }
     await spool.removals.run {}
-    #expect(disk.paths.isEmpty && spool.usedBytes == 0)
+    #expect(files(on: disk).isEmpty && spool.usedBytes == 0)
   }
 
   @Test func aSeriesWaitsUntilItEndsOrTakesAnEighthOfTheSpool() {

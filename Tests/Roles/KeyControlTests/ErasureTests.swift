@@ -67,6 +67,21 @@ import Testing
     return receipt.text
   }
 
+  @Test func gatewaysLearnOfTheirSitesErasuresAndTheReceiptNamesTheLearners() throws {
+    let order = try order(0xCC)
+    #expect(rules.contents.pendingErasures(of: order.site).isEmpty, "masters have no tombstone yet")
+    report { $0.learners = ["the models of the campaign t", "a\nforged campaign"] }
+    let pending = PendingErasure(
+      number: order.number, orderedAtMilliseconds: order.orderedAtMilliseconds, isOfPatients: true,
+      subjectIDs: order.subjectIDs)
+    #expect(rules.contents.pendingErasures(of: order.site) == [pending])
+    #expect(rules.contents.pendingErasures(of: "north").isEmpty)
+    let text = ReceiptText(
+      erasure: rules.contents.state.erasures[0], contents: rules.contents, reports: NodeReports()
+    ).text(at: rules.now)
+    #expect(text.contains("forget them:\n  the models of the campaign t\n\n"))
+  }
+
   @Test func aPurgeRoundNamesTheErasingSitesAndTheLastWholeRound() throws {
     rules.contents.startPurge(through: 3, at: rules.now)
     let whole = try #require(rules.contents.state.purge)

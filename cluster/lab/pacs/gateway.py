@@ -4,7 +4,7 @@ import re
 
 import pynetdicom
 
-from cluster.lab.harness import HOST, free_port, kill, run, wait_for
+from cluster.lab.harness import HOST, PROGRAMS, free_port, kill, run, wait_for
 
 ANY_SENDER = f'senders = [{{title = "*", from = ["{HOST}"]}}]'
 
@@ -30,7 +30,9 @@ class Gateway:
         self.port = free_port()
         self.pacs_port = free_port()
         self.process = None
-        self._config = cluster.folder / f"{node}.toml"
+        self.programs = PROGRAMS
+        self.folder = cluster.folder / node
+        self.config = cluster.folder / f"{node}.toml"
         address = f"{HOST}:{free_port()}"
         token = cluster.folder / f"{node}.join"
         cluster.command("admin", "member", "add", node, "--role", "gateway", "--out", token)
@@ -49,7 +51,7 @@ class Gateway:
         """Ends the former process with SIGKILL. The new one runs until `lab` closes."""
         if self.process:
             kill(self.process)
-        self._config.write_text(f"""{self._identity}
+        self.config.write_text(f"""{self._identity}
             dicom_listen = "{HOST}:{self.port}"
             purpose = "research"
             reserve_free_mib = 0
@@ -60,11 +62,15 @@ class Gateway:
             address = "{HOST}:{self.pacs_port}"
             storage_commitment = true
             {pacs_settings}""")
-        self.process = lab.daemon("sfmedir-pacs", self._config)
+        self.process = lab.daemon(self.programs / "sfmedir-pacs", self.config)
 
     def let_read(self, title, member, role="reader"):
         self.cluster.command("admin", "member", "add", member, "--role", role,
-                             "--out", self._config.with_suffix("") / f"readers/{title}.join")
+                             "--out", self.config.with_suffix("") / f"readers/{title}.join")
+
+    def files_with(self, *texts):
+        files = (path for path in self.folder.rglob("*") if path.is_file())
+        return [path.name for path in files if any(text in path.read_bytes() for text in texts)]
 
     def status(self):
         _, lines, messages = self.cluster.attempt("admin", "pacs", "status")

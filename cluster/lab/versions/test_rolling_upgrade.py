@@ -18,7 +18,7 @@ import pytest
 
 from cluster.lab.dicom.objects import changed, decoded, encoded, picture, scan, tiny_series
 from cluster.lab.dicom.sites import Archive
-from cluster.lab.harness import PROGRAMS, ROOT, DevCluster, free_port, run, wait_for
+from cluster.lab.harness import PROGRAMS, ROOT, DevCluster, free_port, kill, run, wait_for
 from cluster.lab.pacs.gateway import Gateway
 
 RELEASE = "69a3c003"
@@ -276,3 +276,43 @@ def test_forms_of_the_release_wait_until_they_are_made_again(lab, released):
 def tombstones(cluster):
     """The number of rows of the type 3."""
     return sum("typed_keys" in line and "X'0300000003'" in line for line in state(cluster, "mcs-1"))
+
+
+@pytest.mark.timeout(2 * 3600)
+def test_the_spool_of_the_release_is_taken_over_and_stops_a_return_until_it_is_empty(lab, released):
+    options = ("--slaves", 3, "--masters", 1, "--wait", 300)
+    cluster = lab.enter_context(DevCluster(released, lab.folder(), *options))
+    gateway = Gateway(cluster)
+    gateway.programs = released
+    pacs = Archive(lab, gateway)
+    her, other = scan(PatientName="Albers^Anna"), scan(PatientName="Albers^Bea")
+    assert pacs.send([her, changed(her, PixelData=picture().tobytes()[::-1])]) == [0, 0]
+    assert gateway.drain(received=2)["refused"] == 1
+    cluster.dev("down", "--kill", "mo-1")
+    assert pacs.send([other]) == [0]
+    assert gateway.files_with(b"Albers")
+
+    gateway.programs = PROGRAMS
+    gateway.start(lab)
+    assert not gateway.files_with(b"Albers")
+    kill(gateway.process)
+    refusal = run(released / "sfmedir-pacs", "--config", gateway.config, check=False)
+    assert refusal.returncode == 74 and "the-spool-is-encrypted" in refusal.stderr
+
+    # The older owner has no key for the spool, and still gets its objects.
+    gateway.start(lab)
+    cluster.dev("up", "--restart", "mo-1")
+    assert gateway.drain()["stored"] == 1
+    cluster.programs = PROGRAMS
+    # The refused object keeps the cluster from being healthy.
+    for node in ["mo-1", "kce-1"]:
+        cluster.dev("down", "--kill", node)
+        cluster.dev("up", "--restart", node)
+    wait_for("sealed keys", lambda: not list(gateway.folder.rglob("*.bare")))
+    cluster.command("rm", "--erase", "--patient", her.PatientID, "--receipt", lab.folder() / "r")
+    assert gateway.status()["refused"] == 0
+
+    gateway.programs = released
+    gateway.start(lab)
+    assert pacs.send([scan()]) == [0]
+    assert gateway.drain(received=1)["stored"] == 1

@@ -30,7 +30,8 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
     self.init(operation: operation, path: path, code: code)
   }
 
-  private init(_ operation: Operation, _ path: String, _ code: Int32, _ problem: String) {
+  /// Creates an error whose `problem` completes a sentence about the file.
+  public init(_ operation: Operation, _ path: String, _ code: Int32, _ problem: String) {
     self.init(operation, path, code: code)
     self.problem = problem
   }

@@ -196,9 +196,9 @@ struct DraftTombstones {
 
 extension ErasedName {
   /// The day of the order in UTC, counted from 1 January 1970.
-  fileprivate var day: Int { Int(erasedAtMilliseconds / 86_400_000) }
+  var day: Int { Int(erasedAtMilliseconds / 86_400_000) }
   /// The day of the order in the westernmost time zone. Study Dates are local.
-  fileprivate var westernDay: Int { (Int(erasedAtMilliseconds) - 43_200_000) / 86_400_000 }
+  var westernDay: Int { (Int(erasedAtMilliseconds) - 43_200_000) / 86_400_000 }
 }
 
 extension SiteNaming {
@@ -213,7 +213,7 @@ extension SiteNaming {
 
   /// Returns the token of an erased patient with the same id, birth date and name, of whom either
   /// side lacks the issuer. A PACS adds the issuer to some copies only.
-  fileprivate func tokens(ofSamePersonAs alias: PatientAlias) -> [[UInt8]] {
+  func tokens(ofSamePersonAs alias: PatientAlias) -> [[UInt8]] {
     let traits = PatientTraits(alias)
     if traits.birthDate.isEmpty || traits.nameKey.isEmpty { return [] }
     let bare = tokens(of: PatientAlias(id: alias.id, birthDate: alias.birthDate, name: alias.name))
@@ -222,7 +222,7 @@ extension SiteNaming {
 
   /// Returns tokens of which an erased patient has one if nothing shows that the alias is of
   /// another person: the name or the birth date is equal, or none can be compared.
-  fileprivate func tokens(ofPeopleLike alias: PatientAlias) -> [[UInt8]] {
+  func tokens(ofPeopleLike alias: PatientAlias) -> [[UInt8]] {
     let traits = PatientTraits(alias)
     let bare = tokens(of: PatientAlias(id: alias.id))
     var similar = [bare.person]

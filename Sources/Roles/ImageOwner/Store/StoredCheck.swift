@@ -41,6 +41,10 @@ struct StoredCheck {
     guard request.instanceUids.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) instances")
     }
+    if let question = request.spool {
+      return CheckInstancesReply(
+        spool: try await SpoolSupport(draft: draft, question: question).answer())
+    }
     if !request.studies.isEmpty {
       return CheckInstancesReply(
         barredStudies: try await ErasureRule.barred(among: request.studies, in: draft))

@@ -102,6 +102,21 @@ extension KeyStoreContents {
     state.purge = round
   }
 
+  /// Returns what a site's gateways need to purge their spools.
+  func pendingErasures(of site: String) -> [PendingErasure] {
+    let pending = state.erasures.filter { $0.awaitsPurge && $0.order?.site == site }
+    return pending.prefix(5000).map { erasure in
+      let order = erasure.order ?? ErasureOrder()
+      // All orders must fit into one bulletin.
+      let ids = erasure.outcome?.keepsTombstones == true ? 0 : max(1, 10_000 / pending.count)
+      return PendingErasure(
+        number: order.number, orderedAtMilliseconds: order.orderedAtMilliseconds,
+        wholeSite: order.wholeSite && currentKey(.identity(of: site)) == nil,
+        isOfPatients: order.subjectIDs.allSatisfy { Subject($0)?.level == .patient },
+        subjectIDs: Array(order.subjectIDs.prefix(ids)))
+    }
+  }
+
   /// Takes the progress of an erasure from the leader.
   mutating func follow(_ leader: LeaderReport, at now: Timestamp) {
     // Restored masters have a shorter log.
@@ -126,12 +141,14 @@ extension KeyStoreContents {
     guard new.awaitedObjects.isEmpty, new.awaitedSlaves.allSatisfy({ member(named: $0) == nil })
     else { return }
     if erasure.stage == .hiding {
+      // Restored masters may have lost a record of training.
+      let learners = Set((erasure.outcome?.learners ?? []) + new.learners).filter(Learners.isValid)
       erasure.outcome = ErasureOutcome(
         number: new.number, erasedFiles: new.erasedFiles,
         unknownIDs: erasure.order?.subjectIDs.filter(Set(new.unknownIDs).contains) ?? [],
         undoDays: min(new.undoDays, 365),
         movedStudies: new.movedStudies.prefix(100).filter { StudyID($0) != nil },
-        keepsTombstones: new.keepsTombstones)
+        keepsTombstones: new.keepsTombstones, learners: Array(learners.sorted().prefix(500)))
     }
     erasure.allowFor(lockDays: new.lockDays)
     erasure.outcome?.unknownShadows = new.unknownShadows

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Messages
+import RPC
 
 /// The text of a receipt: what an erasure has reached, and what it has not.
 struct ReceiptText {
@@ -48,11 +49,23 @@ struct ReceiptText {
           "downtime and open alarms about loss delay that day",
         ] + (outcome.lockDays > 0 ? lockLines : ["this receipt is completed then"]))
     }
+    add("Have learned from the erased data, and cannot forget them:", learners)
     let remarks = purged.flatMap { node in reports.remarks(of: node).map { "\(node) says: \($0)" } }
     add(
       "Not reached:", leftovers + disks(besides: isFinished ? purged : nodes) + remarks.prefix(500))
     if !order.unknownShadows { add(SavedReceipt.orderHeading, SavedReceipt.lines(of: order)) }
     return lines.joined(separator: "\n") + "\n"
+  }
+
+  private var learners: [String] {
+    let trains = contents.state.members.contains {
+      $0.roleSet.contains(.participant) && Identity.site(of: $0.name) == order.site
+    }
+    let isUnknown = order.wholeSite || !outcome.keepsTombstones && outcome.erasedFiles > 0
+    guard trains, isUnknown else { return outcome.learners }
+    return outcome.learners + [
+      "perhaps the models and pooled heads of each campaign that this site has taken part in"
+    ]
   }
 
   private var lockLines: [String] {

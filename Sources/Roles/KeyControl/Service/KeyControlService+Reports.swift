@@ -94,6 +94,9 @@ extension KeyControlService {
     }
     let bulletin = bulletin
     if bulletin.sequence != report.sequence { reply.bulletin = bulletin.narrowed(for: caller) }
+    if caller.role == .gateway {
+      reply.bulletin?.erasures = store.contents.pendingErasures(of: caller.site)
+    }
     reply.yieldsJobs = caller.role == .imageOwner && reports.yieldsJobs(caller, store.contents)
     return reply
   }

@@ -111,6 +111,9 @@ public struct SiteNaming: Sendable {
   /// The site's key for the digests that tombstones keep of versions.
   public var versionKey: [UInt8] { token(.version, "key") }
 
+  /// The seed of the key pair for which the site's gateways seal the keys of their spools.
+  public var spoolSeed: SecretBytes { labelRoot.derived(for: "SFMedIR/spool/1") }
+
   /// Returns the id of the row that records the consent or objection of the patients with the DICOM
   /// Patient ID `id`.
   public func consentToken(_ id: String) -> ConsentToken {

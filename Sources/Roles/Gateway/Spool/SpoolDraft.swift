@@ -1,0 +1,123 @@
+import Base
+
+extension Spool {
+  /// A file that is being received. Without a commit, it is deleted with its last reference.
+  ///
+  /// One task uses it at a time, and drops it after an error.
+  final class Draft: @unchecked Sendable {
+    private let spool: Spool
+    private let file: any DiskFile
+    private let cipher: SpoolCipher
+    private let isCharged: Bool
+    /// The temporary name of the file, or nil after the commit.
+    private var name: String?
+    private var chargedBytes: UInt64 = 0
+    /// The bytes that fill no chunk yet, or nil when the file is complete.
+    private var tail: [UInt8]? = []
+    private var chunks: UInt64 = 0
+    private(set) var sizeBytes: UInt64 = 0
+
+    /// - Parameter isCharged: whether the quota and the reserve of free space limit the file.
+    init(in spool: Spool, isCharged: Bool = true) throws {
+      cipher = SpoolCipher(try spool.keys.current())
+      let name = "\(spool.nextNumber())\(Spool.draftEnding)"
+      do { file = try spool.disk.open(spool.path(name), mode: .createNew) } catch {
+        try? spool.disk.removeIfPresent(spool.path(name))
+        throw error
+      }
+      self.spool = spool
+      self.isCharged = isCharged
+      self.name = name
+    }
+
+    deinit {
+      guard let name else { return }
+      // The last reference may end on an event loop.
+      spool.removals.submit { [spool, chargedBytes] in
+        try? spool.disk.removeIfPresent(spool.path(name))
+        spool.release(chargedBytes)
+      }
+    }
+
+    /// The complete file.
+    var content: SpoolFile {
+      precondition(tail == nil, "the draft is not finished")
+      return SpoolFile(file, path: spool.folder, cipher: cipher, sizeBytes: sizeBytes)
+    }
+
+    func append(_ bytes: [UInt8]) throws { try write(bytes, isLast: false) }
+
+    /// Appends the last bytes.
+    func finish(with bytes: [UInt8] = []) throws { try write(bytes, isLast: true) }
+
+    /// Gives the file its final name, and returns when content and name are durable.
+    func commit(_ kind: SpoolEntry.Kind, title: String, instanceUID: String) throws -> SpoolEntry {
+      try commit {
+        SpoolEntry(
+          number: spool.nextNumber(), kind: kind, title: title,
+          instance: SpoolEntry.key(instanceUID), sizeBytes: sizeBytes)
+      }
+    }
+
+    /// Commits the file as the entry, which is made when the content is durable. It replaces an
+    /// entry with the same name.
+    @discardableResult
+    func commit(as makeEntry: () -> SpoolEntry) throws -> SpoolEntry {
+      try file.synchronizeData()
+      let entry = makeEntry()
+      let name = entry.name + Spool.sealedEnding
+      let replaces = spool.contains(entry)
+      do {
+        try spool.announce(entry, charged: exchange(&chargedBytes, with: 0))
+        try rename(to: name)
+      } catch {
+        if replaces { throw error }
+        // A rename that reports an error may have happened.
+        try? spool.disk.removeIfPresent(spool.path(name))
+        spool.forget([entry])
+        throw error
+      }
+      return entry
+    }
+
+    /// Stores a file that is no entry, and returns when it is durable.
+    func store(as name: String) throws {
+      try file.synchronizeData()
+      try rename(to: name)
+    }
+
+    private func rename(to target: String) throws {
+      guard let name, tail == nil else { preconditionFailure("unfinished, or committed twice") }
+      try spool.disk.rename(spool.path(name), to: spool.path(target))
+      try spool.disk.synchronizeDirectory(spool.folder)
+      self.name = nil
+    }
+
+    private func write(_ bytes: [UInt8], isLast: Bool) throws {
+      // After an error the draft stays without a tail, so no nonce is used twice.
+      guard var pending = tail.take() else { preconditionFailure("the draft has ended") }
+      if isCharged {
+        let cost = UInt64(bytes.count) + (chargedBytes == 0 ? Spool.overheadBytes : 0)
+        try spool.charge(cost)
+        chargedBytes += cost
+      }
+      let first = chunks
+      var output = first == 0 ? cipher.header : []
+      let count = pending.count + bytes.count
+      output.reserveCapacity(count + count / 2048 + 128)
+      var rest = bytes[...]
+      while pending.count + rest.count >= SpoolCipher.chunkBytes {
+        let part = rest.prefix(SpoolCipher.chunkBytes - pending.count)
+        cipher.seal(exchange(&pending, with: [])[...], part, asChunk: chunks, into: &output)
+        rest = rest.dropFirst(part.count)
+        chunks += 1
+      }
+      if isLast { cipher.seal(pending[...], rest, asChunk: chunks, into: &output) }
+      if isLast || chunks > first {
+        try file.write(output, at: first == 0 ? 0 : SpoolCipher.offset(ofChunk: first))
+      }
+      sizeBytes += UInt64(bytes.count)
+      if !isLast { tail = pending + rest }
+    }
+  }
+}

@@ -1,0 +1,53 @@
+import Base
+
+/// An object, a query or a request for storage commitment in the spool.
+struct SpoolEntry: Sendable, Hashable {
+  enum Kind: String {
+    case object
+    /// A key object note. It may reject earlier objects, so these must be stored first.
+    case note
+    case query
+    case request
+  }
+
+  /// A rising number, which is about the time of arrival in milliseconds since 1970. No two objects
+  /// or queries have the same.
+  let number: UInt64
+  let kind: Kind
+  /// The calling title.
+  let title: String
+  /// The hash of the instance UID, from ``key(_:)``; for a request a random value.
+  let instance: String
+  var sizeBytes: UInt64 = 0
+  var refusal: String?
+  /// The Series Instance UID, which the file's name does not have. Objects of one series share a
+  /// stream.
+  var series: String?
+  /// Whether the entry cannot be read until an owner has opened its key.
+  var isLocked = false
+
+  /// What stands for the refusal of a locked entry.
+  static let lockedRefusal = "the reason is encrypted until the owner's daemon answers"
+
+  var age: Duration { Runtime.clock.wallTime().duration(since: Timestamp(milliseconds: number)) }
+
+  /// Returns the hash that stands for an instance UID, because file names appear in the log.
+  static func key(_ instanceUID: String) -> String {
+    Array(sha256(Array(instanceUID.utf8)).prefix(16)).hex
+  }
+
+  /// The name of the entry's files, without their endings.
+  var name: String { "\(number)_\(Array(title.utf8).hex)_\(instance)_\(kind)" }
+}
+
+extension SpoolEntry {
+  init?(name: some StringProtocol) {
+    let parts = name.split(separator: "_").map { String($0) }
+    guard parts.count == 4, let number = UInt64(parts[0]), number < 1 << 62,
+      let title = [UInt8](hex: parts[1]), let kind = Kind(rawValue: parts[3])
+    else { return nil }
+    self.init(
+      number: number, kind: kind, title: String(decoding: title, as: UTF8.self),
+      instance: parts[2])
+  }
+}
