@@ -77,9 +77,26 @@ package struct Patients: Sendable {
   // MARK: Names
 
   private func resolve(_ names: [String]) async throws -> [NamedPatient] {
+    // Each report has all studies of its patient, so the ids of studies share one question.
+    var ids: [String: [UInt8]] = [:]
+    for name in names where names.count > 1 {
+      guard let id = try await id(beginning: name), Subject(id)?.level == .study else { continue }
+      ids[name] = id
+    }
+    var patients: [[UInt8]: PatientReport] = [:]
+    for some in Array(ids.values).calls() {
+      for report in try await reports(GetPatientsRequest(ids: some)) {
+        for study in report.studies { patients[study.studyID] = report }
+      }
+    }
     var named: [NamedPatient] = []
     for name in names {
-      let found = try await candidates(name)
+      let found =
+        if let id = ids[name], let report = patients[id] {
+          [NamedPatient(report, studies: [id])]
+        } else {
+          try await candidates(name)
+        }
       guard found.contains(where: { isShown($0.report) }) else { throw Self.unknown(name) }
       guard found.count == 1 else { throw ambiguous(name, found.map(\.report)) }
       named += found
