@@ -75,7 +75,7 @@ package final class Archive {
     var end = try index.explainingAbsence { try reader.end(keyStore, keys: keys) }
     endsAt = Timestamp(nonzero: end.arrival.milliseconds)
     try others?.read(into: &keyStore, &end.decisions, findings)
-    try prepareFolder(for: end)
+    try prepareFolder(for: end, keeping: others)
     let staged = try StagedFacts(path: stateFolder + "/facts.sqlite", part: part)
     defer { staged.close() }
     var origin = end.origin
@@ -111,8 +111,8 @@ package final class Archive {
     }
     try part == nil
       ? builder.finish(
-        staged, as: origin, keeping: end.decisions.objections, erasures: erasures, audit: audit,
-        keys: keys)
+        staged, as: origin, keeping: end.decisions.rows(for: builder, keys: keys, findings),
+        erasures: erasures, audit: audit, keys: keys)
       : builder.indexFiles()
     if case let count = try builder.unusableFacts(), count > 0 {
       findings.report(
@@ -141,12 +141,15 @@ package final class Archive {
   }
 
   /// Prepares the folder of the state. Keeps the work of an interrupted run only if that run had
-  /// the same program version and the same end of the journal, and has not applied later erasures.
-  private func prepareFolder(for end: JournalReader.End) throws {
+  /// the same program version, the same end of the journal and the same later decisions, and has
+  /// not applied later erasures. A finished state takes no further decision.
+  private func prepareFolder(for end: JournalReader.End, keeping others: ErasureSources?) throws {
     let origin = end.origin
+    let orders = others == nil ? [] : keyStore.erasures.filter { !$0.isVoid }.compactMap(\.order)
+    let decisions = sha256(end.decisions.digest + orders.flatMap(\.signedBytes))
     let plan = Array(
-      "\(Build.version) \(origin.last.bytes.hex) \(origin.generation) \(origin.highestSequence)\n"
-        .utf8)
+      ("\(Build.version) \(origin.last.bytes.hex) \(origin.generation)"
+        + " \(origin.highestSequence) \(decisions.hex)\n").utf8)
     guard (try? Runtime.disk.read(stateFolder + "/plan", maximumBytes: 1024)) != plan else {
       return findings.remark("continuing an interrupted run")
     }

@@ -1,7 +1,9 @@
 import Base
 import Cases
 import ClusterClient
+import Enrollment
 import ImagePipeline
+import KeyControl
 import MasterState
 import Messages
 import SiteClient
@@ -10,7 +12,8 @@ import SiteRules
 /// Exports a site from the slaves' data into a folder: its decrypted files, its labels, its lists
 /// of cases, and which patients have objected to sharing and training (docs/formats/export.md).
 ///
-/// It holds the files of one patient in memory. A second run keeps the files that are complete.
+/// It holds the files of one patient in memory. A second run keeps the files that are complete,
+/// and deletes those that are erased.
 package final class ArchiveExport {
   private let walk: FileWalk
   private let site: String
@@ -23,14 +26,21 @@ package final class ArchiveExport {
   private var listedIDs: Set<FileID> = []
   private var listedFiles: [FileEntry] = []
   private var patients = PatientTable()
+  private var leftovers = LeftoverFiles()
 
   /// Exports each site of the archive to its own subfolder of `folder`.
   package static func write(_ archive: Archive, _ state: StateMachine, to folder: String)
     async throws
   {
     let walk = try FileWalk(archive, state, isCheck: false)
-    for site in try state.sitesWithRows() {
+    let sites = try state.sitesWithRows()
+    for site in sites {
       try await ArchiveExport(walk, site: site, folder: "\(folder)/\(site)").write()
+    }
+    let orders = archive.keyStore.erasures.lasting.compactMap(\.order)
+    for site in Set(orders.filter(\.wholeSite).map(\.site)).subtracting(sites).sorted()
+    where Runtime.disk.exists("\(folder)/\(site)") {
+      archive.findings.report("the site \(site) is erased; delete the folder \(folder)/\(site)")
     }
   }
 
@@ -63,6 +73,10 @@ package final class ArchiveExport {
       try append(bytes, to: name)
     }
     try await walk.forEachPatient(of: site, writePatient)
+    try leftovers.sweep(folder, walk.archive.findings) { digest in
+      guard let id = naming?.fileID(fileDigest: digest) else { return false }
+      return try walk.state.exclusionTable.isErased(id.bytes, at: site)
+    }
     try append(
       SiteTables.text(of: SiteTables(listedFiles, objections: [], lists: lists).listRows),
       to: SiteTables.listFile)
@@ -121,6 +135,7 @@ package final class ArchiveExport {
       }
       manifest.add(entry, in: row, path: name, problem: "")
       written.append(entry)
+      leftovers.noteWritten(path)
     }
     for file in lost {
       manifest.add(

@@ -84,11 +84,14 @@ struct SeriesTerms {
   init(_ central: FileEntry, isOwn: Bool) {
     let metadata = central.metadata ?? FileMetadata()
     let dicom = metadata.dicom ?? DicomAttributes()
+    let stated = [
+      isOwn ? dicom.patientName : "", dicom.patientID, metadata.labels[Label.patient] ?? "",
+    ]
+    let isMisfiled =
+      central.correctedAlias != nil && !central.findingPatientIDs.contains(metadata.patient.id)
     let identifying =
-      [
-        isOwn ? dicom.patientName : "", dicom.patientID, metadata.labels[Label.patient] ?? "",
-        dicom.accession,
-      ] + (central.patient?.aliases.flatMap { [$0.name, $0.id] } ?? [])
+      (isMisfiled ? [] : stated) + [dicom.accession]
+      + (central.patient?.aliases.flatMap { [$0.name, $0.id] } ?? [])
     let lines = [
       identifying.joined(separator: "\t"), isOwn ? "" : dicom.patientName, dicom.studyDescription,
       dicom.seriesDescription,

@@ -60,7 +60,7 @@ struct Facet: Hashable, Sendable {
   /// Returns the facets that a file gives its series, besides attributes, labels and consent.
   static func all(of file: FileEntry) -> [Facet] {
     let metadata = file.metadata ?? FileMetadata()
-    let dicom = metadata.dicom ?? DicomAttributes()
+    let dicom = file.shownDicom ?? DicomAttributes()
     var facets = [Facet(.everything), Facet(.site, file.site), Facet(.collection, file.collection)]
     let stated: [(Kind, String)] = [
       (.name, dicom.studyUid),

@@ -64,7 +64,7 @@ private struct CaseKey: Sendable {
     CaseKey(http: "birth_date") {
       .string($0.isOwn ? $0.row.file.correctedAlias?.birthDate ?? $0.row.dicom.birthDate : "")
     },
-    CaseKey("age") { .string($0.row.dicom.age) },
+    CaseKey("age") { .string($0.row.file.shownDicom?.age ?? "") },
   ]
 
   private static let study: [CaseKey] = [

@@ -78,6 +78,17 @@ public enum PatientMatch {
     return any(own, others) { $0.isConfirmed(by: $1) && !$0.isUnidentified } ? .sameName : nil
   }
 
+  /// Whether an alias names the patient of this record so fully that it cannot be another's too.
+  public static func isTaken(_ alias: PatientAlias, by record: PatientRecord) -> Bool {
+    let own = PatientTraits(alias)
+    if alias.isUnconfirmed { return record.aliases.contains { PatientTraits($0).hasID(of: own) } }
+    return !own.id.isEmpty
+      && record.traits.contains {
+        $0.fits(own)
+          && ($0.hasName(of: own) || $0.nameKey == own.nameKey && $0.birthDate == own.birthDate)
+      }
+  }
+
   /// Whether a correction keeps the person: it changes at most one of id, birth date, name and sex,
   /// and two of the first three are known and stay.
   public static func keepsPerson(from old: PatientAlias, to new: PatientAlias) -> Bool {

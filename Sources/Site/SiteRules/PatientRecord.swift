@@ -145,7 +145,22 @@ extension PatientRecord {
     var record = Self(
       doubts: reverted(\.doubts), strangers: reverted(\.strangers), mergedInto: before.mergedInto,
       formerIDs: reverted(\.formerIDs))
-    for alias in before.aliases + aliases(missingIn: after) + unconfirmed.without(after.aliases) {
+    if before.aliases == after.aliases {
+      record.aliases = aliases
+      return record
+    }
+    func forms(of alias: PatientAlias, in record: Self) -> [PatientAlias] {
+      record.aliases.filter {
+        $0.isUnconfirmed == alias.isUnconfirmed && PatientMatch.fits($0, alias)
+      }
+    }
+    let former = before.aliases.flatMap { alias -> [PatientAlias] in
+      let present = forms(of: alias, in: self)
+      if after.aliases.contains(alias) { return present }
+      let isRemovedLater = present.isEmpty && !forms(of: alias, in: after).isEmpty
+      return isRemovedLater ? [] : [alias]
+    }
+    for alias in former + aliases(missingIn: after) + unconfirmed.without(after.aliases) {
       record.add(alias)
     }
     return record

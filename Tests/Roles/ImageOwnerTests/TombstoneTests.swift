@@ -70,6 +70,25 @@ import Testing
     #expect(try await fixture.listed().map(\.fileID) == [present])
   }
 
+  @Test(arguments: [true, false])
+  func aRefusedCorrectionIsNotDroppedAfterTheRemovalOfItsRival(removesStudy: Bool) async throws {
+    let stored = try await fixture.store(left)
+    let lossy = right.compressedWithLoss.file()
+    #expect(await gateway.refusal(lossy)?.message.contains("'sfmedir upload'") == true)
+    try await fixture.remove(removesStudy ? stored.studyID : stored.fileID)
+    #expect(await gateway.refusal(lossy)?.reason == .lossyCorrection)
+    #expect(
+      try await gateway.store(left.compressedWithLoss.file()).droppedReason == "InstanceRemoved")
+    #expect(try await fixture.store(lossy).dropped == "")
+  }
+
+  @Test func aCopyIsNotDroppedBesideARemovedOneThatIsLost() async throws {
+    let id = try await fixture.store(left).fileID
+    fixture.master.alter(try #require(FileID(id))) { $0.files[0].sealed = nil }
+    try await fixture.remove(id)
+    #expect(await gateway.refusal(right.file())?.code == .invalidArgument)
+  }
+
   @Test func onlyAPersonBringsAReplacedVersionBack() async throws {
     let first = try await fixture.store(left).fileID
     try await fixture.store(right)

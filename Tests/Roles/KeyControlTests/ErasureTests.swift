@@ -82,6 +82,20 @@ import Testing
     #expect(text.contains("forget them:\n  the models of the campaign t\n\n"))
   }
 
+  @Test func anErasureNamesTheAlarmThatHoldsIt() {
+    var reports = NodeReports()
+    func awaited(at stage: ErasureStage, own: [String] = []) -> [String] {
+      reports.awaitedAcknowledgement(for: Erasure(stage: stage), rules.contents, own: own)
+    }
+    #expect(awaited(at: .waiting) == [])
+    let verdict = NodeVerdict(alarms: ["files lost"], hasLoss: true)
+    reports.record(NodeReport(verdict: verdict), from: "mcs")
+    #expect(
+      awaited(at: .waiting, own: ["kce"])
+        == ["'sfmedir admin acknowledge' of the alarm about loss at kce and 'files lost' at mcs"])
+    #expect(awaited(at: .finished) == [])
+  }
+
   @Test func aPurgeRoundNamesTheErasingSitesAndTheLastWholeRound() throws {
     rules.contents.startPurge(through: 3, at: rules.now)
     let whole = try #require(rules.contents.state.purge)

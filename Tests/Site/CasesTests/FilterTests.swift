@@ -68,7 +68,33 @@ import Testing
     #expect(matches(typed, stated, .personName))
   }
 
+  @Test(arguments: [
+    ("mueller", "Müller^Jörg"), ("Jörg Müller", "MUELLER^JOERG"), ("U. Weber", "Dr. Ute Weber"),
+    ("Weber, U.", "Weber Ute"), ("U. Weber", "Ute Maria Weber"), ("Saeuerlich", "Säuerlich"),
+  ]) func aNameMatchesInItsOtherSpellings(typed: String, stated: String) {
+    #expect(matches(typed, stated, .personName))
+    #expect(!matches("Baur", "Bauer", .personName) && !matches("B. Weber", stated, .personName))
+  }
+
+  @Test func aMovedStudyHasTheAgeAndSexOfItsPerson() throws {
+    let dicom = DicomAttributes(
+      patientID: "600", age: "067Y", sex: "F", studyDate: "20260220", birthDate: "19580714")
+    func shown(_ person: PatientAlias) -> [String] {
+      let file = FileEntry(metadata: FileMetadata(dicom: dicom), patient: .init(aliases: [person]))
+      return [file.shownDicom?.age ?? "?"]
+        + (Attribute(named: "sex")?.values(of: file, isOwn: true) ?? [])
+    }
+    #expect(shown(PatientAlias(id: "5020", birthDate: "19911120", sex: "M")) == ["034Y", "M"])
+    #expect(shown(PatientAlias(id: "5020", birthDate: "20251101", sex: "M")) == ["003M", "M"])
+    #expect(shown(PatientAlias(id: "5020")) == [""])
+    #expect(shown(PatientAlias(id: "600", birthDate: "19580714")) == ["067Y", "F"])
+  }
+
   @Test func aTextMatchesByAllItsWords() {
+    #expect(matches("St. Marys Hospital", "St. Mary's Hospital", .words))
+    #expect(matches("St. Mary’s Hospital", "ST MARYS HOSPITAL", .words))
+    #expect(matches("Klinikum Sued", "Klinikum Süd", .words))
+    #expect(matches("l hopital", "L'Hôpital", .words))
     #expect(matches("hopital st louis", "Hôpital St.-Louis", .words))
     #expect(!matches("hopital", "Hôpital St.-Louis", .words))
   }

@@ -139,6 +139,50 @@ def test_a_restore_from_old_copies_keeps_what_one_source_knows(lab, source):
         )
 
 
+def test_a_resumed_restore_applies_a_new_receipt_and_deletes_the_erased_file(lab):
+    site = Site(lab)
+    site.copy("scs-*")
+    site.decide()
+    site.cluster.dev("down")
+    out = lab.folder()
+    # A folder in the manifest's place stops the first run after it has written all files.
+    (obstacle := out / "main/manifest.csv").mkdir(parents=True)
+    (obstacle / "file").touch()
+    site.restore("--files", out, roles="", folder=site.copies, refusal="manifest.csv")
+    assert (out / ".restore/state/plan").exists() and site.found(out / "main")[0] == 3 * [True]
+    shutil.rmtree(obstacle)
+    lines = site.restore("--files", out, "--receipt", site.receipt, roles="", folder=site.copies)
+    assert states(lines) == {site.number: "kept"}
+    assert site.found(out / "main")[0] == [False, True, True]
+    assert len([path for path in (out / "main").iterdir() if path.is_dir()]) == 2
+
+
+@pytest.mark.parametrize("source", ["slaves", "state"])
+def test_a_restore_keeps_the_objection_of_a_study_that_had_no_id_or_another(lab, source):
+    site = Site(lab)
+    unnamed = site.upload(scan(PatientID="TRAUMA"))["study_id"]
+    misfiled = site.upload(scan(PatientID=site.kept.PatientID))["study_id"]
+    site.copy("scs-*")
+    before = ["--before", int(1000 * time.time())]
+    time.sleep(1.5)
+    site.cluster.command("patient", "move", misfiled, "--to", site.withheld.PatientID)
+    site.cluster.command("admin", "study", "withhold", unnamed)
+    site.cluster.command("admin", "study", "withhold", "--patient", site.withheld.PatientID)
+    site.cluster.dev("down")
+    if source == "state":
+        site.return_to_old_slaves()
+        site.restore(folder=site.copies)
+    else:
+        for path in site.cluster.folder.glob("state/mcs-1/state.sqlite*"):
+            path.unlink()
+        site.restore(*before)
+    site.cluster.up(check=False)
+    site.exported()
+    files = site.cluster.command("ls", "--files")
+    withheld = {line["study_id"] for line in files if line["type"] == "file" and line["withheld"]}
+    assert len(withheld) == 3 and {unnamed, misfiled} < withheld
+
+
 def test_one_officer_lifts_nothing_and_two_do(lab):
     site = Site(lab)
     site.decide()

@@ -93,7 +93,11 @@ def test_staff_decide_who_is_who_and_each_command_follows(lab):
     shown = text(sites, "patient", "move", "WRONG", "--to", "2002")
     assert all(part in shown for part in ("Conrad, Clara", "Albers, Anna", "sfmedir undo a")), shown
     assert listed(sites, "2002") == {half["study_id"], clara["study_id"]}
-    assert listed(sites, "3003") == set()
+    assert listed(sites, "3003") == set() and not sites.lines("series", "ls", "--find", "Conrad")
+    (moved,) = sites.lines("series", "ls", "--study", "WRONG", "--age", "61")
+    assert moved["age"] == "061Y"
+    assert "--patient 2002" in text(sites, "rm", "--erase", "2002")
+    assert "without a report" in text(sites, "ls", "--text", "no effusion")
     assert sites.run("patient", "show", "nobody")[0] == 66
 
 
@@ -187,6 +191,10 @@ def test_an_import_repeats_merges_splits_moves_and_differences(lab):
         new.cluster.command("import", lab.root / "all")
         groups, pairs = people(new)
         assert groups == expected[0] and pairs >= expected[1]
+    for site in (sites, new):
+        (alone,) = [line for line in site.lines("series", "ls") if not line["patient"]]
+        assert alone["study_id"] not in listed(site, "1001") and len(listed(site, "1001")) == 4
+        assert alone["study_uid"] == sites.lines("series", "ls", twin["study_id"])[0]["study_uid"]
     assert len(new.lines("series", "ls", "--label", "smoker=yes")) == 2
     assert len(listed(new, "3003")) == 1 and clara["study_id"] in listed(sites, "3003")
 

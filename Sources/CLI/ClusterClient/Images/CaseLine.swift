@@ -48,11 +48,12 @@ package enum CaseLine {
   }
 
   /// Returns a file's patient with age and sex, such as "4711, 54 y F".
-  package static func patient(_ metadata: FileMetadata, as id: String? = nil) -> String {
-    [cutAtEnd(id ?? metadata.shownPatient, to: 64), metadata.dicom?.ageAndSex ?? ""].filter {
-      !$0.isEmpty
-    }
-    .joined(separator: ", ")
+  ///
+  /// - Parameter record: the row of the file's person, whose values count instead of the file's.
+  package static func patient(_ metadata: FileMetadata, of record: PatientRecord? = nil) -> String {
+    let file = FileEntry(metadata: metadata, patient: record)
+    return [cutAtEnd(file.shownPatient, to: 64), file.shownDicom?.ageAndSex ?? ""]
+      .filter { !$0.isEmpty }.joined(separator: ", ")
   }
 
   /// Returns the study date as YYYY-MM-DD, or an empty string if the file has none.

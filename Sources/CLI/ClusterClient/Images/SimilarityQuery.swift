@@ -196,7 +196,8 @@ package struct QueryAnswer {
         "\(answer.result.rank)", key != nil && beginsGroup ? group : "", answer.comparison,
         answer.result.fileID.shortID,
         CaseLine.kind(metadata),
-        CaseLine.patient(metadata), shortened(answer.description, to: 32), answer.slice,
+        CaseLine.patient(metadata, of: answer.result.series?.central?.patient),
+        shortened(answer.description, to: 32), answer.slice,
         part ?? "", answer.result.site, answer.path ?? "",
         CaseLine.labels(of: answer.result.series ?? SeriesEntry(labels: answer.labels)),
       ])

@@ -62,7 +62,8 @@ struct ChangeBatch {
     var line = Self.line(of: named, ids: outcome.ids, status: outcome.changed ? done : "unchanged")
     defer { output.emit(line) }
     if let error = outcome.failure?.error {
-      let failure = CommandFailure(error, during: "\(doing) \(printable(named.text))")
+      let failure = named.explaining(
+        CommandFailure(error, during: "\(doing) \(printable(named.text))"))
       failures.append(failure)
       line["status"] = failure.status == .notFound ? "not_found" : "failed"
       return failure.add(to: &line)

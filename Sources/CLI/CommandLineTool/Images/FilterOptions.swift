@@ -53,6 +53,13 @@ struct FilterOptions: ParsableArguments, CustomReflectable, Sendable {
 
   var isEmpty: Bool { values.values.allSatisfy(\.isEmpty) }
 
+  /// Says why the filters may have matched nothing.
+  var noMatchText: String {
+    let hasWords = ["text", "find"].contains { values[$0]?.isEmpty == false }
+    let cause = "cases without a report are not listed for a finding, nor for its absence; "
+    return "no series matches all filters; " + (hasWords ? cause : "") + "leave one filter out"
+  }
+
   func validate() throws { _ = try filter() }
 
   func filter() throws -> SeriesFilter {

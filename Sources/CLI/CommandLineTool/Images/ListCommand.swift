@@ -122,7 +122,7 @@ struct ListCommand: ClusterCommand {
       if let warning = QueryRemarks.literalWarning(listed.series) { output.remark(warning) }
     }
     if counts.files == 0, !filters.isEmpty {
-      output.print("no series matches all filters; leave one out, or see 'sfmedir ls --all'")
+      output.print("\(filters.noMatchText), or see 'sfmedir ls --all'")
       let filter = try filters.filter()
       if (filter.patients + filter.names).contains(where: { IDPrefix($0) != nil }) {
         output.remark(Targets.idAdvice)
@@ -258,7 +258,7 @@ struct ListCommand: ClusterCommand {
       let names = (withUIDs ? metadata.dicom : nil) ?? DicomAttributes()
       table.add([
         shown(file.seriesID.isEmpty ? file.fileID : file.seriesID), CaseLine.date(metadata),
-        CaseLine.kind(metadata), CaseLine.patient(metadata, as: file.shownPatient),
+        CaseLine.kind(metadata), CaseLine.patient(metadata, of: file.patient),
         shortened(metadata.title(files: entry.files), to: 32),
         entry.slices > 0 ? "\(entry.slices)" : "-",
         place(of: file, in: entry.collections), withUIDs ? shown(file.patientID) : "",

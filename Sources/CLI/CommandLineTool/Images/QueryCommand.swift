@@ -230,7 +230,7 @@ struct QueryCommand: ClusterCommand {
     let problems = results.filter { $0.failure != nil }
     if results.isEmpty {
       output.print(
-        filters.isEmpty ? "no cases found" : "no series matches all filters; leave one out")
+        filters.isEmpty ? "no cases found" : filters.noMatchText)
     } else {
       output.print(QueryAnswer.table(results, groupedBy: querySummary.head?.key))
       output.print(QueryRemarks.note(querySummary))

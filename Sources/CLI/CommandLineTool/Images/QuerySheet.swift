@@ -45,7 +45,9 @@ extension CaseSheet {
       image: picture,
       title: caption(title),
       note: answer.comparison,
-      detail: caption([CaseLine.patient(answer.metadata)]))
+      detail: caption([
+        CaseLine.patient(answer.metadata, of: answer.result.series?.central?.patient)
+      ]))
     // Unlike the cases for a PACS, a result may belong to the query's patient.
     let slice = answer.slice.isEmpty ? "" : "slice \(answer.slice)"
     let group = answer.result.group.isEmpty ? "by appearance" : "group \(answer.result.group)"

@@ -134,7 +134,7 @@ struct RemoveCommand: ClusterCommand {
       let owner = try cluster.site(.imageOwner)
       for named in try await others.resolved(by: IDCompletion(owner, at: .imageOwner)) {
         let found = try await erasedSubjects(of: named, in: cluster)
-        if found.subjectIDs.isEmpty { throw CommandFailure.unknown(named.text) }
+        if found.subjectIDs.isEmpty { throw named.explaining(.unknown(named.text)) }
         orders.add(found.subjectIDs.compactMap { Subject($0) }, found.erasedPatients)
       }
     }
@@ -153,7 +153,8 @@ struct RemoveCommand: ClusterCommand {
       }
     } catch var failure as CommandFailure {
       guard failure.reason == .severalPatients else { throw failure }
-      failure.advice = "nothing was erased; 'sfmedir patient show' says how to decide who is who"
+      failure.advice =
+        "nothing was erased; 'sfmedir patient show ID' shows a candidate, and its doubts"
       throw failure
     }
   }

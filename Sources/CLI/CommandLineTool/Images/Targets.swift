@@ -9,6 +9,15 @@ struct Targets: ParsableArguments, Sendable {
     /// The name as the person typed it.
     let text: String
     let target: SubjectTarget
+
+    /// Returns the failure, with a hint if the unknown name may be a Patient ID.
+    func explaining(_ failure: CommandFailure) -> CommandFailure {
+      guard failure.reason == .notStored, case .uid = target.name else { return failure }
+      var failure = failure
+      let hint = "if this is a Patient ID, give it as --patient \(printable(text))"
+      failure.advice = failure.advice.isEmpty ? hint : "\(hint); \(failure.advice)"
+      return failure
+    }
   }
 
   @Argument(

@@ -21,7 +21,7 @@ struct StudyWithholdCommand: ClusterCommand {
       too. Researchers and the page no longer get them; readers of your site still find them on \
       the command line. The id of a study, series or file stands for its patient. An objection \
       with --patient is recorded even if no file is stored yet; the exit code is then 66, because \
-      the id may be mistyped.
+      the id may be mistyped. Patients who may be the same person are withheld too, and named.
 
       EXAMPLE
         sfmedir admin study withhold --patient 4711
@@ -45,7 +45,8 @@ struct StudyReleaseCommand: ClusterCommand {
     commandName: "release",
     abstract: "Allow a withheld patient's series to be shared again.",
     discussion: """
-      The series stay in the collection 'default' until you move them.
+      The series stay in the collection 'default' until you move them. A remark names the \
+      patients who may have been withheld along with this one, and need their own release.
 
       EXAMPLE
         sfmedir admin study release --patient 4711
@@ -74,7 +75,7 @@ private struct ConsentChange {
     var hasChanged = false
     for part in try await targets.resolved(by: IDCompletion(owner, at: .imageOwner)).calls() {
       let outcomes = try await owner.withhold(part.map(\.target), withheld)
-      statuses += zip(part, outcomes).map { report($1, of: $0.text, as: command) }
+      statuses += zip(part, outcomes).map { report($1, of: $0, as: command) }
       hasChanged = hasChanged || outcomes.contains(where: \.changed)
     }
     if hasChanged, withheld {
@@ -86,15 +87,16 @@ private struct ConsentChange {
     return Set(statuses).count == 1 ? statuses[0] : .someFailed
   }
 
-  private func report(_ outcome: TargetOutcome, of target: String, as command: CommandID)
+  private func report(_ outcome: TargetOutcome, of named: Targets.Named, as command: CommandID)
     -> ExitStatus
   {
+    let target = named.text
     let name = printable(target)
     var line: JSONObject = ["type": "patient", "target": .string(target)]
     defer { output.emit(line) }
     if let error = outcome.failure?.error {
-      let failure = CommandFailure(
-        error, during: "\(withheld ? "withholding" : "releasing") \(name)")
+      let failure = named.explaining(
+        CommandFailure(error, during: "\(withheld ? "withholding" : "releasing") \(name)"))
       failure.add(to: &line)
       output.fail(items: [failure])
       return failure.status

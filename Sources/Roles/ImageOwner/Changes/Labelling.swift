@@ -254,7 +254,8 @@ struct Labelling {
     let study = [.series, .file].contains(subject.level) ? new.study : old.study
     let former = draft[.study(old.study)]
     let tokens = metadata.patientIDs.map { draft.naming.consentToken($0) }
-    try draft.add(consents: draft.consents(of: old.study) + tokens, to: study)
+    try draft.add(consents: draft.consents(leaving: old.study) + tokens, to: study)
+    defer { draft.addOwnConsent(to: study) }
     if study != old.study {
       draft[.series(old.series)].facts.parent = study.bytes
       if draft[.study(study)].facts.parent.isEmpty {

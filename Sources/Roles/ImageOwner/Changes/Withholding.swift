@@ -27,14 +27,26 @@ struct Withholding {
   func answer() async throws -> ChangeReply {
     if !request.withheld { try await unshare() }
     let reply = try await committer.run { draft in
-      zip(request.targets, try await consents(draft)).map { target, found in
+      var outcomes: [TargetOutcome] = []
+      var reaches: [ObjectionReach?] = []
+      for (target, found) in zip(request.targets, try await consents(draft)) {
         do {
-          try refuseRelease(of: found.get(), by: target, draft)
-          return try apply(found.get(), draft)
+          let reach = try found.get()
+          try refuseRelease(of: reach.consents, by: target, draft)
+          outcomes.append(try apply(reach.consents, draft))
+          reaches.append(reach)
         } catch {
-          return TargetOutcome(failure: ItemFailure(error))
+          outcomes.append(TargetOutcome(failure: ItemFailure(error)))
+          reaches.append(nil)
         }
       }
+      // A later target may release whom an earlier one has left withheld.
+      for (at, reach) in reaches.enumerated() {
+        guard let reach else { continue }
+        let remarks = try await request.withheld ? reach.alsoWithheld() : reach.stillWithheld()
+        outcomes[at].remark = remarks.joined(separator: "; ")
+      }
+      return outcomes
     }
     if request.withheld { try await unshare() }
     return reply
@@ -47,7 +59,7 @@ struct Withholding {
       .map(\.content.patient).filter { !$0.isEmpty }.sorted()
   }
 
-  private func consents(_ draft: Draft) async throws -> [Result<Set<Consent>, any Error>] {
+  private func consents(_ draft: Draft) async throws -> [Result<ObjectionReach, any Error>] {
     let register = PatientRegister(draft)
     let resolutions = try await TargetResolver(draft).resolve(request.targets, .samples)
     let subjects = resolutions.flatMap { (try? $0.get()) ?? [] }
@@ -55,17 +67,15 @@ struct Withholding {
     // The objection must be recorded before its caller gives up.
     draft.patients.readStudies = 100
     try await register.adopt(patients.map(register.survivor))
-    var all: [Result<Set<Consent>, any Error>] = []
+    var all: [Result<ObjectionReach, any Error>] = []
     for (target, resolution) in zip(request.targets, resolutions) {
       let named = Result { try consents(namedBy: target, resolution, draft) }
-      guard case .success(var found) = named else {
-        all.append(named)
-        continue
-      }
-      found.formUnion(try await further(for: target, (try? resolution.get()) ?? [], register))
-      all.append(.success(found))
+      let own = (try? resolution.get()) ?? []
+      var others: Set<Consent> = []
+      if case .success = named { others = try await further(for: target, own, register) }
+      all.append(named.map { ObjectionReach($0.union(others), of: own, register) })
     }
-    try await PatientObjections(register).load(all.flatMap { (try? $0.get()) ?? [] })
+    try await PatientObjections(register).load(all.flatMap { (try? $0.get().consents) ?? [] })
     return all
   }
 
@@ -165,11 +175,7 @@ struct Withholding {
         if draft[.study(study)].content.patient == consent.patient {
           forgetFormerPatients(of: study, objects, keeping: consent, draft)
         }
-        if draft.isWithheld(study) {
-          outcome.remark = "a study stays withheld under another Patient ID"
-        } else {
-          outcome.changed = true
-        }
+        if !draft.isWithheld(study) { outcome.changed = true }
       }
     }
     draft.context.audit(files: files.map(\.file.fileID))
@@ -193,7 +199,7 @@ struct Withholding {
 
   private func unshare() async throws {
     try await committer.attempting { draft in
-      let consents = Set(try await consents(draft).flatMap { (try? $0.get()) ?? [] })
+      let consents = Set(try await consents(draft).flatMap { (try? $0.get().consents) ?? [] })
       try await PatientObjections(PatientRegister(draft)).unshare(consents, isLoaded: true)
       try await committer.unattended.commit(draft)
     }

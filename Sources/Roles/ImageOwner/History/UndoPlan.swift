@@ -164,7 +164,10 @@ struct UndoPlan {
       try row.content.labels.check()
       if field == .parent, row.name.kind == .series, let study = StudyID(row.facts.parent) {
         try await draft.load(row: .study(study))
-        try draft.add(consents: formerStudy.map(draft.consents(of:)) ?? [], to: study)
+        if let formerStudy {
+          try await draft.load(row: .consent(draft.naming.consentToken(unnamed: formerStudy)))
+          try draft.add(consents: draft.consents(leaving: formerStudy), to: study)
+        }
       }
       if field == .parent, !row.content.patient.isEmpty, let study = StudyID(row.name.id) {
         try draft.add(consents: [draft.naming.consentToken(row.content.patient)], to: study)

@@ -170,8 +170,10 @@ struct PatientActs {
       if hasLabels { outcome.remark = "the labels of the patient \(source.shortID) stay with it" }
       try await register.forget(studies, of: source)
       guard target == nil else { continue }
+      let wasNameless = register[source]?.isNameless == true
       register.edit(source) { $0.separate(from: id) }
       register.edit(id) { $0.separate(from: source) }
+      try await dropAliases(of: source, from: id, studies, takesAll: wasNameless)
     }
     if target == nil { try await register.relate(id) }
     try await PatientObjections(register).extend(around: id)
@@ -187,11 +189,28 @@ struct PatientActs {
     guard studies.allSatisfy(\.isRead) else {
       throw PatientRegister.unreadable(objects[0].lineage.patient)
     }
-    var record = studies.record
-    record.propose(splits: [])
     let id = try await register.freeID(nil, else: ["\(command)"])
-    register.write(record, of: id, isAdopted: true)
+    // Staff have said whose these studies are not, but not that they are of one person.
+    register.write(studies.record, of: id, isAdopted: true)
     return id
+  }
+
+  /// Takes from a new patient the aliases of the one who stays, under which its studies were filed
+  /// by mistake.
+  private func dropAliases(
+    of source: PatientID, from id: PatientID, _ studies: Set<StudyID>, takesAll: Bool
+  )
+    async throws
+  {
+    let theirs = register[source] ?? PatientRecord()
+    let isChanged = register.edit(id) { record in
+      record.aliases.removeAll { takesAll || PatientMatch.isTaken($0, by: theirs) }
+    }
+    guard isChanged else { return }
+    // Nobody knows who of the two has objected, so a release of one must not free the other.
+    let hasObjected = studies.contains(where: draft.isWithheld)
+    for study in studies.sorted() { try register.assign(study, to: id) }
+    try await PatientObjections(register).extend(around: id, hasObjected: hasObjected)
   }
 }
 

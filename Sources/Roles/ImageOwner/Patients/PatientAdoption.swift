@@ -104,6 +104,9 @@ extension PatientRegister {
       for alias in exchange(&record.aliases, with: derived.aliases) { record.add(alias) }
       record.propose(splits: derived.doubts)
       write(record, of: id, isAdopted: studies.allSatisfy(\.isRead))
+      for study in studies.prefix(PatientActs.studiesAtOnce) {
+        draft.addOwnConsent(to: study.study)
+      }
       adopted.append(id)
     }
     for id in Set(ids).subtracting(missing).sorted() { try await dropDeparted(from: id) }

@@ -29,6 +29,25 @@ struct PatientConsent: Hashable {
   }
 }
 
+extension Draft {
+  /// Lets a study without a Patient ID depend on its own consent before anybody objects. Restored
+  /// masters keep a later objection, but cannot write the study's row.
+  func addOwnConsent(to study: StudyID) {
+    let consent = PatientConsent(of: study, in: self)
+    if consent.study != nil { try? add(consents: [consent.token], to: study) }
+  }
+
+  /// Returns the consents that files take along when they leave a study. Its own consent is among
+  /// them only after an objection, because a study has room for few. The draft must have that row.
+  func consents(leaving study: StudyID) -> [ConsentToken] {
+    let own = naming.consentToken(unnamed: study)
+    let all = consents(of: study)
+    guard all.contains(own), !self[.consent(own)].facts.withheld else { return all }
+    depend(on: .consent(own))
+    return all.filter { $0 != own }
+  }
+}
+
 /// Lets an objection cover a whole person, and all who may be that person
 /// (docs/design/patients.md#objections).
 struct PatientObjections {

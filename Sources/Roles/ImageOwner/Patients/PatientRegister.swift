@@ -211,6 +211,7 @@ struct PatientRegister {
     draft.patients.placed[patient, default: []].insert(study)
     // A merge or an erasure of the patient must not miss this study.
     draft.depend(on: .patient(patient))
+    draft.addOwnConsent(to: study)
     guard !row.content.patient.isEmpty else { return }
     let consent = PatientConsent(id: row.content.patient, naming)
     try draft.add(consents: [consent.token], to: study)

@@ -158,6 +158,13 @@ struct PersonCheck {
             + " the patient, or give the ids of one person's studies")
       }
       for other in people[..<index] {
+        if register.areStrangers(person.id, other.id) {
+          let count = people.count == 2 ? "two" : "several"
+          throw RPCError(
+            .severalPatients,
+            "this id is of \(count) different people, as staff have decided:"
+              + " \(people.map(\.id).listed); give the id of the one you mean")
+        }
         guard let reason = difference(between: person, and: other) else { continue }
         throw RPCError(
           .severalPatients,
@@ -168,7 +175,6 @@ struct PersonCheck {
   }
 
   private func difference(between one: Person, and other: Person) -> String? {
-    if register.areStrangers(one.id, other.id) { return "staff have said so" }
     if PatientMatch.wouldJoin(one.record, other.record) { return nil }
     let traits = [one, other].map { PatientTraits($0.record.confirmed.first ?? PatientAlias()) }
     let values = traits[0].difference(from: traits[1], isStrict: purpose == .destruction)

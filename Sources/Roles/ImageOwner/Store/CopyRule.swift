@@ -14,6 +14,16 @@ struct CopyRule {
     case store(replacing: FileCopy?)
   }
 
+  /// How a file compares with the last removed copy of its instance.
+  private enum Comparison {
+    /// There is no such copy, or the file could replace it.
+    case acceptable
+    /// The removed copy has all that the file has.
+    case lesser
+    case refused(RPCError)
+    case unreadable(FileCopy)
+  }
+
   private let draft: Draft
   private let ledger: TombstoneLedger
   private let sender: Sender
@@ -73,11 +83,34 @@ struct CopyRule {
       return try await verdict(on: file, beside: stored)
     }
     // Another picture is not what a person has removed, so its sender must keep it.
-    let refusal = try await refusalBesideRemovedCopy(of: file)
-    if let refusal, refusal.reason == .instanceConflict { throw refusal }
+    let comparison = try await compareWithRemovedCopy(file)
+    if case .refused(let refusal) = comparison, refusal.reason == .instanceConflict {
+      throw refusal
+    }
+    do { try await checkRemovals(of: file) } catch {
+      guard RPCError(answering: error).reason == .instanceRemoved else { throw error }
+      // The stored copy may have been removed to make room for this one.
+      if case .unreadable(let copy) = comparison {
+        throw RPCError(
+          .invalidArgument,
+          "the removed file \(copy.file.fileID.hex) has the same instance UID, and cannot be read"
+            + " now; try again, or \(Self.uploadAdvice)")
+      }
+      guard case .refused = comparison else { throw error }
+    }
+    switch comparison {
+    case .acceptable, .unreadable: return .store(replacing: nil)
+    case .refused(let refusal): throw refusal
+    case .lesser:
+      throw RPCError(.lossyCorrection, "a better copy of this instance is removed; restore that")
+    }
+  }
+
+  /// Throws if a removal or a correction keeps out a file whose instance has no visible copy.
+  private func checkRemovals(of file: PreparedFile) async throws {
     let isKnown = tombstones(of: file).contains { $0.all.contains { $0.version != nil } }
     try checkTombstones(of: file, as: isKnown ? try await read(file) : nil, present: nil)
-    for (at, subject) in place.removable.enumerated().reversed() where !instance.isEmpty {
+    for (at, subject) in place.removable.enumerated().reversed() where file.instanceToken != nil {
       guard
         let time = ledger.removal(of: subject)
           ?? draft.importedRemoval(of: { $0.lineage(of: metadata).removable[at] }),
@@ -85,8 +118,6 @@ struct CopyRule {
       else { continue }
       throw removal(of: "its \(subject.level == .study ? "study" : "series") \(subject.bytes.hex)")
     }
-    if let refusal { throw refusal }
-    return .store(replacing: nil)
   }
 
   /// Whether a former cluster has erased the file, or its instance while no copy of that is here.
@@ -102,17 +133,17 @@ struct CopyRule {
 
   /// Compares a file of a gateway or of the web with the last removed copy of its instance.
   /// Otherwise a rejection note would make room for forged pixels.
-  private func refusalBesideRemovedCopy(of file: PreparedFile) async throws -> RPCError? {
+  private func compareWithRemovedCopy(_ file: PreparedFile) async throws -> Comparison {
     guard let removed = comparedCopy(of: file.instanceToken?.bytes ?? []),
-      removed.file.fileID != file.id.bytes, ledger.files.has(removed)
-    else { return nil }
+      removed.file.fileID != file.id.bytes
+    else { return .acceptable }
+    guard ledger.files.has(removed) else { return .unreadable(removed) }
     let new = try await read(file)
     let old = try await ledger.files.read(removed, withTrailer: new.hasTrailer)
     do {
-      guard try await relation(of: file, new, to: removed, old) == .lesser else { return nil }
-      return RPCError(.lossyCorrection, "a better copy of this instance is removed; restore that")
+      return try await relation(of: file, new, to: removed, old) == .lesser ? .lesser : .acceptable
     } catch let refusal as RPCError where refusal.code == .invalidArgument {
-      return refusal
+      return .refused(refusal)
     }
   }
 
@@ -134,8 +165,8 @@ struct CopyRule {
     guard stored.file.sealed != nil else {
       throw RPCError(
         .notEnoughShadows,
-        "\(name) has the same instance UID, and cannot be read now; try again, or remove it if it"
-          + " is lost")
+        "\(name) has the same instance UID, and cannot be read now; try again, or if it is"
+          + " lost, \(replacingAdvice)")
     }
     let new = try await read(file)
     // A copy that cannot be opened is of no use, and its removal can be undone.
@@ -225,15 +256,22 @@ struct CopyRule {
     do throws(VersionRule.Refusal) {
       return try VersionRule.relation(of: new, to: old, pictures: pictures)
     } catch {
-      throw Self.refusal(error, by: stored.file.fileID, isRemoved: !draft.isVisible(stored))
+      throw refusal(error, by: stored.file.fileID, isRemoved: !draft.isVisible(stored))
     }
   }
 
-  private static func refusal(_ cause: VersionRule.Refusal, by file: [UInt8], isRemoved: Bool)
-    -> RPCError
+  private static let uploadAdvice = "store this copy with 'sfmedir upload'"
+
+  /// How a person puts a file in the place of the stored one. A retry by a gateway or the web would
+  /// be compared with the removed file.
+  private var replacingAdvice: String {
+    "remove that file " + (draft.context.hasRemovalBudget ? "and \(Self.uploadAdvice)" : "first")
+  }
+
+  private func refusal(_ cause: VersionRule.Refusal, by file: [UInt8], isRemoved: Bool) -> RPCError
   {
     let name = "the \(isRemoved ? "removed " : "")file \(file.hex)"
-    let advice = isRemoved ? "store it with 'sfmedir upload'" : "remove that file first"
+    let advice = isRemoved ? Self.uploadAdvice : replacingAdvice
     return switch cause {
     case .conflict(let difference):
       RPCError(

@@ -64,20 +64,24 @@ struct SeriesPlacement {
     var names: [[UInt8]] = files.flatMap { [$0.id.bytes, $0.instanceToken?.bytes ?? []] }
     names += [named.series.bytes, named.study.bytes]
     // Consent matters only for files that may be shared, and a patient may have many studies.
-    if mayBeShared { names += consents.map(\.bytes) }
+    var tokens = consents.map(\.bytes)
+    if PatientTraits.id(from: metadata.patient.id).isEmpty {
+      tokens.append(draft.naming.consentToken(unnamed: named.study).bytes)
+    }
+    if mayBeShared { names += tokens }
     let instances = files.compactMap(\.instanceToken?.bytes)
     let tombstones = TombstoneLedger.names(
       of: instances, in: instances.isEmpty ? [] : named.removable)
     let (typed, surveyed) = person.names(for: named.study)
     try await draft.load(
       names, .descriptions, study: named.study, typed: typed + tombstones + [KeptOut.keysRow.id],
-      surveyed: surveyed + consents.map(\.bytes))
+      surveyed: surveyed + tokens)
     try await draft.findLost(
       among: files.map(\.id).filter {
         draft.found.copies($0.bytes).contains(where: draft.isVisible)
       })
     if !mayBeShared, !draft[.series(named.series)].facts.collection.isEmpty {
-      try await draft.load(consents.map(\.bytes), .samples)
+      try await draft.load(tokens, .samples)
     } else if !mayBeShared {
       // The answer says whether the patient is withheld. A stored study has brought its consents.
       let known = draft.consents(of: named.study)
@@ -135,7 +139,8 @@ struct SeriesPlacement {
     }
     // A correction must not end an objection.
     let former = Set(replaced.values.map(\.object.lineage.study)).sorted()
-    try draft.add(consents: consents + former.flatMap(draft.consents(of:)), to: study)
+    try draft.add(consents: consents + former.flatMap(draft.consents(leaving:)), to: study)
+    draft.addOwnConsent(to: study)
   }
 
   /// Returns whether the study has no files, or only a rejection note. A PACS corrects a patient by

@@ -79,7 +79,8 @@ extension FoundCase {
   /// - Parameter keys: the label keys that the administrator allows besides a coded diagnosis.
   func card(rank: Int, showing keys: Set<String> = []) -> CaseSheet.Card {
     let metadata = result.metadata ?? FileMetadata()
-    let dicom = metadata.dicom ?? DicomAttributes()
+    let file = FileEntry(metadata: metadata, patient: result.series?.central?.patient)
+    let dicom = file.shownDicom ?? DicomAttributes()
     let labels = metadata.summaryLabels(adding: keys)
     // Without DICOM attributes, nothing says whether a name is burnt into the pixels.
     let mayShowName = metadata.dicom == nil || metadata.burntInText || !metadata.staysAtSite.isEmpty

@@ -143,6 +143,22 @@ struct NodeReports: Sendable {
       + outcomes[turn].awaitedSlaves
   }
 
+  /// Returns the acknowledgement for which an erasure waits, if an alarm about loss is open. Slaves
+  /// destroy nothing meanwhile.
+  ///
+  /// - Parameter own: the name of this key control entity, if it has such an alarm.
+  func awaitedAcknowledgement(
+    for erasure: Erasure, _ contents: KeyStoreContents, own: [String]
+  ) -> [String] {
+    guard [.deleting, .waiting].contains(erasure.stage) else { return [] }
+    let places = (own + holding(contents)).map { node -> String in
+      let kinds = (entries[node]?.verdict.alarms ?? []).map { "'\($0)'" }.joined(separator: ", ")
+      return "\(kinds.isEmpty ? "about loss" : kinds) at \(node)"
+    }
+    if places.isEmpty { return [] }
+    return ["'sfmedir admin acknowledge' of the alarm " + places.joined(separator: " and ")]
+  }
+
   private static let noLeader = "the leading master (silent, or not a known voter)"
 
   func progress(_ contents: KeyStoreContents, sequence: UInt64) -> ProgressReply {

@@ -25,7 +25,12 @@ extension KeyControlService {
       where [0, erasure.order?.number].contains(number)
         && [Identity.mainSite, erasure.order?.site].contains(call.context.identity.site)
       {
-        if !isMaster { erasure.awaited = reports.awaited(for: erasure, contents) }
+        if !isMaster {
+          let own = audit.holdsExpiry ? [configuration.common.node] : []
+          erasure.awaited =
+            reports.awaitedAcknowledgement(for: erasure, contents, own: own)
+            + reports.awaited(for: erasure, contents)
+        }
         try await call.send(isMaster ? erasure.abridged : erasure)
       }
     }

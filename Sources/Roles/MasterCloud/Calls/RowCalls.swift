@@ -184,9 +184,13 @@ struct RowCalls: Sendable {
       let names = try await queries.flatMap(matches, context) {
         try $0.rowTable(of: site).names(applyingTo: $1)
       }
-      let typed = try await queries.read(context) { try $0.rowTable(of: site).typedRows(below: id) }
+      let below = try await queries.read(context) {
+        let rows = $0.rowTable(of: site)
+        // A patient's history also has the studies that have left.
+        return try rows.typedRows(below: id) + rows.names(.study, below: id)
+      }
       // A study or a patient may be left without objects, and a consent may have none yet.
-      return names + typed + [RowKind.study, .labels, .consent].map { RowName($0, id) }
+      return names + below + [RowKind.study, .labels, .consent].map { RowName($0, id) }
     case .commandDigits(let digits):
       let since = Timestamp(milliseconds: request.commandSinceMilliseconds)
       let found = try await commands(startingWith: digits, context)

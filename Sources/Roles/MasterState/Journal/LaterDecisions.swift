@@ -9,6 +9,15 @@ package struct LaterDecisions: Sendable {
   /// signatures.
   package private(set) var orders: [UInt64: ErasureOrder] = [:]
   private var latestObjections: [[UInt8]: Fact] = [:]
+  private var latestStudies: [[UInt8]: Study] = [:]
+
+  /// The consents on which a study has come to depend, for example by a move or a merge.
+  package struct Study: Sendable {
+    package let site: String
+    package let name: RowName
+    let version: UInt32
+    package let consents: [[UInt8]]
+  }
 
   package init() {}
 
@@ -17,7 +26,17 @@ package struct LaterDecisions: Sendable {
     latestObjections.keys.inOrder.compactMap { latestObjections[$0] }
   }
 
-  /// Keeps a fact if it is a signed order or an objection.
+  /// The latest version of each study that was changed.
+  package var studies: [Study] { latestStudies.keys.inOrder.compactMap { latestStudies[$0] } }
+
+  /// A hash of the objections and the studies.
+  package var digest: [UInt8] {
+    sha256(
+      objections.flatMap { $0.key?.encoded() ?? [] }
+        + studies.flatMap { sha256($0.name.id + $0.consents.joined()) })
+  }
+
+  /// Keeps a fact if it is a signed order, an objection or a changed study.
   ///
   /// - Parameters:
   ///   - isSigned: whether an authority of the cluster has signed an order.
@@ -30,18 +49,27 @@ package struct LaterDecisions: Sendable {
       orders[order.number] = order
     }
     guard let key = fact.key, case .row(let stated) = fact.value, let row = stated.row,
-      row.kind == .consent, row.stated.withheld, key == Self.key(of: row, at: key.scope),
-      case let name = row.id + key.scope.utf8,
-      key.number > latestObjections[name]?.key?.number ?? 0, isAuthentic(row, key.scope)
+      key == Self.key(of: row, at: key.scope)
     else { return }
-    latestObjections[name] = fact
+    let name = row.id + key.scope.utf8
+    if row.kind == .consent, row.stated.withheld,
+      key.number > latestObjections[name]?.key?.number ?? 0, isAuthentic(row, key.scope)
+    {
+      latestObjections[name] = fact
+    } else if row.kind == .study, row.version > latestStudies[name]?.version ?? 1,
+      isAuthentic(row, key.scope)
+    {
+      latestStudies[name] = Study(
+        site: key.scope, name: row.name, version: row.version, consents: row.stated.consents)
+    }
   }
 
-  private static func key(of row: SealedRow, at site: String) -> FactKey {
-    FactKey(kind: .row, scope: site, rowKind: .consent, id: row.id, number: UInt64(row.version))
+  package static func key(of row: SealedRow, at site: String) -> FactKey {
+    FactKey(kind: .row, scope: site, rowKind: row.kind, id: row.id, number: UInt64(row.version))
   }
 
-  /// Reads the orders and the present consent rows from the file of a stopped master's state.
+  /// Reads the orders, the present consent rows and the rows of withheld studies from the file of a
+  /// stopped master's state.
   package static func facts(inStateAt path: String) throws -> [Fact] {
     let database = try Database(path: path)
     defer { database.close() }
@@ -50,7 +78,10 @@ package struct LaterDecisions: Sendable {
       """
       SELECT site, body, written_at FROM rows
       WHERE site IN (SELECT site FROM key_usage) AND kind = ? AND replaced_at = 0
-      """, [.number(RowKind.consent.rawValue)]
+      UNION ALL SELECT site, body, written_at FROM rows
+      WHERE (site, kind, id) IN (SELECT site, ?, study FROM objects WHERE withheld)
+        AND replaced_at = 0
+      """, [.number(RowKind.consent.rawValue), .number(RowKind.study.rawValue)]
     ) { (site: $0.text(0), body: $0.blob(1), time: $0.time(2)) }
     return try orders.map { Fact(value: .order(try database.decode($0))) }
       + rows.map { found in

@@ -74,11 +74,16 @@ package struct RowTable: StateTable {
 
   /// Returns the names of the typed rows of which a kept version names this parent.
   package func typedRows(below parent: [UInt8]) throws -> [RowName] {
+    try names(.typed, below: parent)
+  }
+
+  /// Returns the names of the rows of this kind of which a kept version names this parent.
+  package func names(_ kind: RowKind, below parent: [UInt8]) throws -> [RowName] {
     try database.all(
       """
       SELECT DISTINCT kind, id FROM rows INDEXED BY rows_by_parent
       WHERE site = ? AND kind = ? AND parent = ? AND parent != x'' ORDER BY id
-      """, key(RowName(.typed, parent)), RowName.init)
+      """, key(RowName(kind, parent)), RowName.init)
   }
 
   /// Whether a single file of the series has labels, or had some that an undo can restore.

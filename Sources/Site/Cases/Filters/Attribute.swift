@@ -66,7 +66,7 @@ package struct Attribute: Sendable {
   ///
   /// - Parameter isOwn: whether the file is of the reader's site.
   package func values(of file: FileEntry, isOwn: Bool) -> [String]? {
-    guard let dicom = file.metadata?.dicom,
+    guard let dicom = tag == .sex ? file.shownDicom : file.metadata?.dicom,
       mayLeave || isOwn && file.metadata?.pseudonymised == false
     else { return [] }
     guard let summary else { return file.attributes.first { $0.name == name }?.values }

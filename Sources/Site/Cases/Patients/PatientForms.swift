@@ -57,7 +57,7 @@ extension PatientReport {
   /// studies.
   package var aliases: [PatientAlias] {
     if let aliases = record?.aliases, !aliases.isEmpty { return aliases }
-    return statedAliases
+    return record?.isNameless == true ? [] : statedAliases
   }
 
   package var presentAlias: PatientAlias { aliases.first ?? PatientAlias() }
@@ -134,6 +134,12 @@ extension [PatientReport] {
 extension PatientRecord {
   /// Whether the patient's studies seem to be of several people, and nobody has decided that.
   public var hasSeveralPeople: Bool { doubts.contains { $0.otherPatient.isEmpty } }
+
+  /// Whether nothing is known but whom the patient is not. That is so after staff have split off a
+  /// study that was filed under another's name and id.
+  public var isNameless: Bool {
+    !strangers.isEmpty && mergedInto.isEmpty && aliases.allSatisfy(\.isUnconfirmed)
+  }
 }
 
 extension FileEntry {
@@ -143,6 +149,7 @@ extension FileEntry {
     let stated = metadata?.dicom?.patientID ?? ""
     let label = metadata?.labels[Label.patient] ?? ""
     let aliases = patient?.aliases.map(\.id) ?? []
+    if isSplitOff { return aliases }
     // A placeholder names nobody. A label names the person only if the file does not.
     let own =
       aliases.isEmpty ? [stated, label] : [Patient.id(from: stated).isEmpty ? stated : label]
@@ -152,18 +159,55 @@ extension FileEntry {
   /// The Patient ID that lists show: the person's present one, or else the file's.
   package var shownPatient: String { correctedAlias?.id ?? metadata?.shownPatient ?? "" }
 
-  /// The present alias of the file's person, if the file states another Patient ID or birth date.
-  /// That is so after a merge, a correction or a move.
-  package var correctedAlias: PatientAlias? {
-    guard let present = patient?.aliases.first, !present.isUnconfirmed,
-      !Patient.id(from: present.id).isEmpty, let metadata
-    else { return nil }
-    let births = [present.birthDate, metadata.dicom?.birthDate ?? ""].map(Patient.birthDate)
-    let isStated =
-      Patient.id(from: present.id) == metadata.patient.id
-      && (births[0] == births[1] || births.contains(""))
-    return isStated ? nil : present
+  /// Whether the file states a Patient ID, and staff have said only that it is of somebody else.
+  package var isSplitOff: Bool {
+    patient?.isNameless == true && metadata?.patientIDs.isEmpty == false
   }
+
+  /// The present alias of the file's person, if the file states another Patient ID, birth date or
+  /// sex. That is so after a merge, a correction, a move or a split.
+  package var correctedAlias: PatientAlias? {
+    if isSplitOff { return PatientAlias() }
+    guard let present = patient?.aliases.first, !present.isUnconfirmed, let metadata else {
+      return nil
+    }
+    let dicom = metadata.dicom ?? DicomAttributes()
+    if present.id == dicom.patientID, present.birthDate == dicom.birthDate, present.sex == dicom.sex
+    {
+      return nil
+    }
+    let births = [present.birthDate, dicom.birthDate].map(Patient.birthDate)
+    let isOtherSex =
+      Set([present.sex, dicom.sex]) == ["F", "M"] && patient?.hasSeveralPeople == false
+    let id = Patient.id(from: present.id)
+    let isStated =
+      id == metadata.patient.id && (births[0] == births[1] || births.contains("")) && !isOtherSex
+    return isStated || id.isEmpty ? nil : present
+  }
+
+  /// The file's attributes, with the sex of its person and that person's age at the study.
+  package var shownDicom: DicomAttributes? {
+    guard var dicom = metadata?.dicom, let person = correctedAlias else { return metadata?.dicom }
+    let stated = PatientTraits(PatientAlias(statedIn: metadata ?? FileMetadata()))
+    // The file fills the gaps only if it names the same person.
+    let isOwn = patient?.aliases.contains { !$0.isUnconfirmed && PatientTraits($0).fits(stated) }
+    if !person.sex.isEmpty || isOwn != true { dicom.sex = person.sex }
+    let birth = Patient.birthDate(from: person.birthDate)
+    if birth.isEmpty ? isOwn != true : birth != dicom.birthDate {
+      dicom.age = age(bornOn: birth, on: dicom.studyDate)
+    }
+    return dicom
+  }
+}
+
+/// Returns an age as DICOM writes it, such as 054Y, or an empty text if it is unknown.
+private func age(bornOn birthDate: String, on date: String) -> String {
+  guard let birth = CalendarDay(birthDate), let day = CalendarDay(date), birth.number <= day.number
+  else { return "" }
+  let days = day.number - birth.number
+  let years = ((Int(day.text) ?? 0) - (Int(birth.text) ?? 0)) / 10000
+  let text = years > 0 ? "\(years)Y" : days > 30 ? "\(min(11, days * 12 / 365))M" : "\(days)D"
+  return String(("00" + text).suffix(4))
 }
 
 extension [UInt8] {

@@ -39,7 +39,7 @@ package struct PatientImport {
     self.command = command
     self.change = change
     differences = rows.filter { $0.relation == .differentPerson }
-    for relation in [PatientTable.Relation.study, .mergedStudy, .movedStudy] {
+    for relation in [PatientTable.Relation.study, .mergedStudy, .splitStudy, .movedStudy] {
       for row in rows where row.relation == relation {
         guard let reply = stored[row.file] else {
           failures.append(RPCError(.notStored, "the file \(row.file.hex) is not stored"))
@@ -53,7 +53,10 @@ package struct PatientImport {
 
   /// Makes the changes. Throws if the owner does not answer.
   package mutating func run() async throws {
-    let order = people.keys.sorted { $0.lexicographicallyPrecedes($1) }
+    let all = people.keys.sorted { $0.lexicographicallyPrecedes($1) }
+    // Of two people whose studies state the same, the first one keeps the alias.
+    let nameless = Set(people.filter { $0.value.first?.relation == .splitStudy }.keys)
+    let order = all.filter { !nameless.contains($0) } + all.filter(nameless.contains)
     var taken: Set<[UInt8]> = []
     for person in order { try await separate(person, from: &taken) }
     // A merge would take along the studies that must still leave.

@@ -16,6 +16,8 @@ package struct PatientTable: Sendable {
     case mergedStudy = "merged_study"
     /// Its study is of the patient, but states somebody else.
     case movedStudy = "moved_study"
+    /// Its study states somebody else, and the patient has no alias.
+    case splitStudy = "split_study"
     /// It is of another person.
     case differentPerson = "different_person"
   }
@@ -75,6 +77,7 @@ package struct PatientTable: Sendable {
   }
 
   private static func relation(_ files: [FileMetadata], _ record: PatientRecord) -> Relation {
+    if record.isNameless { return .splitStudy }
     let stated = Set(files.map { PatientTraits(PatientAlias(statedIn: $0)) })
     // A file without a Patient ID contradicts nothing, so it counts only if all are so.
     let named = stated.filter { !$0.id.isEmpty }
