@@ -141,7 +141,7 @@ package final class GatewayService: NodeService {
       ("sfmedir_gateway_backlog_seconds", "Age of the oldest one.", status.oldestWaitingSeconds),
       (
         "sfmedir_gateway_commitment_seconds", "Age of the oldest open request for commitment.",
-        services.commitments.oldestSeconds
+        max(services.commitments.oldestSeconds, recovery.oldestRequestSeconds)
       ),
       ("sfmedir_gateway_refused_objects", "Objects that the owner refused.", status.refusedObjects),
       ("sfmedir_gateway_waiting_queries", "Objects without an answer.", status.waitingQueries),

@@ -30,6 +30,12 @@ final class SpoolRecovery: Sendable {
   /// The entries that cannot be read yet.
   var lockedEntries: [SpoolEntry] { locked.withLock { $0 }.filter(spool.contains) }
 
+  /// The age of the oldest request for commitment that cannot be read yet.
+  var oldestRequestSeconds: UInt64 {
+    guard let oldest = lockedEntries.first(where: { $0.kind == .request }) else { return 0 }
+    return oldest.age.wholeMilliseconds / 1000
+  }
+
   func start() {
     context.spawn { [self] in
       while (try? await exchangeKeysUntilAnswered()) != nil {

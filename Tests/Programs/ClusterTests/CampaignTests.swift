@@ -46,6 +46,15 @@ extension EndToEndTests {
         ]
         #expect(answers.allSatisfy { $0 == .permissionDenied }, "\(node): \(answers)")
       }
+
+      let learned = try await cluster.admin.ids(
+        "upload", cluster.directory.path("participant-1/c0"), "-r")
+      let receipt = cluster.directory.path("receipt.txt")
+      let erased = try await cluster.run(
+        ["rm", "--erase", "--receipt", receipt] + learned.prefix(4))
+      try #require(erased.status == 0, erased.comment)
+      let text = String(decoding: try cluster.directory.read("receipt.txt"), as: UTF8.self)
+      #expect(text.contains("the models of the campaign t (terms ") && !text.contains("perhaps"))
     }
   }
 }
