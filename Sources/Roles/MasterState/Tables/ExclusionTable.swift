@@ -88,7 +88,6 @@ package struct ExclusionTable: StateTable {
   /// - Parameter name: A file id, or a token (keyed hash) of a SOP Instance UID or of a Patient ID.
   package func isExcluded(_ name: [UInt8], at site: String) throws -> Bool {
     try database.hasRow("tombstones WHERE site = ? AND name = ?", [.text(site), .blob(name)])
-      || erasedNames(of: site).entry(name).erasure > 0
       || rowTable(of: site).facts(.consent, name).withheld
       || fileTable.copies(named: name, at: site).contains {
         try objectTable.entry($0.objectID)?.isWithheld == true
