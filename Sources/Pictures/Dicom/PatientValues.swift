@@ -66,7 +66,9 @@ package struct PatientValues: Sendable {
     // Ids such as CT-0417 begin with the modality.
     guard isName || digits.isEmpty else { return }
     for token in tokens where token.number == nil && token.text.utf8.count > 1 {
-      nameWords.insert(Lexicon.folded(token.text))
+      let word = Lexicon.folded(token.text)
+      // These titles are also a modality and a unit.
+      if word != "MR", word != "MS" { nameWords.insert(word) }
     }
   }
 

@@ -62,6 +62,14 @@ func sharedForm(
     #expect(try shared(tag, text) == left)
   }
 
+  @Test func aTitleInTheNameDoesNotCostADescription() throws {
+    let set = try sharedForm {
+      $0.set(.patientName, "Miller^John^^Mr")
+      $0.set(.seriesDescription, "MR tseR")
+    }
+    #expect(set.string(.seriesDescription) == "MR tseR")
+  }
+
   @Test func intervalsWithinAStudyStayAndTheTimeOfDayGoes() throws {
     let time = DicomTag(0x0008, 0x0032, .tm)
     let moment = DicomTag(0x0008, 0x002A, .dt)

@@ -58,7 +58,11 @@ package struct Lexicon: Sendable {
     var starts = [0: 0]
     for end in 1...letters.count where mayEnd(at: end) {
       starts[end] = (max(0, end - longestWord)..<end).first { start in
-        starts[start] != nil && knows(folded(Substring(letters[start..<end])))
+        // As in "tseR" and "AThorax".
+        let isLetter = end - start == 1 && (start == 0 || end == letters.count)
+        return starts[start] != nil
+          && (isLetter && letters[start].isUppercase
+            || knows(folded(Substring(letters[start..<end]))))
       }
     }
     var parts: [String] = []

@@ -33,8 +33,11 @@ extension Lexicon {
     te tensor test thick thrive ti tirm tmax tomo tomosynthesis topo tr trace tracew tracker trans
     transversal trauma tricks trufi truefisp ttp turbo twist ultra unenhanced uni upright ute ven
     vessel view vista vmi vnc vol volume vr vrt water weighted weight bearing window xa xr xray ray
-    xccl zoom zte cspine tspine lspine cap kub ctpa ctu ivp mammo mammography mammogram ultrasound
-    doppler radiograph portable mobile lordotic swimmers skyline sunrise mortise axillary outlet
+    lmlo rmlo lcc rcc lml rml xccl zoom zte cspine tspine lspine cap kub ctpa ctu ivp mammo
+    mammography mammogram ultrasound abdpel chestabd cxr dmpr dwibs fatsuppressed fatsup kernel
+    lungwindow mdct multiplanar noncon noncontrast nonenhanced nofs postcon postcontrast postgad
+    precon precontrast pregad spinecho wc doppler radiograph portable mobile lordotic swimmers
+    skyline sunrise mortise axillary outlet
     """
 
   private static let otherLanguages = """
@@ -68,8 +71,8 @@ extension Lexicon {
     """
 
   private static let makers = """
-    agfa aloka bruker canon carestream cps cti elekta esaote fonar fuji fujifilm ge gehc gems
-    general electric hamamatsu healthcare health healthineers hitachi hologic huron hyperfine
+    agfa aloka biospin bruker canon carestream cps cti elekta esaote fonar fuji fujifilm ge gehc
+    gems general electric hamamatsu healthcare health healthineers hitachi hologic huron hyperfine
     imaging kodak eastman konica minolta leica biosystems aperio histech lorad marconi mec mediso
     medical medison mindray neusoft olympus picker philips planmeca planmed roche ventana samsung
     sectra shimadzu siemens sirona sonosite swissray systems topcon toshiba uih united varian zeiss
@@ -86,26 +89,27 @@ extension Lexicon {
     syngo signa architect artist creator excite explorer genesis hde hdx hdxt hero pioneer premier
     uhp voyager brivo discovery optima lightspeed brightspeed hispeed revolution apex ascend
     frontier maxima gsi vct qx qxi lx iq mi ste rx dst elite select infinia millennium senographe
-    essential pristina definium proteus innova logiq vivid voluson advance rhapsode
-    achieva ambition dstream elition gyroscan ingenia intera multiva panorama hfo nt prodiva cx
-    brilliance big bore ict incisive ingenuity iqon core mx idt gemini tf vereos brightview allura
-    xper azurion diagnost digitaldiagnost mobilediagnost eleva microdose affiniti epiq iu ie
-    aquilion activion alexion asteion astelion lightning prime precision serve exceed vantage titan
-    galan orian elan fortian centurian mrt excelart aplio xario xpress gx infinix cxdi celesteion
-    airis aperto echelon oasis oval scenaria supria arietta amulet innovality fcr fdr acselerate
-    selenia dimensions drx evolution ascend directview aerodr regius radspeed mobiledart umr uct
-    umi uexplorer omega neuviz biospec pharmascan swoop resona cirrus spectralis triton maestro
-    nanozoomer scanscope pannoramic gt ecat exact hrrt truebeam halcyon promax orthophos
+    essential pristina definium proteus innova logiq logiqe logiqp logiqs vivid voluson advance
+    rhapsode achieva ambition dstream elition gyroscan ingenia intera multiva panorama hfo nt
+    prodiva cx brilliance big bore ict incisive ingenuity iqon core mx idt gemini tf vereos
+    brightview allura xper azurion diagnost digitaldiagnost mobilediagnost eleva microdose affiniti
+    epiq iu ie aquilion activion alexion asteion astelion lightning prime precision serve exceed
+    vantage titan galan orian elan fortian centurian mrt excelart aplio xario xpress gx infinix cxdi
+    celesteion airis aperto echelon oasis oval scenaria supria arietta amulet innovality fcr fdr
+    acselerate selenia dimensions drx evolution ascend directview aerodr regius radspeed mobiledart
+    umr uct umi uexplorer omega neuviz biospec pharmascan swoop resona cirrus spectralis triton
+    maestro nanozoomer scanscope pannoramic gt ecat exact hrrt truebeam halcyon promax orthophos
     """
 
   /// The words in names of sequences, kernels, filters, coils and software.
   private static let equipment = """
     ep epfid epse epir epi seepi tse tseb tser tir tirb tfl tfi fl fldyn spc spcr spcir spir swi
     haste ciss de me fm qtse tgse rr ns pfi re resolve gre fsp efgre fgre fiesta ssfse research
-    boneplus bonep detail edge lung soft smooth std stnd ultra bowtie fil flat wedge large medium
-    small cu al ec allpass ramp gauss osem psf fbp vpfx vphd qclear blob ub uc ya yb yc yd ye yf
-    array matrix headneck spdr speeder qd quad quadrature nova hns hap ha hp tcs rm gem torso
-    cardiac flex ds dstream nv nvarray hrbrain hdbrain vtc tx rx txrx element elements channel
-    software release version ver sw pack apl dv xa va vb vd ve ea sp dd model based convolution
+    boneplus bonep chst tsebr tsevfl tsew psif dess detail edge lung soft smooth std stnd ultra
+    bowtie fil flat wedge large medium small cu al ec allpass ramp gauss osem psf fbp vpfx vphd
+    qclear blob ub uc ya yb yc yd ye yf array matrix headneck spdr speeder qd quad quadrature nova
+    hns hap ha hp tcs rm gem torso cardiac flex ds dstream nv nvarray hrbrain hdbrain vtc tx rx txrx
+    element elements channel software release version ver sw pack apl dv xa va vb vd ve ea sp dd
+    model based convolution
     """
 }
