@@ -30,7 +30,8 @@ func sharedForm(
 
   @Test(arguments: [
     "T1 ilman contrast", "T1 Dr Quist", "T1 Q U I S T", "T1 MJ58", "T1 2019-11-23", "T1 23.11.19",
-    "T1 23.11.", "T1 11/23", "T1 23 MAR", "T1 23.XI.19", "post 2019", "T1 191123", "T1 10:15",
+    "T1 23.11.", "T1 11/23", "T1 0923", "T1 23 MAR", "T1 23.XI.19", "post 2019", "T1 191123",
+    "T1 10:15",
     "T1 1.3", "T1 24y3m1d", "T1 0170 555 0199", "T1\u{7}",
   ]) func anyOtherDescriptionIsDroppedWhole(text: String) throws {
     #expect(try shared(.seriesDescription, text) == nil)
@@ -44,6 +45,7 @@ func sharedForm(
     (DicomTag(0x0018, 0x1020, .lo), "syngo MR XA30"), (DicomTag(0x0018, 0x0010, .lo), "NONE"),
     (DicomTag(0x0018, 0x0022, .cs), "SAT_GEMS\\PFF\\FS"), (DicomTag(0x0020, 0x0020, .cs), "L\\PF"),
     (.imageType, "DERIVED\\PRIMARY\\\\CT_SOM5 SPI"), (.seriesNumber, "39000"),
+    (.imageType, "DERIVED\\PRIMARY\\EPICARDIAL\\0001"),
     (.photometricInterpretation, "PALETTE COLOR"), (DicomTag(0x0054, 0x1001, .cs), "BQML"),
   ]) func whatSaysHowAPictureWasMadeStays(tag: DicomTag, text: String) throws {
     #expect(try shared(tag, text) == text)

@@ -113,7 +113,10 @@ package struct Phrase: Sendable {
     tokens.indices.contains { index in
       let first = tokens[index]
       guard let one = first.number else { return false }
-      if first.digits == 4 { return !isBValue(at: index) && (one < 1000 || 19...20 ~= one / 100) }
+      if first.digits == 4 {
+        return one < 1000
+          ? Self.isDay(one / 100, one % 100) : 19...20 ~= one / 100 && !isBValue(at: index)
+      }
       guard let second = self[index + 1], let two = second.number else { return false }
       if first.joint == ":" { return second.digits == 2 }
       if first.joint == ".", second.signs.first == ".", self[index + 2]?.number == nil {

@@ -38,6 +38,7 @@ extension Lexicon {
     lungwindow mdct multiplanar noncon noncontrast nonenhanced nofs postcon postcontrast postgad
     precon precontrast pregad spinecho wc doppler radiograph portable mobile lordotic swimmers
     skyline sunrise mortise axillary outlet
+    evar hct lbs ns op pasl rate relcbf relcbv sp wip
     """
 
   private static let otherLanguages = """
