@@ -46,6 +46,9 @@ struct DevConfigurationText {
     planned.additions += [namesSealKey ? nil : planned.plainSealKeySetting, own].compactMap { $0 }
     if node.role == .gateway { planned.additions += dicomPeers }
     var planner = planner(preferring: 0)
+    if own?.split(separator: "\n").contains(where: { $0.hasPrefix("text_detector") }) == true {
+      planner.textDetector = nil
+    }
     if let place = plan.nodes(.participant).firstIndex(of: node) {
       planner.named[.imageOwner] = planner.named[.imageOwner].map {
         Array($0.dropFirst(place).prefix(1))

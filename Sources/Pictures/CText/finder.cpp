@@ -11,11 +11,17 @@ namespace {
 
 thread_local std::string failure;
 
+/// An area with text, and its pixels in the layer in which the networks have found it.
+struct Text {
+    cv::Rect box;
+    cv::Mat pixels;
+};
+
 /// What the finder remembers of the last layer of a stack.
 struct Former {
     cv::Mat values;
     Detail seen;
-    std::vector<cv::Rect> boxes;
+    std::vector<Text> texts;
 };
 
 /// Whether a picture has several lines of text, and little else than an even background.
@@ -40,13 +46,29 @@ bool are_equal(const cv::Mat &one, const cv::Mat &other) {
            && cv::norm(one, other, cv::NORM_INF) == 0;
 }
 
-/// Whether two pictures have the same fine shapes, such as one text before two slices.
-bool have_same_strokes(const cv::Mat &one, const cv::Mat &other) {
-    if (are_equal(one, other)) return true;
+/// Returns the correlation of the fine shapes of two pictures. One text before two slices has a
+/// high one.
+double likeness_of_strokes(const cv::Mat &one, const cv::Mat &other) {
+    if (are_equal(one, other)) return 1;
     cv::Mat first, second;
     cv::Laplacian(one.clone(), first, CV_32F);
     cv::Laplacian(other.clone(), second, CV_32F);
-    return first.dot(second) > 0.9 * cv::norm(first) * cv::norm(second);
+    return first.dot(second) / std::max(cv::norm(first) * cv::norm(second), 1.0);
+}
+
+/// Looks at what differs from the former layer. Returns the former texts that are still there.
+std::vector<Text> look_at_changes(Search &search, const cv::Mat &values, Former &former) {
+    std::vector<cv::Rect> areas = search.detail.gains(former.seen);
+    std::vector<Text> kept;
+    for (const Text &text : former.texts) {
+        const double likeness = likeness_of_strokes(values(text.box), text.pixels);
+        // A text must not be lost because the networks miss it once: it would add no detail later.
+        if (likeness > 0.5) kept.push_back(text);
+        if (likeness < 0.9) areas.push_back(widened(text.box, 16, 16, values.size()));
+    }
+    for (const Text &text : kept) search.boxes.push_back(text.box);
+    for (const cv::Rect &area : joined(areas)) search.look_at_change(area);
+    return kept;
 }
 
 } // namespace
@@ -56,28 +78,26 @@ struct SfmedirTextFinder {
     std::map<int32_t, Former> stacks;
     std::vector<SfmedirTextBox> result;
 
-    std::vector<cv::Rect> find(const cv::Mat &values, Former &former, bool continues) {
-        if (are_equal(values, former.values)) return former.boxes;
+    /// Makes `former` describe this layer.
+    void advance(Former &former, const cv::Mat &values, bool continues) {
+        if (are_equal(values, former.values)) return;
         Search search(networks, values);
-        const Detail &detail = search.detail;
-        if (continues && values.type() == former.values.type() && detail.resembles(former.seen)) {
-            std::vector<cv::Rect> areas = detail.gains(former.seen);
-            for (const cv::Rect &box : former.boxes) {
-                if (have_same_strokes(values(box), former.values(box)))
-                    search.boxes.push_back(box);
-                else
-                    areas.push_back(widened(box, 16, 16, values.size()));
-            }
-            for (const cv::Rect &area : joined(areas)) search.look_at_change(area);
+        std::vector<Text> texts;
+        if (continues && values.type() == former.values.type()
+            && search.detail.resembles(former.seen)) {
+            texts = look_at_changes(search, values, former);
         } else {
             double least, greatest;
             cv::minMaxLoc(values.reshape(1), &least, &greatest);
             if (least < greatest) search.look_everywhere();
-            former.seen = detail;
+            former.seen = search.detail;
         }
         search.complete_lines();
+        // The search only appends to the boxes that it was given.
+        for (size_t at = texts.size(); at < search.boxes.size(); at++)
+            texts.push_back({search.boxes[at], values(search.boxes[at]).clone()});
         former.values = values.clone();
-        return former.boxes = search.boxes;
+        former.texts = texts;
     }
 
     /// Weights that load but find nothing would let every picture pass.
@@ -120,7 +140,10 @@ bool sfmedir_text_find(
     SfmedirTextResult *result) try {
     const cv::Mat values(
         layer.height, layer.width, CV_16UC(layer.channels), const_cast<uint16_t *>(layer.samples));
-    const std::vector<cv::Rect> boxes = finder->find(values, finder->stacks[stack], continues);
+    Former &former = finder->stacks[stack];
+    finder->advance(former, values, continues);
+    std::vector<cv::Rect> boxes;
+    for (const Text &text : former.texts) boxes.push_back(text.box);
     finder->result.clear();
     for (const cv::Rect &box : boxes)
         finder->result.push_back({box.x, box.y, box.width, box.height});
