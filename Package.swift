@@ -260,7 +260,7 @@ package.targets += layer(
     "TestSupport"]),
   .testTarget(name: "ImageOwnerTests", dependencies: ["Base", "Cases", "Dicom", "Enrollment",
     "ImageEncoder", "ImageOwner", "ImagePipeline", "ImageTestSupport", "Imaging", "Keys",
-    "Messages", "RPC", "Secrets", "Similarity", "SiteClient", "SiteRules", "TestScheduling",
+    "Messages", "PictureReading", "RPC", "Similarity", "SiteClient", "SiteRules", "TestScheduling",
     "TestSupport"]),
   .testTarget(name: "ImageUserTests", dependencies: ["Base", "Cases", "Catalogue", "DaemonSupport",
     "Dicom", "Enrollment", "ImageEncoder", "ImageOwner", "ImagePipeline", "ImageTestSupport",

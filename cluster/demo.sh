@@ -101,7 +101,10 @@ collect_images() {
 start_cluster() {
   step "Starting a cluster with 2 masters and $slaves slaves"
   up=yes
-  "$sfmedir" dev up --dir "$work/cluster" --slaves "$slaves" | grep -Ev '^(page|next): |^$'
+  local pictures=--synthetic
+  [ -z "${IMAGES:-}" ] || pictures=--no-synthetic
+  "$sfmedir" dev up --dir "$work/cluster" --slaves "$slaves" "$pictures" |
+    grep -Ev '^(page|next): |^$'
   export SFMEDIR_CONFIG=$work/cluster/cli.toml
 }
 

@@ -25,6 +25,7 @@ class Programs:
         self.folder = pathlib.Path(folder)
         self.checker = checker and pathlib.Path(checker)
         self.environment = {
+            "SFMEDIR_SYNTHETIC": "1",
             "SFMEDIR_ENCODER": "none", **os.environ, "NO_COLOR": "1", "SFMEDIR_MODEL": str(model)
         }
         for program in (self.checker, self["sfmedir"], self["sfmedir-mcs"]):

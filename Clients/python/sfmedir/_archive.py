@@ -241,6 +241,7 @@ class Archive:
 
         `pseudonymised` writes the form for researchers. `attrs["left_out"]` counts the others,
         `attrs["left_out_ids"]` names them, and `attrs["left_out_causes"]` says why for each id.
+        omissions.csv in the folder has the files that are left out, and those with painted text.
         """
         folder, ids = Path(folder), self._ids(cases)
         if not ids:

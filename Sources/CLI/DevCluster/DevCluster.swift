@@ -25,6 +25,8 @@ package struct DevSettings: Sendable {
   package var encoder: String?
   /// The same for the folder of the text detector.
   package var textDetector: String?
+  /// Whether new files count as synthetic. Nil keeps the present setting.
+  package var isSynthetic: Bool?
   /// The optional roles that the development cluster shall run: gateway, web server, coordinator or
   /// participant. A daemon of each is added if the cluster has none. Each owner gets its own
   /// participant.
@@ -86,6 +88,7 @@ package struct DevCluster: Sendable {
     let processes = DevProcesses(
       folder: folder, executableDirectory: ChildProcess.programFolder)
     var plan = try plan(for: folder, settings, processes)
+    plan.isSynthetic = settings.isSynthetic ?? plan.isSynthetic
     plan.encoderPath = settings.encoder ?? plan.encoderPath
     plan.textDetectorFolder = settings.textDetector ?? plan.textDetectorFolder
     try add(settings.addedRoles, to: &plan, processes)

@@ -68,6 +68,7 @@ struct DevConfigurationText {
       guard let model = try? HashModel(path: plan.modelPath) else { return [] }
       return ["code_spaces = \(JSONValue([model.codeSpace]).text)"]
     case .slave: return [reserve]
+    case .imageOwner: return plan.isSynthetic ? ["synthetic_pictures = true"] : []
     case .master: return sharing
     case .gateway: return [#"purpose = "research""#, reserve]
     default: return []

@@ -64,6 +64,8 @@ package struct DevPlan: Sendable, Equatable {
   package var encoderPath = ""
   /// The folder of the text detector, an empty string for none, or nil if nobody has chosen.
   package var textDetectorFolder: String?
+  /// Whether the owners mark new files as synthetic, so that their pixels are not checked.
+  package var isSynthetic = false
   /// The port of the web server for browsers; 0 without one.
   var pagePort: UInt16 = 0
   /// Whether the key control entity has created its keys.
@@ -110,6 +112,7 @@ package struct DevPlan: Sendable, Equatable {
       "format": .integer(Self.format), "cluster": .string(Self.cluster),
       "model": .string(modelPath), "encoder": .string(encoderPath),
       "text_detector": textDetectorFolder.map { .string($0) } ?? .null,
+      "synthetic": .bool(isSynthetic),
       "page_port": JSONValue(pagePort), "threshold": JSONValue(sharing.threshold),
       "shadows": JSONValue(sharing.shadows), "initialised": .bool(isInitialised),
       "repair_after_seconds": repair.repairAfterSeconds.map { JSONValue($0) } ?? .null,
@@ -149,6 +152,7 @@ package struct DevPlan: Sendable, Equatable {
     self.init(nodes: nodes, modelPath: model)
     encoderPath = object.string("encoder") ?? ""
     textDetectorFolder = object.string("text_detector")
+    isSynthetic = object.bool("synthetic") ?? false
     pagePort = object.integer("page_port").flatMap(UInt16.init(exactly:)) ?? 0
     sharing.threshold = Int(threshold)
     sharing.shadows = Int(shadows)

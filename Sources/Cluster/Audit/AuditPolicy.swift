@@ -35,6 +35,7 @@ enum AuditPolicy {
     MasterCloudMethods.checkExcluded.name,
     ImageOwnerMethods.supportTraining.name,
     ImageOwnerMethods.ownerStatus.name,
+    ImageOwnerMethods.checkPixels.name,
     ImageUserMethods.siteHealth.name,
     ImageUserMethods.syncSettings.name,
     MasterCloudMethods.readRows.name,

@@ -52,6 +52,7 @@ extension PermissionTable {
       ImageOwnerMethods.getPatients.name: [.uploader, .officer, .web],
       ImageOwnerMethods.changePatients.name: [.uploader, .web],
       ImageOwnerMethods.move.name: [.uploader],
+      ImageOwnerMethods.checkPixels.name: [.uploader, .reader, .researcher, .web],
       ImageOwnerMethods.withhold.name: [.uploader, .officer],
       ImageOwnerMethods.listEntries.name: [.uploader, .officer],
       ImageOwnerMethods.completeID.name: [.uploader],

@@ -24,7 +24,7 @@ package struct OpenedRecord {
       object = CatalogueObject(id, unopened: record, error)
     }
     let absent = record.files.count { $0.isGone || $0.removedAtMilliseconds > 0 }
-    let isLeftOut = keys.opensOnlyPseudonymised && view?.isWithheld != false
+    let isLeftOut = keys.opensOnlyPseudonymised && view?.isLeftOut != false
     leftOutFiles = isLeftOut ? max(0, min(Int(record.fileCount), ObjectLimits.files) - absent) : nil
   }
 }

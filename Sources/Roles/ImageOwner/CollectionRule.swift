@@ -45,23 +45,29 @@ extension [CollectionRule] {
     first { $0.matches(file) }?.collection ?? CollectionName.defaultName
   }
 
-  /// Asks the gate whether files may be in a collection that other sites can get. The rules for
-  /// that collection say which risks of their pixels the site accepts.
-  func decide(_ files: FileMetadata, isWithheld: Bool, in collection: String)
-    -> Result<Permit, Gate.Refusal>
-  {
-    let accepted = filter { $0.collection == collection && $0.matches(files) }.flatMap(\.accepted)
-    return Gate.decide(
-      Gate.Case(files, isWithheld: isWithheld, accepted: Set(accepted)), for: .research)
+  /// Returns the risks of the files' pixels that the rules for a collection accept.
+  func accepted(for files: FileMetadata, in collection: String) -> Set<Gate.PixelRisk> {
+    Set(filter { $0.collection == collection && $0.matches(files) }.flatMap(\.accepted))
+  }
+
+  /// Asks the gate whether files may be in a collection that other sites can get. Nothing can paint
+  /// them there.
+  func decide(
+    _ files: FileMetadata, pixels: Gate.Pixels = .unchecked, isWithheld: Bool, in collection: String
+  ) -> Result<Permit, Gate.Refusal> {
+    let known = Gate.Case(
+      files, isWithheld: isWithheld, pixels: pixels, accepted: accepted(for: files, in: collection))
+    return Gate.decide(known, for: .research)
   }
 }
 
 extension Gate.Refusal {
   /// Returns why a file is not in the collection, with what would admit it.
   func text(for collection: String) -> String {
+    if self == .unchecked { return "\(self); it is shared by itself when it has passed" }
     guard case .pixels(let risks) = self, let risk = risks.first else { return description }
     return (risk == .text ? "its pixels may show text" : "a face may be rebuilt from its series")
       + "; to share it, add a rule for '\(collection)' with \(risk.setting) = true to the "
-      + "owner's file"
+      + "owner's file, or release it in the review"
   }
 }

@@ -47,7 +47,13 @@ struct HeadExamples: Sendable {
             continue
           }
           names[found[0].patient, default: []] += Self.names(in: view, record)
-          if view.isWithheld { report.withheld += UInt64(found.count) } else { pictures += found }
+          if view.isWithheld {
+            report.withheld += UInt64(found.count)
+          } else if try await owner.admitsToTraining(view.picturedFiles, in: view, .background()) {
+            pictures += found
+          } else {
+            report.held += UInt64(found.count)
+          }
         }
         return pictures.count < most
       }
@@ -84,6 +90,7 @@ struct HeadExamples: Sendable {
         "the terms need \(head.minimumPatients) patients with embeddings and the label"
         + " \(head.label), in classes of at least \(head.minimumClassPatients) patients;"
         + " this site has \(count)"
+        + (report.held == 0 ? "" : ", and the gate holds \(report.held) pictures back")
     } else if case let distinct = Set(pictures.map(\.embedding.values)).count,
       distinct < Embedding.count
     {

@@ -18,6 +18,8 @@ public final class ImageOwner: Sendable {
   let limits: ImageOwnerLimits
   let rules: [CollectionRule]
   let pseudonymises: Bool
+  /// Whether new files are marked as synthetic, so that their pixels are not checked.
+  let takesSynthetic: Bool
   let headApproval: HeadApproval?
   let entropy: any Entropy
   let logger: Logger
@@ -41,14 +43,17 @@ public final class ImageOwner: Sendable {
   /// embeddings.
   let headQuestions = AdmissionGate(name: "sums for heads", places: 1, bytes: 1, queueLimit: 4)
   let readers: ReaderPool
-  /// The weights that find text in pixels, if the owner has them.
-  let textDetector: TextDetector?
   /// Wakes the re-coding worker when there may be objects to embed or slices to describe.
   let newObjects = Wakeup()
   /// Wakes the rewriting worker when officers may have erased files.
   let erasures = Wakeup()
   let furtherSlices = FurtherSlices()
   let outdatedSeries = OutdatedSeries()
+  let pixels = PixelQueue()
+  let findings: FindingsSource
+  /// What looks at pixels. Tests without weights replace it.
+  let pixelEye: Locked<PixelEye>
+  var eye: PixelEye { pixelEye.withLock { $0 } }
   /// The files that wait for codes or embeddings, according to the masters' last count.
   let backlog = Locked(Backlog())
   /// The number of times that this process has sent new codes or embeddings for each object.
@@ -65,18 +70,21 @@ public final class ImageOwner: Sendable {
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil, textDetector: TextDetector? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
-    pseudonymises: Bool = true, headApproval: HeadApproval? = nil, audit: (any AuditTrail)? = nil,
+    pseudonymises: Bool = true, takesSynthetic: Bool = false, headApproval: HeadApproval? = nil,
+    audit: (any AuditTrail)? = nil,
     entropy: any Entropy = Runtime.entropy, logger: Logger
   ) {
     self.identity = identity
     self.models = models
     self.readers = readers
-    self.textDetector = textDetector
     self.keys = keys
     self.master = master
     self.limits = limits
     self.rules = rules
     self.pseudonymises = pseudonymises
+    self.takesSynthetic = takesSynthetic
+    pixelEye = Locked(PixelEye(readers, textDetector))
+    findings = FindingsSource(site: identity.site, keys: keys, master: master, readers: readers)
     self.headApproval = headApproval
     self.audit = audit
     alarms = ChangeAlarms(audit: audit)
@@ -126,6 +134,7 @@ public final class ImageOwner: Sendable {
     Rewrapping(owner: self).start(on: workers, if: runsJobs)
     Rewriting(owner: self).start(on: workers, if: runsJobs)
     for job in Backfill.all { job.start(on: workers, at: self, if: runsJobs) }
+    PixelChecker(owner: self).start(on: workers, if: runsJobs)
     outdatedSeries.start(on: workers, at: self)
     TombstoneFilling(owner: self).start(on: workers, if: runsJobs)
     PatientRegister.startReview(on: workers, at: self, if: runsJobs)
@@ -144,6 +153,11 @@ public final class ImageOwner: Sendable {
     router.unary(ImageOwnerMethods.checkInstances) { [self] request, context in
       try await admitted(context) { try await StoredCheck(at: self, context).instances(request) }
     }
+    router.unary(ImageOwnerMethods.checkPixels) { [self] request, context in
+      if request.targets.isEmpty { return await awaitChecks(of: [], request) }
+      let series = try await admitted(context) { try await requestChecks(request, context) }
+      return await awaitChecks(of: series, request)
+    }
     registerChanges(on: &router)
     router.streaming(ImageOwnerMethods.supportTraining) { [self] in try await supportTraining($0) }
     router.unary(ImageOwnerMethods.listEntries) { [self] in try await listEntries($0, $1) }
@@ -159,6 +173,7 @@ public final class ImageOwner: Sendable {
       let left = backlog.withLock { $0 }
       reply.filesToRecode = left.filesToRecode
       reply.filesToEmbed = left.filesToEmbed
+      reply.pixels = pixelStatus
       return reply
     }
   }

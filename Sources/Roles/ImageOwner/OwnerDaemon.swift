@@ -22,6 +22,7 @@ extension NodeDaemon {
     let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)
     let rules = try file.tables("rules").map { try CollectionRule($0) }
     let pseudonymises = try file.boolean("pseudonymise", default: true)
+    let takesSynthetic = try file.boolean("synthetic_pictures", default: false)
     let headApproval = try file.optionalString("approved_head").map { code in
       guard let approval = HeadApproval(code: code, stateDirectory: settings.stateDirectory) else {
         throw file.invalid("approved_head", "give the code from 'sfmedir-learn federation check'")
@@ -52,7 +53,7 @@ extension NodeDaemon {
         certificateExpiresAt: { node.certificates.identity.expiresAt },
         models: models, readers: readers, keys: keys, master: leader,
         anyMaster: anyMaster, textDetector: textDetector, limits: limits, rules: rules,
-        pseudonymises: pseudonymises,
+        pseudonymises: pseudonymises, takesSynthetic: takesSynthetic,
         headApproval: headApproval, audit: node.audit, logger: node.logger)
       owner.register(on: &router)
       return OwnerServices(owner: owner, readers: readers, node: node)

@@ -50,7 +50,11 @@ extension ImageOwner {
       throw RPCError(.internalError, "the master has not answered for all pictures")
     }
     let excluded = Set(zip(asked, reply.excluded).filter(\.1).map(\.0))
-    return TrainingAnswer(excluded: names.map(excluded.contains), exclusionsVersion: reply.version)
+    var answer = TrainingAnswer(
+      excluded: names.map(excluded.contains), exclusionsVersion: reply.version + gateVersion)
+    answer.held = Array(repeating: false, count: count - question.fileDigests.count)
+    answer.held += try await heldFromTraining(question.fileDigests, context)
+    return answer
   }
 
   private func answer(_ question: HeadQuestion, _ call: TrainingCall) async throws {

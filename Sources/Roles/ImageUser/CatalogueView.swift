@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteRules
 
 /// The catalogue as one call sees it. The masters add the descriptions of files, which lie in the
 /// shadows, and the files that no record names.
@@ -144,6 +145,27 @@ struct CatalogueView: Sendable {
       entries += try await access.user.listing.entries(of: record)
     }
     return entries
+  }
+
+  /// Returns the files of an object with what the gate says about each. It has none of an object
+  /// that the view for researchers leaves out.
+  func verdicts(in object: ObjectID) async throws
+    -> (files: [(entry: FileEntry, verdict: Result<Permit, Gate.Refusal>)], listed: Int)
+  {
+    var files: [(entry: FileEntry, verdict: Result<Permit, Gate.Refusal>)] = []
+    var listed = 0
+    for record in try await access.reader.records(of: object, isBrief: true) {
+      listed += record.files.count
+      guard let view = try? await CaseView(record, keys: access.user.keys), !view.isLeftOut else {
+        continue
+      }
+      let entries = try await access.user.listing.entries(of: record)
+      let verdicts = try await access.decide(record.files, in: view)
+      files += zip(entries, verdicts).filter { $0.0.problem.isEmpty }.map {
+        (entry: $0.0, verdict: $0.1)
+      }
+    }
+    return (files, listed)
   }
 
   /// Calls `take` for each series of a subject, the latest first. If the subject is a file, the

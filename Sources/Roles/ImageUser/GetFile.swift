@@ -54,7 +54,7 @@ extension ImageUser {
           GetFileHeader(
             fileID: fetched.file.fileID, site: opened.view.record.site, metadata: metadata,
             fileBytes: UInt64(opened.content.byteCount),
-            asOfMilliseconds: access.asOf?.milliseconds ?? 0))
+            asOfMilliseconds: access.asOf?.milliseconds ?? 0, isPainted: opened.painted != nil))
         try await opened.content.forEachPiece { try await call.send(bulk: $0) }
       }
     }

@@ -66,6 +66,7 @@ public final class ImageUser: Sendable {
   private let status: NodeStatus
   let listing: FileListing
   let centralFiles = CentralFiles()
+  let findings: FindingsSource
 
   /// Creates the main view of a user's daemon.
   ///
@@ -115,6 +116,7 @@ public final class ImageUser: Sendable {
     damage = DamageAlarm(audit: audit)
     opener = ObjectOpener(site: identity.site, keys: keys, master: master, damage: damage)
     let rows = SiteRows(site: identity.site, keys: keys, master: master)
+    findings = FindingsSource(site: identity.site, keys: keys, master: master, readers: readers)
     let listRows = ValueRows(kind: .list, rows: rows, damage: damage, logger: logger)
     let settingRows = ValueRows(kind: .setting, rows: rows, damage: damage, logger: logger)
     valueRows = [listRows, settingRows]
@@ -159,6 +161,7 @@ public final class ImageUser: Sendable {
     lists = main.lists
     settings = main.settings
     status = main.status
+    findings = main.findings
     research = nil
     mainIndex = main.index
     keyControl = nil

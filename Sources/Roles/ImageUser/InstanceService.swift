@@ -6,6 +6,7 @@ import ImagePipeline
 import Messages
 import PictureReading
 import RPC
+import SiteRules
 
 /// Returns parts and other encodings of DICOM files: their attributes, and their frames.
 struct InstanceService {
@@ -83,10 +84,12 @@ struct InstanceService {
         throw PipelineError.objectUnreadable.rpcError
       }
       let view = try await CaseView(record, keys: user.keys)
-      guard let permit = await access.permit(for: view) else { continue }
+      guard !view.isHeld else { continue }
+      let visible = record.files.filter { !view.hidden.contains($0.number) }
+      let permits = try await access.decide(visible, in: view)
       files += try await compute {
-        record.files.filter { !view.hidden.contains($0.number) }.compactMap {
-          try? CaseFile(view: view, permit: permit, description: view.open($0))
+        zip(visible, permits).compactMap {
+          try? CaseFile(view: view, permit: $1.get(), description: view.open($0))
         }
       }
     }
@@ -96,6 +99,9 @@ struct InstanceService {
   private func sendHeader(of opened: CaseFile, to call: HeadersCall) async throws {
     let file = opened.description
     guard file.metadata.dicom != nil else { return }
+    guard opened.permit.boxes.isEmpty else {
+      return try await sendPaintedHeader(of: file.id, to: call)
+    }
     let limit = FileMetadata.maximumHeaderBytes
     let memory = try await user.filesInMemory.enter(
       sizeBytes: 2 * min(Int(file.metadata.fileBytes), limit), for: context.caller)
@@ -105,6 +111,21 @@ struct InstanceService {
     context.audit(files: [file.id.bytes])
     try await call.send(GetFileHeader(fileID: file.id.bytes, fileBytes: UInt64(header.count)))
     try await call.send(bulk: Array(header))
+  }
+
+  /// Sends the start of a painted copy, whose pixels have another encoding than the stored ones.
+  private func sendPaintedHeader(of id: FileID, to call: HeadersCall) async throws {
+    let copy: CaseFile
+    do { copy = try await access.fetch(id, withContent: true) } catch let error as RPCError
+      where error.code == .notFound || error.reason == .cannotConvert
+    { return }
+    defer { copy.memory?.leave() }
+    guard case .whole(let bytes) = copy.content else { return }
+    let start = Array(bytes.prefix(FileMetadata.maximumHeaderBytes))
+    let header = Array(start.prefix(DicomObject.headerBytes(of: start) ?? start.count))
+    context.audit(files: [id.bytes])
+    try await call.send(GetFileHeader(fileID: id.bytes, fileBytes: UInt64(header.count)))
+    try await call.send(bulk: header)
   }
 
   /// Fetches a file's description. Returns nil if the file is gone or withheld, or if its record

@@ -1,5 +1,6 @@
 import Base
 import Catalogue
+import Dicom
 import Messages
 import RPC
 import Similarity
@@ -54,7 +55,7 @@ struct SeriesListing {
     }
     func condition(_ access: CaseAccess) throws -> Condition {
       var filter = request.filter ?? SeriesFilter()
-      filter.consented = access.purpose != .care
+      filter.consented = access.purpose != .care && !access.listsHeld
       let condition = try user.condition(filter)
       return site.map { condition.narrowed(toSite: $0) } ?? condition
     }
@@ -62,9 +63,11 @@ struct SeriesListing {
     let admitted = try condition(own)
     let view = try await CatalogueView(current: own)
     // A caller learns of an omission only if it could list those files for another purpose.
+    var wider = access(.care)
+    wider.listsHeld = wider.purpose == .research
     let scope =
       request.withOmissions && !own.isOffline
-      ? CatalogueView(index: view.index, access: access(.care)) : view
+      ? CatalogueView(index: view.index, access: wider) : view
     var listing = SeriesListing(call: call, request: request, view: view)
     if request.ids.isEmpty {
       let ids = request.filter?.ids ?? []
@@ -72,6 +75,10 @@ struct SeriesListing {
       try await listing.add(meeting: scope.narrowed(met, to: ids), in: scope)
     } else {
       try await listing.add(subjects, at: site, in: scope)
+    }
+    if request.withOmissions, listing.reply.next == 0 {
+      try await listing.omitWithoutForm(
+        ResearchGaps(for: own)?.filesOfAbsentSeries(request) ?? 0)
     }
     listing.reply.listed = SubjectCounts(
       patients: UInt64(listing.patients.count), studies: UInt64(listing.studies.count),
@@ -121,50 +128,96 @@ struct SeriesListing {
     let permit: Permit
     do { permit = try view.access.decide(central).get() } catch {
       omitted.insert(number)
+      if central.isHeld, isAboutFiles { return try await add(pseudonymised: entry, number: number) }
       return try await omit(central, files: entry.files, because: error)
     }
     if numbers.insert(number).inserted { files += entry.files }
     if let patient = PatientID(central.patientID) { patients.insert(patient) }
     if let study = StudyID(central.studyID) { studies.insert(study) }
-    if request.pseudonymised || request.purpose == .research {
-      return try await add(pseudonymised: entry, number: number)
-    }
+    if isAboutFiles { return try await add(pseudonymised: entry, number: number) }
     var entry = entry
-    if request.withFeatures { entry.features = try await features(ofSeries: number) }
+    if request.withFeatures { entry.features = try await features(of: entry, number: number) }
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central, permit)
     guard request.withFiles else { return }
     let isNamed = !request.ids.isEmpty || request.filter?.names.isEmpty == false
     let found = try await view.files(ofSeries: number, isBrief: !isNamed)
     if view.access.isOffline { omittedFiles += entry.files - min(entry.files, UInt64(found.count)) }
+    let leaving = try await leavingFiles(of: entry, number: number)
     for var file in found {
+      if let leaving {
+        guard let own = leaving[file.fileID] else { continue }
+        file.markPainted(by: own)
+      }
       file.patient = nil
       try await add(.file(file), naming: file, permit)
     }
   }
 
+  /// Returns the permits for the files of a series if they can differ, as they can for researchers.
+  private func leavingFiles(of series: SeriesEntry, number: UInt32) async throws
+    -> [[UInt8]: Permit]?
+  {
+    guard view.access.purpose == .research, series.central?.site == view.access.user.site else {
+      return nil
+    }
+    let all = try await verdicts(ofSeries: number)
+    return Dictionary(
+      all.compactMap { file in (try? file.verdict.get()).map { (file.entry.fileID, $0) } }
+    ) { $1 }
+  }
+
+  /// Returns the pseudonymised files of a series, with what the gate says about each.
+  private func verdicts(ofSeries number: UInt32) async throws
+    -> [(entry: FileEntry, verdict: Result<Permit, Gate.Refusal>)]
+  {
+    let research = CatalogueView(
+      index: index,
+      access: CaseAccess(
+        user: view.access.user.pseudonymised, context: call.context, purpose: .research))
+    var scope = view.access
+    scope.listsHeld = true
+    var files: [(entry: FileEntry, verdict: Result<Permit, Gate.Refusal>)] = []
+    var seen: Set<[UInt8]> = []
+    try await CatalogueView(index: index, access: scope).forEachObject(ofSeries: number) { object in
+      let found = try await research.verdicts(in: object.id)
+      if !object.common.withheld || object.common.isHeld {
+        files += found.files.filter { seen.insert($0.entry.fileID).inserted }
+      }
+      return found.listed
+    }
+    return files
+  }
+
   /// Lists a series with its pseudonymised files. Only ids come from the catalogue, which has
   /// names.
   private mutating func add(pseudonymised series: SeriesEntry, number: UInt32) async throws {
-    let access = CaseAccess(
-      user: view.access.user.pseudonymised, context: call.context, purpose: .research)
+    let all = try await verdicts(ofSeries: number)
     var found: [(file: FileEntry, permit: Permit)] = []
-    var seen: Set<[UInt8]> = []
-    try await view.forEachObject(ofSeries: number) { [index] object in
-      let all = try await CatalogueView(index: index, access: access).descriptions(in: object.id)
-      for file in all where !object.common.withheld {
-        guard let permit = access.permit(for: file), seen.insert(file.fileID).inserted else {
-          continue
-        }
-        found.append((file, permit))
-      }
-      return all.count
+    for (entry, verdict) in all {
+      guard case .success(let permit) = verdict, !entry.isHeld else { continue }
+      var file = entry
+      file.markPainted(by: permit)
+      found.append((file, permit))
     }
     if let first = found.first(where: { $0.file.fileID == series.central?.fileID }) ?? found.first {
       let entry = SeriesEntry(central: first.file, files: UInt64(found.count))
       try await add(.series(entry), naming: nil, first.permit)
     }
     for (file, permit) in found { try await add(.file(file), naming: file, permit) }
-    guard request.withOmissions, found.count < series.files else { return }
+    guard request.withOmissions else { return }
+    for (entry, verdict) in all {
+      switch verdict {
+      case .failure(let refusal): try await omit(entry, files: 1, because: refusal)
+      case .success where entry.isHeld: try await omit(entry, files: 1, because: .unchecked)
+      case .success: break
+      }
+    }
+    if let gaps = ResearchGaps(for: view.access) {
+      let id = series.central?.seriesID ?? []
+      return try await omitWithoutForm(gaps.files(ofSeries: id, beyond: all.count), of: id)
+    }
+    guard all.count < series.files else { return }
+    let seen = Set(all.map(\.entry.fileID))
     for file in try await view.files(ofSeries: number) where !seen.contains(file.fileID) {
       // The original's entry does not say whether the file has a pseudonymised form.
       let known = Gate.Case(file.metadata, isWithheld: file.withheld, hasSharedForm: false)
@@ -176,22 +229,47 @@ struct SeriesListing {
   private mutating func omit(_ file: FileEntry, files: UInt64, because refusal: Gate.Refusal)
     async throws
   {
-    guard request.withOmissions, view.access.purpose != .research else { return }
-    let isReadable = file.problem.isEmpty
-    let omission = Omission(
-      reason: isReadable ? refusal.reason : .unreadable,
-      cause: isReadable ? refusal.description : file.problem, patientID: file.patientID,
+    guard request.withOmissions else { return }
+    var omission = Omission(
+      reason: refusal.reason, cause: refusal.description, patientID: file.patientID,
       studyID: file.studyID, seriesID: file.seriesID, fileID: file.fileID, files: files)
+    if file.isHeld, !isAboutFiles {
+      // The listing of its files has the true reason.
+      omission.reason = .pixels
+      omission.cause = Gate.Refusal.pixels([.text]).description
+    } else if !file.problem.isEmpty {
+      omission.reason = .unreadable
+      omission.cause = file.problem
+    }
+    let isSecret = [.withheld, .unreadable].contains(omission.reason)
+    guard !isSecret || view.access.purpose != .research else { return }
+    try await add(omission)
+  }
+
+  /// Whether the gate is asked about each file of the listed series.
+  private var isAboutFiles: Bool { request.pseudonymised || request.purpose == .research }
+
+  /// Tells a researcher how many files have no pseudonymised form, and nothing else about them.
+  private mutating func omitWithoutForm(_ files: UInt64, of series: [UInt8] = []) async throws {
+    guard files > 0 else { return }
+    let cause = "the files have no pseudonymised form, such as reports and volumes"
+    try await add(Omission(reason: .notPseudonymised, cause: cause, seriesID: series, files: files))
+  }
+
+  private mutating func add(_ omission: Omission) async throws {
     try await makeRoom(forBytes: omission.encodedByteCount)
     reply.omissions.append(omission)
   }
 
-  private func features(ofSeries number: UInt32) async throws -> [SliceFeatures] {
+  private func features(of series: SeriesEntry, number: UInt32) async throws -> [SliceFeatures] {
     var all: [SliceFeatures] = []
+    let leaving = try await leavingFiles(of: series, number: number)
     try await view.forEachObject(ofSeries: number) { object in
       for picture in try await index.pictures(of: object.id) where all.count < Self.maximumFeatures
       {
-        guard let file = object.namedFile(UInt32(picture.file)) else { continue }
+        guard let file = object.namedFile(UInt32(picture.file)),
+          leaving == nil || leaving?[file.entry.fileID] != nil
+        else { continue }
         all.append(
           SliceFeatures(
             fileID: file.entry.fileID, frameNumber: picture.frame &+ 1,
@@ -219,6 +297,14 @@ struct SeriesListing {
       replyBytes = 0
     }
     replyBytes += count
+  }
+}
+
+extension FileEntry {
+  /// Says in the entry that the file comes as a painted copy, if it does.
+  fileprivate mutating func markPainted(by permit: Permit) {
+    isPainted = !permit.boxes.isEmpty
+    if isPainted { metadata?.dicom?.transferSyntax = TransferSyntax.explicitLittleEndian }
   }
 }
 

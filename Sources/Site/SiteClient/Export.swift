@@ -45,7 +45,7 @@ package struct Export: Sendable {
   /// The chosen series and files that no export may have, because their consent is withheld or
   /// unreadable. It is empty for a person who cannot see these patients at all.
   package private(set) var withheld: [Omission] = []
-  /// The chosen files that have no pseudonymised form, in the order of their ids.
+  /// The chosen files that the gate keeps from leaving without names, in the order of their ids.
   package private(set) var notPseudonymised: [Omission] = []
 
   private var places: [[UInt8]: Int] = [:]
@@ -55,6 +55,7 @@ package struct Export: Sendable {
   private static let pageRows = 200
   private static let pageFiles: UInt64 = 2000
   private static let callsAtOnce = 8
+  private static let attemptsWithoutOwner = 4
   static let listingSeconds = 600
 
   package var isPseudonymised: Bool { purpose == .research }
@@ -64,17 +65,19 @@ package struct Export: Sendable {
   /// - Parameters:
   ///   - pseudonymised: whether a reader wants the form that researchers always get.
   ///   - maximumFiles: the limit above which `TooWide` is thrown.
+  ///   - waiting: gets the number of series whose check of pixels the plan waits for.
   package init(
-    _ selection: Selection, pseudonymised: Bool, maximumFiles: UInt64 = .max, at site: Site
+    _ selection: Selection, pseudonymised: Bool, maximumFiles: UInt64 = .max, at site: Site,
+    waiting: (UInt64) -> Void = { _ in }
   ) async throws {
     guard site.person.opensFiles else {
       throw RPCError(.permissionDenied, "it needs the role reader or researcher")
     }
     self.maximumFiles = maximumFiles
     try await select(selection, at: site.with(purpose: .browsing))
-    if pseudonymised, !site.person.isResearcher {
-      try await dropNames(at: site.with(purpose: .research))
-    }
+    guard pseudonymised || site.person.isResearcher else { return }
+    if !site.person.isResearcher { name = "pseudonymised" }
+    try await dropNames(at: site.with(purpose: .research), waiting)
   }
 
   /// Plans the export of a site that leaves or moves, including its withheld patients.
@@ -163,8 +166,17 @@ package struct Export: Sendable {
 
   /// Adds whole series. `id` returns the id by which a series with this central file is listed.
   private mutating func add(_ reply: ListSeriesReply, by id: (FileEntry) -> [UInt8]) throws {
-    for omission in reply.omissions where withheldIDs.insert(omission.seriesID).inserted {
-      withheld.append(omission)
+    for omission in reply.omissions {
+      let series = omission.seriesID
+      if [.withheld, .unreadable].contains(omission.reason) {
+        if withheldIDs.insert(series).inserted { withheld.append(omission) }
+      } else if series.isEmpty {
+        notPseudonymised.append(omission)
+      } else if places[series] == nil {
+        // A researcher's series whose pixels are held back. They may only wait for their check.
+        places[series] = parts.count
+        parts.append(Part(series: series, id: series, storedFiles: omission.files))
+      }
     }
     for series in reply.series {
       guard let central = series.central, places[central.seriesKey] == nil else { continue }
@@ -177,6 +189,7 @@ package struct Export: Sendable {
   /// Adds single files. All whole series must have been added before.
   private mutating func addNamedFiles(of reply: ListSeriesReply) throws {
     for var omission in reply.omissions where !withheldIDs.contains(omission.seriesID) {
+      guard [.withheld, .unreadable].contains(omission.reason) else { continue }
       omission.files = 1
       if withheldIDs.insert(omission.fileID).inserted { withheld.append(omission) }
     }
@@ -203,43 +216,66 @@ package struct Export: Sendable {
 
   /// Keeps the files that have a pseudonymised form, and sorts the series by their ids. The order
   /// of the selection would reveal that of the true dates.
-  private mutating func dropNames(at site: Site) async throws {
+  private mutating func dropNames(at site: Site, _ waiting: (UInt64) -> Void) async throws {
     purpose = .research
-    name = "pseudonymised"
     entries = []
     for index in parts.indices { parts[index].id = parts[index].series }
     parts.sort { $0.series.lexicographicallyPrecedes($1.series) }
-    let pages = pages
-    let checked = Locked<[Int: (kept: [Part], omitted: [Omission], files: UInt64)]>([:])
+    var results = try await Self.check(pages, at: site)
+    let unchecked = Set(
+      results.flatMap(\.omitted).filter { [.unchecked, .checkFailed].contains($0.reason) }
+        .map(\.seriesID))
+    if !unchecked.isEmpty {
+      let targets = parts.filter { unchecked.contains($0.series) }.map {
+        SubjectTarget(name: .id($0.series))
+      }
+      let isDone = try await site.awaitPixelCheck(of: targets, progress: waiting)
+      let again = results.indices.filter {
+        results[$0].omitted.contains { unchecked.contains($0.seriesID) }
+      }
+      let pages = pages
+      // If no owner has answered, its own job may still be a moment from the end.
+      for attempt in 0..<(isDone ? 1 : Self.attemptsWithoutOwner) {
+        if attempt > 0 { try await Runtime.clock.sleep(for: .seconds(2)) }
+        let new = try await Self.check(again.map { pages[$0] }, at: site)
+        for (index, result) in zip(again, new) { results[index] = result }
+        if !new.contains(where: { $0.omitted.contains { $0.reason == .unchecked } }) { break }
+      }
+    }
+    parts = results.flatMap(\.kept)
+    fileCount = results.reduce(0) { $0 + $1.files }
+    notPseudonymised = (notPseudonymised + results.flatMap(\.omitted)).sorted {
+      $0.fileID.lexicographicallyPrecedes($1.fileID)
+    }
+    try count(files: 0)
+  }
+
+  private typealias Checked = (kept: [Part], omitted: [Omission], files: UInt64)
+
+  private static func check(_ pages: [[Part]], at site: Site) async throws -> [Checked] {
+    let checked = Locked<[Int: Checked]>([:])
     try await withThrowingTaskGroup(of: Void.self) { group in
       for (index, page) in pages.enumerated() {
         if index >= Self.callsAtOnce { try await group.next() }
         group.addTask {
-          let result = try await Self.check(page, at: site)
+          let result = try await Self.check(page: page, at: site)
           checked.withLock { $0[index] = result }
         }
       }
       try await group.waitForAll()
     }
-    let results = checked.withLock { $0 }.sorted { $0.key < $1.key }.map(\.value)
-    parts = results.flatMap(\.kept)
-    fileCount = results.reduce(0) { $0 + $1.files }
-    notPseudonymised = results.flatMap(\.omitted).sorted {
-      $0.fileID.lexicographicallyPrecedes($1.fileID)
-    }
+    return checked.withLock { $0 }.sorted { $0.key < $1.key }.map(\.value)
   }
 
   /// Asks which of the chosen files have a pseudonymised form. Each other one gets an omission.
-  private static func check(_ page: [Part], at site: Site) async throws -> (
-    kept: [Part], omitted: [Omission], files: UInt64
-  ) {
+  private static func check(page: [Part], at site: Site) async throws -> Checked {
     let reply = try await site.list(
       ListSeriesRequest(ids: page.map(\.id), withOmissions: true), seconds: listingSeconds)
     let listed = Dictionary(grouping: reply.files, by: \.seriesID)
     let explained = Dictionary(grouping: reply.omissions) {
       $0.seriesID.isEmpty ? $0.fileID : $0.seriesID
     }
-    var result: (kept: [Part], omitted: [Omission], files: UInt64) = ([], [], 0)
+    var result: Checked = ([], [], 0)
     for var part in page {
       let chosen = part.named
       let found = (listed[part.series] ?? []).map(\.fileID).filter { chosen?.contains($0) ?? true }

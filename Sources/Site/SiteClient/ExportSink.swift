@@ -5,12 +5,14 @@ import RPC
 
 /// The destination of an export, such as a folder or a ZIP file.
 package protocol ExportSink {
-  /// Fetches the files from `site`, and writes them. Returns for each why it is missing, or an
-  /// empty text. Throws if further files would fail too.
-  mutating func write(_ files: [ExportedFile], from site: Site) async throws -> [String]
+  /// Fetches the files from `site`, and writes them. Returns the outcome for each. Throws if
+  /// further files would fail too.
+  mutating func write(_ files: [ExportedFile], from site: Site) async throws -> [ExportOutcome]
 
-  /// Writes manifest.csv, after all files.
-  mutating func finish(manifest: [UInt8]) async throws
+  /// Writes the tables, after all files.
+  ///
+  /// - Parameter omissions: nil for an export of originals that lacks nothing.
+  mutating func finish(manifest: [UInt8], omissions: [UInt8]?) async throws
 
   /// Passes on what a person must know about the manifest, if the destination can.
   func remark(_ text: String)
@@ -26,6 +28,19 @@ package struct ExportedFile: Sendable {
   package let path: String
 }
 
+/// What has become of one file of an export.
+package enum ExportOutcome: Sendable {
+  /// The file was written, as this header has announced it.
+  case written(GetFileHeader)
+  case missing(problem: String)
+}
+
+/// The tables of an export while it is written.
+private struct Tables {
+  var manifest: ExportManifest
+  var omissions = OmissionTable()
+}
+
 extension Export {
   /// The size limit of a server's manifest, which stays in memory until the end.
   private static let maximumManifestBytes = 128 << 20
@@ -37,40 +52,54 @@ extension Export {
   @discardableResult
   package func write(to sink: inout some ExportSink, from caller: Site) async throws -> [[UInt8]] {
     let site = caller.with(purpose: purpose)
-    var manifest = ExportManifest(entries: entries)
+    var tables = Tables(manifest: ExportManifest(entries: entries))
+    for omission in withheld + notPseudonymised { tables.omissions.add(omission) }
     var gone: [[UInt8]] = []
-    try await Self.write(described, to: &sink, &manifest, site)
+    try await Self.write(described, to: &sink, &tables, site)
     for page in pages {
-      guard !site.isServer || manifest.bytes.count <= Self.maximumManifestBytes else {
+      guard !site.isServer || tables.manifest.bytes.count <= Self.maximumManifestBytes else {
         throw TooWide(description: "The labels are too long for one export.")
       }
       let (files, missing) = try await Self.files(of: page, at: site)
-      try await Self.write(files, to: &sink, &manifest, site)
+      try await Self.write(files, to: &sink, &tables, site)
       for id in missing {
         try site.requireCurrent()
         let row = CaseSummary(SeriesEntry(central: FileEntry(fileID: id)))
-        manifest.add(row.file, in: row, path: "", problem: "This is no longer available.")
+        tables.manifest.add(row.file, in: row, path: "", problem: "This is no longer available.")
+        let files = page.first { $0.id == id && $0.named == nil }?.files ?? 1
+        tables.omissions.add(Omission(files: files))
       }
       gone += missing
     }
-    try await sink.finish(manifest: manifest.bytes)
-    for text in manifest.remarks { sink.remark(text) }
+    let hasTable = isPseudonymised || !tables.omissions.isEmpty
+    try await sink.finish(
+      manifest: tables.manifest.bytes, omissions: hasTable ? tables.omissions.bytes : nil)
+    for text in tables.manifest.remarks { sink.remark(text) }
     return gone
   }
 
   private static func write(
     _ files: [(row: CaseSummary, file: FileEntry)], to sink: inout some ExportSink,
-    _ manifest: inout ExportManifest, _ site: Site
+    _ tables: inout Tables, _ site: Site
   ) async throws {
     if files.isEmpty { return }
     let placed = files.map {
-      ExportedFile(entry: $0.file, path: manifest.path(of: $0.file, in: $0.row))
+      ExportedFile(entry: $0.file, path: tables.manifest.path(of: $0.file, in: $0.row))
     }
-    for (index, failure) in try await sink.write(placed, from: site).enumerated() {
-      let (row, file) = files[index]
+    for (index, outcome) in try await sink.write(placed, from: site).enumerated() {
+      var file = files[index].file
       // Without its metadata, the manifest cannot state the digest that an import needs.
-      let problem = failure.isEmpty && file.metadata == nil ? file.problem : failure
-      manifest.add(file, in: row, path: placed[index].path, problem: problem)
+      var problem = file.metadata == nil ? file.problem : ""
+      switch outcome {
+      case .missing(let why):
+        problem = why
+        tables.omissions.add(failed: file)
+      case .written(let header) where header.isPainted:
+        file.metadata?.fileDigest = header.metadata?.fileDigest ?? []
+        tables.omissions.add(painted: file, at: placed[index].path)
+      case .written: break
+      }
+      tables.manifest.add(file, in: files[index].row, path: placed[index].path, problem: problem)
     }
   }
 
@@ -130,7 +159,9 @@ extension [Omission] {
       SubjectLevel.file.text(count: Int(clamping: omissions.files))
     }
     var lines = groups.prefix(10).map { cause, group in
-      "\(text(group)): \(cause) (\(ExportManifest.names(ofLeftOut: group.map(\.shownID))))"
+      let ids = group.map(\.shownID).filter { !$0.isEmpty }
+      return "\(text(group)): \(cause)"
+        + (ids.isEmpty ? "" : " (\(ExportManifest.names(ofLeftOut: ids)))")
     }
     if groups.count > 10 {
       lines.append("\(text(groups.dropFirst(10).flatMap(\.value))): other causes")

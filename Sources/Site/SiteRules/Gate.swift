@@ -7,6 +7,15 @@ package enum Gate {
     case text, face
   }
 
+  /// What is known about the pixels of some files.
+  package enum Pixels: Sendable {
+    /// Nothing. Of synthetic files, the attributes decide then.
+    case unchecked
+    case found(FileFinding)
+    /// They are not in question: another site has shared them, or only metadata are wanted.
+    case admitted
+  }
+
   /// What the gate knows about some files of one series.
   package struct Case: Sendable {
     package var isWithheld: Bool
@@ -14,24 +23,29 @@ package enum Gate {
     package var hasSharedForm: Bool
     /// Why the files must never leave the site, or empty.
     package var staysAtSite: String
-    fileprivate let hasOutdatedForm: Bool
-    /// The risks that were found, and that nobody has accepted.
-    package var risks: Set<PixelRisk> = []
+    /// Whether that form must be made again first.
+    package var hasOutdatedForm: Bool
+    /// Whether the receiver gets a copy, in which text can be painted out.
+    package var paints = false
+    fileprivate let pixels: Pixels
+    fileprivate let accepted: Set<PixelRisk>
+    /// The risks that the attributes of synthetic files declare; nil for real files.
+    fileprivate let declared: Set<PixelRisk>?
 
     /// Describes files by their metadata.
     ///
     /// - Parameter accepted: the risks that a rule of the site accepts for these files.
     package init(
       _ files: FileMetadata?, isWithheld: Bool, hasSharedForm: Bool = true,
-      accepted: Set<PixelRisk> = []
+      pixels: Pixels = .unchecked, accepted: Set<PixelRisk> = []
     ) {
       self.isWithheld = isWithheld
       self.hasSharedForm = hasSharedForm && files != nil
+      self.pixels = pixels
+      self.accepted = accepted
       staysAtSite = files?.staysAtSite ?? ""
       hasOutdatedForm = files?.hasOutdatedForm == true
-      if files?.burntInText == true { risks.insert(.text) }
-      if files?.mayShowFace == true { risks.insert(.face) }
-      risks.subtract(accepted)
+      declared = files?.isSynthetic == true ? files?.declaredRisks : nil
     }
   }
 
@@ -42,6 +56,10 @@ package enum Gate {
     case outdatedForm
     case noSharedForm
     case pixels([PixelRisk])
+    case unchecked
+    case checkFailed(String)
+    case noDetector
+    case blocked
 
     package var description: String {
       switch self {
@@ -53,16 +71,26 @@ package enum Gate {
       case .noSharedForm:
         "the file was stored with pseudonymise = false, or was removed or withheld just now"
       case .pixels(let risks):
-        risks.map { "\($0.finding), which needs a rule with \($0.setting)" }.joined(separator: "; ")
+        risks.map { "\($0.finding), which needs a review or a rule with \($0.setting)" }
+          .joined(separator: "; ")
+      case .unchecked: "the pixels wait for their check"
+      case .checkFailed(let why): "the pixels could not be checked: \(why)"
+      case .noDetector:
+        "nothing has looked for text in the pixels, so only original CT, MR and PET slices leave;"
+          + " 'sfmedir status' says why"
+      case .blocked: "a person has blocked the picture in the review"
       }
     }
 
     package var reason: OmissionReason {
       switch self {
       case .withheld: .withheld
-      case .outdatedForm: .unchecked
       case .staysAtSite, .noSharedForm: .notPseudonymised
-      case .pixels: .pixels
+      case .pixels(let risks): risks.contains(.face) ? .head : .pixels
+      case .unchecked, .outdatedForm: .unchecked
+      case .checkFailed: .checkFailed
+      case .noDetector: .noDetector
+      case .blocked: .blocked
       }
     }
   }
@@ -73,10 +101,41 @@ package enum Gate {
     guard purpose == .research else { return .success(Permit(isOnlyForCare: false)) }
     if !files.staysAtSite.isEmpty { return .failure(.staysAtSite(files.staysAtSite)) }
     if files.hasOutdatedForm { return .failure(.outdatedForm) }
-    if !files.risks.isEmpty {
-      return .failure(.pixels(PixelRisk.allCases.filter(files.risks.contains)))
+    switch boxesToPaint(in: files) {
+    case .failure(let refusal) where files.hasSharedForm || refusal != .unchecked:
+      return .failure(refusal)
+    case .success(let boxes) where files.hasSharedForm:
+      return .success(Permit(isOnlyForCare: false, boxes: boxes))
+    default: return .failure(.noSharedForm)
     }
-    return files.hasSharedForm ? .success(Permit(isOnlyForCare: false)) : .failure(.noSharedForm)
+  }
+
+  private static func boxesToPaint(in files: Case) -> Result<[ReviewBox], Refusal> {
+    func refusing(_ risks: Set<PixelRisk>?) -> Result<[ReviewBox], Refusal> {
+      guard let open = risks?.subtracting(files.accepted) else { return .failure(.unchecked) }
+      return open.isEmpty
+        ? .success([]) : .failure(.pixels(PixelRisk.allCases.filter(open.contains)))
+    }
+    let file: FileFinding
+    switch files.pixels {
+    case .admitted: return .success([])
+    case .unchecked: return refusing(files.declared)
+    case .found(let finding): file = finding
+    }
+    if file.isBlocked { return .failure(.blocked) }
+    let held = PixelRisk.allCases.filter { $0 == .text ? file.isDocument : file.isHead }
+    if !file.isReleased, case .failure(let refusal) = refusing(Set(held)) {
+      return .failure(refusal)
+    }
+    let acceptsText = files.accepted.contains(.text)
+    if !file.needsNoCheck {
+      if file.lacksDetector, !file.isOriginalSlice, !acceptsText { return .failure(.noDetector) }
+      if file.hasFailed, files.accepted != Set(PixelRisk.allCases) {
+        return .failure(.checkFailed(file.failure))
+      }
+    }
+    let boxes = acceptsText && !file.hasAddedBoxes ? [] : file.painted
+    return boxes.isEmpty || files.paints ? .success(boxes) : .failure(.pixels([.text]))
   }
 
   /// Returns the purpose that a call gets: the stricter of the one that it states and the widest
@@ -91,8 +150,13 @@ package enum Gate {
 package struct Permit: Sendable {
   /// Whether no other purpose admits the files. No cache may keep them then.
   package let isOnlyForCare: Bool
+  /// The boxes that must be painted before any pixels leave.
+  package let boxes: [ReviewBox]
 
-  fileprivate init(isOnlyForCare: Bool) { self.isOnlyForCare = isOnlyForCare }
+  fileprivate init(isOnlyForCare: Bool, boxes: [ReviewBox] = []) {
+    self.isOnlyForCare = isOnlyForCare
+    self.boxes = boxes
+  }
 }
 
 extension Gate.PixelRisk {
@@ -102,4 +166,11 @@ extension Gate.PixelRisk {
 
   /// The setting with which a rule of the owner accepts the risk.
   package var setting: String { self == .text ? "allow_burnt_in_text" : "allow_faces" }
+}
+
+extension FileMetadata {
+  /// The risks that the file's attributes suggest.
+  package var declaredRisks: Set<Gate.PixelRisk> {
+    Set(Gate.PixelRisk.allCases.filter { $0 == .text ? burntInText : mayShowFace })
+  }
 }

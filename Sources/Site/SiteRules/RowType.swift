@@ -68,6 +68,7 @@ public struct RowType: Sendable {
     DerivedAttributes.rowType,
     Tombstones.rowType, KeptOut.rowType,
     ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,
+    SeriesCheck.rowType, FindingsPage.rowType,
     FormsRenewed.rowType,
     TrainingRecord.rowType,
     ReportPart.rowType, ReportsExamined.rowType,

@@ -53,6 +53,7 @@ import Testing
     officer auditor: WebStatus
     web uploader: CheckFiles SetLabels Remove History Undo ChangePatients
     web uploader officer: GetPatients
+    web reader researcher uploader: CheckPixels
     gateway web uploader: Store
     reader admin operator: UserStatus
     gateway: Similar

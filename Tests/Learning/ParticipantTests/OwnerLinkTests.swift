@@ -28,7 +28,7 @@ struct SiteOwner {
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      headApproval: approval, logger: network.log.logger)
+      takesSynthetic: true, headApproval: approval, logger: network.log.logger)
     (server, client) = try network.serve(
       .imageOwner, "mo-1", interceptors: owner.interceptors, owner.register)
   }

@@ -91,7 +91,9 @@ private struct FrozenState {
     let shift = Int(seconds + 60 - Date().timeIntervalSince1970)
     let file = try cluster.directory.write("clock", withUnsafeBytes(of: shift) { Array($0) })
     let library = cluster.directory.path("clock.so")
-    cluster.environment.withLock { $0 = ["LD_PRELOAD": library, "CLOCK_SHIFT_FILE": file] }
+    cluster.environment.withLock {
+      $0.merge(["LD_PRELOAD": library, "CLOCK_SHIFT_FILE": file]) { $1 }
+    }
   }
 
   /// Starts daemons that `dev up` does not manage.

@@ -19,7 +19,9 @@ final class NewNode {
     file = cluster.directory.path("dev/config/\(name).toml")
     let token = cluster.directory.path("dev/join/\(name).join")
     let model = "model = \"\(TestCluster.modelPath)\""
-    let settings = ["scs": "reserve_free_mib = 64", "mo": model, "mu": model]
+    let settings = [
+      "scs": "reserve_free_mib = 64", "mo": model + "\nsynthetic_pictures = true", "mu": model,
+    ]
     var text = """
       cluster = "dev"
       node = "\(node)"

@@ -31,7 +31,7 @@ final class TestCluster: Sendable {
 
   let directory: TemporaryDirectory
   /// Further environment variables for all programs of this cluster.
-  let environment = Locked<[String: String]>([:])
+  let environment = Locked<[String: String]>(["SFMEDIR_SYNTHETIC": "1"])
   private let sfmedir: String
   private let arguments: [String]
 

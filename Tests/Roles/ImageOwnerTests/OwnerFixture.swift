@@ -29,7 +29,7 @@ struct OwnerFixture: Sendable {
   /// - Parameter other: the first owner of the site, if this is the second one.
   init(
     beside other: OwnerFixture? = nil, keys: KeyRing = TestImages.keys(),
-    rules: [CollectionRule] = [], models: ModelSet? = nil,
+    rules: [CollectionRule] = [], models: ModelSet? = nil, checksPixels: Bool = false,
     change: (inout ImageOwnerLimits) -> Void = { _ in }
   ) throws {
     let network = try other?.network ?? TestNetwork()
@@ -47,7 +47,8 @@ struct OwnerFixture: Sendable {
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, node)],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      limits: limits, rules: rules, audit: network.audit, logger: network.log.logger)
+      limits: limits, rules: rules, takesSynthetic: !checksPixels, audit: network.audit,
+      logger: network.log.logger)
     let served = try network.serve(.imageOwner, node, interceptors: owner.interceptors) {
       owner.register(on: &$0)
     }
@@ -73,7 +74,8 @@ struct OwnerFixture: Sendable {
     ImageOwner(
       identity: owner.identity, certificateExpiresAt: { Timestamp(milliseconds: 42) },
       models: ModelSet(model, encoder: encoder), readers: owner.readers, keys: owner.keys,
-      master: owner.master, limits: owner.limits, logger: owner.logger)
+      master: owner.master, limits: owner.limits, takesSynthetic: owner.takesSynthetic,
+      logger: owner.logger)
   }
 
   /// Returns when no call has left any work, memory or call to the master.

@@ -8,32 +8,6 @@ import SiteClient
 import TestScheduling
 import Testing
 
-/// Keeps an export in memory.
-private struct MemorySink: ExportSink {
-  var files: [String: [UInt8]] = [:]
-  var manifest = ""
-  /// Runs after the files were listed, and before they are fetched.
-  var interlude: () async throws -> Void = {}
-
-  mutating func write(_ wanted: [ExportedFile], from site: Site) async throws -> [String] {
-    try await interlude()
-    var problems: [String] = []
-    for file in wanted {
-      var bytes: [UInt8] = []
-      do {
-        _ = try await site.download(GetFileRequest(fileID: file.entry.fileID)) { bytes += $1 }
-        files[file.path] = bytes
-        problems.append("")
-      } catch { problems.append("\(error)") }
-    }
-    return problems
-  }
-
-  mutating func finish(manifest: [UInt8]) {
-    self.manifest = String(decoding: manifest, as: UTF8.self)
-  }
-}
-
 /// What the user's daemon admits for each purpose, and the exports that rest on it. The first
 /// patient is withheld, and the third one's series may show a face.
 @Suite(.calls) struct PurposeTests {
@@ -115,7 +89,8 @@ private struct MemorySink: ExportSink {
       for asking in [site, greedy] {
         let reply = try await asking.list(request)
         // A count would confirm a guess about a withheld patient.
-        #expect(reply.series.count == series && reply.omissions.isEmpty)
+        #expect(reply.series.count == series)
+        #expect(reply.omissions.map(\.files) == (series == 1 ? [UInt64(face.fileIDs.count)] : []))
       }
     }
     await fixture.stop()
@@ -127,7 +102,7 @@ private struct MemorySink: ExportSink {
     #expect(export.fileCount == 3 && export.withheld.files == 2)
     #expect(export.withheld.map(\.reason) == [.withheld])
     #expect(Set(export.notPseudonymised.map(\.fileID)) == Set(face.fileIDs.map(\.bytes)))
-    #expect(export.notPseudonymised.map(\.reason) == [.pixels, .pixels])
+    #expect(export.notPseudonymised.map(\.reason) == [.head, .head])
     let lines = export.notPseudonymised.lines
     #expect(lines.count == 1 && lines[0].hasPrefix("2 files: the series may show a face"))
     var sink = MemorySink()

@@ -1,3 +1,4 @@
+import Base
 import ImagePipeline
 import ImageTestSupport
 import Messages
@@ -13,7 +14,7 @@ import Testing
   }
 
   @Test func eachPurposeAdmitsNoMoreThanTheOneBefore() {
-    let head = FileMetadata(burntInText: true, mayShowFace: true)
+    let head = FileMetadata(burntInText: true, mayShowFace: true, isSynthetic: true)
     #expect(refusals(.init(head, isWithheld: true)) == [nil, .withheld, .withheld, .withheld])
     let onlyResearchRefuses: [(Gate.Case, Gate.Refusal?)] = [
       (.init(head, isWithheld: false), .pixels([.text, .face])),
@@ -21,11 +22,49 @@ import Testing
       (.init(head, isWithheld: false, accepted: [.text, .face]), nil),
       (.init(FileMetadata(staysAtSite: "a report"), isWithheld: false), .staysAtSite("a report")),
       (.init(FileMetadata(), isWithheld: false, hasSharedForm: false), .noSharedForm),
+      (.init(FileMetadata(), isWithheld: false, accepted: [.text, .face]), .unchecked),
       (.init(nil, isWithheld: false), .noSharedForm),
     ]
     for (files, refusal) in onlyResearchRefuses {
       #expect(refusals(files) == [nil, nil, nil, refusal])
     }
+  }
+
+  @Test func aFindingDecidesWhatLeavesAndWhatIsPainted() {
+    let box = ReviewBox(region: PictureRegion(width: 4, height: 4))
+    func verdict(_ file: FileFinding, _ accepted: Set<Gate.PixelRisk> = [], paints: Bool = true)
+      -> Result<Int, Gate.Refusal>
+    {
+      var known = Gate.Case(
+        FileMetadata(), isWithheld: false, pixels: .found(file), accepted: accepted)
+      known.paints = paints
+      return Gate.decide(known, for: .research).map(\.boxes.count)
+    }
+    #expect(verdict(.init(painted: [box])) == .success(1))
+    #expect(verdict(.init(painted: [box]), paints: false) == .failure(.pixels([.text])))
+    #expect(verdict(.init(painted: [box]), [.text], paints: false) == .success(0))
+    #expect(verdict(.init(painted: [box], hasAddedBoxes: true), [.text]) == .success(1))
+    #expect(verdict(.init(isHead: true), [.text]) == .failure(.pixels([.face])))
+    #expect(verdict(.init(isHead: true, painted: [box], isReleased: true)) == .success(1))
+    #expect(verdict(.init(isDocument: true)) == .failure(.pixels([.text])))
+    #expect(verdict(.init(isBlocked: true), [.text, .face]) == .failure(.blocked))
+    #expect(verdict(.init(failure: "crash"), [.text]) == .failure(.checkFailed("crash")))
+    let blind = FileFinding.withoutDetector
+    #expect(verdict(.init(failure: blind), [.face]) == .failure(.noDetector))
+    #expect(verdict(.init(failure: blind, isOriginalSlice: true)) == .success(0))
+  }
+
+  @Test func manyFindingsTakePagesThatMustFitTheirRow() throws {
+    let files = (0..<6000).map { number in
+      FileFinding(fileID: FileID(marking: Array(sha256(Array("\(number)".utf8)).prefix(16))).bytes)
+    }
+    let (check, pages) = SeriesFindings(files: files).rows
+    #expect(check.files.isEmpty && pages.count == 3)
+    var values = pages.map { $0.encoded() }
+    #expect(SeriesFindings(check, pages: values)?.files.count == 6000)
+    values.swapAt(0, 1)
+    #expect(SeriesFindings(check, pages: values) == nil)
+    #expect(SeriesFindings(files: [files[0]]).rows.check.files == [files[0]])
   }
 
   @Test func aCallGetsTheStricterOfItsPurposeAndItsCallersLimit() {
@@ -44,7 +83,9 @@ import Testing
     var row = try await TestObject([TestImages.png()]).rows[0]
     row.facts.collection = "research"
     #expect(throws: PipelineError.self) { try cipher.commit(of: [row]) }
-    let permit = try Gate.decide(.init(FileMetadata(), isWithheld: false), for: .research).get()
+    let permit = try Gate.decide(
+      .init(FileMetadata(), isWithheld: false, pixels: .admitted), for: .research
+    ).get()
     row.share(in: "research", permit)
     let sealed = try cipher.commit(of: [row]).rows[0]
     #expect(!sealed.shared.isEmpty)

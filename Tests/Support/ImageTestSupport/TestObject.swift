@@ -30,6 +30,7 @@ public struct TestObject: Sendable {
     _ files: [[UInt8]], name: String = "a.png", labels: [Label] = [], site: String = "main",
     keys: KeyRing? = nil, into collection: String = CollectionName.defaultName,
     model: HashModel? = nil, encoder: EncoderModel? = nil, pseudonymises: Bool = true,
+    isSynthetic: Bool = true,
     change: (inout PreparedFile) throws -> Void = { _ in }
   ) async throws {
     let keys = keys ?? TestImages.keys(site: site)
@@ -40,7 +41,8 @@ public struct TestObject: Sendable {
       // A few files are described in this process, which saves the start of a reader.
       let job = files.count <= 8 ? ReadJob(.indexed, model: model) : file.job(with: model)
       return try PreparedFile(
-        file, PictureReader.read(bytes, job), naming: naming, pseudonymises: pseudonymises)
+        file, PictureReader.read(bytes, job), naming: naming, pseudonymises: pseudonymises,
+        isSynthetic: isSynthetic)
     }
     for index in prepared.indices { try change(&prepared[index]) }
     let sealed = try await ObjectSealer(site: site, model: model, keys: keys)
@@ -115,7 +117,7 @@ extension String {
 extension PlainRow {
   /// Puts the row into a collection whatever its files are, as a careless owner would.
   mutating func shareUnchecked(in collection: String) {
-    let harmless = SiteRules.Gate.Case(FileMetadata(), isWithheld: false)
+    let harmless = SiteRules.Gate.Case(FileMetadata(), isWithheld: false, pixels: .admitted)
     guard let permit = try? SiteRules.Gate.decide(harmless, for: .research).get() else { return }
     share(in: collection, permit)
   }

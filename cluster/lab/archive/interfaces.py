@@ -102,7 +102,7 @@ class Reader:
         folder = self._lab.folder()
         write(folder)
         files = [path.read_bytes() for path in folder.rglob("*")
-                 if path.is_file() and path.name != "manifest.csv"]
+                 if path.is_file() and path.suffix != ".csv"]
         shutil.rmtree(folder)
         return files
 

@@ -100,7 +100,8 @@ class DevCluster:
         return json_lines(done.stdout)
 
     def _run(self, *words, check, environment=None, program="sfmedir", seconds=COMMAND_SECONDS):
-        defaults = {"SFMEDIR_MODEL": str(DEFAULT_MODEL), "SFMEDIR_ENCODER": "none"}
+        defaults = {"SFMEDIR_MODEL": str(DEFAULT_MODEL), "SFMEDIR_ENCODER": "none",
+                    "SFMEDIR_SYNTHETIC": "1"}
         return run(self.programs / program, *words, "--json", check=check, seconds=seconds,
                    environment=defaults | (environment or {}))
 

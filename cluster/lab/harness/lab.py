@@ -30,11 +30,13 @@ class Lab(contextlib.ExitStack):
         """Returns a new, empty folder."""
         return Path(tempfile.mkdtemp(dir=self.root))
 
-    def cluster(self, *options, folder=None, **tables):
+    def cluster(self, *options, folder=None, checks_pixels=False, **tables):
         """Starts a `DevCluster` with these options of `sfmedir dev up`.
 
         `tables` has additions to the configuration of each role, such as scs="[bucket] ...".
+        Its pictures count as synthetic, unless `checks_pixels` asks for the default of a real site.
         """
+        options += ("--no-synthetic",) * checks_pixels
         cluster = DevCluster(PROGRAMS, folder or self.folder(), "--wait", START_SECONDS, *options)
         for role, text in tables.items():
             (cluster.folder / "config").mkdir(parents=True, exist_ok=True)

@@ -138,7 +138,7 @@ def test_a_selection_is_labelled_listed_exported_and_removed_with_undo(hospital)
     with page.expect_download() as download:
         act("Export")
     with zipfile.ZipFile(download.value.path()) as archive:
-        assert len(archive.namelist()) == case.files + 1
+        assert len(archive.namelist()) == case.files + 2
         seen = b"".join(name.encode() + archive.read(name) for name in archive.namelist())
     assert not any(text.encode() in seen for text in [case.patient, case.date, "Calcified"])
     act("Remove")

@@ -80,7 +80,7 @@ class Curator:
             download.value.save_as(path := self.hospital.folder / "export.zip")
         with zipfile.ZipFile(path) as archive:
             names = set(archive.namelist())
-            assert len(names) - 1 == wanted > 0.99 * COUNT, f"{len(names) - 1} files"
+            assert len(names) - 2 == wanted > 0.99 * COUNT, f"{len(names) - 2} files"
             assert not any(b"Example^" in archive.read(name) for name in names), "a name"
 
 

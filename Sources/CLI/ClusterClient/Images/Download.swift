@@ -34,12 +34,13 @@ extension Site {
   }
 
   /// Downloads files in order to their paths, with few calls. Calls `report` with each file's index
-  /// and its failure, or nil for a success. A file without an id, which a damaged listing can have,
+  /// and its header or its failure. A file without an id, which a damaged listing can have,
   /// fails alone. Throws if the cluster does not answer, because each further file would also time
   /// out.
   package func download(
     _ files: [(id: FileID?, path: String)], replacing: Bool = false,
-    maximumAgeMilliseconds: UInt64 = 0, _ report: (Int, CommandFailure?) -> Void
+    maximumAgeMilliseconds: UInt64 = 0,
+    _ report: (Int, Result<GetFileHeader, CommandFailure>) -> Void
   ) async throws {
     let stream = FileStream(
       files.compactMap(\.id).map { ($0, false) }, from: self,
@@ -49,18 +50,19 @@ extension Site {
       do {
         guard let id = file.id else { throw RPCError(.notStored, "the file has no valid id") }
         let destination = OriginalSink.Destination.file(file.path, replacing: replacing)
-        let metadata = try await stream.next().metadata ?? FileMetadata()
+        var header = try await stream.next()
+        let metadata = header.metadata ?? FileMetadata()
         do {
           let sink = try OriginalSink(destination, metadata: metadata, fileID: id)
           try await stream.copyWhole { try sink.append($0) }
           try sink.finish()
         } catch is RPCError {
           // The call has broken off inside the file. Alone, it gets its own error or a new daemon.
-          _ = try await download(
+          header = try await download(
             GetFileRequest(fileID: id.bytes, maximumAgeMilliseconds: maximumAgeMilliseconds),
             to: destination)
         }
-        report(index, nil)
+        report(index, .success(header))
       } catch {
         let failure = CommandFailure(error, during: "downloading \(file.id?.shortID ?? "a file")")
         if failure.status == .interrupted
@@ -68,7 +70,7 @@ extension Site {
         {
           throw failure
         }
-        report(index, failure)
+        report(index, .failure(failure))
       }
     }
     await stream.finish()

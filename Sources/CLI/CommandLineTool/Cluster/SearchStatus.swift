@@ -11,7 +11,9 @@ extension Role {
 
 /// What `status` says about a daemon's model, encoder and heads.
 extension NodeStatusReply {
-  var searchLines: [String] { recodingLines + encoderLines + attributeLines }
+  var searchLines: [String] {
+    recodingLines + encoderLines + attributeLines + (pixels.map { [$0.line(of: node)] } ?? [])
+  }
 
   private var attributeLines: [String] {
     guard seriesToDerive > 0 else { return [] }
@@ -62,6 +64,7 @@ extension NodeStatusReply {
     line["files_to_recode"] = JSONValue(filesToRecode)
     line["series_to_derive"] = JSONValue(seriesToDerive)
     line["files_to_embed"] = JSONValue(filesToEmbed)
+    pixels?.add(to: &line)
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }
 }

@@ -27,7 +27,9 @@ struct StatusCommand: ClusterCommand {
       for owners and users encoder, encoder_problem, \
       encoder_version, series_to_derive, \
       files_to_recode, files_to_embed and heads (key, classes, pictures, \
-      precision, precision_without, obstacle, campaign, by_descriptors), and for masters and the \
+      precision, precision_without, obstacle, campaign, by_descriptors), for owners text_detector, \
+      pixel_limitation, series_to_check, series_check_failed and synthetic_pictures, \
+      and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
       a line {"type":"alarm"} for each open alarm, and {"type":"acknowledged"} for each closed one \
       of the last 30 days, with node, \(RaisedAlarm.keys); \

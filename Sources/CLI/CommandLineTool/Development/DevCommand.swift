@@ -103,6 +103,13 @@ struct DevUpCommand: ToolCommand {
   @Flag(help: "Add a coordinator, and a participant for each owner (docs/operate/federation.md).")
   var training = false
 
+  @Flag(
+    inversion: .prefixedNo,
+    help: ArgumentHelp(
+      "The pictures are synthetic, so their pixels leave unchecked (default: off, unless "
+        + "$SFMEDIR_SYNTHETIC is 1 for a new cluster)."))
+  var synthetic: Bool?
+
   @Flag(help: "Do not add a web server at this start.") var noWeb = false
 
   @Option(
@@ -156,6 +163,7 @@ struct DevUpCommand: ToolCommand {
   private var changesSettings: Bool {
     let numbers: [Int?] = [slaves, owners, masters, users, threshold, shadows]
     if numbers.contains(where: { $0 != nil }) || repairSettings != DevRepair() { return true }
+    if synthetic != nil { return true }
     if model != nil || encoder != nil { return true }
     return pacs || training || noWeb
   }
@@ -210,6 +218,9 @@ struct DevUpCommand: ToolCommand {
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
     settings.addedRoles = (pacs ? [.gateway] : []) + (noWeb ? [] : [.web])
+    settings.isSynthetic =
+      try synthetic ?? folder.loadPlan()?.isSynthetic
+      ?? (EncoderSource.variable("SFMEDIR_SYNTHETIC") == "1")
     if training { settings.addedRoles += [.coordinator, .participant] }
     settings.encoder =
       try EncoderSource.chosenPath(option: encoder) ?? folder.loadPlan()?.encoderPath

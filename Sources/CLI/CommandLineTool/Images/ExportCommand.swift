@@ -16,7 +16,8 @@ struct ExportCommand: ClusterCommand {
       content stay. An export deletes nothing; it names the files that are left from earlier ones.
 
       --pseudonymised writes files, paths and manifest as other sites and researchers get them. \
-      Reports, free labels, and pictures that may show text or a face are left out.
+      It waits for the check of their pixels. Text in pixels is painted out; reports, free labels \
+      and heads are left out. omissions.csv says which files are left out or painted, and why.
 
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
       withheld patients, and the tables of labels, patients, objections, lists and erasures. \
@@ -28,15 +29,15 @@ struct ExportCommand: ClusterCommand {
         sfmedir export archive/ --all
 
       JSON: a line {"type":"file"} for each file with file_id, series_id, study_id, patient_id, \
-      path, and for a missing one error, advice, code, reason; a line {"type":"leftover"} with \
-      path for each other file; a line {"type":"uncorrected"} with study_id for each study whose \
-      corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids and cause \
-      for each file that --pseudonymised leaves out; then one {"type":"summary"} with exported, \
-      series, studies, patients, failed, withheld and not_pseudonymised (files left out), and with \
-      --all omitted_list_entries.
+      path, painted, and for a missing one error, advice, code, reason; a line {"type":"leftover"} \
+      with path for each other file; a line {"type":"uncorrected"} with study_id for each study \
+      whose corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids, \
+      reason and cause for each file that --pseudonymised leaves out; then one {"type":"summary"} \
+      with exported, series, studies, patients, failed, painted, withheld and not_pseudonymised \
+      (files left out), and with --all omitted_list_entries.
 
-      Exit codes: 0; 1 some files, labels or corrections are missing; 65 a Patient ID may mean \
-      several people; 66 nothing matches.
+      Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
+      their check; 65 a Patient ID may mean several people; 66 nothing matches.
       """)
 
   @Argument(help: "The folder to write.") var folder: String
@@ -74,7 +75,7 @@ struct ExportCommand: ClusterCommand {
       }
       export = Export(ofSite: files)
     } else {
-      export = try await plan(at: site)
+      export = try await plan(at: site, output)
       try check(export, output)
     }
     try OutputPaths.makeImageFolder(folder)
@@ -85,6 +86,7 @@ struct ExportCommand: ClusterCommand {
     failures += export.withheld.filter { $0.reason == .unreadable }.lines.map {
       CommandFailure(.someFailed, "left out: \(printable($0))", advice: "'sfmedir ls' says more")
     }
+    failures += Self.failures(ofUnchecked: export)
     for study in tables?.uncorrectedStudies ?? [] {
       output.emit(["type": "uncorrected", "study_id": .string(study.description)])
       failures.append(
@@ -105,7 +107,17 @@ struct ExportCommand: ClusterCommand {
       advice: "run the command again", code: "NOT_FOUND")
   }
 
-  private func plan(at site: Site) async throws -> Export {
+  private static func failures(ofUnchecked export: Export) -> [CommandFailure] {
+    let files = export.notPseudonymised.filter { $0.reason == .unchecked }.files
+    guard files > 0 else { return [] }
+    return [
+      CommandFailure(
+        .someFailed, "the owner has not finished with \(Units.count(files, "file")) yet",
+        advice: "'sfmedir status' shows the backlog; run the command again later")
+    ]
+  }
+
+  private func plan(at site: Site, _ output: Output) async throws -> Export {
     var selection = Export.Selection.filter(try filters.filter())
     if let list {
       selection = .list(try await CaseLists(at: site, for: list).only())
@@ -114,9 +126,13 @@ struct ExportCommand: ClusterCommand {
       for id in ids { whole.append(try await IDCompletion(site, at: .imageUser)(id)) }
       selection = .ids(whole)
     }
+    let progress = ProgressLine(output)
+    defer { progress.end() }
     do {
       return try await during("listing the series") {
-        let export = try await Export(selection, pseudonymised: pseudonymised, at: site)
+        let export = try await Export(selection, pseudonymised: pseudonymised, at: site) {
+          progress.show("checking the pixels of \($0) series")
+        }
         try site.requireCurrent()
         return export
       }
@@ -154,14 +170,17 @@ struct ExportCommand: ClusterCommand {
     }
     for omission in export.notPseudonymised {
       var line: JSONObject = ["type": "not_pseudonymised", "cause": .string(omission.cause)]
+      line["reason"] = .string(omission.reason.wording.name)
       CaseLine.add(ids: omission.subjectIDs, to: &line)
       output.emit(line)
     }
     for line in export.notPseudonymised.lines { output.remark("left out: \(printable(line))") }
     guard export.fileCount > 0 else {
+      if let failure = Self.failures(ofUnchecked: export).first { throw failure }
       throw CommandFailure(
         .notFound, "all files are left out, because they cannot be pseudonymised",
-        advice: "an owner's rule with allow_faces or allow_burnt_in_text can admit some pictures",
+        advice: "the review, or an owner's rule with allow_faces or allow_burnt_in_text, can admit "
+          + "some pictures",
         code: "NOT_FOUND")
     }
   }
@@ -193,7 +212,7 @@ struct ExportCommand: ClusterCommand {
     let counts = SubjectCounts(of: sink.written)
     var summary: JSONObject = [
       "type": "summary", "exported": JSONValue(counts.files), "failed": JSONValue(failed),
-      "withheld": JSONValue(export.withheld.files),
+      "withheld": JSONValue(export.withheld.files), "painted": JSONValue(sink.paintedFiles),
       "not_pseudonymised": JSONValue(export.notPseudonymised.files),
     ]
     counts.add(to: &summary)
@@ -208,6 +227,11 @@ struct ExportCommand: ClusterCommand {
     output.emit(summary)
     let tables = all ? "tables of files, labels, objections and lists" : ExportManifest.fileName
     output.print("\(printable(folder)): \(counts.text); \(tables)")
+    if sink.paintedFiles > 0 {
+      output.remark(
+        "text is painted out in \(Units.count(sink.paintedFiles, "file")); see "
+          + OmissionTable.fileName)
+    }
     if case let count = sink.withheldFiles, count > 0 {
       output.remark(
         "the folder has \(Units.count(count, "file")) of withheld patients; do not pass it on")

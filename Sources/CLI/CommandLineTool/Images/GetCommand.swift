@@ -143,7 +143,9 @@ struct GetCommand: ClusterCommand {
     var failures: [CommandFailure] = []
     var written: [[UInt8]] = []
     try await user.download(planned, replacing: force, maximumAgeMilliseconds: age.milliseconds) {
-      index, failure in
+      index, result in
+      var failure: CommandFailure?
+      if case .failure(let error) = result { failure = error }
       progress.show("\(index + 1) of \(files.count) files")
       var line = Self.line(of: files[index], at: planned[index].path)
       CaseLine.add(ids: files[index].subjectIDs, to: &line)

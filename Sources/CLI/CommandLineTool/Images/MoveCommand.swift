@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import ClusterClient
 import Messages
+import SiteClient
 import Terminal
 
 struct CollectionMoveCommand: ClusterCommand {
@@ -10,7 +11,8 @@ struct CollectionMoveCommand: ClusterCommand {
     abstract: "Move series of your site to a collection.",
     discussion: """
       A series moves as a whole, and later files follow it. The id of a patient or a study moves \
-      all its series. The command names what must stay at this site, and then exits with 1.
+      all its series. The command waits for the check of their pixels. It names what must stay at \
+      this site, and then exits with 1.
 
       EXAMPLE
         sfmedir admin collection move research ef3a5c81d2e1
@@ -28,10 +30,17 @@ struct CollectionMoveCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let owner = try await connection.site(.imageOwner, output)
     let command = owner.command
+    let progress = ProgressLine(output)
     return try await ChangeBatch.move.run(
       targets.resolved(by: IDCompletion(owner, at: .imageOwner)), as: command, output
     ) {
-      try await owner.move($0, to: collection)
+      if collection != "default" {
+        try await owner.awaitPixelCheck(of: $0) {
+          progress.show("checking the pixels of \($0) series")
+        }
+        progress.end()
+      }
+      return try await owner.move($0, to: collection)
     }
   }
 }

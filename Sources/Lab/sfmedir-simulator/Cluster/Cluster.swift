@@ -167,6 +167,7 @@ final class Cluster: @unchecked Sendable {
       node.additions = ["undo_days = \(layout.undoDays)"]
     }
     if let setting = node.plainSealKeySetting { node.additions.append(setting) }
+    if daemon.role == .imageOwner { node.additions.append("synthetic_pictures = true") }
     if daemon.role == .gateway { node.additions += Doors.gatewaySettings }
     if daemon.role == .web { node.additions += ["public_address = \"\(daemon.address)\""] }
     node.additions += layout.settings[daemon.role] ?? []

@@ -65,6 +65,7 @@ struct Committer: Sendable {
   @discardableResult
   func commit(_ draft: Draft) async throws -> UInt32 {
     draft.outdateDerivedRows()
+    draft.holdRestoredFiles()
     let rows = draft.changes.map { $0.next(by: command) }
     let conditions = draft.conditions(besides: rows)
     var undoDays: UInt32 = 0
@@ -142,6 +143,7 @@ struct Committer: Sendable {
         owner.newObjects.signal()
       }
       owner.outdatedSeries.note(rows)
+      owner.pixels.note(rows, takesSynthetic: owner.takesSynthetic)
       try await owner.alarms.note(reply, of: command)
       try await owner.alarms.noteNewPatient(
         of: draft.studiesChangingPatient(by: rows, storing: record), by: command)

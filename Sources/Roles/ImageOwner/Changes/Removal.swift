@@ -81,7 +81,7 @@ struct Removal {
       draft.set(files, removed: false)
       // The series may have moved while an object had no file.
       for copies in Dictionary(grouping: files, by: \.object.row).values {
-        Sharing(draft: draft).align(copies[0].object)
+        Sharing(draft: draft).align([copies[0].object])
       }
       restored += files
     }

@@ -22,10 +22,11 @@ struct Sharing {
       let rows = draft.changes.map(\.name)
       moved += rows.filter { $0.kind == .series }.compactMap { SeriesID($0.id) }
       let objects = rows.filter { $0.kind == .object }.compactMap { draft.found.object(of: $0) }
+      moved += objects.map(\.lineage.series)
       context.audit(files: objects.flatMap(draft.visibleFiles).map(\.file.fileID))
       return outcomes
     }
-    try await align(moved, by: committer)
+    try await align(Set(moved).sorted(), by: committer)
     return reply
   }
 
@@ -34,9 +35,8 @@ struct Sharing {
   static func align(_ series: [SeriesID], by committer: Committer) async throws {
     try await committer.attempting { draft in
       try await draft.load(series.map(\.bytes), .everything)
-      for object in series.flatMap({ draft.found.objects(of: .series($0)) }) {
-        Sharing(draft: draft).align(object)
-      }
+      try await draft.loadFindings(of: series.filter(draft.needsFindings))
+      for id in Set(series).sorted() { try await draft.settle(loaded: id) }
       try await committer.unattended.commit(draft)
     }
   }
@@ -48,6 +48,11 @@ struct Sharing {
     var resolutions = try await resolver.resolve(targets, .descriptions)
     let subjects = resolutions.flatMap { (try? $0.get()) ?? [] }
     try await draft.load(subjects.compactMap { whole($0)?.bytes }, .everything)
+    if !collection.isEmpty {
+      let objects = subjects.compactMap(whole).flatMap(draft.found.objects(of:))
+      try await draft.loadFindings(
+        of: Set(objects.map(\.lineage.series)).filter(draft.needsFindings))
+    }
     // Doubt never keeps files in a shared collection.
     if !collection.isEmpty {
       resolutions = try await PersonCheck(draft: draft, purpose: .change)
@@ -119,44 +124,74 @@ struct Sharing {
           "\(others) other file\(others == 1 ? "" : "s") of its series would be shared with it"
         return .failure(RPCError(.storedWithSeries, text))
       }
+      let findings = draft.findings(of: lineage.series)
+      var waits = false
       for object in objects where object.view?.visibleFiles != 0 {
-        guard case .failure(let refusal) = decide(object, in: collection) else { continue }
+        guard case .failure(let refusal) = decide(object, findings, in: collection) else {
+          continue
+        }
         move.files.removeAll { $0.object === object }
         move.remark = "a file stays at this site: \(refusal.text(for: collection))"
+        waits = waits || refusal == .unchecked
       }
-      if move.files.isEmpty { return .failure(RPCError(.staysAtSite, move.remark ?? "")) }
+      if move.files.isEmpty, !waits { return .failure(RPCError(.staysAtSite, move.remark ?? "")) }
     }
     draft[.series(lineage.series)].facts.collection = collection
-    objects.forEach(align)
+    align(objects)
     move.isNew = ([.series(lineage.series)] + objects.map(\.row)).contains {
       draft[$0].differs(from: draft.before($0))
     }
     return .success(move)
   }
 
-  /// Gives an object the collection of its series if it may be shared there, and otherwise the
+  /// Gives objects of one series its collection if they may be shared there, and otherwise the
   /// default collection.
-  func align(_ object: FoundObject) {
-    let collection = draft[.series(object.lineage.series)].facts.collection
+  func align(_ objects: [FoundObject]) {
+    guard let series = objects.first?.lineage.series else { return }
+    let collection = draft[.series(series)].facts.collection
+    let findings = collection.isEmpty ? nil : draft.findings(of: series)
     // Writing a damaged row would replace its key.
-    guard !draft.damaged.contains(object.row), draft[object.row].facts.collection != collection
-    else { return }
-    guard !collection.isEmpty, !draft.visibleFiles(of: object).isEmpty,
-      case .success(let permit) = decide(object, in: collection)
-    else {
-      draft[object.row].facts.collection = ""
-      return
+    for object in objects where !draft.damaged.contains(object.row) {
+      let isThere = draft[object.row].facts.collection == collection
+      guard !collection.isEmpty, !draft.visibleFiles(of: object).isEmpty else {
+        if !isThere { draft[object.row].facts.collection = "" }
+        continue
+      }
+      let mayStay = isThere && !draft.restoresFiles(of: object.row)
+      if mayStay, object.view?.flaw != nil { continue }
+      switch decide(object, findings, in: collection) {
+      case .success(let permit): draft[object.row].share(in: collection, permit)
+      // What was shared before the first check stays until that check fails.
+      case .failure(.unchecked) where mayStay: break
+      case .failure: draft[object.row].facts.collection = ""
+      }
     }
-    draft[object.row].share(in: collection, permit)
   }
 
-  private func decide(_ object: FoundObject, in collection: String) -> Result<Permit, Gate.Refusal>
+  /// Asks the gate about each file of an object. A grant is a key for all of them.
+  private func decide(_ object: FoundObject, _ findings: SeriesFindings?, in collection: String)
+    -> Result<Permit, Gate.Refusal>
   {
     guard let view = object.view, view.flaw == nil else {
       return .failure(.staysAtSite("its record is damaged"))
     }
-    return draft.owner.rules.decide(
-      view.common, isWithheld: draft.isWithheld(object.lineage.study), in: collection)
+    let files = draft.visibleFiles(of: object).map { FileID($0.file.fileID) }
+    let absent = Set(
+      draft[object.row].facts.removed + view.record.files.filter(\.isGone).map(\.number))
+    let isWhole = files.count + absent.count >= view.record.fileCount
+    let metadata = view.common
+    let isWithheld = draft.isWithheld(object.lineage.study)
+    var result = draft.owner.rules.decide(metadata, isWithheld: isWithheld, in: collection)
+    guard let findings, isWhole else { return result }
+    var waits = false
+    for file in files {
+      result = draft.owner.rules.decide(
+        metadata, pixels: findings.pixels(of: file), isWithheld: isWithheld, in: collection)
+      guard case .failure(let refusal) = result else { continue }
+      guard refusal == .unchecked else { return result }
+      waits = true
+    }
+    return waits ? .failure(.unchecked) : result
   }
 }
 

@@ -130,7 +130,7 @@ struct PatientObjections {
     if !isLoaded { try await load(consents) }
     for object in consents.flatMap(objects) where draft.isWithheld(object.lineage.study) {
       draft[.series(object.lineage.series)].facts.collection = ""
-      Sharing(draft: draft).align(object)
+      Sharing(draft: draft).align([object])
     }
   }
 }

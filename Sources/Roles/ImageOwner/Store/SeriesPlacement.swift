@@ -74,7 +74,8 @@ struct SeriesPlacement {
       of: instances, in: instances.isEmpty ? [] : named.removable)
     let (typed, surveyed) = person.names(for: named.study)
     try await draft.load(
-      names, .descriptions, study: named.study, typed: typed + tombstones + [KeptOut.keysRow.id],
+      names, .descriptions, study: named.study,
+      typed: typed + tombstones + [KeptOut.keysRow.id] + checkNames,
       surveyed: surveyed + tokens)
     try await draft.findLost(
       among: files.map(\.id).filter {
@@ -90,6 +91,9 @@ struct SeriesPlacement {
       }
     }
   }
+
+  /// The row of the series' check, which new files outdate unless they are synthetic.
+  private var checkNames: [[UInt8]] { metadata.isSynthetic ? [] : [RowName.check(named.series).id] }
 
   // MARK: Study and series
 
@@ -182,6 +186,10 @@ struct SeriesPlacement {
   /// Adds the attributes of the new files to the derived row of their series.
   func derive(from files: [PreparedFile]) {
     draft.derive(named.series, adding: files, replacing: replacedInSeries)
+    guard draft.keepsTypedRows, !checkNames.isEmpty else { return }
+    draft.outdateCheck(of: named.series)
+    // The job must not mark the series between this lookup and this commit.
+    draft.depend(on: .check(named.series))
   }
 
   /// Adds the row of the object. Returns why it is not shared with its series, if it is not.

@@ -196,7 +196,9 @@ struct StoreStream: Sendable {
       file.file, file.job(with: owner.models.model).keyed(by: owner.naming.pixelDigestKey),
       for: caller)
     @Sendable func prepared() throws -> PreparedFile {
-      try PreparedFile(file, reading, naming: owner.naming, pseudonymises: owner.pseudonymises)
+      try PreparedFile(
+        file, reading, naming: owner.naming, pseudonymises: owner.pseudonymises,
+        isSynthetic: owner.takesSynthetic)
     }
     // Inflating takes seconds, and the shared threads must stay free for other uploads.
     var result =

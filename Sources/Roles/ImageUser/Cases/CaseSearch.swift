@@ -52,7 +52,8 @@ extension ImageUser {
     var shown = KnownPatients()
     var pixels: Set<Int> = []
     var hasGaps = false
-    try await ResultRelay(ranking: ranking, header: header, access: access).run { found in
+    let relay = ResultRelay(ranking: ranking, header: header, access: access, isForSummary: true)
+    try await relay.run { found in
       if let failure = found.failure, failure.code == .resourceExhausted { throw failure }
       guard let picture = found.picture, let file = files[found.result.fileID] else {
         hasGaps = true

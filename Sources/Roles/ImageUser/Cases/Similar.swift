@@ -82,15 +82,13 @@ extension FoundCase {
     let file = FileEntry(metadata: metadata, patient: result.series?.central?.patient)
     let dicom = file.shownDicom ?? DicomAttributes()
     let labels = metadata.summaryLabels(adding: keys)
-    // Without DICOM attributes, nothing says whether a name is burnt into the pixels.
-    let mayShowName = metadata.dicom == nil || metadata.burntInText || !metadata.staysAtSite.isEmpty
     let codes = labels.values(of: Label.diagnosis).joined(separator: ", ")
     let system = codes.isEmpty ? nil : labels[Label.system]
     let diagnosis = CaseText.joined(codes, system.map { "(\($0))" } ?? "", separator: " ")
     let others = labels.filter { $0.key != Label.diagnosis }.text
     let title = [diagnosis, others].filter { !$0.isEmpty }.joined(separator: "  ")
     return CaseSheet.Card(
-      image: mayShowName ? nil : picture,
+      image: hidesPicture ? nil : picture,
       title: "\(rank).  " + (title.isEmpty ? "No label" : String(title.prefix(64))),
       note: result.likeness.term, detail: CaseText.joined(dicom.kind, dicom.ageAndSex))
   }

@@ -26,6 +26,8 @@ struct CaseAccess: Sendable {
   /// The greatest age of the state from which any master may answer, or 0 if only the leader may.
   let maximumAgeMilliseconds: UInt64
   var use: Use
+  /// Whether lists have the series whose pixels are held back, so that an export can count them.
+  var listsHeld = false
   private let start = Instant.now
   private let indexTime = Locked<Timestamp?>(nil)
 
@@ -86,11 +88,11 @@ struct CaseAccess: Sendable {
 
   /// Asks the gate about an entry of the catalogue.
   func decide(_ entry: FileEntry) -> Result<Permit, Gate.Refusal> {
-    decide(entry.metadata, isWithheld: entry.withheld)
+    decide(entry.metadata, isWithheld: entry.withheld && !(listsHeld && entry.isHeld))
   }
 
   /// The view for researchers has asked the gate when it opened the record, and has marked what was
-  /// refused as withheld. So only that mark is left to decide about.
+  /// refused as withheld. So only that mark is left to decide about, as long as no pixels are read.
   private func decide(_ files: FileMetadata?, isWithheld: Bool) -> Result<Permit, Gate.Refusal> {
     Gate.decide(
       Gate.Case(files, isWithheld: isWithheld), for: purpose == .research ? .browsing : purpose)
@@ -105,22 +107,41 @@ struct CaseAccess: Sendable {
 
   func admits(_ entry: FileEntry) -> Bool { permit(for: entry) != nil }
 
-  /// Returns the permit for a fetched record, or nil if the call may not see it. A master may have
-  /// left out the objection, so the catalogue's consent counts too.
-  func permit(for view: CaseView) async -> Permit? {
-    var isWithheld = view.isWithheld
+  /// Returns the permit for a file of a fetched record, or nil if the call may not see it.
+  func permit(for file: ObjectFile, in view: CaseView) async throws -> Permit? {
+    guard !view.isWithheld || purpose == .care else { return nil }
+    let verdict = try await decide([file], in: view)[0]
+    return try? verdict.get()
+  }
+
+  /// Asks the gate about files of a fetched record. A master may have left out the objection, so
+  /// the catalogue's consent counts too.
+  func decide(_ files: [ObjectFile], in view: CaseView) async throws
+    -> [Result<Permit, Gate.Refusal>]
+  {
+    var isWithheld = view.isWithheld && !view.isHeld
     if !isWithheld, purpose != .care {
       isWithheld = await (user.mainIndex ?? user.index).contradictsConsent(of: view)
     }
-    return try? decide(view.summary.common, isWithheld: isWithheld).get()
+    guard purpose == .research, !isWithheld else {
+      return Array(
+        repeating: decide(view.summary.common, isWithheld: isWithheld), count: files.count)
+    }
+    let ids = files.map { FileID($0.fileID) }
+    let findings = try await user.findings.findings(for: ids.compactMap { $0 }, in: view, context)
+    return ids.map {
+      var known = view.gateCase(of: $0, findings)
+      known.paints = true
+      return Gate.decide(known, for: .research)
+    }
   }
 
   /// Returns the view of a fetched file. Throws `NotStored` if the call may not see it.
   func admit(_ fetched: FetchedFile) async throws -> (view: CaseView, permit: Permit) {
     let view = try fetched.view.get()
-    guard !view.hidden.contains(fetched.file.number), let permit = await permit(for: view) else {
-      throw Self.unavailable
-    }
+    guard !view.hidden.contains(fetched.file.number),
+      let permit = try await permit(for: fetched.file, in: view)
+    else { throw Self.unavailable }
     return (view, permit)
   }
 
@@ -162,6 +183,7 @@ struct CaseAccess: Sendable {
     guard fetched.wantsContent else { return opened }
     opened.content = try await reader.content(
       of: opened.description, in: view, sealed: fetched.content, permit)
+    if !permit.boxes.isEmpty { try await opened.paint(at: user, for: context.caller) }
     if use.readsAhead {
       user.readAhead.start(around: opened.description.id, in: view.id, for: self)
     }
@@ -194,5 +216,8 @@ struct CaseFile: Sendable {
   /// The pass for the file's memory. It is released after the file has been sent.
   var memory: AdmissionPass?
 
-  var metadata: FileMetadata { description.metadata }
+  /// The metadata of `content` if that is a painted copy.
+  var painted: FileMetadata?
+
+  var metadata: FileMetadata { painted ?? description.metadata }
 }

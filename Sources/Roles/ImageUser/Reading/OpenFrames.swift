@@ -1,5 +1,7 @@
 import Base
 import ImagePipeline
+import Messages
+import SiteRules
 
 /// Keeps files with several frames decrypted for a moment, because a viewer asks for one frame at
 /// a time. Each use is admitted anew.
@@ -12,6 +14,9 @@ final class OpenFrames: Sendable {
     let object: ObjectID
     let content: PlainFile
     let frames: SingleFrames?
+    /// The boxes that are painted in `content`, and the metadata of that copy.
+    let boxes: [ReviewBox]
+    let painted: FileMetadata?
     var end = Instant.now + OpenFrames.life
 
     var memoryBytes: Int {
@@ -34,9 +39,10 @@ final class OpenFrames: Sendable {
     if var recent, case .whole = recent.content {
       var file = try await access.fetch(id, withContent: false)
       // The id may name another copy now, perhaps of another site.
-      if file.view.id == recent.object {
+      if file.view.id == recent.object, file.permit.boxes == recent.boxes {
         try await access.user.accessReporter.note([id], of: file.view, access)
         file.content = recent.content
+        file.painted = recent.painted
         recent.end = .now + Self.life
         keep(recent)
         return (file, recent.frames)
@@ -55,7 +61,10 @@ final class OpenFrames: Sendable {
       guard file.metadata.frames > 1 else { return (file, nil) }
       if bytes.count >= Self.locatedFromBytes { frames = try await SingleFrames(bytes) }
     }
-    keep(Entry(id: id, object: file.view.id, content: file.content, frames: frames))
+    keep(
+      Entry(
+        id: id, object: file.view.id, content: file.content, frames: frames,
+        boxes: file.permit.boxes, painted: file.painted))
     return (file, frames)
   }
 

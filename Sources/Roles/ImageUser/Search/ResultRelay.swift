@@ -12,6 +12,8 @@ struct ResultRelay: Sendable {
   let ranking: Ranking
   let header: QueryImagesHeader
   let access: CaseAccess
+  /// Whether the previews are for a summary picture, so that the gate decides about each.
+  var isForSummary = false
   /// The catalogue that describes failed results of a search by codes. Only the first of them wait
   /// until it is current.
   private let catalogue = Locked<IndexSnapshot?>(nil)
@@ -226,7 +228,18 @@ struct ResultRelay: Sendable {
     }
     if header.withPreviews {
       let job = ReadJob(.listed, frames: [candidate.frame], previewSide: Preview.side)
-      let reading = try await user.readers.read(opened.content, job, for: nil)
+      var content = opened.content
+      if isForSummary {
+        // A picture is hidden if its findings cannot be read now, or if it cannot be painted.
+        let boxes = try? await user.boxesForSummary(of: opened, access)
+        found.hidesPicture = boxes == nil
+        if let boxes, !boxes.isEmpty {
+          let copy = try? await user.painted(content, boxes, opened.metadata, for: nil)
+          found.hidesPicture = copy == nil
+          content = copy.map(PlainFile.whole) ?? content
+        }
+      }
+      let reading = try await user.readers.read(content, job, for: nil)
       guard let preview = reading.preview else { throw reading.failure ?? .crashed }
       found.picture = preview
     }
@@ -259,6 +272,8 @@ struct ResultRelay: Sendable {
 struct FoundCase: Sendable {
   var result: QueryResult
   var picture: ShownImage?
+  /// Whether the gate keeps the picture out of a summary picture.
+  var hidesPicture = false
   var file: PlainFile?
   /// The reason why the picture or the file is missing.
   var failure: RPCError?

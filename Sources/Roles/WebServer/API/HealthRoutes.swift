@@ -26,7 +26,9 @@ struct HealthRoutes {
     let unsafeFiles = nodes.reduce(UInt64(0)) {
       $0.addingClamped($1.verdict?.unsafeFiles?.count ?? 0)
     }
+    let pixels = await context.site.pixelStatus() ?? PixelStatus()
     let backlogs: JSONObject = [
+      "series_to_check": JSONValue(pixels.waitingSeries),
       "shadows_to_repair": JSONValue(state.repair?.pendingShadows ?? 0),
       "shadows_without_slave": JSONValue(state.repair?.waitingShadows ?? 0),
       "files_to_embed": JSONValue(user.filesToEmbed),
@@ -44,6 +46,7 @@ struct HealthRoutes {
       "all_read_at": time(health.allReadAt?.milliseconds ?? 0),
       "slaves": .list(state.slaves.map(Self.json)), "backlogs": .object(backlogs),
       "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
+      "pixel_limitation": .string(pixels.takesSynthetic ? "" : pixels.limitation),
       "loss_alarms_at": JSONValue(reply.daemons?.holding ?? []),
     ])
   }

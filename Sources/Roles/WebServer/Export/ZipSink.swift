@@ -27,33 +27,38 @@ struct ZipSink: ExportSink {
     return response
   }
 
-  func write(_ files: [ExportedFile], from site: Site) async throws -> [String] {
-    var problems: [String] = []
-    for file in files { problems.append(try await copy(file, from: site)) }
-    return problems
+  func write(_ files: [ExportedFile], from site: Site) async throws -> [ExportOutcome] {
+    var outcomes: [ExportOutcome] = []
+    for file in files { outcomes.append(try await copy(file, from: site)) }
+    return outcomes
   }
 
-  func finish(manifest: [UInt8]) async throws {
-    try await send(zip.begin(ExportManifest.fileName, sizeBytes: UInt64(manifest.count)))
-    for start in stride(from: 0, to: manifest.count, by: 1 << 20) {
-      try await send(zip.append(Array(manifest[start...].prefix(1 << 20))))
-    }
+  func finish(manifest: [UInt8], omissions: [UInt8]?) async throws {
+    if let omissions { try await add(omissions, named: OmissionTable.fileName) }
+    try await add(manifest, named: ExportManifest.fileName)
     try await send(zip.finish())
   }
 
+  private func add(_ table: [UInt8], named name: String) async throws {
+    try await send(zip.begin(name, sizeBytes: UInt64(table.count)))
+    for start in stride(from: 0, to: table.count, by: 1 << 20) {
+      try await send(zip.append(Array(table[start...].prefix(1 << 20))))
+    }
+  }
+
   /// Copies one file, with a call of its own, so that a slow browser holds little of the daemon's
-  /// memory. Returns why the file is missing, or an empty text.
-  private func copy(_ file: ExportedFile, from site: Site) async throws -> String {
+  /// memory.
+  private func copy(_ file: ExportedFile, from site: Site) async throws -> ExportOutcome {
     try context.requireLogin()
     let (call, header): (Site.FileCall, GetFileHeader)
     do { (call, header) = try await site.file(GetFileRequest(fileID: file.entry.fileID)) } catch {
       let problem = Problem(error)
       if problem.endsRequest { throw problem }
-      return problem.detail
+      return .missing(problem: problem.detail)
     }
     defer { call.cancel() }
     try await send(zip.begin(file.path, sizeBytes: header.fileBytes))
     try await call.relay(count: header.fileBytes) { try await send(zip.append($0)) }
-    return ""
+    return .written(header)
   }
 }

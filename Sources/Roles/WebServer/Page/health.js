@@ -10,6 +10,7 @@ const BACKLOGS = {
   files_to_index: "Files to index",
   files_to_embed: "Files to embed",
   series_to_derive: "Series whose attributes are not searchable yet",
+  series_to_check: "Series whose pixels wait for their check",
   files_to_recode: "Files to code with the new model",
 };
 // What to do, and the runbook, for a state of a slave or an alarm.
@@ -83,6 +84,10 @@ function draw(state) {
     state.slaves.length > 0 && [
       h("h2", "Slaves"),
       table(["Slave", "State", "Fill", "Stored", "Free"], state.slaves.map(slaveRow)),
+    ],
+    state.pixel_limitation && [
+      h("h2", "Pictures without names"),
+      h("p", `Only original CT, MR and PET slices leave, because ${state.pixel_limitation}.`),
     ],
     h("h2", "Backlogs"),
     waiting.length ? waiting.map(backlog) : h("p.muted", "No work is known to wait."),

@@ -136,7 +136,7 @@ export function askToExport(what, parameters, resolve) {
       "Without names",
       "Pseudonyms, shifted dates, and diagnoses of one ASCII word. Other labels, reports, " +
         (session.has("reader") ? "a list's titles and notes, " : "") +
-        "and pictures that may show text or a face are left out.",
+        "and heads are left out. Text in pictures is painted out. omissions.csv lists both.",
     ),
     session.has("reader") &&
       choice(option(false), "With names", "The original files, with all labels and reports."),

@@ -223,6 +223,7 @@ paths:
                   slaves: {<<: *objects, description: "Each has node, state, well, stored_bytes, free_bytes, backlog_bytes, unlocked_bytes and lock_problem, which says why Object Lock does not protect these bytes."}
                   backlogs: {type: object, additionalProperties: {type: integer}, description: "The numbers of shadows and files that wait for each kind of background work."}
                   daemons: {type: [array, "null"], description: "Each has node, role, reports, problem, alarms and refused_files. Null if the KCE does not answer."}
+                  pixel_limitation: {type: string, description: "Why only original CT, MR and PET slices leave without names, or empty."}
                   loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}
   /api/search:
     post:

@@ -86,9 +86,11 @@ public struct PreparedFile: Sendable {
   ///   - naming: derives the ids and pseudonyms of the file's site.
   ///   - pseudonymises: whether to make a pseudonymised form of the file for other sites, if
   ///     possible.
-  public init(_ file: IncomingFile, _ reading: Reading, naming: SiteNaming, pseudonymises: Bool)
-    throws(PipelineError)
-  {
+  ///   - isSynthetic: whether to mark the file as one whose pixels need no check.
+  public init(
+    _ file: IncomingFile, _ reading: Reading, naming: SiteNaming, pseudonymises: Bool,
+    isSynthetic: Bool = false
+  ) throws(PipelineError) {
     // A reader must not decide whether a file is pseudonymised, so the format is detected here.
     let isLarge = file.spooled != nil
     guard let format = ImageFormat.sniffed(from: file.bytes),
@@ -129,6 +131,8 @@ public struct PreparedFile: Sendable {
       description.identity = identity
       description.shared.fileName = "\(id).\(format.rawValue)"
     }
+    description.shared.isSynthetic = isSynthetic
+    description.identity?.metadata?.isSynthetic = isSynthetic
     if !isLarge { description.identity?.bind(to: file.bytes) }
   }
 

@@ -25,11 +25,14 @@ public final class CaseView: Sendable {
   /// erased. If the object was opened for a researcher who may not get it, the set has all its
   /// files.
   public let hidden: Set<UInt32>
-  private let joined: JoinedRows
+  let joined: JoinedRows
   private let isPseudonymisedView: Bool
   /// Whether the keys open only pseudonymised files, and the object has none that qualify. Its
   /// files then count as withheld and hidden.
-  private let isLeftOut: Bool
+  package let isLeftOut: Bool
+  /// Whether the keys open only pseudonymised files, and no pixels of the series can leave. Its
+  /// files then count as withheld, but keep their metadata, so that an export can count them.
+  package let isHeld: Bool
   /// The study's Patient ID as a label, if the files state none.
   let patientLabels: [Label]
 
@@ -41,7 +44,9 @@ public final class CaseView: Sendable {
     let joined = try JoinedRows(record, keys: ring)
     var summary = try Self.summary(of: record, joined.keys)
     isPseudonymisedView = ring.opensOnlyPseudonymised
-    isLeftOut = ring.opensOnlyPseudonymised && Self.permit(toShow: summary.common, joined) == nil
+    let isLeftOut = ring.opensOnlyPseudonymised && !joined.admitsMetadata(of: summary.common)
+    self.isLeftOut = isLeftOut
+    isHeld = ring.opensOnlyPseudonymised && !isLeftOut && joined.holdsPixels(of: summary.common)
     if isLeftOut { summary.common = FileMetadata() }
     self.summary = summary
     self.record = record
@@ -52,15 +57,6 @@ public final class CaseView: Sendable {
     patientLabels = isUnstated ? [Label(key: Label.patient, value: joined.patient)] : []
     let numbers = joined.object.removed + record.files.filter(\.isGone).map(\.number)
     hidden = isLeftOut ? Set(0..<record.fileCount) : Set(numbers.filter { $0 < record.fileCount })
-  }
-
-  /// Asks the gate whether a researcher may get the files. If the object is in a collection, an
-  /// owner's rule has accepted the risks of its pixels (docs/formats/pseudonym.md).
-  private static func permit(toShow files: FileMetadata?, _ joined: JoinedRows) -> Permit? {
-    let known = Gate.Case(
-      files, isWithheld: joined.isWithheld, hasSharedForm: files?.pseudonymised == true,
-      accepted: joined.isShared ? Set(Gate.PixelRisk.allCases) : [])
-    return try? Gate.decide(known, for: .research).get()
   }
 
   /// Decrypts and verifies a record and its rows, after fetching newer keys if the record needs
@@ -102,7 +98,7 @@ public final class CaseView: Sendable {
   /// has objected, or if a row that could record an objection cannot be decrypted. It is also so if
   /// the object was opened for a researcher, and is not pseudonymised or may still identify its
   /// patient.
-  public var isWithheld: Bool { joined.isWithheld || isLeftOut }
+  public var isWithheld: Bool { joined.isWithheld || isLeftOut || isHeld }
 
   /// The name of the collection through which other sites can get the object now. If the object is
   /// not shared, this is the name of the site's default collection, which cannot be granted.
@@ -226,6 +222,7 @@ public final class CaseView: Sendable {
     entry.attributes = values(DerivedAttributes.self).first?.attributes ?? []
     entry.collection = collection
     entry.withheld = isWithheld
+    entry.isHeld = isHeld
     // Most files are stored on the true day of their study.
     if isPseudonymisedView { entry.storedAtMilliseconds = 0 }
     entry.seriesID = lineage.series.bytes

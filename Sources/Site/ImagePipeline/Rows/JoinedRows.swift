@@ -10,7 +10,11 @@ struct JoinedRows: Sendable {
   let lineage: Lineage
   let object: RowFacts
   let consents: [[UInt8]]
-  private let seriesCollection: String
+  let seriesCollection: String
+  let isOwn: Bool
+  let hasTypedRows: Bool
+  /// The row of the check of pixels. The view for researchers needs its own form too.
+  private(set) var check: SeriesCheck?
   private(set) var isWithheld = false
   /// The Patient ID of the study, or empty.
   private(set) var patient = ""
@@ -43,6 +47,8 @@ struct JoinedRows: Sendable {
     object = objectRow.facts ?? RowFacts()
     consents = study.facts?.consents ?? []
     seriesCollection = series.facts?.collection ?? ""
+    isOwn = ring.isAt(record.site)
+    hasTypedRows = record.rows.contains { $0.kind == .typed }
 
     let cipher = RowCipher(site: record.site, keys: ring)
     // A master must not pass the pseudonymised file off as the original.
@@ -55,7 +61,7 @@ struct JoinedRows: Sendable {
       joinOwn(record.rows.filter { $0.kind != .object && $0.kind != .typed }, cipher)
       joinTyped(record.rows) { (sealed) throws(PipelineError) in
         let row = try cipher.open(sealed)
-        return ring.opensOnlyPseudonymised
+        return ring.opensOnlyPseudonymised && row.facts.type != SeriesCheck.rowType.number
           ? (row.content.sharedValue, nil) : (row.content.value, row)
       }
       if ring.opensOnlyPseudonymised { keepSharedParts() }
@@ -123,6 +129,10 @@ struct JoinedRows: Sendable {
       }
       plain[row.name] = opened.own
       if opened.own == nil, opened.value.isEmpty { continue }
+      if facts.type == SeriesCheck.rowType.number {
+        if facts.parent == lineage.series.bytes { check = try? SeriesCheck(decoding: opened.value) }
+        continue
+      }
       attached.append(AttachedValue(type: facts.type, bytes: opened.value))
     }
   }

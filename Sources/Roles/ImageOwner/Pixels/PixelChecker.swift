@@ -1,0 +1,162 @@
+import Base
+import ImagePipeline
+import Logging
+import Messages
+import PictureReading
+import RPC
+import SiteRules
+
+/// What looks at pixels for an owner.
+struct PixelEye: Sendable {
+  /// The version of the text detector, or empty without one.
+  let detector: String
+  let look: PixelExaminer.Look
+}
+
+extension PixelEye {
+  init(_ readers: ReaderPool, _ detector: TextDetector?) {
+    self.init(
+      detector: detector?.version ?? "", look: PixelExaminer.look(by: readers, with: detector))
+  }
+}
+
+/// Checks the pixels of each series, and shares or withdraws it then
+/// (docs/design/site.md#the-check-of-pixels).
+struct PixelChecker: Sendable {
+  let owner: ImageOwner
+  private var queue: PixelQueue { owner.pixels }
+
+  /// The number of failures in a row after which only a request or another detector checks again.
+  static let maximumFailures = 8
+  /// How long checks that nobody waits for yield to uploads.
+  private static let patience = Duration.seconds(30)
+
+  func start(on workers: Workers, if runsJobs: @escaping @Sendable () -> Bool) {
+    let requested = Worker("requested pixels", every: .seconds(5), wakeOn: queue.requests)
+    workers.start(requested) { try await checkRequested() ? .busy : .idle }
+    var quietAt = Instant.now
+    workers.start(Worker("pixels", every: .seconds(1), priority: .utility)) {
+      if owner.uploads.isQuiet(for: .seconds(1)) {
+        quietAt = .now
+      } else if .now < quietAt + Self.patience {
+        return .idle
+      }
+      return try await checkNext(fromBacklog: runsJobs()) ? .busy : .idle
+    }
+    PixelSurvey(owner: owner).start(on: workers)
+  }
+
+  /// Checks the series that a caller has waited for longest. Returns false if there is none.
+  func checkRequested() async throws -> Bool {
+    guard let series = queue.takeRequested() else { return false }
+    return try await run(series, wasRequested: true)
+  }
+
+  /// Checks a series that nobody waits for. Returns false if there is none, or the masters fail.
+  func checkNext(fromBacklog: Bool = true) async throws -> Bool {
+    guard let series = queue.takeNext(fromBacklog: fromBacklog) else { return false }
+    return try await run(series, wasRequested: false)
+  }
+
+  private func run(_ series: SeriesID, wasRequested: Bool) async throws -> Bool {
+    var isComplete = false
+    defer { queue.finish(series, isComplete: isComplete, wasRequested: wasRequested) }
+    do { isComplete = try await check(series, isRequested: wasRequested) } catch {
+      try Task.checkCancellation()
+      // This worker need not report that the masters are unreachable.
+      if let code = (error as? RPCError)?.code, [.unavailable, .deadlineExceeded].contains(code) {
+        return wasRequested
+      }
+      owner.logger.warning(
+        "pixels not checked", metadata: ["series": "\(series)", "error": "\(error)"])
+    }
+    return true
+  }
+
+  /// Checks the files of a series that have no current finding. Returns whether all have one then.
+  func check(_ series: SeriesID, isRequested: Bool) async throws -> Bool {
+    var tried: Set<FileID> = []
+    // A commit does not notice the files that have come since its lookup, so a last one follows.
+    for round in 0..<8 {
+      let draft = try Draft(at: owner, .background())
+      try await draft.load([series.bytes], .everything)
+      // At level 1 only the collections use this daemon's findings.
+      let isShared = !draft[.series(series)].facts.collection.isEmpty
+      guard needsCheck(series, in: draft), draft.keepsTypedRows || isShared || isRequested else {
+        return true
+      }
+      try await draft.loadFindings(of: [series])
+      let open = uncheckedFiles(of: series, in: draft)
+      let wanted = open.filter { tried.insert($0).inserted }
+      if wanted.isEmpty, round > 0 { return open.isEmpty }
+      let eye = eye(for: draft)
+      let result = try await examine(wanted, of: series, in: draft, with: eye)
+      let writer = Committer(.derive, at: owner, .background())
+      try await writer.attempting { draft in
+        try await draft.settle(series) { $0.add(result, by: eye.detector) }
+        try await writer.commit(draft)
+      }
+    }
+    return false
+  }
+
+  /// Looks at some files of a loaded series. If they disagree with the others about a head, it
+  /// looks at all, because a few slices of a limb can pass for one.
+  private func examine(_ files: [FileID], of series: SeriesID, in draft: Draft, with eye: PixelEye)
+    async throws -> PixelExaminer.Result
+  {
+    let examiner = PixelExaminer(
+      keys: owner.keys, master: owner.master, seesText: !eye.detector.isEmpty, look: eye.look)
+    let result = try await examiner.examine(files, progress: queue.countFile)
+    let all = draft.pictures(of: series)
+    guard files.count < all.count, result.files.contains(where: { !$0.hasFailed }),
+      let wasHead = draft.findings(of: series)?.isHead,
+      wasHead != result.files.contains(where: \.isHead)
+    else { return result }
+    return try await examiner.examine(all, progress: queue.countFile)
+  }
+
+  /// Whether a loaded series is checked at all.
+  func needsCheck(_ series: SeriesID, in draft: Draft) -> Bool {
+    owner.takesSynthetic
+      ? draft.needsFindings(series) : !draft.found.objects(of: .series(series)).isEmpty
+  }
+
+  /// Returns the files of a loaded series that this owner would check now.
+  func uncheckedFiles(of series: SeriesID, in draft: Draft) -> [FileID] {
+    let detector = eye(for: draft).detector
+    guard let findings = draft.findings(of: series), findings.isCurrent(for: detector) else {
+      return draft.pictures(of: series)
+    }
+    return draft.pictures(of: series).filter {
+      guard let file = findings.files[$0] else { return true }
+      return file.hasFailed || file.lacksDetector && !detector.isEmpty
+    }
+  }
+
+  /// At level 1 nothing can record boxes, so no text is looked for.
+  private func eye(for draft: Draft) -> PixelEye {
+    draft.keepsTypedRows
+      ? owner.eye : PixelEye(owner.readers, nil)
+  }
+}
+
+extension SeriesFindings {
+  /// Whether an owner with this detector keeps the findings. One without a detector keeps all.
+  fileprivate func isCurrent(for detector: String) -> Bool {
+    check.method == PixelCheck.method && (detector.isEmpty || check.detector == detector)
+  }
+
+  fileprivate mutating func add(_ result: PixelExaminer.Result, by detector: String) {
+    if !isCurrent(for: detector) {
+      self = SeriesFindings(
+        SeriesCheck(detector: detector, method: PixelCheck.method, device: check.device))
+    }
+    var all = files
+    for file in result.files { FileID(file.fileID).map { all[$0] = file } }
+    files = all
+    check.device = check.device ?? result.device
+    if result.files.isEmpty { return }
+    check.failures = result.files.contains(where: \.hasFailed) ? check.failures + 1 : 0
+  }
+}

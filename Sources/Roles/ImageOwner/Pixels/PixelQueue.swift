@@ -1,0 +1,195 @@
+import Base
+import ImagePipeline
+import Messages
+import SiteRules
+
+/// The series that wait for the check of their pixels at this daemon, in the order of their need.
+///
+/// It is only in memory. After a restart, the masters list the series that lack their mark.
+final class PixelQueue: Sendable {
+  private struct State {
+    /// The series that a caller waits for, the earliest last.
+    var requested: [SeriesID] = []
+    var requestedSet: Set<SeriesID> = []
+    /// The series that this daemon has changed, with the time of their last change.
+    var changed: [SeriesID: Instant] = [:]
+    /// The series of the last survey, the most urgent last.
+    var backlog: [SeriesID] = []
+    /// The series of that survey that were not checked since.
+    var unmarked: Set<SeriesID> = []
+    /// The series of that survey that did not fit into the backlog.
+    var overflow = 0
+    var ripe: [SeriesID] = []
+    var running: Set<SeriesID> = []
+    var failed: [SeriesID: (count: Int, at: Instant)] = [:]
+    /// The findings at level 1, where no row can hold them.
+    var remembered: [SeriesID: SeriesFindings] = [:]
+    var rememberedFiles = 0
+    var checkedFiles: UInt64 = 0
+    var commits: UInt64 = 0
+    var isAtFirstLevel = false
+  }
+
+  private let state = Locked(State())
+  let requests = Wakeup()
+  /// Wakes the callers who wait for checks.
+  let progress = Broadcast()
+
+  static let maximumSeries = 200_000
+  private static let maximumRemembered = 200_000
+  /// The pause after a series' last change. More files often follow.
+  private static let settling = Duration.seconds(2)
+  private static let retries = Backoff(first: .seconds(10), longest: .hours(1))
+  /// The time within which a request does not repeat a first failure. It grows with further ones.
+  private static let failureLife = Duration.seconds(30)
+
+  // MARK: Adding
+
+  /// Notes the series of committed rows that may change what the gate decides.
+  func note(_ rows: [PlainRow], takesSynthetic: Bool) {
+    let ignored: [RowAction] = [.derive, .rewrap] + (takesSynthetic ? [.store] : [])
+    let series = rows.filter { !ignored.contains($0.content.action) }.compactMap { row in
+      row.name.kind == .series
+        ? SeriesID(row.name.id) : row.name.kind == .object ? SeriesID(row.facts.parent) : nil
+    }
+    let writesCheck = rows.contains { $0.facts.type == SeriesCheck.rowType.number }
+    guard writesCheck || !series.isEmpty else { return }
+    let now = Instant.now
+    state.withLock { state in
+      state.commits += 1
+      for id in series where state.changed.count < Self.maximumSeries { state.changed[id] = now }
+    }
+  }
+
+  /// Puts series before all others. Returns those that will be tried, which omits recent failures.
+  func request(_ series: [SeriesID]) -> [SeriesID] {
+    let now = Instant.now
+    defer { requests.signal() }
+    return state.withLock { state in
+      let wanted = series.filter {
+        state.failed[$0].map { now >= $0.at + Self.failureLife * min($0.count * $0.count, 20) }
+          ?? true
+      }
+      let new = wanted.filter {
+        state.requestedSet.count < Self.maximumSeries && state.requestedSet.insert($0).inserted
+      }
+      state.requested.insert(contentsOf: new.reversed(), at: 0)
+      return wanted
+    }
+  }
+
+  /// Replaces the backlog with the result of a survey.
+  ///
+  /// - Parameter series: the most urgent first.
+  func setBacklog(_ series: [SeriesID], overflow: Int) {
+    state.withLock { state in
+      state.backlog = series.reversed()
+      state.unmarked = Set(series)
+      state.overflow = overflow
+    }
+  }
+
+  // MARK: Taking
+
+  func takeRequested() -> SeriesID? {
+    state.withLock { state in
+      guard let at = state.requested.lastIndex(where: { !state.running.contains($0) }) else {
+        return nil
+      }
+      return Self.begin(state.requested.remove(at: at), &state)
+    }
+  }
+
+  /// Takes a series that has changed or that failed a while ago, or else one of the backlog.
+  func takeNext(fromBacklog: Bool) -> SeriesID? {
+    let now = Instant.now
+    return state.withLock { state in
+      if state.ripe.isEmpty {
+        let changed = state.changed.filter { now >= $0.value + Self.settling }.keys
+        let due = state.failed.filter {
+          $0.value.count < PixelChecker.maximumFailures
+            && now >= $0.value.at + Self.retries.delay(afterFailures: $0.value.count)
+        }
+        state.ripe = Set(changed).union(due.keys).sorted()
+      }
+      while let id = state.ripe.popLast() {
+        let isDue = state.changed[id].map { now >= $0 + Self.settling } ?? (state.failed[id] != nil)
+        if isDue, !state.running.contains(id) { return Self.begin(id, &state) }
+      }
+      while fromBacklog, let id = state.backlog.popLast() {
+        guard state.unmarked.contains(id), state.changed[id] == nil, !state.running.contains(id)
+        else { continue }
+        return Self.begin(id, &state)
+      }
+      return nil
+    }
+  }
+
+  private static func begin(_ series: SeriesID, _ state: inout State) -> SeriesID {
+    state.running.insert(series)
+    state.changed[series] = nil
+    return series
+  }
+
+  /// Ends the check of a series that was taken.
+  func finish(_ series: SeriesID, isComplete: Bool, wasRequested: Bool) {
+    let now = Instant.now
+    state.withLock { state in
+      state.running.remove(series)
+      state.unmarked.remove(series)
+      if wasRequested { state.requestedSet.remove(series) }
+      let count = (state.failed[series]?.count ?? 0) + 1
+      state.failed[series] =
+        isComplete || count == 1 && state.failed.count >= Self.maximumSeries ? nil : (count, now)
+    }
+    if wasRequested == false { requests.signal() }
+    progress.signal()
+  }
+
+  // MARK: Asking
+
+  func waiting(among series: [SeriesID]) -> Int {
+    state.withLock { state in series.count(where: state.requestedSet.contains) }
+  }
+
+  var hasBacklog: Bool { state.withLock { !$0.backlog.isEmpty } }
+  var hasOverflow: Bool { state.withLock { $0.overflow > 0 } }
+
+  var counts: (waiting: Int, failed: Int) {
+    state.withLock { state in
+      let others = Set(state.changed.keys).union(state.requestedSet).union(state.running)
+        .union(state.failed.keys)
+      let waiting = state.unmarked.count + others.count { !state.unmarked.contains($0) }
+      return (waiting + state.overflow, state.failed.count)
+    }
+  }
+
+  var checkedFiles: UInt64 { state.withLock { $0.checkedFiles } }
+  func countFile() { state.withLock { $0.checkedFiles += 1 } }
+
+  /// A number that grows whenever this daemon may have changed what the gate decides.
+  var revision: UInt64 { state.withLock { $0.commits } }
+
+  // MARK: Level 1
+
+  /// Whether the cluster was at level 1 when the survey last asked.
+  var isAtFirstLevel: Bool {
+    get { state.withLock { $0.isAtFirstLevel } }
+    set { state.withLock { $0.isAtFirstLevel = newValue } }
+  }
+
+  func remembered(_ series: SeriesID) -> SeriesFindings? {
+    state.withLock { $0.remembered[series] }
+  }
+
+  func remember(_ findings: SeriesFindings, of series: SeriesID) {
+    state.withLock { state in
+      state.rememberedFiles += findings.files.count
+      if state.rememberedFiles > Self.maximumRemembered {
+        state.remembered = [:]
+        state.rememberedFiles = findings.files.count
+      }
+      state.remembered[series] = findings
+    }
+  }
+}

@@ -1,0 +1,70 @@
+import Base
+import Dicom
+import ImagePipeline
+import Messages
+import PictureReading
+import RPC
+import SiteRules
+
+extension CaseFile {
+  /// Replaces the content with a copy in which the boxes of the permit are painted.
+  mutating func paint(at user: ImageUser, for caller: Identity?) async throws {
+    let copy = try await user.painted(content, permit.boxes, metadata, for: caller)
+    var described = description.metadata
+    described.fileBytes = UInt64(copy.count)
+    described.fileDigest = try await compute { sha256(copy) }
+    described.dicom?.transferSyntax = TransferSyntax.explicitLittleEndian
+    content = .whole(copy)
+    painted = described
+  }
+}
+
+extension ImageUser {
+  /// The most memory that is reserved for the decoded frames of one copy.
+  private static let paintingBytes: UInt64 = 512 << 20
+
+  /// Returns a copy of a file with painted boxes. Throws `CannotConvert` if there can be none.
+  func painted(
+    _ file: PlainFile, _ boxes: [ReviewBox], _ metadata: FileMetadata, for caller: Identity?
+  ) async throws -> [UInt8] {
+    func refusal(_ why: String) -> RPCError {
+      RPCError(.cannotConvert, "the text in the pixels cannot be painted out: \(why)")
+    }
+    guard file.byteCount <= OpenedFile.maximumCheckedBytes else {
+      throw refusal("the file is too large")
+    }
+    let pixels = min(UInt64(metadata.width) * UInt64(metadata.height), 1 << 28)
+    let needed = min(6 * pixels * UInt64(max(1, metadata.frames)), Self.paintingBytes)
+    let memory = try await conversions.enter(sizeBytes: Int(needed), for: caller)
+    defer { memory.leave() }
+    var bytes: [UInt8] = []
+    try await file.forEachPiece { bytes += $0 }
+    do { return try await readers.paint(bytes, boxes: boxes, for: caller) } catch let error
+      as Unreadable
+    {
+      throw refusal("\(error)")
+    }
+  }
+
+  /// Returns the boxes to paint before a stored picture enters another patient's record, or nil if
+  /// it must not. No rule admits text there. One slice of a head shows no face.
+  func boxesForSummary(of file: CaseFile, _ access: CaseAccess) async throws -> [ReviewBox]? {
+    let view = file.view
+    let id = file.description.id
+    var known: SeriesFindings?
+    if !view.needsFindings {
+      // Other sites share pictures with text if a rule of theirs allows it.
+      let isClean = view.check.map { !$0.hasText } ?? (file.metadata.dicom != nil)
+      guard isClean, view.check != nil || !file.metadata.burntInText else { return nil }
+    } else if view.check != nil {
+      known = try await findings.findings(for: [id], in: view, access.context)
+    } else if try await !findings.keepsRows(access.context) {
+      let source = access.reader.source(of: file.description, in: view, file.permit)
+      let header = try await file.description.attributes(from: source)
+      known = SeriesFindings(files: [FileFinding(of: id, file.metadata, header: header)])
+    }
+    var picture = view.gateCase(of: id, known, accepting: [.face])
+    picture.paints = true
+    return try? Gate.decide(picture, for: .research).get().boxes
+  }
+}

@@ -1,0 +1,65 @@
+import Base
+import Catalogue
+import Messages
+import RPC
+
+/// Counts for a researcher the files without a pseudonymised form, which only the main index has.
+///
+/// That index is asked only what the researchers' index answers in the same way, and never about
+/// withheld patients. So a count confirms no guessed name, date or objection.
+struct ResearchGaps {
+  private let main: IndexKeeper
+  private let user: ImageUser
+
+  /// Returns nil unless the call is a researcher's.
+  init?(for access: CaseAccess) {
+    guard let main = access.user.mainIndex else { return nil }
+    self.main = main
+    user = access.user
+  }
+
+  /// Returns how many more files a series has than the researcher's listing.
+  func files(ofSeries id: [UInt8], beyond listed: Int) async throws -> UInt64 {
+    let all = try await series(in: main, SeriesFilter(consented: true), of: [id])[id] ?? 0
+    return all - min(all, UInt64(listed))
+  }
+
+  /// Returns the number of files in the requested series of which a researcher sees nothing. It is
+  /// 0 for a filter that asks for more than ids, sites, collections, modalities, planes and sexes.
+  func filesOfAbsentSeries(_ request: ListSeriesRequest) async throws -> UInt64 {
+    let asked = request.ids.isEmpty ? request.filter ?? SeriesFilter() : SeriesFilter()
+    var filter = SeriesFilter(
+      modalities: asked.modalities, planes: asked.planes, sexes: asked.sexes, sites: asked.sites,
+      collections: asked.collections, consented: asked.consented, ids: asked.ids)
+    guard filter == asked else { return 0 }
+    let ids = request.ids + exchange(&filter.ids, with: [])
+    filter.consented = true
+    let all = try await series(in: main, filter, of: ids)
+    filter.consented = false
+    let known = try await series(in: user.index, filter, of: ids)
+    return all.filter { known[$0.key] == nil }.values.reduce(0, +)
+  }
+
+  /// Returns the number of files in each own series that matches.
+  private func series(in keeper: IndexKeeper, _ filter: SeriesFilter, of ids: [[UInt8]])
+    async throws -> [[UInt8]: UInt64]
+  {
+    let index = await keeper.current(timeout: user.limits.catchUpTimeout).index
+    var condition = try Condition(filter, askedAt: user.site, isPseudonymised: keeper !== main)
+      .narrowed(toSite: user.site)
+    if !ids.isEmpty {
+      let subjects = try CatalogueView.subjects(ids).filter { $0.level != .file }
+      if subjects.isEmpty { return [:] }
+      condition = try await index.narrowed(condition, to: subjects)
+    }
+    var files: [[UInt8]: UInt64] = [:]
+    var position: Int64 = 0
+    while true {
+      let limit = CatalogueView.pageRows
+      let rows = try await index.series(meeting: condition, after: position, limit: limit)
+      for row in rows { files[row.entry.central?.seriesID ?? []] = row.entry.files }
+      guard rows.count == limit, let last = rows.last else { return files }
+      position = last.position
+    }
+  }
+}

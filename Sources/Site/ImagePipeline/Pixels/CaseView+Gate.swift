@@ -1,0 +1,78 @@
+import Base
+import Messages
+import SiteRules
+
+/// The questions to the gate about the files of a record (docs/design/site.md#the-gate).
+extension CaseView {
+  /// The attached row of the series' check, or nil if it has none. Other sites get only a part.
+  package var check: SeriesCheck? { joined.check }
+
+  /// Whether the gate needs findings for the files. It needs none for another site's files, and
+  /// for synthetic ones that nobody has checked.
+  package var needsFindings: Bool { joined.needsFindings(for: summary.common) }
+
+  /// Whether the attributes let the files leave at level 1, unless their pixels show a head.
+  var mayLeaveWithoutRows: Bool { joined.mayLeaveWithoutRows(summary.common) }
+
+  /// The ids of the visible files that have pictures for searches.
+  package var picturedFiles: [FileID] {
+    let numbers = Set(visiblePictures.map(\.file))
+    return record.files.filter { numbers.contains($0.number) }.compactMap { FileID($0.fileID) }
+  }
+
+  /// Returns what the gate needs to decide whether one file may leave without names.
+  ///
+  /// - Parameters:
+  ///   - findings: those of the series, from ``FindingsSource``.
+  ///   - accepted: the risks that are accepted, in place of those that the site's rules accept.
+  package func gateCase(
+    of file: FileID?, _ findings: SeriesFindings?, accepting accepted: Set<Gate.PixelRisk>? = nil
+  ) -> Gate.Case {
+    var known = Gate.Case(
+      summary.common, isWithheld: joined.isWithheld, hasSharedForm: !isLeftOut,
+      pixels: joined.isOwn ? findings?.pixels(of: file) ?? .unchecked : .admitted,
+      accepted: accepted ?? joined.accepted(for: summary.common, findings?.check))
+    // Summary pictures and training take only the pixels of originals.
+    if joined.keys.own != nil { known.hasOutdatedForm = false }
+    return known
+  }
+}
+
+extension JoinedRows {
+  fileprivate func needsFindings(for files: FileMetadata?) -> Bool {
+    isOwn && (check != nil || files?.isSynthetic != true)
+  }
+
+  /// Returns the risks that the site's rules accept. Without a row, only the collection shows that:
+  /// an owner shares no file with a declared risk unless a rule accepts it.
+  fileprivate func accepted(for files: FileMetadata?, _ newest: SeriesCheck?) -> Set<Gate.PixelRisk>
+  {
+    guard let check else { return isShared ? files?.declaredRisks ?? [] : [] }
+    return (newest ?? check).accepted(in: seriesCollection)
+  }
+
+  fileprivate func mayLeaveWithoutRows(_ files: FileMetadata?) -> Bool {
+    guard let files, files.declaredRisks.isSubset(of: accepted(for: files, nil)) else {
+      return false
+    }
+    return files.isOfScanner || files.burntInText
+  }
+
+  /// Whether researchers may have the metadata of the files.
+  func admitsMetadata(of files: FileMetadata?) -> Bool {
+    let known = Gate.Case(
+      files, isWithheld: isWithheld, hasSharedForm: files?.pseudonymised == true,
+      pixels: isOwn && !needsFindings(for: files) ? .unchecked : .admitted,
+      accepted: accepted(for: files, nil))
+    return (try? Gate.decide(known, for: .research).get()) != nil
+  }
+
+  /// Whether lists for researchers omit the files, because no pixels of their series can leave. The
+  /// gate decides about each file again when it is read.
+  func holdsPixels(of files: FileMetadata?) -> Bool {
+    guard needsFindings(for: files) else { return false }
+    if let check { return !check.isOpen }
+    // From level 2 on, each DICOM series gets a typed row with its first files.
+    return hasTypedRows || !mayLeaveWithoutRows(files)
+  }
+}
