@@ -24,6 +24,7 @@ jobs:
           - check WHAT=coverage
           - check WHAT=pool
           - check WHAT=restore
+          - check WHAT=pixels
           - check WHAT=versions
           - check WHAT=monitoring
           - check WHAT=ec2

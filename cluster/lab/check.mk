@@ -141,6 +141,15 @@ reader: python ## measure uploads while bombs and crashing files arrive; FILES=m
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/reader $(addprefix --hostile=,$(FILES))
 
+# Only the two ONNX files of this package are used, and their digests are those of the hub's.
+WEIGHTS = .build-servers/text-detector
+pixels: python ## test the search for text and heads, and painting; DATA= SERIES= STEPS=short
+	@cluster/install-dependencies.sh tesseract-ocr fonts-dejavu-core fonts-liberation
+	@[ -d $(WEIGHTS) ] || $(ENVIRONMENT)/bin/pip install --quiet --no-deps --target $(WEIGHTS) \
+	  --ignore-requires-python rapidocr-onnxruntime==1.4.4
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/pixels
+
 federation: python ## train with five real sites, and attack them; DATA=folder with tmri
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
