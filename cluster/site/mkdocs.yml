@@ -72,6 +72,7 @@ nav:
       - Clients/python/README.md
       - docs/use/dicomweb.md
       - docs/use/patients.md
+      - docs/use/review.md
       - docs/use/undo-and-leave.md
   - Operate:
       - docs/operate/practice.md

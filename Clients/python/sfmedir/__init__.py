@@ -8,7 +8,9 @@
 from sfmedir._archive import Archive, IncompleteUpload, connect
 from sfmedir._http import Error
 from sfmedir._patients import Patients
+from sfmedir._review import Review
 from sfmedir._tables import Cases
 from sfmedir._volume import Volume
 
-__all__ = ["Archive", "Cases", "Error", "IncompleteUpload", "Patients", "Volume", "connect"]
+__all__ = [
+    "Archive", "Cases", "Error", "IncompleteUpload", "Patients", "Review", "Volume", "connect"]

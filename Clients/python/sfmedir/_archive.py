@@ -20,6 +20,7 @@ from sfmedir import _duplicates, _volume
 from sfmedir._filters import as_query, warn_of_gaps
 from sfmedir._http import Connection, Error, checked
 from sfmedir._patients import Patients
+from sfmedir._review import Review
 from sfmedir._tables import Cases, LabelRow, case_table, feature_table, label_rows, read_manifest
 from sfmedir._upload import COLUMNS, Upload, digest
 from sfmedir._work import Place, files_in, in_batches, in_parallel, progress
@@ -76,6 +77,7 @@ class Archive:
     def __init__(self, connection: Connection):
         self._http = connection
         self.patients = Patients(connection)
+        self.review = Review(connection)
         self.person: dict[str, Any] = connection.retrying(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
         connection.add_stand_ins(self.person.get("stand_ins", []))

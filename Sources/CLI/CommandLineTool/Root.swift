@@ -29,7 +29,7 @@ struct AdminCommand: AsyncParsableCommand {
         name: "Archive",
         subcommands: [
           StudyCommand.self, CollectionCommand.self, GrantCommand.self, PacsCommand.self,
-          CheckCommand.self, RestoreCommand.self,
+          ReviewCommand.self, CheckCommand.self, RestoreCommand.self,
         ]),
       CommandGroup(
         name: "Trust",

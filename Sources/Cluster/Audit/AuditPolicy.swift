@@ -100,6 +100,7 @@ enum AuditPolicy {
     ImageOwnerMethods.supportTraining.name: ("read for training", .query),
     ImageOwnerMethods.getPatients.name: ("listed patients", .query),
     ImageOwnerMethods.changePatients.name: ("changed patients", .updated),
+    ImageOwnerMethods.review.name: ("reviewed", .updated),
     ImageOwnerMethods.move.name: ("moved", .updated),
     ImageOwnerMethods.listObjections.name: ("listed objections", .query),
     MasterCloudMethods.setCodes.name: ("re-coded", .updated),

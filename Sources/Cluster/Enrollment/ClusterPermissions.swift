@@ -51,6 +51,7 @@ extension PermissionTable {
       ImageOwnerMethods.listObjections.name: [.uploader],
       ImageOwnerMethods.getPatients.name: [.uploader, .officer, .web],
       ImageOwnerMethods.changePatients.name: [.uploader, .web],
+      ImageOwnerMethods.review.name: [.uploader, .web],
       ImageOwnerMethods.move.name: [.uploader],
       ImageOwnerMethods.checkPixels.name: [.uploader, .reader, .researcher, .web],
       ImageOwnerMethods.withhold.name: [.uploader, .officer],

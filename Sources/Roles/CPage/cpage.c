@@ -83,6 +83,18 @@ static const struct {
     {"patients.js", (const unsigned char[]){
 #embed "../WebServer/Page/patients.js" suffix(, 0)
     }},
+    {"review.js", (const unsigned char[]){
+#embed "../WebServer/Page/review.js" suffix(, 0)
+    }},
+    {"review-boxes.js", (const unsigned char[]){
+#embed "../WebServer/Page/review-boxes.js" suffix(, 0)
+    }},
+    {"review-parts.js", (const unsigned char[]){
+#embed "../WebServer/Page/review-parts.js" suffix(, 0)
+    }},
+    {"review-picture.js", (const unsigned char[]){
+#embed "../WebServer/Page/review-picture.js" suffix(, 0)
+    }},
     {"tokens.js", (const unsigned char[]){
 #embed "../WebServer/Page/tokens.js" suffix(, 0)
     }},

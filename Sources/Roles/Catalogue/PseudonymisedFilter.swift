@@ -53,9 +53,7 @@ extension SeriesFilter {
     }
     if !names.allSatisfy(Self.isPseudonymisedUID) { return "accession numbers or true UIDs" }
     let shared = [Label.diagnosis, Label.system, Label.source]
-    if !labels.allSatisfy({ shared.contains($0.key) && ($0.value.isEmpty || $0.value.isCode) }) {
-      return "labels except diagnoses of one word"
-    }
+    if !labels.allSatisfy({ shared.contains($0.key) }) { return "labels except diagnoses" }
     if !Vocabulary.words(in: text).allSatisfy(Self.isDescription) {
       return "reports; filter their diagnoses by label"
     }

@@ -61,6 +61,7 @@ public final class ImageOwner: Sendable {
   /// The ids of objects that cannot be decoded. Re-coding does not try them again.
   let unreadable = Locked<Set<ObjectID>>([])
   let imports = Locked(ImportState.impossible)
+  let diagnosisVerdicts = Locked<DiagnosisVerdicts?>(nil)
   private let knownNaming = Locked<SiteNaming?>(nil)
   private let status: NodeStatus
   private let listing: FileListing
@@ -138,6 +139,7 @@ public final class ImageOwner: Sendable {
     outdatedSeries.start(on: workers, at: self)
     TombstoneFilling(owner: self).start(on: workers, if: runsJobs)
     PatientRegister.startReview(on: workers, at: self, if: runsJobs)
+    ReviewJob(owner: self).start(on: workers, if: runsJobs)
     startRecoding(on: workers, if: runsJobs)
   }
 
@@ -203,6 +205,9 @@ public final class ImageOwner: Sendable {
     }
     router.unary(ImageOwnerMethods.changePatients) { [self] request, context in
       try await admitted(context) { try await PatientActs.answer(request, at: self, context) }
+    }
+    router.streaming(ImageOwnerMethods.review) { [self] call in
+      try await admitted(call.context) { try await ReviewCall.answer(call, at: self) }
     }
     router.streaming(ImageOwnerMethods.history) { [self] call in
       try await admitted(call.context) { try await HistoryReport.answer(call, at: self) }

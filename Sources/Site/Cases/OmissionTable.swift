@@ -38,6 +38,13 @@ package struct OmissionTable {
     ])
   }
 
+  package mutating func add(lostDiagnosisOf series: [UInt8], files: Int) {
+    lines.append([
+      "unlabelled", "diagnosis", "\(files)", "", series.hex, "",
+      "A diagnosis is not approved, names the patient, or is set for the whole patient.",
+    ])
+  }
+
   /// Adds a file that was planned, and could not be written.
   package mutating func add(failed file: FileEntry) {
     lines.append([

@@ -30,6 +30,8 @@ package struct Export: Sendable {
     let storedFiles: UInt64
     /// The chosen files, or nil if the whole series is chosen.
     var named: Set<[UInt8]>?
+    /// The number of diagnoses that the series has for the person who exports.
+    var diagnoses = 0
 
     var files: UInt64 { named.map { UInt64($0.count) } ?? storedFiles }
   }
@@ -149,7 +151,7 @@ package struct Export: Sendable {
       // Keep only ids and counts, because the labels of many series take much memory.
       reply.items = reply.series.map { series in
         var entry = SeriesEntry(central: series.central, files: series.files)
-        entry.central?.metadata = nil
+        entry.central?.metadata = FileMetadata(labels: series.central?.seriesDiagnoses ?? [])
         return ListedItem(item: .series(entry))
       }
       let known = Set(
@@ -182,6 +184,7 @@ package struct Export: Sendable {
       guard let central = series.central, places[central.seriesKey] == nil else { continue }
       places[central.seriesKey] = parts.count
       parts.append(Part(series: central.seriesKey, id: id(central), storedFiles: series.files))
+      parts[parts.count - 1].diagnoses = central.seriesDiagnoses.count
       try count(files: series.files)
     }
   }
@@ -200,6 +203,7 @@ package struct Export: Sendable {
       if place == parts.count {
         places[key] = place
         parts.append(Part(series: key, id: key, storedFiles: series.files, named: []))
+        parts[place].diagnoses = file.seriesDiagnoses.count
       }
       if parts[place].named?.insert(file.fileID).inserted == true { try count(files: 1) }
     }
@@ -302,4 +306,9 @@ package struct Export: Sendable {
 extension FileEntry {
   /// The id of the file's series, or its own if its record does not open.
   var seriesKey: [UInt8] { seriesID.isEmpty ? fileID : seriesID }
+
+  /// The diagnoses that apply to the file, unless they are its own.
+  var seriesDiagnoses: [Label] {
+    (metadata?.labels ?? []).filter { $0.key == Label.diagnosis && $0.level != .file }
+  }
 }

@@ -39,6 +39,19 @@ package enum ExportOutcome: Sendable {
 private struct Tables {
   var manifest: ExportManifest
   var omissions = OmissionTable()
+  /// The number of series that have left without one of their diagnoses.
+  var lostDiagnoses = 0
+
+  mutating func noteLostDiagnoses(of page: [Export.Part], _ files: [FileEntry]) {
+    let bySeries = Dictionary(grouping: files, by: \.seriesID)
+    for part in page where part.diagnoses > 0 {
+      guard let written = bySeries[part.series] else { continue }
+      let counts = written.map { $0.metadata?.labels.values(of: Label.diagnosis).count ?? 0 }
+      guard counts.allSatisfy({ $0 < part.diagnoses }) else { continue }
+      omissions.add(lostDiagnosisOf: part.series, files: written.count)
+      lostDiagnoses += 1
+    }
+  }
 }
 
 extension Export {
@@ -62,6 +75,7 @@ extension Export {
       }
       let (files, missing) = try await Self.files(of: page, at: site)
       try await Self.write(files, to: &sink, &tables, site)
+      if isPseudonymised { tables.noteLostDiagnoses(of: page, files.map(\.file)) }
       for id in missing {
         try site.requireCurrent()
         let row = CaseSummary(SeriesEntry(central: FileEntry(fileID: id)))
@@ -75,6 +89,11 @@ extension Export {
     try await sink.finish(
       manifest: tables.manifest.bytes, omissions: hasTable ? tables.omissions.bytes : nil)
     for text in tables.manifest.remarks { sink.remark(text) }
+    if tables.lostDiagnoses > 0 {
+      sink.remark(
+        "left out: a diagnosis of \(tables.lostDiagnoses) series; 'sfmedir admin review' lists"
+          + " those that wait for an approval")
+    }
     return gone
   }
 

@@ -51,7 +51,7 @@ import Testing
     reader researcher uploader: MakeLink
     officer: Admit EndLogins
     officer auditor: WebStatus
-    web uploader: CheckFiles SetLabels Remove History Undo ChangePatients
+    web uploader: CheckFiles SetLabels Remove History Undo ChangePatients Review
     web uploader officer: GetPatients
     web reader researcher uploader: CheckPixels
     gateway web uploader: Store

@@ -26,7 +26,7 @@ import Testing
       (Label.source, source ?? ""), (Label.date, source == nil ? "" : "2026030\(text.suffix(1))"),
       (Label.withdrawn, text.first == "-" ? "yes" : ""),
     ]
-    return text.filter(\.isUppercase).map { Label(key: Label.diagnosis, value: "\($0)1") }
+    return text.filter(\.isUppercase).map { Label(key: Label.diagnosis, value: "\($0)10") }
       + pairs.filter { $1 != "" }.map { Label(key: $0, value: $1) }
   }
 
@@ -117,7 +117,7 @@ import Testing
   @Test func aMarkedFindingYieldsOnlyToAnotherDiagnosisWithASource() async throws {
     let stored = try await fixture.store(slice())
     let box = PictureRegion(x: 1, y: 1, width: 2, height: 2)
-    try await set([Label(key: Label.diagnosis, value: "A1", box: box)], on: stored.fileID)
+    try await set([Label(key: Label.diagnosis, value: "A10", box: box)], on: stored.fileID)
     for (statement, boxes) in [("B", 1), ("Ap1", 1), ("Bp2", 0)] {
       try await set(labels(statement), on: stored.studyID)
       #expect(
@@ -132,7 +132,7 @@ import Testing
     }
     for _ in 0..<2 {
       _ = try await fixture.ask(ImageOwnerMethods.setLabels, .init(changes: changes))
-      #expect(try await fixture.labels() == ["diagnosis=A1"])
+      #expect(try await fixture.labels() == ["diagnosis=A10"])
     }
   }
 

@@ -69,6 +69,13 @@ struct OwnerFixture: Sendable {
     return other
   }
 
+  func called(by roles: Set<Role>, _ name: String) throws -> OwnerFixture {
+    let person = try #require(Identity(cluster: owner.identity.cluster, roles: roles, node: name))
+    var other = self
+    other.client = network.channel(to: server.address, of: .imageOwner, as: person)
+    return other
+  }
+
   /// The same owner after a restart with other models. It serves no calls.
   func restarted(with model: HashModel, encoder: EncoderModel? = nil) -> ImageOwner {
     ImageOwner(

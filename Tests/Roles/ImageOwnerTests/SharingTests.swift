@@ -230,7 +230,7 @@ import Testing
     #expect(try await fixture.fetchElsewhere(allowed.fileID).metadata.pseudonymised)
   }
 
-  @Test func otherSitesGetOnlyADiagnosisOfOneWord() async throws {
+  @Test func otherSitesGetNoLabelButAHarmlessDiagnosis() async throws {
     let dicom = try await fixture.store(slice(), into: "research").fileID
     let png = try await fixture.store(TestImages.png(), into: "research").fileID
     for id in [dicom, png] {

@@ -106,7 +106,7 @@ import Testing
       .init(find: "miller"), .init(find: "77120034"), .init(fragments: ["mill"]),
       .init(patients: ["ID-1"]), .init(names: ["A3"]), .init(names: ["1.2.1"]),
       .init(since: 20_240_101), .init(until: 20_240_101), .init(labels: .init(["grade": "4"])),
-      .init(labels: .init(["report": ""])), .init(labels: .init(["diagnosis": "meniscal tear"])),
+      .init(labels: .init(["report": ""])),
       .init(attributes: [.init(name: "institution", values: ["North"])]),
       .init(attributes: [.init(name: "birth_date", values: ["*"], admitsUncompared: true)]),
       .init(ages: .init(least: 95, most: 255)), .init(ages: .init(least: 80, most: 92)),
@@ -118,6 +118,7 @@ import Testing
       .init(patients: [pseudonym]), .init(names: ["2.25.17"]), .init(fragments: ["fla"]),
       .init(fragments: ["pseudony", "12345678"]), .init(find: "PSEUDONYM^12345678"),
       .init(labels: .init(["diagnosis": "C71.1"])), .init(ages: .init(least: 90, most: 255)),
+      .init(labels: .init(["diagnosis": "meniscal tear"])),
     ]
     let researcher = try fixture.network.channel(
       to: fixture.server.address, of: .imageUser, as: .researcher, "rita")

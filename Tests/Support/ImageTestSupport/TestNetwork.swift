@@ -149,7 +149,7 @@ public final class TestNetwork: Sendable {
     channel(to: address, of: role, as: try identity(caller, node))
   }
 
-  private func channel(to address: Address, of role: Role, as caller: Identity) -> Channel {
+  public func channel(to address: Address, of role: Role, as caller: Identity) -> Channel {
     network.channel(
       to: address, as: caller,
       expecting: PeerExpectation(cluster: Self.cluster, role: role), group: group, logger: logger)

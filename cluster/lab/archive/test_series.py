@@ -65,7 +65,6 @@ def test_the_length_of_a_row_does_not_reveal_the_diagnosis(sites):
         sites.share([scan])
         return _added_rows(sites, "label", scan.SeriesInstanceUID, label)[1]
 
-    # Other sites get only a diagnosis of one word.
     words = ["C71", "meningioma", "no sign of a tumour or of a bleeding"]
     sizes = [growth(f"diagnosis={word}") for word in words]
     print(f"  diagnoses of {[len(word) for word in words]} letters add {sizes} bytes to the state")

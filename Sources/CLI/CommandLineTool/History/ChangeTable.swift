@@ -71,6 +71,7 @@ extension HistoryEntry {
     let actions: [RowAction: String] = [
       .store: "store", .label: "label", .remove: "remove", .restore: "restore", .move: "move",
       .withhold: "withhold", .release: "release", .undo: "undo", .rewrap: "rewrap", .edit: "edit",
+      .review: "review",
     ]
     return [
       "type": "change", "command_id": .string(command.hex), "person": .string(person),

@@ -30,8 +30,8 @@ struct LabelCommand: ClusterCommand {
       nothing, and (none) removes the label. HL7 results set, correct and withdraw the labels \
       diagnosis and report. The latest statement wins. A study keeps several reports and addenda.
 
-      Labels stay at this site. Only a diagnosis of one word, such as C71.1, goes to the sites \
-      that may open the series. docs/formats/labels.md has the details.
+      Labels stay at this site. Only a diagnosis goes to the sites that may open the series, if \
+      its words are known or approved ('sfmedir admin review'). See docs/formats/labels.md.
 
       EXAMPLE
         sfmedir label scans/case-17/ diagnosis=glioma grade=4

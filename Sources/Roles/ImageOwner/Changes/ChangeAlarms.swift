@@ -88,7 +88,7 @@ extension ChangeEffects {
     let newFiles = record?.fileCount ?? 0
     var touchedSeries: Set<SeriesID?> = []
     // A typed row follows from files, or comes with a change of other rows that counts.
-    for row in rows where row.name.kind != .typed && row.content.action != .derive {
+    for row in rows where row.name.kind != .typed && !row.content.action.isOfJob {
       let before = draft.before(row.name)
       if row.name.kind == .object {
         if add(object: row, before, newFiles, draft) {
@@ -150,4 +150,8 @@ extension ChangeEffects {
     default: return false
     }
   }
+}
+
+extension RowAction {
+  fileprivate var isOfJob: Bool { self == .derive || self == .rewrap }
 }

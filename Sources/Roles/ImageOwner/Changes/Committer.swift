@@ -66,6 +66,7 @@ struct Committer: Sendable {
   func commit(_ draft: Draft) async throws -> UInt32 {
     draft.outdateDerivedRows()
     draft.holdRestoredFiles()
+    try await DiagnosisSharing(draft: draft).settleChanges()
     let rows = draft.changes.map { $0.next(by: command) }
     let conditions = draft.conditions(besides: rows)
     var undoDays: UInt32 = 0
@@ -91,6 +92,7 @@ struct Committer: Sendable {
   /// of the object's shadows in bytes.
   func commit(_ draft: Draft, with object: SealedObject) async throws -> UInt64 {
     draft.outdateDerivedRows()
+    try await DiagnosisSharing(draft: draft).settleChanges()
     let rows = draft.changes.map { $0.next(by: command) }
     var shadowBytes: UInt64 = 0
     _ = try await commit(

@@ -265,6 +265,10 @@ final class Draft {
   /// come before their children, and a file is removed before another one takes its place.
   var changes: [PlainRow] {
     func rank(_ row: PlainRow) -> UInt32 {
+      // The undo of an approval must find each diagnosis that has left.
+      if row.facts.type == UnknownDiagnoses.rowType.number, !row.facts.deleted {
+        return 2 * RowKind.labels.rawValue - 1
+      }
       let restores = !Set(row.facts.removed).isSuperset(of: before(row.name).facts.removed)
       let isOfFile = row.name.kind == .labels && Subject(row.name.id)?.level == .file
       return 2 * row.name.kind.rawValue + (restores || isOfFile ? 1 : 0)
@@ -322,7 +326,12 @@ extension PlainRow {
   }
 
   func differs(from other: PlainRow) -> Bool {
-    if name.kind == .labels { return content.labels != other.content.labels }
+    if name.kind == .labels {
+      return content.labels != other.content.labels
+        || content.sharedDiagnoses != other.content.sharedDiagnoses
+        || content.sharedDiagnoses != nil
+          && content.namesPatient != other.content.namesPatient
+    }
     return facts != other.facts || content.patient != other.content.patient
       || content.value != other.content.value || objectKey != other.objectKey
       || content.sharedValue != other.content.sharedValue

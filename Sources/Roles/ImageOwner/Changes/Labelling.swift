@@ -224,7 +224,9 @@ struct Labelling {
     row.content.labels = try labels.fittingRow(hasTypedRows: draft.keepsTypedRows)
     var named = file
     named.labels = joined(in: series).overridden(by: row.content.labels)
-    row.content.namesPatient = row.content.labels.codes.contains { named.namesPatient($0.value) }
+    let leaving = row.content.labels.codes.map(\.value)
+    let texts = draft.keepsTypedRows ? row.content.labels.values(of: Label.diagnosis) : []
+    row.content.namesPatient = (leaving + texts).contains { !$0.isEmpty && named.namesPatient($0) }
     if subject.level == .file { row.facts.parent = series.bytes }
     draft[row.name] = row
   }

@@ -13,6 +13,7 @@ struct ErasureTraces {
     let committer = Committer(.derive, at: owner, .background(seconds: 600))
     try await committer.attempting { draft in
       try await blankConsents(in: draft)
+      try await draft.dropDecisionsAboutErasedFiles()
       try await committer.commit(draft)
     }
     try await PatientRegister.review(at: owner)

@@ -23,7 +23,7 @@ struct RowHistory: Sendable {
   /// Opens the versions of one row.
   ///
   /// - Parameter versions: at least one.
-  private init(_ versions: [SealedRow], _ cipher: RowCipher) {
+  init(_ versions: [SealedRow], _ cipher: RowCipher) {
     let versions = versions.sorted { $0.version < $1.version }
     present = versions[versions.count - 1]
     var last: PlainRow? = PlainRow(present.name)
@@ -160,8 +160,8 @@ enum RowField: Hashable {
     case .objectKey: one.objectKey == other.objectKey
     case .list: one.content.value == other.content.value
     case .value:
-      one.typedValue == other.typedValue
-        && (one.typedValue == nil || one.facts.parent == other.facts.parent)
+      one.statedValue == other.statedValue
+        && (one.statedValue == nil || one.facts.parent == other.facts.parent)
     }
   }
 
@@ -228,6 +228,11 @@ enum RowField: Hashable {
 extension PlainRow {
   fileprivate func typedChange(from before: PlainRow?) -> String? {
     RowType(of: facts)?.change(from: before?.typedValue, to: typedValue, by: content.action)
+  }
+
+  /// The typed value, or nil if it is a decision that says nothing.
+  fileprivate var statedValue: [UInt8]? {
+    value(ReviewDecision.self)?.isEmpty == true ? nil : typedValue
   }
 
   fileprivate var list: CaseList? {

@@ -36,6 +36,7 @@ struct UndoPlan {
     var reply = HistoryReply()
     var series: Set<SeriesID> = []
     var confirmed: [RowName: UInt32]?
+    var work: [RowName] = []
     let report = try await committer.attempting { draft in
       var plan = UndoPlan(draft: draft, selection: selection, confirmed: confirmed)
       reply.undoDays = try await plan.prepare()
@@ -54,11 +55,14 @@ struct UndoPlan {
       series.formUnion(ids.compactMap { SeriesID($0) })
       call.context.audit(files: Array(plan.report.subjects))
       try await TombstoneLedger(draft).record()
+      try await draft.followDecisions()
       try await committer.commit(draft)
+      work = draft.pendingReviewWork
       if !changes.isEmpty { reply.command = committer.command.id.bytes }
       return plan.report
     }
     try await Sharing.align(Array(series), by: committer)
+    try await ReviewJob(owner: owner).complete(work)
     call.context.audit(
       detail: reply.command.isEmpty ? "nothing changed" : "command \(reply.command.hex)")
     try await report.send(reply) { try await call.send($0) }
@@ -193,6 +197,9 @@ struct UndoPlan {
   private func rule(against field: RowField, in row: PlainRow, _ step: Step) -> String? {
     if field == .withheld, !row.facts.withheld {
       return "an undo never ends an objection; release the patient instead"
+    }
+    if step.after.facts.type == ReviewDecision.rowType.number, !draft.context.mayReview {
+      return "a decision of the review needs the roles uploader and reader"
     }
     if case .final(let reason) = RowType(of: step.after.facts)?.history { return reason }
     guard field == .collection, !row.facts.collection.isEmpty else { return nil }

@@ -18,12 +18,14 @@ extension Backfill {
     return row
   }
 
-  /// The job that removes overruled diagnoses from stored labels, and reads again the structured
-  /// reports and PDF files of format 1, which lack the end of their text and their predecessors.
+  /// The job that removes overruled diagnoses from stored labels, and decides which ones leave. It
+  /// also reads again the structured reports and PDF files of format 1, which lack the end of their
+  /// text and their predecessors.
   static let reports = Backfill(
     name: "reports", level: .patient, mark: reportMark, end: reportsExamined
   ) { patient, draft in
     try Overruling(draft: draft).examine(patient)
+    try await DiagnosisSharing(draft: draft).examine(patient)
     for object in draft.found.objects(of: patient)
     where object.common.labels.contains(where: { $0.isReport && $0.edition == nil })
       || object.common.labels.contains(where: \.awaitsWholeText)

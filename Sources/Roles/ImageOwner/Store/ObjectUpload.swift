@@ -122,6 +122,7 @@ struct ObjectUpload {
     }
     placement.derive(from: new.map(\.file))
     try await rule.admit(new.map(\.file))
+    try await DiagnosisSharing(draft: draft).settleChanges()
     guard files.count == 1 || committer.fitsObject(draft) else { throw TooManyRows() }
     let namesake = try await draft.namesake(for: new[0].file.metadata, in: placement.lineage)
     let earlier = sealed?.namesake == namesake ? sealed?.object : nil

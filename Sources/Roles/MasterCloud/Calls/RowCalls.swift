@@ -92,7 +92,8 @@ struct RowCalls: Sendable {
       (permits($0.kind, context) || request.namesTypedRow) && seen.insert($0).inserted
     }
     switch request.selection {
-    case .kind, .outdated, .type:
+    case .kind, .outdated,
+      .type where !request.withVersions:
       try await queries.stream(names, context, { try $0.row($1, at: site) }, send: send)
     default:
       let versions = try await queries.flatMap(names, context) {

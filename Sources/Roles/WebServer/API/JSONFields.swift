@@ -99,12 +99,15 @@ struct JSONFields {
       label.edition = ReportEdition(text: try text("edition", bytes: 1...1024))
       guard label.edition != nil else { throw Problem(400, "'edition' must be as in an export.") }
     }
-    guard let box = object["box"] else { return label }
-    label.box = PictureRegion(text: box.text)
-    guard label.box != nil else {
+    if has("box") { label.box = try box() }
+    return label
+  }
+
+  func box() throws(Problem) -> PictureRegion {
+    guard let box = PictureRegion(text: object["box"]?.text ?? "") else {
       throw Problem(400, "'box' must be [x, y, width, height] in pixels.")
     }
-    return label
+    return box
   }
 
   private func values(_ key: String, _ count: ClosedRange<Int>) throws(Problem) -> [JSONValue] {

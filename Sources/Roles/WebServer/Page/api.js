@@ -22,6 +22,7 @@ export const session = {
   onEnd: () => {},
   has: (role) => session.person?.roles.includes(role),
   opensFiles: () => session.has("reader") || session.has("researcher"),
+  reviews: () => session.has("uploader") && session.has("reader"),
   isResearcher: () => session.has("researcher") && !session.has("reader"),
 };
 

@@ -21,6 +21,8 @@ import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
 import { countDoubts, patients } from "/patients.js";
+import { countReview } from "/review-parts.js";
+import { review } from "/review.js";
 import { forgetPictures } from "/stack.js";
 import { tokens } from "/tokens.js";
 
@@ -36,6 +38,7 @@ const VIEWS = new Map(
     lists,
     list,
     patients,
+    review,
     tokens,
     health,
   }),
@@ -70,6 +73,9 @@ function setPerson(person, isNewLogin = false) {
   $("#to-patients").hidden = !decides;
   if (isLogin) $("#doubt-count").hidden = true;
   if (isLogin && decides) countDoubts().catch(() => {});
+  $("#to-review").hidden = !session.reviews();
+  if (isLogin) $("#review-count").hidden = true;
+  if (isLogin && session.reviews()) countReview().catch(() => {});
   $("#person").textContent = (person?.title ?? "") + (onlyResearches ? " (research)" : "");
   $("#person").title = person ? `${person.name} at the site ${person.site}` : "";
 }

@@ -76,10 +76,16 @@ const watcher = new IntersectionObserver(
   { rootMargin: "200px" },
 );
 
+// Runs `load` when the node comes into view.
+export function whenSeen(node, load) {
+  watcher.observe(Object.assign(node, { load }));
+  return node;
+}
+
 // It loads when it comes into view.
 export function thumbnail(found, slice = sliceOf(found)) {
   const node = h("span.thumbnail", { "aria-busy": true });
-  node.load = async () => {
+  return whenSeen(node, async () => {
     try {
       const { bitmap } = await preview(slice, 256);
       const canvas = h("canvas", { width: bitmap.width, height: bitmap.height });
@@ -93,9 +99,7 @@ export function thumbnail(found, slice = sliceOf(found)) {
       fill(node, h("span", { title: error.message }, "No preview"));
     }
     node.ariaBusy = false;
-  };
-  watcher.observe(node);
-  return node;
+  });
 }
 
 // `title` replaces the diagnosis, and hides all that could reveal it.

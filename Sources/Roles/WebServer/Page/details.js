@@ -94,6 +94,9 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
           "div.steering",
           button("Label", () => askLabels(found, onChange), { id: "label" }),
           button("History", () => showHistory(found), { id: "history" }),
+          !onSteer &&
+            session.reviews() &&
+            button("Review", () => (location.hash = `review/${viewer.slice.source.slice(6)}`)),
           !onSteer && button("Remove", () => askToRemove("this case", () => [found], leave)),
         ),
       onSteer &&

@@ -570,6 +570,130 @@ paths:
                   changed: {type: boolean}
                   patient_ids: {type: array, items: *id, description: The patients who have the studies now.}
                   remark: {type: string}
+  /api/review:
+    get:
+      operationId: showReview
+      summary: List what is painted out or held back
+      description: All routes of the review need the roles uploader and reader. They omit withheld patients.
+      parameters:
+        - {name: samples, in: query, schema: {type: integer, minimum: 0, maximum: 16}, description: "The most pictures for each group. Default: 0."}
+      responses:
+        <<: *problems
+        "200":
+          description: The pictures by device and reason, and the diagnoses that need an approval.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [waiting, groups, diagnoses]
+                properties:
+                  waiting: {type: integer, description: "The number of groups with held files, and of diagnoses without a verdict."}
+                  groups:
+                    type: array
+                    items:
+                      type: object
+                      required: [device_id, device, reason, series, held, painted, blocked, unchanged, decision, samples]
+                      properties:
+                        device_id: *id
+                        device: {type: string, description: "Modality, manufacturer, model and station."}
+                        reason: &review_reason {enum: [none, text, head, document, unchecked, person]}
+                        series: {type: integer}
+                        held: {type: integer, description: The number of files that wait for a release.}
+                        painted: {type: integer}
+                        blocked: {type: integer}
+                        unchanged: {type: integer}
+                        decision: &review_decision {$ref: "#/components/schemas/ReviewDecision"}
+                        samples: &review_pictures {type: array, items: {$ref: "#/components/schemas/ReviewPicture"}}
+                  diagnoses:
+                    type: array
+                    items:
+                      type: object
+                      required: [diagnosis, count, verdict]
+                      properties:
+                        diagnosis: {type: string}
+                        count: {type: integer, description: "The number of studies, series and files that have it."}
+                        verdict: &review_verdict {enum: [none, release, release_unpainted, block]}
+  /api/review/pictures/{id}:
+    get:
+      operationId: listReviewPictures
+      summary: List the pictures of a device, a series or a file
+      description: A device gives only its pictures in the review. A file is answered even if nothing was found in it.
+      parameters:
+        - {name: id, in: path, required: true, schema: *id}
+        - {name: reason, in: query, schema: *review_reason, description: "Default: any."}
+        - {name: after, in: query, schema: {type: string, pattern: "^[0-9a-f]{64}$"}, description: The `next` of the previous page.}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000}, description: "Default: 1000."}
+      responses:
+        <<: *problems
+        "200":
+          description: One page.
+          content:
+            application/json:
+              schema: {type: object, required: [pictures, next],
+                       properties: {pictures: *review_pictures, next: {type: string, description: Empty on the last page.}}}
+  /api/review/history:
+    get:
+      operationId: listReviewDecisions
+      summary: List the latest decisions of the review
+      parameters:
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000}, description: "Default: 100."}
+      responses:
+        <<: *problems
+        "200":
+          description: The latest first.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [changes]
+                properties:
+                  changes:
+                    type: array
+                    items:
+                      type: object
+                      required: [command_id, person, time_milliseconds, change, scope, id, undo]
+                      properties:
+                        command_id: *id
+                        person: {type: string}
+                        time_milliseconds: {type: integer, description: Since 1970.}
+                        change: {type: string}
+                        scope: &review_scope {enum: [file, series, device, diagnosis]}
+                        id: {type: string, description: Empty for a diagnosis.}
+                        undo: {type: boolean, description: The change has taken back another one.}
+  /api/review/decisions:
+    post:
+      operationId: decideInReview
+      summary: Release, block or paint pictures, or approve a diagnosis
+      description: |
+        Give either `id` or `diagnosis`. The answer comes when the decision is in force for exports, researchers and other sites.
+
+        `release` ends a hold, and the boxes are still painted. It also approves a diagnosis. `release_unpainted` leaves the text
+        that the check has found readable. `block` wins against all other decisions.
+      parameters: [*command]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                id: {<<: *id, description: "Of a file, a series or a device."}
+                diagnosis: {type: string, minLength: 1, maxLength: 1024}
+                scope: {<<: *review_scope, description: Widens the id to its series or its device.}
+                verdict: *review_verdict
+                add: &review_boxes {type: array, items: {$ref: "#/components/schemas/ReviewBox"}, description: Boxes to paint.}
+                clear: {<<: *review_boxes, description: Regions in which found text stays readable.}
+                remove: {<<: *review_boxes, description: Added or cleared boxes to take back.}
+                reset: {type: boolean, description: Drop the present decision first.}
+      responses:
+        <<: *problems
+        "200":
+          description: What has changed.
+          content:
+            application/json:
+              schema: {type: object, required: [command_id, changed, change, remark],
+                       properties: {command_id: *id, changed: {type: boolean}, change: {type: string}, remark: {type: string}}}
   /api/undo:
     post:
       operationId: undo
@@ -831,6 +955,46 @@ components:
         report: {type: string, description: Not in results and lists.}
         clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
         searched_literally: {type: boolean, description: "A report is in a language without word lists, and may deny `text`."}
+    ReviewBox:
+      type: object
+      required: [box]
+      additionalProperties: false
+      properties:
+        box: {type: array, minItems: 4, maxItems: 4, items: {type: integer, minimum: 0}, description: "x, y, width and height in displayed pixels."}
+        frame: {type: integer, minimum: 0, maximum: 1000000, description: "From 1. 0 or absent: all frames."}
+        frame_width: {type: integer, minimum: 0, maximum: 1000000, description: "The size of the frame in which the box was drawn. Default: that of the named picture."}
+        frame_height: {type: integer, minimum: 0, maximum: 1000000}
+    ReviewDecision:
+      type: object
+      required: [scope, verdict, added, cleared]
+      properties:
+        scope: *review_scope
+        verdict: *review_verdict
+        added: *review_boxes
+        cleared: {<<: *review_boxes, description: Regions in which found text stays readable.}
+    ReviewPicture:
+      type: object
+      description: A file, or a whole series that is held for one reason.
+      required: [file_id, series_id, device_id, device, reason, state, remark, files, series_files, frames, width, height,
+                 description, date, found, painted, decisions]
+      properties:
+        file_id: *id
+        series_id: *id
+        device_id: *id
+        device: {type: string}
+        reason: *review_reason
+        state: {enum: [unchanged, painted, held, blocked], description: What an export without names does with it.}
+        remark: {type: string, description: Why it is held.}
+        files: {type: integer, description: The number of files that the entry stands for.}
+        series_files: {type: integer}
+        frames: {type: integer}
+        width: {type: integer, description: "With square pixels, as in a box."}
+        height: {type: integer}
+        description: {type: string}
+        date: {type: string, description: YYYY-MM-DD}
+        found: {<<: *review_boxes, description: What the check has found.}
+        painted: {<<: *review_boxes, description: What the copy has.}
+        decisions: {type: array, items: *review_decision}
     Alias:
       type: object
       description: One way in which files name a patient. Texts are empty if they are unknown.

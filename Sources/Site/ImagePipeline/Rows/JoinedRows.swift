@@ -158,16 +158,14 @@ struct JoinedRows: Sendable {
     let stored = labels
     for (subject, own) in stored {
       let above = lineage.subjects.prefix { $0 != subject }
-      var content = plain[RowName(.labels, subject.bytes)]?.content ?? RowContent()
-      content.labels = own.valid(under: above.reduce([]) { $0.overridden(by: stored[$1] ?? []) })
+      let valid = own.valid(under: above.reduce([]) { $0.overridden(by: stored[$1] ?? []) })
       // A withdrawal of one code repeats the other codes of the wider level.
-      if !content.labels.allSatisfy({ $0.value.isEmpty || own.contains($0) }) {
-        content.namesPatient = above.contains {
-          plain[RowName(.labels, $0.bytes)]?.content.namesPatient == true
-        }
+      let isRepeated = !valid.allSatisfy { $0.value.isEmpty || own.contains($0) }
+      let leaving = (isRepeated ? Array(above) : [subject]).flatMap {
+        plain[RowName(.labels, $0.bytes)]?.content.leavingDiagnoses ?? []
       }
-      labels[subject] =
-        subject.level == .patient ? nil : content.sharedLabels.map { $0.at(subject.level) }
+      let shared = valid.forOtherSites(where: leaving.contains)
+      labels[subject] = subject.level == .patient ? nil : shared.map { $0.at(subject.level) }
     }
     patient = ""
     plain = [:]
@@ -177,8 +175,8 @@ struct JoinedRows: Sendable {
     do throws(PipelineError) {
       let stated = try cipher.openShared(row, under: key).message.labels
       try stated.checkInPipeline()
-      let codes = stated.codes
-      add(codes.isEmpty && !stated.isEmpty ? [Label(key: Label.diagnosis)] : codes, of: row)
+      let shared = stated.forOtherSites { _ in true }
+      add(shared.isEmpty && !stated.isEmpty ? [Label(key: Label.diagnosis)] : shared, of: row)
     } catch {
       flaw = error
     }

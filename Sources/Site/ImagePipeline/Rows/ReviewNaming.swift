@@ -13,4 +13,9 @@ extension SiteNaming {
     id[0] = ReviewScope.deviceDigit << 4 | id[0] & 15
     return id
   }
+
+  /// Returns the token under which a decision about a diagnosis is stored.
+  public func token(ofDiagnosis value: String) -> [UInt8] {
+    token(.review, ["diagnosis", Diagnosis.normalForm(value)])
+  }
 }

@@ -101,8 +101,8 @@ public struct RowCipher: Sendable {
   /// Returns an upper bound for the bytes that the row takes, once encrypted, in a request to
   /// commit it.
   public static func maximumBytes(of row: PlainRow) -> Int {
-    let diagnoses = row.content.labels.count { $0.key == Label.diagnosis }
-    let shared = 48 * diagnoses + row.content.sharedValue.count
+    let hasDiagnosis = row.content.labels[Label.diagnosis] != nil
+    let shared = hasDiagnosis ? row.content.sharedLabelBytes - 96 : row.content.sharedValue.count
     return paddedBytes(of: row) + row.facts.encodedByteCount + shared + 372
   }
 
@@ -198,9 +198,8 @@ public struct RowCipher: Sendable {
       let keys = row.name.kind == .series ? [naming.labelKey(of: parent)] : []
       return PaddedText(SharedContent(), keys: keys).sealed(to: 0, under: key, additional)
     }
-    let diagnoses = row.content.labels.values(of: Label.diagnosis).count
     return PaddedText(SharedContent(labels: row.content.sharedLabels))
-      .sealed(to: 96 + 48 * max(2, diagnoses), under: key, additional)
+      .sealed(to: row.content.sharedLabelBytes, under: key, additional)
   }
 
   /// Returns the size to which a row is padded. Values count in steps of 64 bytes, so that the
@@ -209,6 +208,7 @@ public struct RowCipher: Sendable {
     var content = row.content
     let labels = exchange(&content.labels, with: [])
     content.namesPatient = true
+    content.sharedDiagnoses?.positions = .max
     let needed = labels.reduce(content.encodedByteCount) {
       $0 + ($1.hasPlace ? 48 : 12) + $1.key.utf8.count + $1.value.utf8.count.roundedUp(to: 64)
         + $1.detailBytes
@@ -257,15 +257,5 @@ public struct RowCipher: Sendable {
       throw .keyMissing(.image(collection), version: version)
     }
     return key
-  }
-}
-
-extension RowContent {
-  /// What other sites learn of the labels.
-  var sharedLabels: [Label] {
-    let codes = namesPatient ? [] : labels.codes
-    // Otherwise other sites would take the diagnosis of a wider level for this one.
-    let isConcealed = codes.isEmpty && !labels.values(of: Label.diagnosis).isEmpty
-    return isConcealed ? [Label(key: Label.diagnosis)] : codes
   }
 }

@@ -1,0 +1,164 @@
+import Base
+import Cases
+import ImagePipeline
+import Messages
+import RPC
+import SiteRules
+
+/// Decides which diagnoses of a row of labels leave the site, and keeps the rows that list those
+/// that need an approval (docs/design/review.md#diagnoses).
+struct DiagnosisSharing {
+  let draft: Draft
+
+  /// Settles the rows of labels that the draft changes.
+  func settleChanges() async throws {
+    try await settle(draft.changes.filter { $0.name.kind == .labels }.map(\.name))
+  }
+
+  /// Settles the stored rows of a patient that format 1 has written.
+  func examine(_ patient: Subject) async throws {
+    let holders = Overruling(draft: draft).holders(below: patient).filter {
+      let content = draft[.labels($0.subject)].content
+      return content.labels[Label.diagnosis] != nil && content.sharedDiagnoses == nil
+    }
+    for holder in holders {
+      try Labelling(draft: draft).write(
+        draft.labels(of: holder.subject), of: holder.subject, in: holder.object.lineage.series,
+        describedBy: holder.object.common)
+    }
+    try await settle(holders.map { .labels($0.subject) })
+  }
+
+  func settle(_ names: [RowName]) async throws {
+    guard draft.keepsTypedRows else { return names.forEach(concealUnknownWords) }
+    let listed = names.filter {
+      Subject($0.id)?.level != .patient
+        && !(draft[$0].unknownDiagnoses + draft.before($0).unknownDiagnoses).isEmpty
+    }
+    let verdicts = try await verdicts(loading: listed.map(RowName.unknownDiagnoses(in:)))
+    for name in names {
+      guard let subject = Subject(name.id) else { continue }
+      let naming = namingValues(of: subject)
+      // A patient's row is not listed, so the undo of an approval would not reach it.
+      let approvals = subject.level == .patient ? [:] : verdicts
+      var content = draft[name].content
+      content.shareDiagnoses { value in
+        let isApproved = approvals[draft.naming.token(ofDiagnosis: value)] == .release
+        return !naming.contains(value) && Diagnosis.mayLeave(value, isApproved: isApproved)
+      }
+      draft[name].content = content
+    }
+    listed.forEach(list)
+  }
+
+  /// Returns the diagnoses of a subject that wait for an approval, or have needed one.
+  func approvableValues(of subject: Subject) -> [String] {
+    let row = draft[.labels(subject)]
+    let naming = namingValues(of: subject)
+    return row.content.namesPatient ? [] : row.unknownDiagnoses.filter { !naming.contains($0) }
+  }
+
+  /// Returns the diagnoses that name the subject's patient. The row's own flag is not enough: an
+  /// undo can bring back one of format 1, and a merge gives the patient further names.
+  private func namingValues(of subject: Subject) -> Set<String> {
+    let values = draft.labels(of: subject).values(of: Label.diagnosis)
+    guard !values.isEmpty, let view = draft.found.objects(of: subject).first?.view else {
+      return []
+    }
+    let aliases = view.values(PatientRecord.self).flatMap(\.aliases).map {
+      FileMetadata(
+        dicom: DicomAttributes(patientID: $0.id, patientName: $0.name, birthDate: $0.birthDate))
+    }
+    let files = aliases + [view.summary.common ?? FileMetadata()]
+    return Set(values.filter { value in files.contains { $0.namesPatient(value) } })
+  }
+
+  /// Keeps a word that needs an approval at the site. Daemons of level 1 know only this flag.
+  private func concealUnknownWords(in name: RowName) {
+    draft[name].content.sharedDiagnoses = nil
+    guard !draft[name].content.leavingDiagnoses.allSatisfy(Diagnosis.isKnown) else { return }
+    draft[name].content.namesPatient = true
+  }
+
+  private func list(_ name: RowName) {
+    let row = draft[name]
+    let tokens = row.unknownDiagnoses.map(draft.naming.token(ofDiagnosis:))
+    guard !tokens.isEmpty else { return draft[.unknownDiagnoses(in: name)].delete() }
+    // A file's row of labels has its series as the parent.
+    let parent = Subject(row.facts.parent) ?? Subject(name.id)
+    draft[.unknownDiagnoses(in: name)].set(
+      UnknownDiagnoses(subject: name.id, tokens: tokens), parent: parent)
+  }
+
+  /// Loads the rows, and returns the verdicts about all diagnoses by their tokens. The commit
+  /// fails if one changes meanwhile.
+  ///
+  /// No request names a value's token, because masters would see which cases have equal values.
+  func verdicts(loading names: [RowName]) async throws -> [[UInt8]: ReviewVerdict] {
+    if names.isEmpty { return [:] }
+    let epoch = RowName.reviewWork([])
+    let ids = (names + [epoch]).map(\.id).filter { !draft.typedNames.contains($0) }
+    if !ids.isEmpty { try await draft.load([], .samples, typed: ids) }
+    draft.depend(on: epoch)
+    guard let command = draft.before(epoch).command else { return [:] }
+    let version = draft.before(epoch).version
+    let cache = draft.owner.diagnosisVerdicts
+    if let known = cache.withLock({ $0 }), known.version == version, known.command == command {
+      return known.verdicts
+    }
+    var verdicts: [[UInt8]: ReviewVerdict] = [:]
+    try await draft.owner.forEach(ReviewDecision.self, draft.context) { decision in
+      if decision.scope == .diagnosis { verdicts[decision.subject] = decision.verdict }
+    }
+    let read = DiagnosisVerdicts(version: version, command: command, verdicts: verdicts)
+    cache.withLock { $0 = read }
+    return verdicts
+  }
+}
+
+/// The verdicts about diagnoses, with the version of the row that changes with each of them.
+struct DiagnosisVerdicts: Sendable {
+  let version: UInt32
+  let command: CommandID
+  let verdicts: [[UInt8]: ReviewVerdict]
+}
+
+extension PlainRow {
+  fileprivate var unknownDiagnoses: [String] {
+    content.labels.values(of: Label.diagnosis).filter { !$0.isEmpty && !Diagnosis.isKnown($0) }
+  }
+}
+
+extension RowName {
+  static func unknownDiagnoses(in labels: RowName) -> RowName {
+    UnknownDiagnoses.rowType.name(for: labels.id)
+  }
+}
+
+extension ImageOwner {
+  /// Reads all values of a type from the leader. It leaves out rows that do not open.
+  func forEach<Value: TypedValue>(
+    _: Value.Type, _ context: CallContext, _ take: (Value) -> Void
+  ) async throws {
+    try await forEachPage(ofType: Value.rowType, context) { rows, cipher in
+      for row in rows { (try? cipher.open(row))?.value(Value.self).map(take) }
+    }
+  }
+
+  /// Reads the rows of a type that are not deleted.
+  func forEachPage(
+    ofType type: RowType, withVersions: Bool = false, _ context: CallContext,
+    _ take: ([SealedRow], RowCipher) -> Void
+  ) async throws {
+    var request = ReadRowsRequest(selection: .type(type.number))
+    request.withVersions = withVersions
+    while true {
+      let page = try await rows.read(request, context)
+      take(page.rows, page.cipher)
+      guard let last = page.rows.last?.id, request.id.lexicographicallyPrecedes(last) else {
+        return
+      }
+      request.id = last
+    }
+  }
+}
