@@ -29,10 +29,13 @@ package final class FindingsSource: Sendable {
 
   /// Returns the findings of the object's series, or nil if it has none.
   ///
-  /// - Parameter files: the files that the caller asks about.
-  package func findings(for files: [FileID], in view: CaseView, _ context: CallContext)
-    async throws -> SeriesFindings?
-  {
+  /// - Parameters:
+  ///   - files: the files that the caller asks about.
+  ///   - objects: returns the objects of the series, if the caller may not list it by its id.
+  package func findings(
+    for files: [FileID], in view: CaseView, _ context: CallContext,
+    objects: (() async throws -> [ObjectID])? = nil
+  ) async throws -> SeriesFindings? {
     guard view.needsFindings else { return nil }
     if let check = view.check { return try await stored(check, of: view.lineage.series, context) }
     guard try await !keepsRows(context) else { return nil }
@@ -40,7 +43,9 @@ package final class FindingsSource: Sendable {
       let unseen = files.map { FileFinding(of: $0, view.summary.common ?? .init(), header: nil) }
       return SeriesFindings(files: unseen.map { $0.declaring(view.summary.common) })
     }
-    return try await examined(view.lineage.series, for: files, context)
+    return try await examined(view.lineage.series, for: files, context) {
+      try await objects?().map(\.bytes) ?? [view.lineage.series.bytes]
+    }
   }
 
   /// Whether the cluster's level allows rows of findings.
@@ -79,9 +84,10 @@ package final class FindingsSource: Sendable {
     return nil
   }
 
-  private func examined(_ series: SeriesID, for files: [FileID], _ context: CallContext)
-    async throws -> SeriesFindings
-  {
+  private func examined(
+    _ series: SeriesID, for files: [FileID], _ context: CallContext,
+    names: () async throws -> [[UInt8]]
+  ) async throws -> SeriesFindings {
     @Sendable func kept() -> SeriesFindings {
       known.withLock { $0.series[series] } ?? SeriesFindings()
     }
@@ -94,15 +100,18 @@ package final class FindingsSource: Sendable {
     let pass = try await examining.enter(for: context.caller)
     defer { pass.leave() }
     var findings = kept()
-    let wanted = try await self.files(of: series, context).filter { lacks($0, findings) }
+    var wanted: [FileID] = []
+    for name in try await names() {
+      wanted += try await self.files(named: name, context).filter { lacks($0, findings) }
+    }
     let new = try await examiner.examine(wanted).files
     findings = SeriesFindings(files: Array(findings.files.values) + new)
     keep(findings, of: series)
     return findings
   }
 
-  private func files(of series: SeriesID, _ context: CallContext) async throws -> [FileID] {
-    var request = ListFilesRequest(names: [series.bytes])
+  private func files(named name: [UInt8], _ context: CallContext) async throws -> [FileID] {
+    var request = ListFilesRequest(names: [name])
     var ids: [FileID] = []
     while ids.count < Self.maximumFiles {
       let page = try await ask(MasterCloudMethods.listFiles, request, context)
