@@ -141,8 +141,8 @@ def test_a_head_stays_whatever_its_descriptions_say(doors):
         assert not set(volume + pictures) & set(files)
     for _, table in [reader, researcher]:
         assert {row["reason"] for row in table if row["id"] in volume} == {"head"}
-    code, _, messages = doors.sites.run("admin", "collection", "move", "research", *volume)
-    assert code != 0 and "allow_faces" in messages
+    code, lines, _ = doors.sites.run("admin", "collection", "move", "research", *volume)
+    assert code != 0 and "allow_faces" in str(lines)
 
 
 def test_the_check_goes_on_after_a_kill(doors):
