@@ -20,7 +20,8 @@ import Testing
     try await TestCluster.run(slaves: 4, preparing: frozen.unpack) { cluster in
       var others = try frozen.startMembers(["kce-2", "north-mo-9"], in: cluster)
       defer { for process in others { process.killIfRunning() } }
-      try await frozen.expectAnswers(in: cluster, except: [])
+      // The owner withdraws shared files until they have the present pseudonymised form.
+      try await frozen.expectAnswers(in: cluster, except: ["collection", "collections"])
       try await frozen.expectExport(from: cluster)
       let refused = try await cluster.run(["admin", "upgrade"])
       #expect(refused.status == 69, refused.comment)
@@ -50,7 +51,11 @@ import Testing
       try await cluster.uploadSeries(1)
       // The owner is writing the objects with outdated pseudonymised forms anew.
       try await frozen.expectAnswers(
-        in: cluster, except: ["quotas", "sealed_bytes", "collection"])
+        in: cluster, except: ["quotas", "sealed_bytes", "collection", "collections"])
+      try await eventually("the return of the shared series") {
+        try await cluster.lines(of: ["ls", "--collection", "research"])
+          .contains { $0["patient"]?.text == "GOLD-3" }
+      }
       try await eventually("equal states") { try await cluster.differingTables() == [] }
 
       // Blocks of both formats rebuild the masters, at the level that they had.

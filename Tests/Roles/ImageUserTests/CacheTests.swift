@@ -113,6 +113,10 @@ extension UserFixture {
     }
     try await fixture.user.watch.ask(fixture.user.master, fixture.options)
     for id in ids { _ = try await fixture.frame(.id(id.bytes)) }
+    await eventually {
+      let names = ((try? fixture.cachedFiles) ?? []).joined()
+      return objects.allSatisfy { names.contains($0.description) }
+    }
     let before = try fixture.cachedFiles
     try await fixture.network.erase([ids[0].bytes])
     let labels = try await fixture.site.view(of: ids[1]).record.rows.filter { $0.kind == .labels }

@@ -75,8 +75,8 @@ import Testing
   @Test func aSealAuthenticatesTheCanonicalEncodingOfTheSixFacts() throws {
     let seal =
       "0100000001a0a1a2a3a4a5a6a7a8a9aaabe6187c2b6fcf3688535487d3b4c59770e51f7302a8ab71c0453bba6d"
-    // The fields are in reverse order, `removed` is not packed, and field 15 is unknown.
-    let stored = try #require([UInt8](hex: "78013001280028ac0222016318011201021201030a0101"))
+    // The fields are in reverse order, `removed` is not packed, and field 99 is unknown.
+    let stored = try #require([UInt8](hex: "9806013001280028ac0222016318011201021201030a0101"))
     let facts = try RowFacts(decoding: stored)
     #expect(facts.encoded().hex == "0a010112010212010318012201632a0300ac023001")
     let row = SealedRow(

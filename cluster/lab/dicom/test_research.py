@@ -2,7 +2,6 @@
 
 import json
 import warnings
-from pathlib import Path
 
 import pytest
 import sfmedir
@@ -144,12 +143,15 @@ def check_erasure(lab, server=None):
     gone, kept = sites.upload([scan(PatientName="Quendel^Ida"), scan()])
     pseudonym = rita.db.cases(within=gone).patient[0].encode()
     assert len(rita.db.cases(find=pseudonym.decode())) == len(sites.python.cases(find="quen")) == 1
-    saved = set(sites.cluster.folder.glob("state/mu-1/index-research/*.changes"))
+    changes = sites.cluster.folder.glob("state/mu-1/index-research/*.changes")
+    saved = {path: path.read_bytes() for path in changes}
     if server:
         server.sql("CHECKPOINT")
     assert server.files_with([pseudonym]) if server else saved, "the test is blind"
     sites.cluster.command("rm", "--erase", "--wait", gone)
-    assert not (server.files_with([pseudonym]) if server else any(map(Path.exists, saved)))
+    # The entries are sealed. An erasure deletes their file, or overwrites them in it.
+    left = [path for path, old in saved.items() if path.exists() and old in path.read_bytes()]
+    assert not (server.files_with([pseudonym]) if server else left)
     assert list(rita.db.cases().file_id) == [kept]
     assert rita.ask(f"api/files/{gone}").status_code == 404
 
