@@ -42,7 +42,10 @@ import Testing
         if typed == digits { return }
         var sheet = lines
         sheet[number - 1] = "\(number): \(String(typed))"
-        #expect(problem([sheet]) == .mistypedLine(number, sheet: "f"))
+        guard case .mistypedLine(number, _, "f")? = problem([sheet]) else {
+          Issue.record("line \(number) is not named as mistyped")
+          return
+        }
       }
       for place in digits.indices {
         for digit in "0123456789ABCDEFX" { check { $0[place] = digit } }

@@ -66,7 +66,7 @@ struct ArchiveOptions: ParsableArguments, Sendable {
       guard error == DiskError.tooLarge(path: path, maximumBytes: sheetBytes) else { throw error }
       throw CommandFailure(
         .badInput, "\(path) is too large for a recovery sheet",
-        advice: "type the sheet's six numbered lines into a text file")
+        advice: "type the sheet's six lines into a text file")
     }
   }
 

@@ -8,7 +8,8 @@ package struct RecoveryKey: Sendable {
   /// The reason why a recovery key cannot be read from the given sheets.
   package enum Failure: Error, Equatable, CustomStringConvertible {
     case missingLine(Int, sheet: String)
-    case mistypedLine(Int, sheet: String)
+    /// The group is known if one wrong digit explains the line's check.
+    case mistypedLine(Int, group: Int?, sheet: String)
     case tooFewSheets(given: Int, needed: Int)
     case mixedSheets
 
@@ -16,8 +17,9 @@ package struct RecoveryKey: Sendable {
       switch self {
       case .missingLine(let line, let sheet):
         "\(sheet): line \(line) of the recovery key is missing"
-      case .mistypedLine(let line, let sheet):
+      case .mistypedLine(let line, let group, let sheet):
         "\(sheet): line \(line) of the recovery key is mistyped"
+          + (group.map { ", probably in group \($0)" } ?? "")
       case .tooFewSheets(let given, let needed):
         "this recovery key takes \(needed) different sheets, not \(given)"
       case .mixedSheets: "these lines or sheets belong to different recovery keys"
@@ -25,11 +27,8 @@ package struct RecoveryKey: Sendable {
     }
   }
 
-  /// The number of lines in which a recovery sheet prints its key.
-  package static let lineCount = 6
   /// The first line of a printed sheet.
   static let title = "SFMedIR recovery sheet"
-  private static let lineBytes = 6
   private static let byteCount = 32
   /// The size of a sheet's header: the number of needed sheets, the sheet's own number, and two
   /// bytes that identify the key.
@@ -40,14 +39,13 @@ package struct RecoveryKey: Sendable {
   init() { secret = SecretBytes(randomCount: Self.byteCount, entropy: Runtime.entropy) }
 
   /// Reads the recovery key from the text of its sheet, or of enough sheets if the key is split.
-  /// Only the numbered lines, in which a sheet prints its key, are read. A sheet's `name` serves
-  /// only for error messages.
+  /// Other text than the lines of the key is ignored. A sheet's `name` serves only for errors.
   package init(sheets: [(name: String, text: [UInt8])]) throws(Failure) {
     var values: [[UInt8]] = []
     var headers: [[UInt8]] = []
     defer { for place in values.indices { zero(&values[place]) } }
     for sheet in sheets {
-      var bytes = try Self.bytes(in: sheet.text, of: sheet.name)
+      var bytes = try SheetLines(sheet.text).bytes(of: sheet.name)
       defer { zero(&bytes) }
       let header = Array(bytes[..<Self.headerBytes])
       guard header[1] > 0, header[2...] == (headers.first ?? header)[2...] else {
@@ -99,7 +97,7 @@ package struct RecoveryKey: Sendable {
         zero(&bytes)
         zero(&text)
       }
-      for line in 1...Self.lineCount { Self.append(line, of: bytes, to: &text) }
+      for line in 1...SheetLines.count { Self.append(line, of: bytes, to: &text) }
       text += Self.instructions.utf8
       try writeNewFile(text, to: path)
     }
@@ -134,59 +132,15 @@ package struct RecoveryKey: Sendable {
 
   private static let digits = Array("0123456789ABCDEF".utf8)
 
-  /// CRC-16/XMODEM of the line's number and bytes. It finds each error within four adjacent digits.
-  private static func check(_ line: Int, _ bytes: ArraySlice<UInt8>) -> [UInt8] {
-    func add(_ sum: UInt16, _ byte: UInt8) -> UInt16 {
-      (0..<8).reduce(sum ^ UInt16(byte) << 8) { sum, _ in sum << 1 ^ (sum >> 15) * 0x1021 }
-    }
-    let sum = bytes.reduce(add(0, UInt8(line)), add)
-    return [UInt8(sum >> 8), UInt8(sum & 0xff)]
-  }
-
   private static func append(_ line: Int, of bytes: [UInt8], to text: inout [UInt8]) {
-    let own = bytes[((line - 1) * lineBytes)...].prefix(lineBytes)
+    let own = bytes[((line - 1) * SheetLines.bytesInLine)...].prefix(SheetLines.bytesInLine)
+    let check = SheetLines.check(line, own)
     text += "    \(line):".utf8
-    for (place, byte) in [own, check(line, own)[...]].joined().enumerated() {
+    for (place, byte) in [own, [UInt8(check >> 8), UInt8(check & 0xFF)]].joined().enumerated() {
       if place % 2 == 0 { text += " ".utf8 }
       text.append(digits[Int(byte >> 4)])
       text.append(digits[Int(byte & 15)])
     }
     text += "\n".utf8
-  }
-
-  private static func bytes(in text: [UInt8], of sheet: String) throws(Failure) -> [UInt8] {
-    let lines = text.split(separator: 10).map { $0.drop { $0 <= 32 || $0 > 127 } }
-    var bytes = [UInt8](repeating: 0, count: lineCount * lineBytes)
-    var typed = [UInt8](repeating: 0, count: lineBytes + 2)
-    defer {
-      zero(&typed)
-      zero(&bytes)
-    }
-    for number in 1...lineCount {
-      guard let line = lines.last(where: { $0.starts(with: "\(number):".utf8) }) else {
-        throw .missingLine(number, sheet: sheet)
-      }
-      let values = line.dropFirst(2).lazy.filter { $0 > 32 && $0 != UInt8(ascii: "-") }.map(value)
-      guard values.count == 2 * typed.count, !values.contains(nil) else {
-        throw .mistypedLine(number, sheet: sheet)
-      }
-      for (place, value) in values.enumerated() {
-        typed[place / 2] = typed[place / 2] << 4 | (value ?? 0)
-      }
-      guard check(number, typed[..<lineBytes])[...] == typed[lineBytes...] else {
-        throw .mistypedLine(number, sheet: sheet)
-      }
-      bytes[(number - 1) * lineBytes..<number * lineBytes] = typed[..<lineBytes]
-    }
-    return bytes.map { $0 }
-  }
-
-  /// Returns the value of a hexadecimal digit. Accepts small letters, and the letters that look
-  /// like 0 and 1.
-  private static func value(of character: UInt8) -> UInt8? {
-    let capital = (97...122).contains(character) ? character - 32 : character
-    if capital == UInt8(ascii: "O") { return 0 }
-    if "IL".utf8.contains(capital) { return 1 }
-    return digits.firstIndex(of: capital).map { UInt8($0) }
   }
 }

@@ -27,7 +27,9 @@ package struct TypedSheet: Sendable {
   }
 
   package static let maximumBytes = 16 << 10
-  package static let prompt = "type the six lines of a sheet, each with its number and colon"
+  package static let prompt = "type the six lines of a sheet, one after the other"
+  /// The most lines after which the end of a sheet is looked for. It bounds the work.
+  private static let maximumLines = 200
   package static var hasTerminal: Bool { isatty(STDIN_FILENO) == 1 }
 
   package let text: SecretBytes
@@ -45,8 +47,8 @@ package struct TypedSheet: Sendable {
     var text: [UInt8] = []
     text.reserveCapacity(maximumBytes)
     defer { zero(&text) }
-    let lastLine = "\(RecoveryKey.lineCount):".utf8
-    var lineStart = 0
+    var lineEnds = 0
+    var typedCount = 0
     // Pasted lines arrive together. They may come from the screen on which `init` printed them.
     var hasPaused = false
     var byte: UInt8 = 0
@@ -55,12 +57,13 @@ package struct TypedSheet: Sendable {
       if poll(&input, 1, 200) <= 0 { continue }
       guard Glibc.read(STDIN_FILENO, &byte, 1) == 1 else { break }
       text.append(byte)
-      guard byte == 10 else { continue }
-      if text[lineStart...].drop(while: { $0 <= 32 }).starts(with: lastLine) { break }
-      if text[lineStart...].contains(UInt8(ascii: ":")), poll(&input, 1, 0) == 0 {
-        hasPaused = true
-      }
-      lineStart = text.count
+      guard byte == 10, lineEnds < maximumLines else { continue }
+      lineEnds += 1
+      let isWaiting = poll(&input, 1, 0) == 0
+      let lines = SheetLines(text)
+      if lines.isFinished { break }
+      if lines.typedCount > typedCount, isWaiting { hasPaused = true }
+      typedCount = lines.typedCount
     }
     return TypedSheet(text, isFromTerminal: hasTerminal && hasPaused)
   }
