@@ -89,7 +89,9 @@ extension AsyncParsableCommand {
   }
 
   private static func parseAndRun() async {
-    let words = CommandWords(Array(CommandLine.arguments.dropFirst()), for: self)
+    // `CommandLine.arguments` loses the bytes of a path that are not UTF-8.
+    let given = (0..<Int(CommandLine.argc)).dropFirst().compactMap { CommandLine.unsafeArgv[$0] }
+    let words = CommandWords(given.map { String(systemPath: $0) }, for: self)
     // A default subcommand may take a word that only resembles a command.
     if let (typed, meant) = words.suggestion, (try? parseAsRoot(words.arguments)) == nil {
       Output(json: false).fail(

@@ -24,6 +24,6 @@ package enum OutputPaths {
   /// Creates a folder for patients' images that no other user can open.
   package static func makeImageFolder(_ path: String) throws(DiskError) {
     try Runtime.disk.createDirectories(path, mode: 0o700)
-    guard access(path, W_OK | X_OK) == 0 else { throw DiskError(.write, path) }
+    guard access(path.systemPath, W_OK | X_OK) == 0 else { throw DiskError(.write, path) }
   }
 }

@@ -18,7 +18,7 @@ public struct Identifier<Kind: IdentifierKind>: Hashable, Sendable, Comparable,
 
   /// Parses an id. Returns nil unless the text is 32 hexadecimal digits.
   public init?(hex: String) {
-    guard let bytes = [UInt8](hex: hex) else { return nil }
+    guard let bytes = [UInt8](hex: hex.withoutOuterBlanks) else { return nil }
     self.init(bytes)
   }
 
@@ -99,7 +99,8 @@ public struct IDPrefix: Sendable {
   public let last: [UInt8]
 
   /// Parses the prefix of an id. Returns nil unless the text has 12 to 32 hexadecimal digits.
-  public init?(_ digits: String) {
+  public init?(_ typed: String) {
+    let digits = typed.withoutOuterBlanks
     let missing = 2 * FileID.byteCount - digits.utf8.count
     guard missing >= 0, digits.utf8.count >= Self.shownDigits,
       let first = [UInt8](hex: digits + String(repeating: "0", count: missing)),

@@ -11,7 +11,7 @@ public struct OpaqueID<Kind: OpaqueIDKind>: Hashable, Sendable, CustomStringConv
 
   /// Parses an id. Returns nil unless the text has two hexadecimal digits for each of its bytes.
   public init?(hex: String) {
-    guard let bytes = [UInt8](hex: hex) else { return nil }
+    guard let bytes = [UInt8](hex: hex.withoutOuterBlanks) else { return nil }
     self.init(bytes)
   }
 

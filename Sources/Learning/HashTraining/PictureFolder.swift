@@ -371,8 +371,7 @@ public struct PictureFolder: Sendable {
     }
     var children: [(name: String, isDirectory: Bool, isFile: Bool)] = []
     for name in names.sorted() where !name.isHiddenName {
-      // Invalid bytes were replaced by this character.
-      if name.unicodeScalars.contains("\u{FFFD}") {
+      if name.hasEscapedBytes {
         throw .unexpected(path: "\(path)/\(name)", reason: "has a name that is not UTF-8")
       }
       var status = stat()

@@ -208,17 +208,16 @@ import Testing
     }
   }
 
-  @Test func aNameThatIsNotUTF8IsReportedWithItsRemedy() throws {
+  @Test func aFileWhoseNameIsNotUTF8IsCollectedAndRead() throws {
     let name: [CChar] =
       Array("\(folder.path)/M".utf8CString.dropLast()) + [CChar(bitPattern: 0xFC), 0]
-    #expect(mkdir(name, 0o700) == 0)
+    #expect(rename(try folder.write("a", text: "1"), name) == 0)
+    defer { unlink(name) }
     var collector = FileCollector(recursive: true)
     collector.add(folder.path)
-    #expect(rmdir(name) == 0)
-    let error = try #require(collector.failures.first)
-    let failure = CommandFailure(error)
-    #expect(failure.message.contains("not UTF-8"))
-    #expect(failure.advice.contains("rename"))
+    let item = try #require(collector.items.first)
+    #expect(collector.failures.isEmpty && item.path.systemPath == name)
+    #expect(try Runtime.disk.read(item.path, maximumBytes: 9) == Array("1".utf8))
   }
 
   @Test func errorsWhileListingAFolderAreReported() throws {

@@ -138,7 +138,7 @@ package struct SiteExport {
     let real = try Self.realPath("\(folder)/\(path)")
     guard real.pathParts.starts(with: folder.pathParts) else { throw leaves }
     var status = stat()
-    guard stat(real, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
+    guard stat(real.systemPath, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
       throw DiskError(.read, real, code: EINVAL)
     }
     return UploadItem(path: real, sizeBytes: UInt64(status.st_size))
@@ -221,9 +221,9 @@ package struct SiteExport {
   }
 
   private static func realPath(_ path: String) throws(DiskError) -> String {
-    guard let real = realpath(path, nil) else { throw DiskError(.read, path) }
+    guard let real = realpath(path.systemPath, nil) else { throw DiskError(.read, path) }
     defer { free(real) }
-    return String(cString: real)
+    return String(systemPath: real)
   }
 
   static func failure(_ origin: String, _ rule: String) -> CommandFailure {

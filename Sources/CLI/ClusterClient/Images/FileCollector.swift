@@ -26,7 +26,7 @@ package struct UploadItem: Sendable, Equatable {
     self.path = path
     self.sizeBytes = sizeBytes
     self.isNamed = isNamed
-    name = path.lastPathPart
+    name = path.lastPathPart.withoutEscapedBytes
   }
 
   /// Reads the file and returns its SHA-256. Throws if that differs from `expectedDigest`.
@@ -79,12 +79,9 @@ package struct FileCollector {
 
   private mutating func add(_ path: String, isNamed: Bool) {
     var status = stat()
-    guard stat(path, &status) == 0 else {
+    guard stat(path.systemPath, &status) == 0 else {
       // Also a dangling link: the files may be on a share that is not mounted.
-      let error = DiskError(.read, path)
-      // A string has U+FFFD in place of bytes that are not UTF-8, and then names no file.
-      let isMisread = error.code == ENOENT && path.unicodeScalars.contains("\u{FFFD}")
-      failures.append(isMisread ? DiskError.notUTF8(path: path) : error)
+      failures.append(DiskError(.read, path))
       return
     }
     switch status.st_mode & S_IFMT {
@@ -101,7 +98,7 @@ package struct FileCollector {
   /// Marks a file or folder as visited. Returns false if another path has led to it before.
   private mutating func isNew(_ path: String) -> Bool {
     // The file has just disappeared: reading it will report that.
-    guard let real = realpath(path, nil) else { return true }
+    guard let real = realpath(path.systemPath, nil) else { return true }
     defer { free(real) }
     return seen.insert(Array(UnsafeBufferPointer(start: real, count: strlen(real)))).inserted
   }

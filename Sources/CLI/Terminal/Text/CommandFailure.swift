@@ -170,7 +170,6 @@ extension DiskError {
     case EACCES, EPERM: "check the permissions of the file and its folder"
     case ENOSPC, EDQUOT: "free some disk space"
     case EEXIST: "choose another name"
-    case EILSEQ: "rename it; 'convmv -r -f latin1 -t utf8 --notest FOLDER' converts Latin-1 names"
     default: ""
     }
   }

@@ -46,11 +46,6 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
     Self(.read, path, EINVAL, "is not a regular file")
   }
 
-  /// Returns the error for a file or folder that cannot be opened because its path is not UTF-8.
-  public static func notUTF8(path: String) -> Self {
-    Self(.read, path, EILSEQ, "has a name that is not UTF-8")
-  }
-
   /// Returns the error for a file that other users than its owner may read or write.
   public static func exposed(path: String) -> Self {
     Self(.open, path, EPERM, "is accessible to other users; run: chmod go= \(path)")

@@ -21,14 +21,14 @@ public enum ExclusiveRename: CaseIterable, Sendable {
   ) -> Int32 {
     var number = EINVAL
     for way in ways {
-      number = way.claim(path, for: temporary)
+      number = way.claim(path.systemPath, for: temporary.systemPath)
       // Any other error may mean that the file system does not support this way.
       if number == 0 || number == EEXIST { break }
     }
     return number
   }
 
-  private func claim(_ path: String, for temporary: String) -> Int32 {
+  private func claim(_ path: [CChar], for temporary: [CChar]) -> Int32 {
     switch self {
     case .renameWithoutReplacing:
       return sfm_rename_without_replacing(temporary, path)

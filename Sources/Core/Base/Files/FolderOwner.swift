@@ -13,7 +13,7 @@ public struct FolderOwner: Sendable {
   public static func act(in folder: String) -> FolderOwner {
     let group = getegid()
     var status = stat()
-    guard geteuid() == 0, stat(folder, &status) == 0, status.st_uid != 0 else {
+    guard geteuid() == 0, stat(folder.systemPath, &status) == 0, status.st_uid != 0 else {
       return FolderOwner(rootGroup: nil)
     }
     guard setegid(status.st_gid) == 0, seteuid(status.st_uid) == 0 else {

@@ -25,9 +25,9 @@ extension StringProtocol {
   /// The absolute path on this machine, with links resolved as far as the path exists.
   public var absolutePath: String {
     let path = String(self)
-    if let resolved = realpath(path, nil) {
+    if let resolved = realpath(path.systemPath, nil) {
       defer { free(resolved) }
-      return String(cString: resolved)
+      return String(systemPath: resolved)
     }
     guard parentFolder != path else { return path }
     let folder = parentFolder.absolutePath

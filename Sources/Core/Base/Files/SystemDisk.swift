@@ -32,9 +32,10 @@ public struct SystemDisk: Disk {
     let descriptor = try systemCall(.open, path) {
       switch mode {
       // Nonblocking, because opening a named pipe would otherwise wait for a writer.
-      case .readOnly: Glibc.open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
-      case .readWrite: Glibc.open(path, O_RDWR | O_CLOEXEC)
-      case .create(let mode): Glibc.open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode)
+      case .readOnly: Glibc.open(path.systemPath, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
+      case .readWrite: Glibc.open(path.systemPath, O_RDWR | O_CLOEXEC)
+      case .create(let mode):
+        Glibc.open(path.systemPath, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode)
       }
     }
     let file = SystemFile(descriptor: descriptor, path: path)
@@ -50,7 +51,7 @@ public struct SystemDisk: Disk {
     var found = stat()
     do {
       _ = try systemCall(.examine, path) {
-        followingLinks ? stat(path, &found) : lstat(path, &found)
+        followingLinks ? stat(path.systemPath, &found) : lstat(path.systemPath, &found)
       }
     } catch {
       guard error.code == ENOENT || error.code == ENOTDIR else { throw error }
@@ -68,7 +69,7 @@ public struct SystemDisk: Disk {
   }
 
   public func rename(_ source: String, to target: String) throws(DiskError) {
-    _ = try systemCall(.rename, source) { Glibc.rename(source, target) }
+    _ = try systemCall(.rename, source) { Glibc.rename(source.systemPath, target.systemPath) }
   }
 
   public func renameExclusively(_ source: String, to target: String) throws(DiskError) {
@@ -79,20 +80,20 @@ public struct SystemDisk: Disk {
   }
 
   public func link(_ source: String, to target: String) throws(DiskError) {
-    _ = try systemCall(.create, target) { Glibc.link(source, target) }
+    _ = try systemCall(.create, target) { Glibc.link(source.systemPath, target.systemPath) }
   }
 
   public func removeDirectory(_ path: String) throws(DiskError) {
-    _ = try systemCall(.remove, path) { rmdir(path) }
+    _ = try systemCall(.remove, path) { rmdir(path.systemPath) }
   }
 
   public func remove(_ path: String) throws(DiskError) {
-    _ = try systemCall(.remove, path) { unlink(path) }
+    _ = try systemCall(.remove, path) { unlink(path.systemPath) }
   }
 
   public func listDirectory(_ path: String) throws(DiskError) -> [String] {
     assertMayBlock("listing \(path)")
-    guard let directory = opendir(path) else {
+    guard let directory = opendir(path.systemPath) else {
       throw DiskError(operation: .listDirectory, path: path, code: errno)
     }
     defer { closedir(directory) }
@@ -114,14 +115,14 @@ public struct SystemDisk: Disk {
       }
       // The name may be longer than the declared array, so it is read in place.
       let start = UnsafeRawPointer(entry) + MemoryLayout<dirent>.offset(of: \.d_name)!
-      let name = String(cString: start.assumingMemoryBound(to: CChar.self))
+      let name = String(systemPath: start.assumingMemoryBound(to: CChar.self))
       if name != "." && name != ".." { names.append(name) }
     }
   }
 
   public func synchronizeDirectory(_ path: String) throws(DiskError) {
     let descriptor = try systemCall(.synchronizeDirectory, path) {
-      Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+      Glibc.open(path.systemPath, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     }
     defer { close(descriptor) }
     _ = try systemCall(.synchronizeDirectory, path) { fsync(descriptor) }
@@ -129,7 +130,7 @@ public struct SystemDisk: Disk {
 
   public func createDirectory(_ path: String, mode: FilePermissions) throws(DiskError) -> Bool {
     do {
-      _ = try systemCall(.createDirectory, path) { mkdir(path, mode) }
+      _ = try systemCall(.createDirectory, path) { mkdir(path.systemPath, mode) }
       return true
     } catch {
       guard isDirectory(path) else { throw error }
@@ -139,7 +140,7 @@ public struct SystemDisk: Disk {
 
   public func freeSpaceBytes(_ path: String) throws(DiskError) -> UInt64 {
     var information = statvfs()
-    _ = try systemCall(.freeSpace, path) { statvfs(path, &information) }
+    _ = try systemCall(.freeSpace, path) { statvfs(path.systemPath, &information) }
     let (bytes, overflow) = UInt64(information.f_bavail).multipliedReportingOverflow(
       by: UInt64(information.f_frsize))
     return overflow ? UInt64.max : bytes
@@ -153,11 +154,11 @@ public struct SystemDisk: Disk {
     let descriptor: Int32
     do {
       descriptor = try systemCall(.lock, path) {
-        Glibc.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+        Glibc.open(path.systemPath, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
       }
     } catch {
       guard error.code == EROFS || error.code == EACCES else { throw error }
-      descriptor = try systemCall(.lock, path) { Glibc.open(path, O_RDONLY | O_CLOEXEC) }
+      descriptor = try systemCall(.lock, path) { Glibc.open(path.systemPath, O_RDONLY | O_CLOEXEC) }
     }
     let lock = SystemLock(descriptor: descriptor)
     let code = sfm_flock_exclusive(descriptor)

@@ -97,12 +97,15 @@ struct ArchiveListing {
       range: .failure(RPCError(.unreadableArchive, "the entry cannot be unpacked: \(reason)")))
   }
 
-  /// Bounds a path, and replaces control characters and the separator of Windows.
+  /// Bounds a path, and replaces the separator of Windows, control characters, and bytes that are
+  /// not UTF-8. No name gets longer, because its length has a limit.
   private static func text(_ bytes: [UInt8]) -> String {
     let scalars = String(decoding: bytes.prefix(maximumPathBytes), as: UTF8.self).unicodeScalars
-    return String(
-      String.UnicodeScalarView(
-        scalars.map { $0 == "\\" ? "/" : $0.properties.generalCategory == .control ? "?" : $0 }))
+    let plain = scalars.map { scalar -> Unicode.Scalar in
+      if scalar == "\u{FFFD}" || scalar.properties.generalCategory == .control { return "?" }
+      return scalar == "\\" ? "/" : scalar
+    }
+    return String(String.UnicodeScalarView(plain))
   }
 
   /// The path without "." and ".."; nil if it leaves the archive.
