@@ -149,6 +149,8 @@ def _values(column: str, cell: Any) -> list[str]:
 
 
 def read_manifest(path: Path) -> pd.DataFrame:
-    """Removes the apostrophes that keep spreadsheets from running a cell as a formula."""
+    """Returns each cell's own text (docs/formats/export.md#tables)."""
     table = pd.read_csv(path, dtype=str, keep_default_na=False)
-    return table.replace(r"^'(?='*[-=+@\t\r\n])", "", regex=True)
+    table = table.replace(r"^'('*[-=+@\t\r\n])", r"\1", regex=True)
+    return table.apply(lambda column: column.map(
+        lambda cell: json.loads(cell[5:]) if cell.startswith('json:"') else cell))

@@ -13,7 +13,7 @@ import SiteRules
 /// of cases, and which patients have objected to sharing and training (docs/formats/export.md).
 ///
 /// It holds the files of one patient in memory. A second run keeps the files that are complete,
-/// and deletes those that are erased.
+/// deletes those that are erased, and moves others that its manifest lacks out of the folder.
 package final class ArchiveExport {
   private let walk: FileWalk
   private let site: String
@@ -38,9 +38,11 @@ package final class ArchiveExport {
       try await ArchiveExport(walk, site: site, folder: "\(folder)/\(site)").write()
     }
     let orders = archive.keyStore.erasures.lasting.compactMap(\.order)
-    for site in Set(orders.filter(\.wholeSite).map(\.site)).subtracting(sites).sorted()
-    where Runtime.disk.exists("\(folder)/\(site)") {
-      archive.findings.report("the site \(site) is erased; delete the folder \(folder)/\(site)")
+    for site in Set(orders.filter(\.wholeSite).map(\.site)).subtracting(sites).sorted() {
+      let own = "\(folder)/\(site)"
+      for path in [own, LeftoverFiles.folder(beside: own)] where Runtime.disk.exists(path) {
+        archive.findings.report("the site \(site) is erased; delete the folder \(path)")
+      }
     }
   }
 

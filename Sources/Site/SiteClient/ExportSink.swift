@@ -97,6 +97,18 @@ extension Export {
     return gone
   }
 
+  /// Returns the relative paths at which ``write(to:from:)`` would put the files now.
+  package func paths(at caller: Site) async throws -> Set<String> {
+    var manifest = ExportManifest()
+    var paths = Set(described.map { manifest.path(of: $0.file, in: $0.row) })
+    for page in pages {
+      for (row, file) in try await Self.files(of: page, at: caller.with(purpose: purpose)).files {
+        paths.insert(manifest.path(of: file, in: row))
+      }
+    }
+    return paths
+  }
+
   private static func write(
     _ files: [(row: CaseSummary, file: FileEntry)], to sink: inout some ExportSink,
     _ tables: inout Tables, _ site: Site

@@ -45,7 +45,8 @@ import Testing
       try await cluster.expect("undo \(try #require(deletion.last?["command_id"]?.text)) --yes")
       try await cluster.expect("lists file", ids[3], "  title  note")
       try await cluster.expect("rm \(ids[3])")
-      try await cluster.expect("export out-\(ids[2]) \(ids[2])", "1 file besides this export")
+      try await cluster.expect(
+        "export out-\(ids[2]) \(ids[2])", "1 file besides this export", status: 74)
     }
   }
 

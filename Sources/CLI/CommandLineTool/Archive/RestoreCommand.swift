@@ -205,6 +205,7 @@ struct RestoreCommand: ToolCommand {
     var present = [keyControl?.storePath, voter.map { $0.directory + "/state.sqlite" }].compactMap {
       $0
     }
+    if let files { try ExportTables.requireRoom(forSitesIn: files) }
     if let files, !continues {
       // With fewer slaves, this run would replace complete tables by shorter ones.
       let sites = (try? Runtime.disk.names(in: files)) ?? []
@@ -255,7 +256,7 @@ struct RestoreCommand: ToolCommand {
   /// but the daemon must own its files.
   private static func giveToOwner(of folder: String) {
     var owner = stat()
-    guard geteuid() == 0, stat(folder, &owner) == 0 else { return }
+    guard geteuid() == 0, stat(folder.systemPath, &owner) == 0 else { return }
     func give(_ path: String) {
       if (try? Runtime.disk.status(of: path, followingLinks: false))?.kind == .directory {
         for name in (try? Runtime.disk.names(in: path)) ?? [] { give("\(path)/\(name)") }

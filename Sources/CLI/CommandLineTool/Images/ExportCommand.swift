@@ -13,7 +13,8 @@ struct ExportCommand: ClusterCommand {
     discussion: """
       Writes the originals as PATIENT/STUDY/SERIES/FILE, and manifest.csv with a row for each. \
       Withheld patients are left out. After an interruption, run it again: files with the same \
-      content stay. An export deletes nothing; it names the files that are left from earlier ones.
+      content stay. An export deletes nothing. It refuses a folder in which files or tables of an \
+      earlier export would be left over.
 
       --pseudonymised writes files, paths and manifest as other sites and researchers get them. \
       It waits for the check of their pixels. Text in pixels is painted out; reports, free labels \
@@ -37,7 +38,8 @@ struct ExportCommand: ClusterCommand {
       (files left out), and with --all omitted_list_entries.
 
       Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
-      their check; 65 a Patient ID may mean several people; 66 nothing matches.
+      their check; 65 a Patient ID may mean several people; 66 nothing matches; 74 the folder \
+      has another export.
       """)
 
   @Argument(help: "The folder to write.") var folder: String
@@ -78,7 +80,7 @@ struct ExportCommand: ClusterCommand {
       export = try await plan(at: site, output)
       try check(export, output)
     }
-    try OutputPaths.makeImageFolder(folder)
+    try await prepareFolder(for: export, at: site, output)
     var sink = FolderSink(folder, files: export.fileCount, tables: tables, output)
     let gone = try await export.write(to: &sink, from: site)
     var failures = sink.failures + gone.map(Self.failure(ofGone:))
@@ -94,8 +96,8 @@ struct ExportCommand: ClusterCommand {
           .someFailed, "no file of the study \(study.shortID) has its corrected patient",
           advice: "upload or restore a corrected file of it, then export again"))
     }
+    failures += reportLeftovers(besides: sink.paths, output)
     output.fail(items: failures)
-    reportLeftovers(besides: sink.paths, output)
     let status = ListCommand.reportProblems(of: sink.flawed, output)
     report(export, sink, failed: failed, output)
     return failures.isEmpty ? status : .someFailed
@@ -142,7 +144,7 @@ struct ExportCommand: ClusterCommand {
   /// Says what the export leaves out. Throws if nothing is left, or if the folder has files that
   /// must not be passed on with it.
   private func check(_ export: Export, _ output: Output) throws {
-    let present = presentPaths
+    let present = ExportFolder(path: folder).exportedFiles
     let withheld = export.withheld.filter { $0.reason == .withheld }
     // The folder of a series ends with its short id, which stays when a patient is corrected.
     let series = Set(withheld.map(\.seriesID.shortID))
@@ -161,13 +163,6 @@ struct ExportCommand: ClusterCommand {
         advice: "withheld patients are left out, and researchers see only what can be "
           + "pseudonymised; a reader's 'sfmedir ls --all' shows all series", code: "NOT_FOUND")
     }
-    if pseudonymised,
-      let path = present.first(where: { FileID(hex: String($0.lastPathPart.prefix(32))) == nil })
-    {
-      throw CommandFailure(
-        .inputOutput, "\(printable(folder + "/" + path)) is not pseudonymised",
-        advice: "use an empty folder")
-    }
     for omission in export.notPseudonymised {
       var line: JSONObject = ["type": "not_pseudonymised", "cause": .string(omission.cause)]
       line["reason"] = .string(omission.reason.wording.name)
@@ -185,27 +180,36 @@ struct ExportCommand: ClusterCommand {
     }
   }
 
-  /// The paths of the files that are already in the export's series folders, relative to the
-  /// export.
-  private var presentPaths: [String] {
-    func children(of path: String) -> [String] {
-      ((try? Runtime.disk.names(in: "\(folder)/\(path)")) ?? []).map { "\(path)/\($0)" }
+  /// Creates the folder. Throws if it has something that the new tables would not describe.
+  private func prepareFolder(for export: Export, at site: Site, _ output: Output) async throws {
+    try ExportTables.requireRoom(in: folder, forSite: all)
+    let present = ExportFolder(path: folder)
+    func leftovers(besides planned: Set<String>) -> [String] {
+      present.leftovers(besides: planned, isOfSite: all, isPseudonymised: export.isPseudonymised)
     }
-    return ((try? Runtime.disk.names(in: folder)) ?? []).flatMap(children)
-      .filter { $0.hasSuffix("no-study") || $0.suffix(8).allSatisfy(\.isHexDigit) }.flatMap(
-        children
-      )
-      .filter { $0.suffix(12).allSatisfy(\.isHexDigit) }.flatMap(children)
+    // The paths cost another listing, which a new folder does not need.
+    let found =
+      leftovers(besides: []).isEmpty ? [] : leftovers(besides: try await export.paths(at: site))
+    for path in found { output.emit(["type": "leftover", "path": .string(path)]) }
+    if let first = found.first {
+      throw CommandFailure(
+        .inputOutput,
+        "\(printable(folder)) has \(Units.count(found.count, "file")) besides this export, such as "
+          + printable(first),
+        advice: "nothing was written; use an empty folder, or delete what --json lists as leftover")
+    }
+    try OutputPaths.makeImageFolder(folder)
+    try present.removeTemporaryFiles()
   }
 
-  /// Names the files that the manifest lacks, such as removed ones.
-  private func reportLeftovers(besides paths: Set<String>, _ output: Output) {
-    let leftovers = presentPaths.filter { !paths.contains($0) }
-    guard let first = leftovers.first else { return }
-    for path in leftovers { output.emit(["type": "leftover", "path": .string(path)]) }
-    output.remark(
-      "the folder has \(Units.count(leftovers.count, "file")) besides this export, such as "
-        + "\(printable(first)); use an empty folder for an export that you pass on")
+  /// Names the files that were removed from the archive during the export, but are in the folder.
+  private func reportLeftovers(besides paths: Set<String>, _ output: Output) -> [CommandFailure] {
+    ExportFolder(path: folder).exportedFiles.filter { !paths.contains($0) }.map { path in
+      output.emit(["type": "leftover", "path": .string(path)])
+      return CommandFailure(
+        .someFailed, "the manifest lacks \(printable(path)) of an earlier export",
+        advice: "delete the file")
+    }
   }
 
   private func report(_ export: Export, _ sink: FolderSink, failed: Int, _ output: Output) {
