@@ -351,6 +351,7 @@ class Archive:
     def _id(self, digits: str) -> str:
         if not isinstance(digits, str):
             raise TypeError("give one id as a text, such as cases.id[0]")
+        digits = digits.strip().lower()
         if not re.fullmatch("[0-9a-f]{12,32}", digits):
             raise ValueError(f"an id has 12 to 32 hexadecimal digits, unlike {digits[:40]!r}")
         return digits if len(digits) == 32 else self._json("GET", f"ids/{digits}")["id"]

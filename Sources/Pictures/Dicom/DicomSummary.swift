@@ -55,7 +55,7 @@ public struct DicomSummary: Sendable, Equatable {
     studyDescription = set.string(.studyDescription) ?? ""
     plane = ImagePlane(of: set)
     self.transferSyntax = transferSyntax
-    age = Self.age(in: set) ?? ""
+    age = PatientAge.of(set) ?? ""
     studyDate = CalendarDay(set.string(.studyDate))?.text ?? ""
     instanceNumber = UInt32(clamping: set.integer(.instanceNumber) ?? 0)
     hasPixels = set[.pixelData] != nil
@@ -67,18 +67,6 @@ public struct DicomSummary: Sendable, Equatable {
       words.contains(where: Vocabulary.head.contains) || set.string(.recognizableFeatures) == "YES"
       || ["CT", "MR", "PT", "NM"].contains(modality)
         && !words.contains(where: Vocabulary.belowHead.contains)
-  }
-
-  private static func age(in set: DataSet) -> String? {
-    if let age = set.string(.age), age.utf8.count == 4, age.utf8.prefix(3).allSatisfy(\.isDigit),
-      ["D", "W", "M", "Y"].contains(age.suffix(1))
-    {
-      return age
-    }
-    guard let birth = CalendarDay(set.string(.birthDate)),
-      let study = CalendarDay(set.string(.studyDate)), birth.number <= study.number
-    else { return nil }
-    return "\(String(1000 + study.years(since: birth)).dropFirst())Y"
   }
 }
 

@@ -17,6 +17,26 @@ public enum DicomUID {
       }
   }
 
+  /// The size limit of a UID that is stored.
+  public static let maximumBytes = 256
+
+  /// Whether a study, series or instance with this UID is stored and served at every door.
+  ///
+  /// Devices and anonymisers write long UIDs, and UIDs with letters. These pass. Characters that
+  /// separate values or paths in a request do not, nor do wildcards.
+  public static func isUsable(_ uid: String) -> Bool {
+    uid.utf8.count <= maximumBytes && uid.utf8.contains { $0 != 0x2E }
+      && uid.utf8.allSatisfy { (0x20..<0x7F).contains($0) && !"\\/,*?".utf8.contains($0) }
+  }
+
+  /// Whether a word is a UID, if it could also be a name: it begins with two numbers and their
+  /// dots.
+  public static func isMeant(by word: String) -> Bool {
+    let groups = word.utf8.split(separator: 0x2E, omittingEmptySubsequences: false)
+    return isUsable(word) && !word.utf8.contains(0x20) && groups.count > 2
+      && groups.prefix(2).allSatisfy { !$0.isEmpty && $0.allSatisfy(\.isDigit) }
+  }
+
   static let reportFamily = 88
   static let documentFamily = 104
 
@@ -36,6 +56,19 @@ public enum DicomUID {
     uuid[6] = uuid[6] & 0x0F | 0x80
     uuid[8] = uuid[8] & 0x3F | 0x80
     return "2.25.\(uuid.reduce(UInt128(0)) { $0 << 8 | UInt128($1) })"
+  }
+}
+
+extension DicomSummary {
+  /// The reason why an object with these UIDs is not stored, or nil. A UID may be absent.
+  public var uidRefusal: String? {
+    let uids = [("Study", studyUID), ("Series", seriesUID), ("SOP", instanceUID)]
+    guard let (level, uid) = uids.first(where: { !$1.isEmpty && !DicomUID.isUsable($1) }) else {
+      return nil
+    }
+    let shown = uid.unicodeScalars.prefix(80).map { 0x20..<0x7F ~= $0.value ? String($0) : "?" }
+    return "\(level) Instance UID '\(shown.joined())' is unusable: a UID may have "
+      + "\(DicomUID.maximumBytes) characters of ASCII, but none of \\ / , * ? and not only dots"
   }
 }
 

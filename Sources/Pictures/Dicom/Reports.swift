@@ -30,7 +30,7 @@ extension DicomObject {
     var seen: Set<String> = []
     let uids = (series + dataSet.items(.content)).flatMap { $0.items(.referencedInstances) }
       .compactMap { $0.string(.referencedInstanceUID) }
-      .filter { DicomUID.isValid($0) && seen.insert($0).inserted }
+      .filter { DicomUID.isUsable($0) && seen.insert($0).inserted }
     return RejectionNote(reason: reason, instanceUIDs: uids)
   }
 

@@ -76,9 +76,7 @@ package struct Condition: Sendable {
     }
     fragments = filter.fragments.map { $0.lowercased() }
     text = filter.text
-    if filter.find.count(where: { $0 == "." }) >= 2, filter.find.count > 16,
-      DicomUID.isValid(filter.find)
-    {
+    if filter.find.count > 16, DicomUID.isMeant(by: filter.find) {
       groups.append([Facet(.name, filter.find)])
     } else {
       find = filter.find

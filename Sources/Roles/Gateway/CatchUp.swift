@@ -258,11 +258,3 @@ extension Association {
       .integer(.completedOperations) ?? 0
   }
 }
-
-extension DicomUID {
-  /// Whether the text names one thing in a request. Some anonymisers write letters into UIDs.
-  static func isUsable(_ uid: String) -> Bool {
-    (1...64).contains(uid.utf8.count)
-      && uid.utf8.allSatisfy { (0x21..<0x7F).contains($0) && !"\\*?".utf8.contains($0) }
-  }
-}

@@ -142,7 +142,7 @@ struct Session: Sendable {
   }
 
   private func store(_ command: Command) async throws -> Status {
-    guard let uid = command.fields.string(.affectedInstance), uid.utf8.count <= 64 else {
+    guard let uid = command.fields.string(.affectedInstance), DicomUID.isUsable(uid) else {
       try await association.receiveData(of: command) { _ in }
       return .invalidInstance
     }
@@ -208,6 +208,11 @@ struct Session: Sendable {
         context.warn(
           "object turned away: its request names another class or instance", ["title": "\(title)"])
         return .otherDataSet
+      }
+      if let refusal = object?.summary.uidRefusal {
+        context.warn(
+          "object turned away: a UID is unusable", ["title": "\(title)", "reason": "\(refusal)"])
+        return .cannotUnderstand
       }
       try services.forwarder.checkRoom(for: draft.sizeBytes, from: title)
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection

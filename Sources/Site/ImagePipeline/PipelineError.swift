@@ -14,6 +14,8 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   case fileTooLarge(sizeBytes: UInt64, maximumBytes: Int)
   /// A file's name or one of its labels is not allowed, for example because it is too long.
   case unusableLabels(String)
+  /// A UID of the file could not be used in requests. Nothing was stored.
+  case unusableUID(String)
   /// This node lacks a version of a key. Version 0 means that it lacks every version.
   case keyMissing(KeyName, version: UInt32)
   /// Stored data cannot be decrypted, because their authentication failed. Either the bytes were
@@ -39,7 +41,7 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
     case .undecodable(let verdict): verdict.rpcError.message
     case .fileTooLarge(let size, let maximum):
       "the file has \(size) bytes; the limit is \(maximum)"
-    case .unusableLabels(let why): why
+    case .unusableLabels(let why), .unusableUID(let why): why
     case .needsUpgrade(let what): "\(what) can be stored only after 'sfmedir admin upgrade'"
     case .keyMissing(let name, 0): "this node has no key \(name)"
     case .keyMissing(let name, let version): "this node has no key \(KeyID(name, version))"
@@ -61,6 +63,7 @@ extension PipelineError: RPCErrorConvertible {
     case .undecodable(let verdict): verdict.rpcError
     case .fileTooLarge: RPCError(.fileTooLarge, description)
     case .unusableLabels: RPCError(.unusableLabels, description)
+    case .unusableUID: RPCError(.damagedObject, description)
     case .needsUpgrade: RPCError(.levelTooLow, description)
     case .keyMissing: RPCError(.keyMissing, description)
     case .sealBroken: RPCError(.sealBroken, description)

@@ -53,10 +53,11 @@ package struct Library: Sendable {
   /// series to the study of another one.
   package func series(ofStudies uids: [String]) async throws -> [String: [SeriesEntry]] {
     var found: [String: [SeriesEntry]] = [:]
-    // A filter has at most 4 KiB.
-    for start in stride(from: 0, to: uids.count, by: 50) {
-      let some = uids[start...].prefix(50).filter { $0.utf8.count <= 64 }
-      if some.isEmpty { continue }
+    let named = uids.filter { $0.utf8.count <= SearchQuery.nameBytes }
+    let longest = named.reduce(64) { max($0, $1.utf8.count) }
+    let count = SearchQuery.nameBytes / longest
+    for start in stride(from: 0, to: named.count, by: count) {
+      let some = Array(named[start...].prefix(count))
       var request = ListSeriesRequest(filter: SeriesFilter(names: some), limit: Self.maximumSeries)
       var reply = try await site.list(request)
       if reply.next != 0 {

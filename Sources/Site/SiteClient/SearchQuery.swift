@@ -49,6 +49,9 @@ package struct SearchQuery: Sendable {
     keys.first { $0.path == [tag] && !$0.values.isEmpty }?.values ?? []
   }
 
+  /// The most bytes of all UIDs in one filter, which has at most 4 KiB.
+  static let nameBytes = 50 * 64
+
   /// A filter for the catalogue that admits at least one series of each study that can match.
   var filter: SeriesFilter {
     var filter = SeriesFilter()
@@ -57,8 +60,10 @@ package struct SearchQuery: Sendable {
       let isPlain = key.values.allSatisfy {
         $0.utf8.count <= 64 && !$0.contains { "*?".contains($0) }
       }
+      let areUIDs =
+        key.values.allSatisfy(DicomUID.isUsable) && key.values.joined().count <= Self.nameBytes
       switch key.tag {
-      case .studyUID where isPlain, .seriesUID where isPlain, .accession where isPlain:
+      case .studyUID where areUIDs, .seriesUID where areUIDs, .accession where isPlain:
         filter.names = key.values
       case .patientID where isPlain && key.values.count <= 4: filter.patients = key.values
       case .modalitiesInStudy where isPlain, .modality where isPlain:

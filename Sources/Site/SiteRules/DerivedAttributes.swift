@@ -31,6 +31,9 @@ extension DerivedAttributes: TypedValue {
       }
       return AttributeValues(name: attribute.name, values: Set(values).sorted())
     }
+    if let age = set.flatMap(PatientAge.respelt) {
+      attributes.append(AttributeValues(name: Attribute.respeltAge.name, values: [age]))
+    }
   }
 
   /// Joins the attributes of several files. If there are too many values, those of the first files

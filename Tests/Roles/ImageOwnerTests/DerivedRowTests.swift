@@ -101,6 +101,15 @@ import Testing
     #expect(row.attributes.last == AttributeValues(name: "station", values: ["CT 2"]))
   }
 
+  @Test func theRowGivesARespeltAgeToASummaryThatLacksIt() {
+    let row = DerivedAttributes(reading: DataSet([.age: "97 y"]))
+    var file = FileEntry(metadata: FileMetadata(dicom: DicomAttributes()))
+    file.attributes = row.attributes
+    #expect(file.shownDicom?.age == "097Y" && row.shared == nil)
+    file.metadata?.pseudonymised = true
+    #expect(file.shownDicom?.age == "")
+  }
+
   /// The derived row is read from the original, so the declaration must agree with the allow list.
   @Test(arguments: Attribute.all.filter { $0.tag != nil }.map(\.name))
   func pseudonymisationKeepsExactlyTheAttributesThatMayLeave(name: String) async throws {

@@ -22,8 +22,8 @@ package enum QuerySource {
   package init(_ text: String) throws {
     if !Runtime.disk.exists(text), let prefix = IDPrefix(text) {
       self = .stored(.id(prefix.first))
-    } else if !Runtime.disk.exists(text), text.contains("."), DicomUID.isValid(text) {
-      self = .stored(.seriesUid(text))
+    } else if !Runtime.disk.exists(text), Self.isUID(text.withoutOuterBlanks) {
+      self = .stored(.seriesUid(text.withoutOuterBlanks))
     } else {
       let path = Runtime.disk.isDirectory(text) ? try Self.centralSlice(in: text) : text
       let item = UploadItem(path: path, sizeBytes: try UInt64(FileReader(path).sizeBytes))
@@ -36,6 +36,12 @@ package enum QuerySource {
         throw CommandFailure.noPicture(path, why, advice: Self.advice)
       }
     }
+  }
+
+  private static func isUID(_ word: String) -> Bool {
+    // Many files are named after their UID.
+    let isFileName = ImageFormat.fileEndings.contains { word.lowercased().hasSuffix(".\($0)") }
+    return word.contains(".") && DicomUID.isValid(word) || DicomUID.isMeant(by: word) && !isFileName
   }
 
   /// The query's path, id or UID, as messages show it.

@@ -94,8 +94,8 @@ struct GetCommand: ClusterCommand {
       var request = ListSeriesRequest(withFiles: true, maximumAgeMilliseconds: age.milliseconds)
       switch named.target.name {
       case .id(let id): request.ids = [id]
-      case .patient(let id): request.filter = SeriesFilter(patients: [id])
-      default: request.filter = SeriesFilter(names: [named.text])
+      case .patient(let id): request.filter = SeriesFilter(patients: [id.withoutOuterBlanks])
+      default: request.filter = SeriesFilter(names: [named.text.withoutOuterBlanks])
       }
       let before = files.count
       let end = try await during("listing the series") {

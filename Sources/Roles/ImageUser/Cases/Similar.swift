@@ -18,7 +18,7 @@ extension ImageUser {
       guard !attributes.isAnswer else {
         throw RPCError(.invalidArgument, "a summary picture is no query; send an original picture")
       }
-      guard DicomUID.isValid(attributes.string(.studyUID) ?? "") else {
+      guard DicomUID.isUsable(attributes.string(.studyUID) ?? "") else {
         throw RPCError(.invalidArgument, "the query has no Study Instance UID for the answer")
       }
       var query = try await Query(

@@ -130,7 +130,7 @@ struct JSONFields {
   }
 
   static func id(_ text: String, _ key: String, _ count: Int) throws(Problem) -> [UInt8] {
-    guard let id = [UInt8](hex: text), id.count == count else {
+    guard let id = [UInt8](hex: text.withoutOuterBlanks), id.count == count else {
       throw Problem(400, "'\(key)' needs \(2 * count) hexadecimal digits.")
     }
     return id

@@ -23,7 +23,7 @@ final class RequestContext: Sendable {
     self.web = web
     self.login = login
     self.request = request
-    self.names = names
+    self.names = names.map(\.withoutOuterBlanks)
     self.site = site ?? web.site.client(for: person, purpose: login.purpose)
   }
 

@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import FoundationEssentials
 import HTTP
 import Messages
@@ -47,7 +48,9 @@ struct SearchRoutes: Sendable {
     switch choice {
     case "id": header.stored = .id(try query.id(choice))
     case "query": header.stored = .queryID(try query.id(choice, bytes: 8))
-    case "series": header.stored = .seriesUid(try query.text(choice, bytes: 1...64))
+    case "series":
+      let uid = try query.text(choice, bytes: 1...DicomUID.maximumBytes)
+      header.stored = .seriesUid(uid.withoutOuterBlanks)
     default:
       guard let file = Data(base64Encoded: try query.text(choice, bytes: 1...maximumBodyBytes))
       else {

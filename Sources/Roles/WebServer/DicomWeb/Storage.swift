@@ -230,7 +230,7 @@ private struct Part {
     guard FolderRule.verdict(name: "", start: start, isOnMedium: true) == .store,
       let set = try? DicomObject(prefix: bytes).dataSet
     else { return PartName(number: number) }
-    func uid(_ tag: DicomTag) -> String { String(set.string(tag)?.prefix(64) ?? "") }
+    func uid(_ tag: DicomTag) -> String { set.string(tag) ?? "" }
     return PartName(
       number: number, uids: [.studyUID, .seriesUID, .instanceUID].map(uid), classUID: uid(.classUID)
     )
@@ -250,7 +250,9 @@ private struct PartName {
   var uids = ["", "", ""]
   var classUID = ""
 
-  var fileName: String { "\(uids[2].filter { $0.isASCII && ($0.isNumber || $0 == ".") }).dcm" }
+  var fileName: String {
+    uids[2].filter { $0.isASCII && ($0.isNumber || $0 == ".") }.prefix(64) + ".dcm"
+  }
 
   var reference: DataSet {
     uids[2].isEmpty

@@ -55,7 +55,7 @@ class Library {
   }
 
   async start() {
-    const digits = this.query.get("find") ?? "";
+    const digits = (this.query.get("find") ?? "").trim().toLowerCase();
     const isID = /^[c-f][0-9a-f]{11,31}$/.test(digits);
     const found = isID && (await get(`ids/${digits}`, this.signal).catch(() => null));
     if (found) {

@@ -48,9 +48,14 @@ package struct Attribute: Sendable {
   /// The attributes that the derived row of a series has.
   package static let derived = all.filter { $0.summary == nil }
 
+  /// The age of files that spell it in another way than DICOM does. The summaries of version
+  /// 1.0.0-rc.1 lack such an age, so the derived row has it.
+  package static let respeltAge = Attribute(
+    "age", title: "Age", help: "", tag: .age, matching: .words, mayLeave: false)
+
   /// A number that changes with the declarations of the derived attributes, so that owners then
   /// read all stored series again.
-  package static let versionOfRows = version(of: derived)
+  package static let versionOfRows = version(of: derived + [respeltAge])
 
   /// A number that changes with any declaration, so that users' daemons then fill a new index.
   package static let versionOfIndex = version(of: all)

@@ -83,7 +83,8 @@ package struct Filter: Sendable {
   {
     var result = SeriesFilter()
     for filter in all {
-      let given = values(filter)
+      // The value of a label may end with a blank.
+      let given = values(filter).map { filter.name == "label" ? $0 : $0.withoutOuterBlanks }
       if given.isEmpty { continue }
       let name = spelling == .http ? "'\(filter.name)'" : "--\(filter.option ?? filter.name)"
       // An unset variable in a script must not select everything.
@@ -105,7 +106,11 @@ package struct Filter: Sendable {
   }
 
   private static func ages(_ text: String, of name: String) throws(InvalidText) -> AgeRange {
-    let parts = text.split(separator: "-", omittingEmptySubsequences: false)
+    let parts = text.split(omittingEmptySubsequences: false) { "-–".contains($0) }.map { part in
+      let years = part.withoutOuterBlanks
+      return years.count > 1 && years.last?.lowercased() == "y"
+        ? years.dropLast().withoutOuterBlanks : years
+    }
     guard parts.count <= 2, let least = UInt8(parts[0]),
       let most = parts.last == "" ? .max : UInt8(parts[parts.count - 1]), least <= most
     else {

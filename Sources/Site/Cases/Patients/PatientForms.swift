@@ -185,9 +185,17 @@ extension FileEntry {
     return isStated || id.isEmpty ? nil : present
   }
 
+  /// The age that the files of the series spell in another way than DICOM does, if they agree.
+  package var respeltAge: String? {
+    let ages = attributes.first { $0.name == Attribute.respeltAge.name }?.values ?? []
+    return ages.count == 1 && metadata?.pseudonymised == false ? ages[0] : nil
+  }
+
   /// The file's attributes, with the sex of its person and that person's age at the study.
   package var shownDicom: DicomAttributes? {
-    guard var dicom = metadata?.dicom, let person = correctedAlias else { return metadata?.dicom }
+    guard var dicom = metadata?.dicom else { return nil }
+    dicom.age = respeltAge ?? dicom.age
+    guard let person = correctedAlias else { return dicom }
     let stated = PatientTraits(PatientAlias(statedIn: metadata ?? FileMetadata()))
     // The file fills the gaps only if it names the same person.
     let isOwn = patient?.aliases.contains { !$0.isUnconfirmed && PatientTraits($0).fits(stated) }

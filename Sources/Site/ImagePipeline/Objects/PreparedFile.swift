@@ -201,6 +201,7 @@ public struct PreparedFile: Sendable {
     // The frames of a large file are not all decoded, so only the same file counts as a copy.
     let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
     let summary = object.summary
+    if let refusal = summary.uidRefusal { throw .unusableUID(refusal) }
     description.shared.dicom = DicomAttributes(summary)
     description.shared.formRules = Pseudonymiser.rules
     statedIDs = StatedIDs(object.dataSet)

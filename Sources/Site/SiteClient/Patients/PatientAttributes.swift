@@ -10,7 +10,9 @@ extension DataSet {
   /// The result has the first alias that meets the keys, so it never contradicts its query.
   mutating func name(personOf file: FileEntry, meeting keys: [MatchingKey]) {
     if file.isSplitOff { self = naming(PatientAlias()) }
-    if file.correctedAlias != nil { set(.age, file.shownDicom?.age ?? "") }
+    if file.correctedAlias != nil || file.respeltAge != nil {
+      set(.age, file.shownDicom?.age ?? "")
+    }
     let aliases = file.patient?.aliases.filter { !$0.isUnconfirmed } ?? []
     guard let dicom = file.metadata?.dicom, file.patient?.hasSeveralPeople == false,
       let present = aliases.first, !Patient.id(from: present.id).isEmpty

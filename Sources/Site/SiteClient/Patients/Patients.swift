@@ -105,7 +105,8 @@ package struct Patients: Sendable {
   }
 
   /// Returns each patient once. A text can be one's Patient ID and another's accession number.
-  private func candidates(_ name: String) async throws -> [NamedPatient] {
+  private func candidates(_ typed: String) async throws -> [NamedPatient] {
+    let name = typed.withoutOuterBlanks
     if let id = try await id(beginning: name), case let found = try await named(.id(id)),
       !found.isEmpty
     {
