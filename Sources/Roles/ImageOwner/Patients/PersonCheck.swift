@@ -148,29 +148,31 @@ struct PersonCheck {
         + " their \(values) differ; if they are of one person, label the study by its id")
   }
 
+  /// Throws for the strongest reason first. Nobody must be advised to merge declared strangers.
   private func requireOnePerson(_ people: [Person]) throws(RPCError) {
-    for (index, person) in people.enumerated() {
-      if let split = person.record.doubts.first(where: \.otherPatient.isEmpty) {
-        throw RPCError(
-          .severalPatients,
-          "the studies of the patient \(person.id.shortID) may be of several people, because"
-            + " \(split.studyIDs[0].hex.prefix(IDPrefix.shownDigits)) differs from others; split"
-            + " the patient, or give the ids of one person's studies")
-      }
-      for other in people[..<index] {
-        if register.areStrangers(person.id, other.id) {
-          let count = people.count == 2 ? "two" : "several"
-          throw RPCError(
-            .severalPatients,
-            "this id is of \(count) different people, as staff have decided:"
-              + " \(people.map(\.id).listed); give the id of the one you mean")
-        }
-        guard let reason = difference(between: person, and: other) else { continue }
-        throw RPCError(
-          .severalPatients,
-          "this names the patients \(people.map(\.id).listed), who may be different people, because"
-            + " \(reason); give the id of one patient, or merge them")
-      }
+    for person in people {
+      guard let split = person.record.doubts.first(where: \.otherPatient.isEmpty) else { continue }
+      throw RPCError(
+        .severalPatients,
+        "the studies of the patient \(person.id.shortID) may be of several people, because"
+          + " \(split.studyIDs[0].hex.prefix(IDPrefix.shownDigits)) differs from others; split"
+          + " the patient, or give the ids of one person's studies")
+    }
+    let pairs = people.indices.lazy.flatMap { last in
+      people[..<last].lazy.map { (one: people[last], other: $0) }
+    }
+    if pairs.contains(where: { register.areStrangers($0.one.id, $0.other.id) }) {
+      throw RPCError(
+        .severalPatients,
+        "this id is of \(people.count == 2 ? "two" : "several") different people, as staff have"
+          + " decided: \(people.map(\.id).listed); give the id of the one you mean")
+    }
+    for pair in pairs {
+      guard let reason = difference(between: pair.one, and: pair.other) else { continue }
+      throw RPCError(
+        .severalPatients,
+        "this names the patients \(people.map(\.id).listed), who may be different people, because"
+          + " \(reason); give the id of one patient, or merge them")
     }
   }
 
