@@ -158,14 +158,19 @@ extension SearchablePicture {
 
 extension ObjectID {
   private static let formMark = Array("form1".utf8)
+  /// The place of the mark. The first bytes order the objects. The last ones must stay random,
+  /// because they spread objects over the parts of a check and the tables in PostgreSQL.
+  private static let formMarkPlace = 8..<13
 
   /// Whether the id says that no file of the object has an outdated pseudonymised form. Masters
   /// cannot read forms, and let an owner replace only an object without this mark to renew them
   /// (docs/formats/pseudonym.md#forms-of-the-first-release).
-  public var hasFormMark: Bool { bytes.suffix(Self.formMark.count).elementsEqual(Self.formMark) }
+  public var hasFormMark: Bool { bytes[Self.formMarkPlace].elementsEqual(Self.formMark) }
 
-  /// The id with the mark in its last bytes.
+  /// The id with the mark.
   public var withFormMark: ObjectID {
-    ObjectID(marking: Array(bytes.dropLast(Self.formMark.count)) + Self.formMark)
+    var marked = bytes
+    marked.replaceSubrange(Self.formMarkPlace, with: Self.formMark)
+    return ObjectID(marking: marked)
   }
 }

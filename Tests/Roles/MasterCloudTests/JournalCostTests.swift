@@ -111,6 +111,18 @@ import Testing
     #expect(whole.count == 130 && lists == 1 && facts < all * 3 / 2)
   }
 
+  @Test(arguments: [10, 12, 16])
+  func objectsWithTheMarkOfTheirFormFillAllPartsEqually(count: Int) throws {
+    let entropy = SeededEntropy(seed: 1)
+    let ids = (0..<count * 200).map { _ in ObjectID(marking: entropy.bytes(16)).withFormMark }
+    #expect(ids.allSatisfy { $0.hasFormMark })
+    for number in 1...count {
+      let part = try #require(ArchivePart("\(number)/\(count)"))
+      let covered = ids.count { part.covers($0.bytes) }
+      #expect((130...270).contains(covered))
+    }
+  }
+
   @Test func theFactsThatAGapLeavesNameTheirSeries() async throws {
     try await sample.commit(SealedRow(.labels, objects[4].series))
     let lost: [(FactKind, [UInt8])] = [
