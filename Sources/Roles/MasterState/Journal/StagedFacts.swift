@@ -13,6 +13,8 @@ package struct StagedFacts {
 
   /// The number of blocks in one transaction. A commit costs more than a small block does.
   private static let blocksAtOnce: UInt64 = 64
+  /// The kinds of rows that an object of any part may need. Other rows belong to one part.
+  private static let sharedKinds: [RowKind] = [.consent, .study, .series, .labels]
 
   /// Opens or creates the file.
   ///
@@ -77,7 +79,7 @@ package struct StagedFacts {
   /// Returns the table for a fact, or nil if the part does not need the fact.
   private func table(for key: FactKey) -> String? {
     guard let part, key.kind != .slave else { return "facts" }
-    if key.kind == .row, key.rowKind != .object { return "shared_rows" }
+    if key.kind == .row, Self.sharedKinds.contains(key.rowKind) { return "shared_rows" }
     return part.covers(key.id, offset: key.kind == .audit ? key.number : 0) ? "facts" : nil
   }
 
