@@ -167,6 +167,15 @@ private func digest(_ study: UInt8) -> [UInt8] { Array(repeating: study, count: 
     #expect(asks(PatientPlan(merging: [first]), .confirm, [patientID(1)]))
   }
 
+  @Test func aPlanSaysIfItOverrulesStaffOrMovesNothing() throws {
+    var twin = report(1, studies: [1])
+    let other = NamedPatient(report(2, studies: [2]))
+    #expect(!PatientPlan(merging: [NamedPatient(twin), other]).text.contains("overrules"))
+    twin.record?.strangers = [patientID(2)]
+    #expect(PatientPlan(merging: [other, NamedPatient(twin)]).text.contains("overrules"))
+    #expect(try PatientPlan(moving: [other], to: other).text.hasSuffix("has 1 study already."))
+  }
+
   @Test func aSplitTakesStudiesOrPatientsOrTheProposal() throws {
     let proposal = PatientDoubt(reason: .mixed, studyIDs: [studyID(2)])
     let mixed = report(1, studies: [1, 2], doubts: [proposal])

@@ -163,7 +163,7 @@ struct PatientNames: ParsableArguments, Sendable {
   @Argument(
     help: ArgumentHelp(
       "A Patient ID, the id of a patient, study, series or file (12 digits are enough), a UID, or "
-        + "an accession number.", valueName: "name"))
+        + "an accession number. For a person's name, use 'sfmedir ls --find'.", valueName: "name"))
   var words: [String] = []
   /// Other commands need this option for a Patient ID, so people will type it here too.
   @Option(help: .hidden) var patient: [String] = []

@@ -85,14 +85,24 @@ package struct PatientPlan: Sendable {
     return request.subjects.isEmpty ? nil : request
   }
 
+  /// Whether staff have declared two of the patients different. A colleague may have done that
+  /// after the list of doubts was shown.
+  private var wereToldApart: Bool {
+    let strangers = Set(patients.flatMap { $0.record?.strangers ?? [] })
+    return patients.contains { strangers.contains($0.patientID) }
+  }
+
   /// The decision as a sentence.
   package var text: String {
     let first = patients.first?.title ?? ""
     let counted = SubjectLevel.study.text(count: studies.count)
     switch act {
     case .merge where patients.count == 1: return "These are one patient already: \(first)."
-    case .merge: return "These \(patients.count) patients are one person: \(first)."
+    case .merge:
+      return "These \(patients.count) patients are one person: \(first)."
+        + (wereToldApart ? " This overrules the decision that they are different people." : "")
     case .split: return "A new patient gets \(counted) of \(patients[0].patientID.shownDigits)."
+    case .move where patients.count == 1: return "The patient \(first) has \(counted) already."
     case .move: return "The patient \(first) gets \(counted)."
     default:
       return patients.count == 1

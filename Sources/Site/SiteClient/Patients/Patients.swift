@@ -148,7 +148,8 @@ package struct Patients: Sendable {
   }
 
   private static func unknown(_ name: String) -> RPCError {
-    RPCError(.notStored, "there is no patient or study '\(name.shortened(toBytes: 64))'")
+    RPCError(
+      .notStored, "no patient or study has the id or number '\(name.shortened(toBytes: 64))'")
   }
 
   func isShown(_ report: PatientReport) -> Bool { !report.withheld || site.purpose == .care }
