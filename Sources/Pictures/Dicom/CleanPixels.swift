@@ -28,6 +28,8 @@ struct CleanPixels {
       let fragments = Array(all[1...])
       var scanner = CommentScanner(fragments)
       try scanner.scan(transferSyntax: object.transferSyntax)
+      // The check of pixels sees only the stated frames, but other programs show all.
+      guard scanner.frameCount <= stored.frames else { throw .unstatedFrames }
       var clean = [Self.isOffsetTable(all[0], of: fragments) ? all[0] : []]
       var comments = scanner.comments[...]
       var start = fragments[0].startIndex

@@ -11,20 +11,26 @@ package struct CommentScanner {
   package private(set) var comments: [Range<Int>] = []
   /// The content of each Exif segment that the scan has found, from the name "Exif" on.
   package private(set) var exifSegments: [ArraySlice<UInt8>] = []
+  /// The number of frames that the scan has found, whatever the file states.
+  private(set) var frameCount = 0
   private var current: ArraySlice<UInt8> = []
   private var following: ArraySlice<ArraySlice<UInt8>>
 
   package init(_ fragments: [ArraySlice<UInt8>]) { following = fragments[...] }
 
   package mutating func scan(transferSyntax: String) throws(StaysAtSite) {
-    // This format has no place for comments.
-    if transferSyntax == TransferSyntax.runLength { return }
+    if transferSyntax == TransferSyntax.runLength {
+      // This format has no place for comments. A frame's first segment is always at offset 64.
+      frameCount = following.count { $0.dropFirst(4).starts(with: [64, 0, 0, 0]) }
+      return
+    }
     guard let codec = TransferSyntax.codec(of: transferSyntax),
       (50...93).contains(codec) || (201...203).contains(codec)
     else { throw .unknownEncoding }
     while let fragment = following.popFirst() {
       if fragment.allSatisfy({ $0 == 0 }) { continue }
       current = fragment
+      frameCount += 1
       if fragment.starts(with: [0, 0, 0, 12, 0x6A, 0x50]) { try scanBoxes() }
       switch try number(2) {
       case 0xFFD8: try scanJPEG()

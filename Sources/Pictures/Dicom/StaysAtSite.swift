@@ -8,6 +8,8 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
   /// The object is of no use without a part that cannot leave.
   case needs(Part)
   case unknownEncoding
+  /// The compressed pixel data have more frames than Number of Frames says.
+  case unstatedFrames
   /// A shared part has the patient's name or id, or a true date. `attribute` is nil for a picture
   /// that is not DICOM.
   case namesPatient(attribute: DicomTag?)
@@ -30,6 +32,7 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
     case .derived:
       "a segmentation, parametric map or radiotherapy object is useless without its own attributes"
     case .unknownEncoding: "the compressed pixels cannot be checked for comments"
+    case .unstatedFrames: "the file has more compressed frames than its Number of Frames says"
     case .namesPatient(let attribute):
       "the patient's name or id, or a true date, is in "
         + (attribute.map { "the attribute \($0), which" } ?? "a part that") + " would be shared"

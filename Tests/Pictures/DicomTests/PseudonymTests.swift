@@ -50,9 +50,27 @@ import Testing
     let frame = try #require(frames(name)[codec])
     let blank = try #require(frames(name.map { _ in 0 })[codec])
     for cut in 6..<frame.count - name.count {
-      let object = try checked(compressed(codec, [frame[..<cut], frame[cut...], frame[...]]))
+      let file = compressed(codec, [frame[..<cut], frame[cut...], frame[...]], count: 2)
+      let object = try checked(file)
       let expected = DataSet.Value.fragments([[], blank[..<cut], blank[cut...], blank[...]])
       #expect(object.dataSet[.pixelData] == expected)
+    }
+  }
+
+  @Test func aFileWithMoreFramesThanItStatesStays() throws {
+    for (codec, frame) in frames(name) {
+      for count in [1, 2] {
+        let file = compressed(codec, Array(repeating: frame[...], count: count + 1), count: count)
+        #expect(throws: StaysAtSite.unstatedFrames) { try pseudonymiser.pseudonymise(file) }
+      }
+    }
+    let frame: [UInt8] = [1, 0, 0, 0, 64] + [UInt8](repeating: 0, count: 61)
+    func runLengths(_ fragments: [ArraySlice<UInt8>]) -> [UInt8] {
+      slice(TransferSyntax.runLength) { $0[.pixelData] = .fragments([[]] + fragments) }
+    }
+    _ = try pseudonymiser.pseudonymise(runLengths([frame[..<64], frame[64...]]))
+    #expect(throws: StaysAtSite.unstatedFrames) {
+      try pseudonymiser.pseudonymise(runLengths([frame[...], frame[...]]))
     }
   }
 

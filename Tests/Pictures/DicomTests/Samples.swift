@@ -46,8 +46,11 @@ func frames(_ text: [UInt8]) -> [Int: [UInt8]] {
   return parts.mapValues { $0.flatMap { ([UInt8](hex: $0) ?? []) + text } }
 }
 
-func compressed(_ codec: Int, _ fragments: [ArraySlice<UInt8>]) -> [UInt8] {
-  slice("1.2.840.10008.1.2.4.\(codec)") { $0[.pixelData] = .fragments([name[...]] + fragments) }
+func compressed(_ codec: Int, _ fragments: [ArraySlice<UInt8>], count: Int = 1) -> [UInt8] {
+  slice("1.2.840.10008.1.2.4.\(codec)") {
+    if count > 1 { $0.set(.numberOfFrames, count) }
+    $0[.pixelData] = .fragments([name[...]] + fragments)
+  }
 }
 
 let hl7 = #"""

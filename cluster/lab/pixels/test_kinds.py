@@ -140,6 +140,15 @@ def test_a_scanned_form_stays(site):
     assert reason_for(site, "form.png", encoded(np.asarray(page))) == "text"
 
 
+def test_a_frame_that_the_header_does_not_count_keeps_its_file_inside(site):
+    frames = np.stack([trunk(44), np.where(name_at(8), 2000, trunk(45))]).astype("u2")
+    for syntax in (uid.RLELossless, uid.JPEGLSLossless):
+        data = dicom(frames)
+        data.compress(syntax)
+        del data.NumberOfFrames
+        assert reason_for(site, "uncounted.dcm", encoded(data)) == "not_pseudonymised"
+
+
 def test_a_frame_that_cannot_be_decoded_keeps_its_file_inside(site):
     data = dicom(np.stack([trunk(seed) for seed in range(40, 43)]))
     data.compress(uid.RLELossless)
