@@ -289,6 +289,8 @@ show_page() {
     printf 'on a terminal the demo goes on with the page, until Ctrl-C\n'
     return
   fi
+  # People drop their own pictures on the page, and those must not leave unchecked.
+  "$sfmedir" dev up --dir "$work/cluster" --no-synthetic >/dev/null
   step 'Open this link in a browser'
   printf '%s\n\nEnter prints a new link. Ctrl-C stops the cluster.\n' "$link"
   trap 'echo; "$sfmedir" dev down --dir "$work/cluster" --wipe; up=no; exit 0' INT

@@ -38,6 +38,21 @@ package enum TextDetectorSource {
     return TextDetector.exists(in: TextDetector.packagedFolder) ? cluster : nil
   }
 
+  /// Downloads the weights to ``cachedFolder``, unless that folder or the package has them. A
+  /// failed download prints a warning instead of throwing.
+  package static func provideStandard(_ output: Output) async throws {
+    let folders = [cachedFolder, TextDetector.packagedFolder]
+    if folders.contains(where: { TextDetector.exists(in: $0) }) { return }
+    do { _ = try await fetch(standardName, to: cachedFolder, output) } catch let failure
+      as CommandFailure
+    {
+      output.remark(failure.message)
+      output.remark(
+        "continuing without a text detector: only original CT, MR and PET slices leave without "
+          + "names; 'sfmedir admin model fetch --text-detector' gets it")
+    }
+  }
+
   /// Reads or downloads the weights, checks their digests, and writes them into `folder`.
   ///
   /// - Parameter source: a folder, or a name on the hub.

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from cluster.lab.harness import HOST, PROGRAMS, json_lines, run
+from cluster.lab.harness import HOST, PROGRAMS, DevCluster, json_lines, run
 
 FILES = ["ch_PP-OCRv4_det_infer.onnx", "ch_PP-OCRv4_rec_infer.onnx"]
 
@@ -44,6 +44,19 @@ def test_dev_up_uses_the_weights_from_the_hub(lab, hub, tmp_path, monkeypatch):
     assert "cannot read the text detector" in cluster.check_configuration("mo-1")
     second.unlink()
     assert "no text detector" in cluster.check_configuration("mo-1")
+
+
+def test_a_plain_dev_up_downloads_the_weights(lab, hub, tmp_path, monkeypatch):
+    """The hub has no encoder, and at first no weights either."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.delenv("SFMEDIR_TEXT_DETECTOR", raising=False)
+    cluster = DevCluster(PROGRAMS, lab.folder(), "--masters", 1, "--slaves", 3, "--no-web")
+    lab.callback(cluster.dev, "down", check=False)
+    plain = {"SFMEDIR_ENCODER": "", "SFMEDIR_SYNTHETIC": "", "no_proxy": HOST}
+    for endpoint, has_weights in [(f"{hub}/empty", False), (hub, True)]:
+        cluster.up(environment=plain | {"HF_ENDPOINT": endpoint})
+        lines = cluster.command("status", check=False)
+        assert any(line.get("text_detector") for line in lines) == has_weights
 
 
 def test_an_own_setting_replaces_that_of_dev_up(lab, weights, tmp_path, monkeypatch):

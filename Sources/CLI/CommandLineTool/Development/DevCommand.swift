@@ -218,17 +218,20 @@ struct DevUpCommand: ToolCommand {
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
     settings.addedRoles = (pacs ? [.gateway] : []) + (noWeb ? [] : [.web])
+    let plan = try folder.loadPlan()
     settings.isSynthetic =
-      try synthetic ?? folder.loadPlan()?.isSynthetic
-      ?? (EncoderSource.variable("SFMEDIR_SYNTHETIC") == "1")
+      synthetic ?? plan?.isSynthetic ?? (EncoderSource.variable("SFMEDIR_SYNTHETIC") == "1")
     if training { settings.addedRoles += [.coordinator, .participant] }
-    settings.encoder =
-      try EncoderSource.chosenPath(option: encoder) ?? folder.loadPlan()?.encoderPath
-      ?? EncoderSource.standardPath
+    let chosenEncoder = try EncoderSource.chosenPath(option: encoder)
+    settings.encoder = chosenEncoder ?? plan?.encoderPath ?? EncoderSource.standardPath
+    settings.textDetector = try TextDetectorSource.chosenFolder() ?? plan?.textDetectorFolder
     if settings.encoder == EncoderSource.standardPath {
       try await EncoderSource.provideStandard(output)
+      // A person who chooses the encoder expects no download.
+      if chosenEncoder == nil, settings.textDetector == nil, settings.isSynthetic == false {
+        try await TextDetectorSource.provideStandard(output)
+      }
     }
-    settings.textDetector = try TextDetectorSource.chosenFolder()
     let (cluster, started, rows) = try await DevCluster.up(
       folder, settings: settings, timeout: .seconds(wait),
       logger: WarningLog.logger(output: output, verbose: dev.verbose)
