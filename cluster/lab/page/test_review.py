@@ -44,6 +44,24 @@ def decide(page, key, notice):
     settle(page)
 
 
+def mistype_release_unpainted(page, file):
+    """U asks first. It needs found text, which this cluster cannot find."""
+
+    def with_text(route):
+        answer = route.fetch().json()
+        box = {"box": [2, 2, 30, 9], "frame": 0, "frame_width": 100, "frame_height": 100}
+        answer["pictures"][0]["found"] = [box]
+        route.fulfill(json=answer)
+
+    page.route(f"**/review/pictures/{file}", with_text, times=1)
+    page.reload()
+    expect(page.locator(".stays")).to_be_visible()
+    page.keyboard.press("u")
+    expect(page.locator("dialog")).to_contain_text("all found text readable", timeout=20_000)
+    page.keyboard.press("Enter")
+    expect(page.locator("dialog")).to_have_count(0)
+
+
 def test_staff_review_pictures_and_diagnoses_by_keyboard(new_hospital, monkeypatch):
     # Without the detector's weights, an ultrasound picture is held back.
     monkeypatch.setenv("SFMEDIR_TEXT_DETECTOR", "none")
@@ -65,6 +83,7 @@ def test_staff_review_pictures_and_diagnoses_by_keyboard(new_hospital, monkeypat
     expect(page.locator(".gallery .card")).to_be_focused()
     page.keyboard.press("Enter")
     expect(page.locator(".stays")).to_be_visible()
+    mistype_release_unpainted(page, first)
     decide(page, "r", "released")
     expect(count).to_be_hidden()
     type_at(page, "[name=scope]:checked", "ArrowUp")

@@ -71,7 +71,7 @@ class PictureReview {
     this.isBusy = false;
     this.element = h("div.inspect");
     this.steps = h("div.row");
-    this.original = h("div.frame");
+    this.original = h("div.frame", loading("Loading"));
     this.copy = h("div.frame");
     this.hint = h("p.muted.hint", { role: "status" });
     this.layer = this.newLayer();
@@ -105,16 +105,20 @@ class PictureReview {
   }
 
   /**
-   * Asks first if the change is about a whole device.
+   * Asks first if the change is about a whole device, or lets all found text leave: the key U is
+   * next to J, and what another site has fetched cannot be recalled.
    * @param {string} verb
    * @param {string} warning
    * @param {Change} change
    * @param {string} focus
    */
   confirm(verb, warning, change, focus) {
-    if (this.scope !== "device") return this.change(change, focus);
-    const text = [h("p", h("b", this.picture.device)), h("p", warning)];
-    ask(`${verb} for the whole device?`, text, verb, async () => {
+    const isWide = this.scope === "device";
+    if (!isWide && change.verdict !== "release_unpainted") return this.change(change, focus);
+    const text = isWide
+      ? [h("p", h("b", this.picture.device)), h("p", warning)]
+      : h("p", `${SUBJECTS[this.scope]} leaves with all found text readable, also to other sites.`);
+    ask(isWide ? `${verb} for the whole device?` : `${verb}?`, text, verb, async () => {
       await this.carryOut(change);
       $("dialog")?.addEventListener("close", () => focusOn(focus));
     });
@@ -259,6 +263,8 @@ class PictureReview {
     };
     const whole = h("a", { href: link(`case/${picture.file_id}`) }, "Open the case");
     const outcome = h(`span.is-${picture.state}`, STATES[picture.state]);
+    // For these reasons, the remark says the same in the words of the configuration.
+    const remark = !["head", "document"].includes(picture.reason) && picture.remark;
     fill(
       this.element,
       h(
@@ -267,7 +273,7 @@ class PictureReview {
           "div",
           h("a", { href: link(`review/${gallery}`, group) }, `← ${picture.device}`),
           h("h1", titleOf(picture)),
-          h("p.muted", joined(picture.date, REASONS[picture.reason], picture.remark)),
+          h("p.muted", joined(picture.date, REASONS[picture.reason], remark)),
         ),
         this.steps,
       ),
