@@ -84,9 +84,9 @@ def slices_of(data):
                 yield row, (values - values.min()).astype("u2")
 
 
-def test_stamped_names_are_found_and_cannot_be_read(site, data, tmp_path):
+def test_stamped_names_are_found_and_cannot_be_read(site, data, options, tmp_path):
     clean = [pixels for row, pixels in slices_of(data) if row["region"] == "trunk"]
-    choice = random.Random(101)
+    choice = random.Random(options.stamps)
     stamps = {
         f"{kind}-{number}.dcm": stamped(choice.choice(clean), kind, choice)
         for kind in KINDS
