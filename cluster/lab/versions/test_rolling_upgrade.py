@@ -158,6 +158,7 @@ def test_a_released_cluster_is_upgraded_under_load_and_can_return_until_the_swit
     for _ in range(10):
         people.work_once()
     records = people.records()
+    released_keys = {(line["type"], key) for line in records for key in line}
     *first, last = NODES.split()
     DevCluster(PROGRAMS, cluster.folder).command("admin", "upgrade", refusal="an older version")
 
@@ -173,7 +174,11 @@ def test_a_released_cluster_is_upgraded_under_load_and_can_return_until_the_swit
     with people.working():
         cluster.programs = released
         install(cluster, released, NODES.split())
-    records = people.verify(records)
+    # The release does not print the keys that this version has added.
+    records = people.verify(
+        {key: value for key, value in line.items() if (line["type"], key) in released_keys}
+        for line in records
+    )
 
     with people.working():
         cluster.programs = PROGRAMS
