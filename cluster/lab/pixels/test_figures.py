@@ -54,7 +54,9 @@ def is_legible(stamp, pixels, folder):
         "tesseract", folder / "part.png", "-", "--psm", 11, environment={"OMP_THREAD_LIMIT": "1"}
     )
     words = re.findall(r"[A-Z]{3,}|\d{4}", stamp.text.upper())
-    return any(word in done.stdout.upper() for word in words)
+    # Tesseract invents words in noise, and three letters occur within them by chance.
+    read = done.stdout.upper()
+    return any(re.search(word if len(word) > 3 else rf"\b{word}\b", read) for word in words)
 
 
 def test_text_in_real_pictures_is_found(site, data):
