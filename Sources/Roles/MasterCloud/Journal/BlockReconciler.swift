@@ -268,7 +268,8 @@ final class BlockReconciler: Sendable {
     var later: [[UInt8]] { listed.filter(isLater).inOrder }
     var isJudged = true
     if !later.isEmpty {
-      do { root = try await roots.fetchFromPrimary() } catch { isJudged = false }
+      let inventory = try? await sender.state.inventory()
+      do { root = try await roots.fetchFromPrimary(knowing: inventory) } catch { isJudged = false }
     } else if !listed.contains(root.key) {
       root = (try? await roots.fetch()) ?? root
       isJudged = later.isEmpty

@@ -62,10 +62,14 @@ final class RootSource: Sendable {
 
   /// Fetches the root only from the primary that the last bulletin names, because a standby may lag
   /// behind the slaves.
-  func fetchFromPrimary() async throws -> SealedBlock {
+  ///
+  /// - Parameter inventory: the keys in the masters' log. A former primary that has not heard of
+  ///   the promotion lacks the latest of them, and then says so.
+  func fetchFromPrimary(knowing inventory: SignedInventory?) async throws -> SealedBlock {
     guard let known = bulletin.withLock({ $0 }) else {
       throw RPCError(.keyControlUnreachable, "the primary key control entity is not known yet")
     }
+    if hasStandby { try await keys.refresh(inventory: inventory) }
     let root = try await fetch(from: hasStandby ? primary : keyControl)
     guard root.name.sequence >= known.rootSerial else {
       throw RPCError(.keysNotFresh, "the root is older than the last bulletin")
