@@ -56,7 +56,8 @@ def test_the_swift_suite_of_the_user_passes_with_this_engine(lab, options):
 def test_an_erasure_leaves_no_byte_in_the_files_of_a_server(lab, shards):
     server = Server(lab, shards)
     cluster, word = lab.cluster(*SMALL, mu=server.settings), secrets.token_hex(8)
-    stored = add(lab, cluster, 3)
+    # A picture without any patient or study gets some rows later, which changes its record.
+    stored = add(lab, cluster, 3, "--label", "study=others")
     [(file, path)] = add(lab, cluster, 1, "--label", f"report={word}").items()
     assert_index(cluster, stored | {file: path})
     object_id = server.sql("SELECT encode(objects.id, 'hex') FROM SCHEMA.objects JOIN SCHEMA.named "
