@@ -29,7 +29,6 @@ let cold = house + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 
 let optimized: [CSetting] = [.unsafeFlags(["-O2"])]
 let vectorized: [CSetting] = [.unsafeFlags(["-O3"])]
-
 func library(_ name: String) -> LinkerSetting { .linkedLibrary(name) }
 
 /// Puts modules into Sources/NAME, and their tests into Tests/NAME.
@@ -51,8 +50,7 @@ let indirect = ["SwiftASN1": "swift-asn1", "Numerics": "swift-numerics"].sorted(
   Target.Dependency.product(name: $0, package: $1, condition: .when(platforms: [.wasi]))
 }
 
-let package = Package(
-  name: "SFMedIR",
+let package = Package(name: "SFMedIR",
   dependencies: [
     .package(url: "https://github.com/apple/swift-log", exact: "1.16.2"),
     .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
@@ -63,11 +61,9 @@ let package = Package(
     .package(url: "https://github.com/apple/swift-asn1", exact: "1.7.4"),
     .package(url: "https://github.com/apple/swift-numerics", exact: "1.1.1"),
   ],
-  cLanguageStandard: .gnu17, cxxLanguageStandard: .cxx17
-)
+  cLanguageStandard: .gnu17, cxxLanguageStandard: .cxx17)
 
 // A layer imports only from itself and from the layers before it (docs/architecture.md).
-
 // Ids, time, secrets, files, processes, and the inner loops in C.
 package.targets += layer(
   "Core",
@@ -78,14 +74,18 @@ package.targets += layer(
   .target(name: "CSQLite", linkerSettings: [library("sqlite3")]),
   .target(name: "CPostgreSQL", linkerSettings: [library("pq")]),
   .target(name: "CArchive", linkerSettings: [library("archive")]),
+  .target(name: "CExpat", linkerSettings: [library("expat")]),
   .target(name: "Base", dependencies: ["COpenSSL", "CSystem", logging], swiftSettings: fast),
   .target(name: "Secrets", dependencies: ["Base", crypto]),
   .target(name: "Processes", dependencies: ["Base", "CSystem"]),
   .target(name: "SQLite", dependencies: ["Base", "CSQLite"], swiftSettings: fast),
   .target(name: "PostgreSQL", dependencies: ["Base", "CPostgreSQL"]),
+  .target(name: "XML", dependencies: ["CExpat"], swiftSettings: fast),
+  .target(name: "Tables", dependencies: ["Base", "CArchive", "XML"], swiftSettings: fast),
   .target(name: "CWords", exclude: ["english.txt", "german.txt", "other.txt"],
     linkerSettings: [library("stemmer")]),
   .target(name: "Words", dependencies: ["Base", "CWords"], swiftSettings: fast),
+  .testTarget(name: "TablesTests", dependencies: ["Base", "CArchive", "Tables", "TestScheduling"]),
   .testTarget(name: "WordsTests", dependencies: ["TestScheduling", "Words"]),
   .testTarget(name: "BaseTests", dependencies: ["Base", "TestScheduling", "TestSupport"]))
 
@@ -99,7 +99,6 @@ package.targets += layer(
   .target(name: "Monitoring", dependencies: ["Base"], swiftSettings: onLoops),
   .target(name: "CMicroHTTPD", linkerSettings: [library("microhttpd")]),
   .target(name: "CCurl", linkerSettings: [library("curl")]),
-  .target(name: "CExpat", linkerSettings: [library("expat")]),
   .target(name: "HTTPClient", dependencies: ["Base", "CCurl"]),
   .target(name: "CJose", linkerSettings: [library("cjose")]),
   .target(name: "HTTP", dependencies: ["Base", "CMicroHTTPD", "Monitoring", "Transport"]),
@@ -122,7 +121,7 @@ package.targets += layer(
   "Storage",
   .target(name: "CISAL", cSettings: optimized, linkerSettings: [library("isal")]),
   .target(name: "SegmentStore", dependencies: ["Base"], swiftSettings: fast),
-  .target(name: "Buckets", dependencies: ["Base", "CExpat", "COpenSSL", "HTTPClient"]),
+  .target(name: "Buckets", dependencies: ["Base", "COpenSSL", "HTTPClient", "XML"]),
   .target(name: "CZstd", cSettings: [.unsafeFlags(["-O3"])], linkerSettings: [library("zstd")]),
   .target(name: "Shadows", dependencies: ["Base", "CISAL", "CKernels", "COpenSSL"],
     swiftSettings: fast),
@@ -212,7 +211,8 @@ package.targets += layer(
 // What a site's daemons and doors share: cases, their rules, the client, and sealing.
 package.targets += layer(
   "Site",
-  .target(name: "Cases", dependencies: ["Base", "Dicom", "Imaging", "Messages", "RPC", "Words"]),
+  .target(name: "Cases", dependencies: ["Base", "Dicom", "Imaging", "Messages", "RPC", "Tables",
+    "Words"]),
   .target(name: "SiteRules", dependencies: ["Base", "Cases", "Dicom", "Messages", "RPC"]),
   .target(name: "SiteClient", dependencies: ["Base", "Cases", "Dicom", "DicomWeb", "Enrollment",
     "Messages", "RPC"]),
@@ -221,8 +221,8 @@ package.targets += layer(
     "RPC", "Similarity", "SiteRules", logging]),
   .testTarget(name: "CasesTests", dependencies: ["Base", "Cases", "Dicom", "Messages",
     "TestScheduling"]),
-  .testTarget(name: "SiteClientTests", dependencies: ["Base", "Enrollment", "ImageTestSupport",
-    "Messages", "RPC", "SiteClient", "TestScheduling", "TestSupport"]),
+  .testTarget(name: "SiteClientTests", dependencies: ["Base", "Cases", "Enrollment",
+    "ImageTestSupport", "Messages", "RPC", "SiteClient", "TestScheduling", "TestSupport"]),
   .testTarget(name: "ImagePipelineTests", dependencies: ["Base", "Cases", "DeepHash", "Dicom",
     "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport", "Imaging", "Keys", "Messages",
     "RPC", "Similarity", "SiteRules", "TestScheduling", "TestSupport"]))
@@ -250,7 +250,7 @@ package.targets += layer(
   .target(name: "CPage"),
   .target(name: "WebServer", dependencies: ["Base", "CArchive", "CJose", "CPage", "Cases",
     "DaemonSupport", "Dicom", "DicomWeb", "Enrollment", "HTTP", "HTTPClient", "Messages",
-    "Monitoring", "RPC", "SiteClient", logging], exclude: ["Page"]),
+    "Monitoring", "RPC", "SiteClient", "Tables", logging], exclude: ["Page"]),
   .target(name: "Gateway", dependencies: ["Base", "Cases", "DaemonSupport", "Dicom", "DicomNetwork",
     "DicomWeb", "Enrollment", "Messages", "Monitoring", "RPC", "Secrets", "SiteClient", logging]),
   .testTarget(name: "WebServerTests", dependencies: ["Base", "Cases", "HTTP", "ImagePipeline",
@@ -281,8 +281,8 @@ package.targets += layer(
   .target(name: "Terminal", dependencies: ["Base", "Messages", "RPC", argumentParser],
     swiftSettings: cold),
   .target(name: "ClusterClient", dependencies: ["Base", "CWire", "Cases", "DaemonSupport", "Dicom",
-    "Enrollment", "Imaging", "Messages", "RPC", "SiteClient", "Terminal", argumentParser, logging],
-    swiftSettings: cold),
+    "Enrollment", "Imaging", "Messages", "RPC", "SiteClient", "Tables", "Terminal", argumentParser,
+    logging], swiftSettings: cold),
   .target(name: "Installation", dependencies: ["Base", "Buckets", "ClusterClient", "DaemonSupport",
     "Enrollment", "KeyControl", "MasterCloud", "Messages", "Processes", "RPC", "Terminal", logging],
     swiftSettings: cold),
@@ -300,7 +300,7 @@ package.targets += layer(
   .testTarget(name: "CommandLineToolTests", dependencies: ["Base", "Cases", "ClusterClient",
     "CommandLineTool", "DaemonSupport", "DevCluster", "Enrollment", "ImagePipeline", "Installation",
     "Messages", "RPC", "SiteClient", "Terminal", "TestScheduling", "TestSupport", argumentParser]),
-  .testTarget(name: "FormatTests", dependencies: ["Audit", "Base", "Buckets", "Campaigns",
+  .testTarget(name: "FormatTests", dependencies: ["Audit", "Base", "Buckets", "Campaigns", "Cases",
     "ClusterClient", "DaemonSupport", "DeepHash", "Dicom", "DicomWeb", "Enrollment", "Federation",
     "ImageCipher", "ImageEncoder", "ImagePipeline", "Inference", "KeyControl", "Keys", "Messages",
     "RPC", "SegmentStore", "Shadows", "Similarity", "TestScheduling", "WebServer", "Words"]))
@@ -347,7 +347,7 @@ package.targets += layer(
   .target(name: "TrainingSteps", dependencies: ["Base", "CKernels", "DeepHash"],
     swiftSettings: fast),
   .target(name: "HashTraining", dependencies: ["Base", "CKernels", "Campaigns", "DeepHash", "Dicom",
-    "ImageEncoder", "Imaging", "Messages", "Similarity", "TrainingSteps"]),
+    "ImageEncoder", "Imaging", "Messages", "Similarity", "Tables", "TrainingSteps"]),
   .target(name: "Coordinator", dependencies: ["Base", "Campaigns", "DaemonSupport", "Federation",
     "LearningMessages", "LearningPolicy", "Messages", "Monitoring", "RPC", logging]),
   .target(name: "Participant", dependencies: ["Base", "Campaigns", "DaemonSupport", "Enrollment",

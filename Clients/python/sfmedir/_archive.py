@@ -19,16 +19,16 @@ from tqdm.auto import tqdm
 from sfmedir import _duplicates, _volume
 from sfmedir._filters import as_query, warn_of_gaps
 from sfmedir._http import Connection, Error, checked
+from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
 from sfmedir._review import Review
-from sfmedir._tables import Cases, LabelRow, case_table, feature_table, label_rows, read_manifest
+from sfmedir._tables import Cases, case_table, content_of, feature_table, label_rows, read_manifest
 from sfmedir._upload import COLUMNS, Upload, digest
 from sfmedir._work import Place, files_in, in_batches, in_parallel, progress
 
 Named = pd.DataFrame | str | Iterable[str]
-LEVELS = ["patients", "studies", "series", "files"]
-# The limits of one request with changes of labels.
-CHANGES, CHANGE_BYTES = 1000, 500_000
+# The limit of one request with changes.
+CHANGES = 1000
 # The limits of one search: files that travel inside JSON, and results.
 BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
 EMBEDDING_VALUES = 768
@@ -170,7 +170,8 @@ class Archive:
         places = [Path(place) for place in _items(files)]
         paths = [path for place in places for path in files_in(place)]
         folder = places[0] if len(places) == 1 and places[0].is_dir() else Path()
-        rows = [] if labels is None else label_rows(self._http, labels, folder)
+        content = b"" if labels is None else content_of(labels)
+        rows = [] if labels is None else label_rows(self._http, labels, content, {}, folder)
         command = _new_command()
         options = as_query({}, collection=collection, command=command)
         upload = Upload(self._http, paths, rows, options)
@@ -188,7 +189,8 @@ class Archive:
         failed = table[table.outcome.isin(["failed", "damaged"])]
         problems = dict(zip(failed.path, failed.detail))
         try:
-            self._label(list(upload.labels.values()), command)
+            if upload.labels:
+                self._label(content, digests_of(rows, upload.labels), {"command": command})
         except Error:
             _warn("files have failed", problems)
             raise
@@ -198,14 +200,33 @@ class Archive:
                 f" {failed.path.iloc[0]}: {failed.detail.iloc[0]}", table)
         return table
 
-    def label(self, labels: pd.DataFrame | Place) -> pd.DataFrame:
-        """Sets labels from a table or a CSV file. Returns what each target covers.
+    def label(
+            self, labels: pd.DataFrame | Place, *, dry_run: bool = False,
+            encoding: str | None = None, sheet: str | None = None,
+    ) -> pd.DataFrame:
+        """Sets labels from a table, a CSV file, a workbook or HL7 results, as `label --import`.
 
-        A table is read as by `sfmedir label --import`. One column names the target: path, id,
-        file_id, uid or accession. The columns level, frame and box are optional, and the others are
-        labels. Several rows of a target, or a list in a cell, give a key several values.
+        A column names the target: path, id, file_id, uid, accession, or patient_id with study_date.
+        The columns level, frame and box are optional, and the others are labels. Several rows of a
+        target, or a list in a cell, give a key several values. A wrong row raises, and no row is
+        imported. Returns what each target covers, and its status. `dry_run` changes nothing.
         """
-        return self._label(label_rows(self._http, labels), _new_command())
+        content, params = content_of(labels), as_query({}, encoding=encoding, sheet=sheet)
+        paths = digests_of(label_rows(self._http, labels, content, params))
+        params |= {"preview": True} if dry_run else {"command": _new_command(), "alone": True}
+        return self._label(content, paths, params)
+
+    def cohort(
+            self, table: pd.DataFrame | Place, *, encoding: str | None = None,
+            sheet: str | None = None,
+    ) -> Cases:
+        """The series that a table's rows name. `attrs["unmatched"]` has the lines without any."""
+        params = as_query({}, encoding=encoding, sheet=sheet)
+        found, unmatched = find_cohort(self._http, content_of(table), params, self._list)
+        cases = self._table(found)
+        cases.attrs["unmatched"] = unmatched
+        _warn("rows name no case", {f"Line {at}": why for at, why in unmatched.items()})
+        return cases
 
     def remove(self, cases: Named) -> pd.DataFrame:
         """Removes all files of these ids. Returns what each covers, or why it stays."""
@@ -417,23 +438,11 @@ class Archive:
             if isinstance(query, Path) else {"id": self._id(query)} for query in batch]
         return self._json("POST", "search", json={"queries": queries}, params=params)["searches"]
 
-    def _label(self, rows: list[LabelRow], command: str) -> pd.DataFrame:
-        results = [
-            {"target": str(row.target), "problem": "There is no such file."}
-            | dict.fromkeys(LEVELS, 0)
-            for row in rows if row.kind == "path" and not row.target.is_file()]
-        rows = [row for row in rows if row.labels and (row.kind != "path" or row.target.is_file())]
-        rows = [row._replace(target=self._id(row.target)) if row.kind == "id" else row
-                for row in rows]
-        params = {"command": command, "verbatim": any(row.verbatim for row in rows)}
-        with progress(len(rows), "label", "rows") as bar:
-            # One at a time, so that a later row wins.
-            for part in in_batches(rows, CHANGES, CHANGE_BYTES, _label_bytes):
-                body = {"changes": [*map(_change, part)]}
-                answers = self._json("PATCH", "labels", json=body, params=params)["results"]
-                results += [_outcome(row.target, answer) for row, answer in zip(part, answers)]
-                bar.update(len(part))
-        return _outcomes(results, command, "rows were not labelled")
+    def _label(self, content: bytes, paths: dict[str, Any], params: dict[str, Any]) -> pd.DataFrame:
+        table = import_labels(self._http, content, paths, params)
+        failed = table[table.problem != ""]
+        _warn("rows were not labelled", dict(zip(failed.target, failed.problem)))
+        return table
 
     def _download(self, ids: list[str], pseudonymised: bool, file) -> int:
         file.seek(0)
@@ -479,15 +488,6 @@ def _outcomes(rows: list[dict[str, Any]], command: str, warning: str) -> pd.Data
     failed = table[table.problem != ""]
     _warn(warning, dict(zip(failed.target, failed.problem)))
     return table
-
-
-def _label_bytes(row: LabelRow) -> int:
-    return len(json.dumps(row.labels))
-
-
-def _change(row: LabelRow) -> dict[str, Any]:
-    target = {"digest": digest(row.target)} if row.kind == "path" else {row.kind: row.target}
-    return target | {"labels": row.labels} | ({"level": row.level} if row.level else {})
 
 
 def _warn(what: str, problems: dict[str, str]) -> None:

@@ -102,26 +102,30 @@ def feature_table(cases: Iterable[dict[str, Any]]) -> pd.DataFrame:
 
 
 class LabelRow(NamedTuple):
-    """`kind` is path, id, digest, uid or accession. `level` may be empty."""
+    """`kind` says how `target` names a case. `written` is that name in the table."""
 
     kind: str
     target: Any
     level: str
     labels: list[dict[str, Any]]
     verbatim: bool
+    written: str
+
+
+def content_of(table: pd.DataFrame | str | os.PathLike) -> bytes:
+    return _as_csv(table) if isinstance(table, pd.DataFrame) else Path(table).read_bytes()
 
 
 def label_rows(
-        http: Connection, labels: pd.DataFrame | str | os.PathLike, folder: Path = Path(),
+        http: Connection, labels: pd.DataFrame | str | os.PathLike, content: bytes,
+        params: dict[str, Any], folder: Path = Path(),
 ) -> list[LabelRow]:
-    """Lets the server read a table. Paths are relative to the CSV file, or else to `folder`."""
-    if isinstance(labels, pd.DataFrame):
-        folders, content = [folder], _as_csv(labels)
-    else:
-        folders, content = [Path(labels).parent, folder], Path(labels).read_bytes()
+    """Lets the server read a table. Paths are relative to its file, or else to `folder`."""
+    folders = [folder] if isinstance(labels, pd.DataFrame) else [Path(labels).parent, folder]
     rows = []
-    for line in http.request("POST", "tables", content=content).content.splitlines():
-        row = LabelRow(**json.loads(line))
+    for line in http.request("POST", "tables", content=content, params=params).content.splitlines():
+        fields = json.loads(line)
+        row = LabelRow(**fields, written=fields["target"])
         if row.kind == "path":
             places = [place / row.target for place in folders]
             row = row._replace(target=next(filter(Path.is_file, places), places[0]))

@@ -1,57 +1,55 @@
 /// Reads the rows of a CSV file (RFC 4180). It skips empty lines.
 ///
-/// Commas, semicolons or tabs separate the cells: whichever the first line has most often.
+/// `InputTable` reads what people have saved, and finds its separator and titles.
 public struct CSVReader: Sequence, IteratorProtocol {
-  /// One row of a CSV file, with its position.
+  /// One row of a table, with its position.
   public struct Row {
     /// The number of the line on which the row begins. The first line of the file is 1.
     public let line: Int
-    /// The cells of the row. The list is empty if the row is malformed: a quote is not closed, or
-    /// there are more than 1,024 fields.
+    /// The cells of the row. The list is empty if the row is malformed; see ``malformation``.
     public let fields: [String]
+
+    public init(line: Int, fields: [String]) {
+      self.line = line
+      self.fields = fields
+    }
   }
 
   private var rest: ArraySlice<UInt8>
   private let separator: UInt8
   private var line = 1
-  /// Whether the last row has ended inside quotes.
-  private var hasOpenQuote = false
 
-  private static let maximumFields = 1024
+  public static let maximumFields = 1024
+  /// What is wrong with a row without fields.
+  public static let malformation =
+    "a quotation mark is not closed, or the row has more than \(maximumFields) columns"
 
-  /// Creates a reader for the bytes of a CSV file.
-  ///
-  /// Throws unless the file is in UTF-8, or in UTF-16 with a byte order mark. Nothing in a file
-  /// says which code page it has, and a wrong guess would change its words. Also throws if the
-  /// first row is malformed, because no other row has a meaning without the titles.
+  /// Creates a reader for a file with commas, as ``CSVWriter`` writes it.
   public init(_ file: [UInt8]) throws(TableError) {
-    rest = Self.utf8(of: file)[...].trimmingPrefix([0xEF, 0xBB, 0xBF])
-    // Excel understands a first line such as "sep=;".
-    if rest.starts(with: "sep=".utf8) {
-      separator = rest.dropFirst(4).first ?? 0
-      rest = rest.dropFirst(5)
-    } else {
-      separator = Self.separator(of: rest.drop(while: Self.endsLine))
-    }
-    guard !Self.isText(rest) else {
-      try checkTitles()
-      return
-    }
-    while case let text = rest.prefix(while: { !Self.endsLine($0) }), Self.isText(text) {
-      rest = rest.dropFirst(text.count)
-      if take() == nil { break }
-    }
-    throw TableError(line: line, "the character set is unknown; save the table as 'CSV UTF-8'")
+    self.init(text: try Self.text(of: file, encoding: nil), separator: UInt8(ascii: ","))
   }
 
-  private func checkTitles() throws(TableError) {
-    var reader = self
-    guard let titles = reader.next(), titles.fields.isEmpty else { return }
+  /// Creates a reader for a text in UTF-8.
+  public init(text: [UInt8], separator: UInt8) {
+    rest = text[...]
+    self.separator = separator
+  }
+
+  /// Returns the text of a file in UTF-8. Throws with the remedy if it has another encoding.
+  public static func text(of file: [UInt8], encoding: String?) throws(TableError) -> [UInt8] {
+    let remedy =
+      "save the table as 'CSV UTF-8', or name its encoding, as in --encoding windows-1252"
+    let text: [UInt8]
+    do { text = Array(try PlainText.decode(file, as: encoding).utf8) } catch {
+      guard case .notIn(_, let line) = error else { throw TableError(line: 1, "\(error)") }
+      throw TableError(line: line, "\(error); \(remedy)")
+    }
+    // UTF-16 without its mark, and ISO 2022, are valid UTF-8.
+    guard let control = text.firstIndex(where: { $0 == 0 || $0 == 0x1B }) else { return text }
     throw TableError(
-      line: titles.line,
-      reader.hasOpenQuote
-        ? "a quotation mark in the titles is not closed"
-        : "a table may have \(Self.maximumFields) columns, and this one has more")
+      line: 1 + String(decoding: text[..<control], as: UTF8.self).count(where: \.isNewline),
+      "the text has the control character \(text[control] == 0 ? "NUL" : "ESC"), so its character"
+        + " set may be wrong; \(remedy)")
   }
 
   public mutating func next() -> Row? {
@@ -62,59 +60,37 @@ public struct CSVReader: Sequence, IteratorProtocol {
     var fields = [String]()
     var field = [UInt8]()
     var isQuoted = false
+    // Whether the field has only spaces so far. People put them after a separator.
+    var isBlank = true
     while let byte = take(), isQuoted || byte != 10 {
       if byte == quote, isQuoted, rest.first == quote {
         field.append(rest.removeFirst())
-      } else if byte == quote, isQuoted || field.isEmpty {
+      } else if byte == quote, isQuoted || isBlank {
+        if isBlank { field.removeAll(keepingCapacity: true) }
         isQuoted.toggle()
+        isBlank = false
       } else if byte == separator, !isQuoted {
-        if fields.count < Self.maximumFields { fields.append(Self.text(of: field)) }
-        field = []
+        if fields.count < Self.maximumFields { fields.append(Self.cell(field)) }
+        field.removeAll(keepingCapacity: true)
+        isBlank = true
       } else {
         field.append(byte)
+        isBlank = isBlank && byte == 0x20
       }
     }
-    fields.append(Self.text(of: field))
-    hasOpenQuote = isQuoted
+    fields.append(Self.cell(field))
     return Row(line: first, fields: isQuoted || fields.count > Self.maximumFields ? [] : fields)
   }
 
-  private static func text(of field: [UInt8]) -> String {
-    let isGuarded = field.first == CSVWriter.apostrophe && CSVWriter.resemblesFormula(field)
-    return String(decoding: field.dropFirst(isGuarded ? 1 : 0), as: UTF8.self)
+  /// Removes the apostrophe with which ``CSVWriter`` keeps a cell from running as a formula.
+  public static func unguarded(_ cell: String) -> String {
+    guard cell.utf8.first == CSVWriter.apostrophe, CSVWriter.resemblesFormula(Array(cell.utf8))
+    else { return cell }
+    return String(decoding: cell.utf8.dropFirst(), as: UTF8.self)
   }
 
-  private static func endsLine(_ byte: UInt8) -> Bool { byte == 10 || byte == 13 }
-
-  /// Whether the bytes are valid UTF-8 without zero bytes and escape characters, which would
-  /// indicate UTF-16 without a byte order mark, or ISO 2022.
-  private static func isText(_ bytes: ArraySlice<UInt8>) -> Bool {
-    !bytes.contains { $0 == 0 || $0 == 0x1B } && String(validating: bytes, as: UTF8.self) != nil
-  }
-
-  /// Converts valid UTF-16 with a byte order mark to UTF-8, and returns anything else as it is.
-  private static func utf8(of file: [UInt8]) -> [UInt8] {
-    guard file.count % 2 == 0,
-      let high = [[0xFE, 0xFF], [0xFF, 0xFE]].firstIndex(of: file.prefix(2))
-    else { return file }
-    let units = stride(from: 0, to: file.count, by: 2).map {
-      UInt16(file[$0 + high]) << 8 | UInt16(file[$0 + 1 - high])
-    }
-    return String(validating: units, as: UTF16.self).map { Array($0.utf8) } ?? file
-  }
-
-  private static func separator(of text: ArraySlice<UInt8>) -> UInt8 {
-    var counts = [Int](repeating: 0, count: 256)
-    var isQuoted = false
-    for byte in text {
-      if byte == UInt8(ascii: "\"") { isQuoted.toggle() }
-      if isQuoted { continue }
-      if endsLine(byte) { break }
-      counts[Int(byte)] += 1
-    }
-    // In a tie the comma loses, because names of columns have commas more often.
-    let found = "\t;,".utf8.filter { counts[Int($0)] > 0 }
-    return found.max { counts[Int($0)] < counts[Int($1)] } ?? UInt8(ascii: ",")
+  private static func cell(_ field: [UInt8]) -> String {
+    unguarded(String(decoding: field, as: UTF8.self))
   }
 
   /// Consumes the next byte. Returns each kind of line end as one line feed, and counts the line.

@@ -116,3 +116,8 @@ public struct IDPrefix: Sendable {
 
   public func matches(_ id: [UInt8]) -> Bool { id.hex.hasPrefix(digits) }
 }
+
+extension [UInt8] {
+  /// The first 12 hexadecimal digits of this id, as tables show it.
+  public var shortID: String { String(hex.prefix(IDPrefix.shownDigits)) }
+}

@@ -2,6 +2,7 @@ import Base
 import DeepHash
 import Foundation
 import Imaging
+import Tables
 import TrainingSteps
 
 /// How pictures are split into a training and a test set.
@@ -237,29 +238,28 @@ public struct PictureFolder: Sendable {
     _ directory: String, _ split: SplitProtocol?
   ) throws(PictureFolderError) -> ([Found], Int?) {
     let path = directory + "/manifest.csv"
-    var rows = try table(at: path)
-    let columns = rows.next()?.fields ?? []
+    let rows = try table(at: path, titled: ["path", "class"])
+    let columns = rows.titles
     let isByGroup = split.map { $0 == .group } ?? columns.contains("split")
     let wanted = isByGroup ? "split" : "random_split"
-    guard let pathColumn = columns.firstIndex(of: "path"),
-      let classColumn = columns.firstIndex(of: "class")
-    else { throw .badManifest(line: 1, reason: "no columns path and class") }
+    let pathColumn = columns.firstIndex(of: "path") ?? 0
+    let classColumn = columns.firstIndex(of: "class") ?? 0
     let splitColumn = columns.firstIndex(of: wanted)
     guard splitColumn != nil || split == nil else {
-      throw .badManifest(line: 1, reason: "no column \(wanted)")
+      throw .badManifest(line: rows.line, reason: "no column \(wanted)")
     }
     let groupColumn = columns.firstIndex(of: "group")
     var sides: [String: Bool] = [:]
     var ungrouped = 0
     var found: [Found] = []
     var seen: Set<String> = []
-    for row in rows where row.fields.count != 1 || !row.fields[0].allSatisfy(\.isWhitespace) {
+    for row in rows {
       func bad(_ reason: String) -> PictureFolderError {
         .badManifest(line: row.line, reason: reason)
       }
-      let fields = row.fields
+      let fields = row.fields.map(\.withoutOuterBlanks)
       guard fields.count == columns.count else {
-        throw bad("\(fields.count) fields instead of \(columns.count)")
+        throw bad("the row needs \(columns.count) cells")
       }
       let path = fields[pathColumn]
       // The manifest is untrusted: its paths must not leave the folder.
@@ -272,7 +272,7 @@ public struct PictureFolder: Sendable {
       guard seen.insert(path).inserted else {
         throw bad("\(path) is listed twice")
       }
-      let side = splitColumn.map { fields[$0] } ?? "train"
+      let side = splitColumn.map { fields[$0].lowercased() } ?? "train"
       guard ["train", "test"].contains(side) else {
         throw bad("\(wanted) is '\(side)', not train or test")
       }
@@ -286,21 +286,25 @@ public struct PictureFolder: Sendable {
         else { throw .groupOnBothSides(group) }
       }
       let name = fields[classColumn]
-      guard !name.isEmpty, name.first?.isWhitespace == false, name.last?.isWhitespace == false
-      else { throw bad("the class is '\(name)'") }
+      guard !name.isEmpty, !CellWords.isMissing(name) else { throw bad("the class is '\(name)'") }
       found.append((path, name, isForTraining, groupColumn.map { fields[$0] } ?? ""))
     }
     return (found, groupColumn.map { _ in ungrouped })
   }
 
-  static func table(at path: String) throws(PictureFolderError) -> CSVReader {
+  static func table(at path: String, titled titles: [String]) throws(PictureFolderError)
+    -> InputTable
+  {
     let bytes: [UInt8]
     do throws(DiskError) {
       bytes = try Runtime.disk.read(path, maximumBytes: maximumManifestBytes)
     } catch {
       throw .unreadable(path: path, reason: error.reason)
     }
-    do throws(TableError) { return try CSVReader(bytes) } catch {
+    let wanted = "no column\(titles.count == 1 ? "" : "s") \(titles.joined(separator: " and "))"
+    do throws(TableError) {
+      return try InputTable(bytes, wanted: wanted) { titles.allSatisfy($0.contains) }
+    } catch {
       throw .badManifest(line: error.line, reason: error.rule)
     }
   }

@@ -32,6 +32,7 @@ struct Trainer: ParsableCommand {
     }
     let setup: TrainerSetup
     do { setup = try given.resolved() } catch { Self.fail(error.description) }
+    PlainText.load()
     Self.send(.ready(missing: Self.confine(to: setup)))
 
     let control = JobControl { Self.send($0) }

@@ -133,6 +133,12 @@ void   sfmedir__v1__subject_target__init
   static const Sfmedir__V1__SubjectTarget init_value = SFMEDIR__V1__SUBJECT_TARGET__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__patient_day__init
+                     (Sfmedir__V1__PatientDay         *message)
+{
+  static const Sfmedir__V1__PatientDay init_value = SFMEDIR__V1__PATIENT_DAY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__patient_description__init
                      (Sfmedir__V1__PatientDescription         *message)
 {
@@ -143,6 +149,18 @@ void   sfmedir__v1__label_change__init
                      (Sfmedir__V1__LabelChange         *message)
 {
   static const Sfmedir__V1__LabelChange init_value = SFMEDIR__V1__LABEL_CHANGE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__waiting_part__init
+                     (Sfmedir__V1__WaitingPart         *message)
+{
+  static const Sfmedir__V1__WaitingPart init_value = SFMEDIR__V1__WAITING_PART__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__waiting_report__init
+                     (Sfmedir__V1__WaitingReport         *message)
+{
+  static const Sfmedir__V1__WaitingReport init_value = SFMEDIR__V1__WAITING_REPORT__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__label_request__init
@@ -2491,7 +2509,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__instance_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__subject_target__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__subject_target__field_descriptors[9] =
 {
   {
     "id",
@@ -2589,9 +2607,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__subject_target__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "day",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SubjectTarget, name_case),
+    offsetof(Sfmedir__V1__SubjectTarget, day),
+    &sfmedir__v1__patient_day__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__subject_target__field_indices_by_name[] = {
   3,   /* field[3] = accession */
+  8,   /* field[8] = day */
   7,   /* field[7] = described */
   1,   /* field[1] = file_digest */
   0,   /* field[0] = id */
@@ -2603,7 +2634,7 @@ static const unsigned sfmedir__v1__subject_target__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__subject_target__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor =
 {
@@ -2613,11 +2644,62 @@ const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor =
   "Sfmedir__V1__SubjectTarget",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SubjectTarget),
-  8,
+  9,
   sfmedir__v1__subject_target__field_descriptors,
   sfmedir__v1__subject_target__field_indices_by_name,
   1,  sfmedir__v1__subject_target__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__subject_target__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_day__field_descriptors[2] =
+{
+  {
+    "patient",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientDay, patient),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "date",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientDay, date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__patient_day__field_indices_by_name[] = {
+  1,   /* field[1] = date */
+  0,   /* field[0] = patient */
+};
+static const ProtobufCIntRange sfmedir__v1__patient_day__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__patient_day__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PatientDay",
+  "PatientDay",
+  "Sfmedir__V1__PatientDay",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PatientDay),
+  2,
+  sfmedir__v1__patient_day__field_descriptors,
+  sfmedir__v1__patient_day__field_indices_by_name,
+  1,  sfmedir__v1__patient_day__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__patient_day__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__patient_description__field_descriptors[4] =
@@ -2697,7 +2779,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_description__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_description__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descriptors[4] =
 {
   {
     "target",
@@ -2723,15 +2805,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "other_names",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LabelChange, n_other_names),
+    offsetof(Sfmedir__V1__LabelChange, other_names),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waits",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LabelChange, waits),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__label_change__field_indices_by_name[] = {
   1,   /* field[1] = labels */
+  2,   /* field[2] = other_names */
   0,   /* field[0] = target */
+  3,   /* field[3] = waits */
 };
 static const ProtobufCIntRange sfmedir__v1__label_change__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor =
 {
@@ -2741,14 +2849,194 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor =
   "Sfmedir__V1__LabelChange",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LabelChange),
-  2,
+  4,
   sfmedir__v1__label_change__field_descriptors,
   sfmedir__v1__label_change__field_indices_by_name,
   1,  sfmedir__v1__label_change__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__label_change__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__waiting_part__field_descriptors[6] =
+{
+  {
+    "change",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingPart, change),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "key",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingPart, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "number",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingPart, number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "count",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingPart, count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "received_at_milliseconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingPart, received_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "position",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingPart, position),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__waiting_part__field_indices_by_name[] = {
+  0,   /* field[0] = change */
+  3,   /* field[3] = count */
+  1,   /* field[1] = key */
+  2,   /* field[2] = number */
+  5,   /* field[5] = position */
+  4,   /* field[4] = received_at_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__waiting_part__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__waiting_part__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.WaitingPart",
+  "WaitingPart",
+  "Sfmedir__V1__WaitingPart",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__WaitingPart),
+  6,
+  sfmedir__v1__waiting_part__field_descriptors,
+  sfmedir__v1__waiting_part__field_indices_by_name,
+  1,  sfmedir__v1__waiting_part__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__waiting_part__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__waiting_report__field_descriptors[4] =
+{
+  {
+    "accession",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingReport, accession),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__WaitingReport, n_patient_ids),
+    offsetof(Sfmedir__V1__WaitingReport, patient_ids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "received_at_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingReport, received_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "expires_at_milliseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingReport, expires_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__waiting_report__field_indices_by_name[] = {
+  0,   /* field[0] = accession */
+  3,   /* field[3] = expires_at_milliseconds */
+  1,   /* field[1] = patient_ids */
+  2,   /* field[2] = received_at_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__waiting_report__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__waiting_report__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.WaitingReport",
+  "WaitingReport",
+  "Sfmedir__V1__WaitingReport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__WaitingReport),
+  4,
+  sfmedir__v1__waiting_report__field_descriptors,
+  sfmedir__v1__waiting_report__field_indices_by_name,
+  1,  sfmedir__v1__waiting_report__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__waiting_report__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descriptors[4] =
 {
   {
     "command",
@@ -2786,16 +3074,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "previewed",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LabelRequest, n_previewed),
+    offsetof(Sfmedir__V1__LabelRequest, previewed),
+    &sfmedir__v1__label_change__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__label_request__field_indices_by_name[] = {
   1,   /* field[1] = changes */
   0,   /* field[0] = command */
+  3,   /* field[3] = previewed */
   2,   /* field[2] = verbatim */
 };
 static const ProtobufCIntRange sfmedir__v1__label_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor =
 {
@@ -2805,14 +3106,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor =
   "Sfmedir__V1__LabelRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LabelRequest),
-  3,
+  4,
   sfmedir__v1__label_request__field_descriptors,
   sfmedir__v1__label_request__field_indices_by_name,
   1,  sfmedir__v1__label_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__label_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__target_outcome__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__target_outcome__field_descriptors[8] =
 {
   {
     "failure",
@@ -2886,6 +3187,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__target_outcome__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "replaced",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TargetOutcome, replaced),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_waiting",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TargetOutcome, is_waiting),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__target_outcome__field_indices_by_name[] = {
   3,   /* field[3] = changed */
@@ -2893,12 +3218,14 @@ static const unsigned sfmedir__v1__target_outcome__field_indices_by_name[] = {
   0,   /* field[0] = failure */
   5,   /* field[5] = holder_ids */
   1,   /* field[1] = ids */
+  7,   /* field[7] = is_waiting */
   4,   /* field[4] = remark */
+  6,   /* field[6] = replaced */
 };
 static const ProtobufCIntRange sfmedir__v1__target_outcome__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor =
 {
@@ -2908,7 +3235,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor =
   "Sfmedir__V1__TargetOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__TargetOutcome),
-  6,
+  8,
   sfmedir__v1__target_outcome__field_descriptors,
   sfmedir__v1__target_outcome__field_indices_by_name,
   1,  sfmedir__v1__target_outcome__number_ranges,
@@ -3944,7 +4271,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__undo_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__undo_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[10] =
 {
   {
     "after",
@@ -4054,6 +4381,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "waiting",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListEntriesRequest, waiting),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_entries_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
@@ -4064,6 +4403,7 @@ static const unsigned sfmedir__v1__list_entries_request__field_indices_by_name[]
   6,   /* field[6] = only_subjects */
   3,   /* field[3] = removed */
   4,   /* field[4] = target */
+  9,   /* field[9] = waiting */
   5,   /* field[5] = with_stored_labels */
 };
 static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[3 + 1] =
@@ -4071,7 +4411,7 @@ static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[
   { 1, 0 },
   { 15, 7 },
   { 20, 8 },
-  { 0, 9 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
 {
@@ -4081,7 +4421,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
   "Sfmedir__V1__ListEntriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesRequest),
-  9,
+  10,
   sfmedir__v1__list_entries_request__field_descriptors,
   sfmedir__v1__list_entries_request__field_indices_by_name,
   3,  sfmedir__v1__list_entries_request__number_ranges,
@@ -4363,7 +4703,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[9] =
 {
   {
     "files",
@@ -4449,6 +4789,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "waiting",
+    21,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListEntriesReply, n_waiting),
+    offsetof(Sfmedir__V1__ListEntriesReply, waiting),
+    &sfmedir__v1__waiting_report__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waiting_after",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListEntriesReply, waiting_after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_entries_reply__field_indices_by_name[] = {
   3,   /* field[3] = erased_patients */
@@ -4458,13 +4822,15 @@ static const unsigned sfmedir__v1__list_entries_reply__field_indices_by_name[] =
   1,   /* field[1] = more */
   6,   /* field[6] = report_text */
   2,   /* field[2] = subject_ids */
+  7,   /* field[7] = waiting */
+  8,   /* field[8] = waiting_after */
 };
 static const ProtobufCIntRange sfmedir__v1__list_entries_reply__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 15, 3 },
   { 20, 6 },
-  { 0, 7 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
 {
@@ -4474,7 +4840,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
   "Sfmedir__V1__ListEntriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesReply),
-  7,
+  9,
   sfmedir__v1__list_entries_reply__field_descriptors,
   sfmedir__v1__list_entries_reply__field_indices_by_name,
   3,  sfmedir__v1__list_entries_reply__number_ranges,

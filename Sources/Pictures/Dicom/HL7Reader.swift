@@ -2,6 +2,8 @@ import Base
 
 /// Reads the results in the messages of an HL7 v2 file.
 struct HL7Reader {
+  /// The encoding from which the whole file was converted to UTF-8, or nil if MSH-18 decides.
+  private let converted: String?
   private var syntax = HL7Syntax()
   /// The message, as long as it has no order.
   private var emptyMessage: HL7Result?
@@ -14,9 +16,29 @@ struct HL7Reader {
   private var results: [HL7Result] = []
   private static let maximumResults = 1 << 20
 
-  static func read(_ file: ArraySlice<UInt8>) throws(HL7Error) -> [HL7Result] {
-    var reader = HL7Reader()
-    try HL7Segment.forEach(in: file) { (segment) throws(HL7Error) in try reader.read(segment) }
+  private init(converted: String?) { self.converted = converted }
+
+  static func isHL7(_ file: [UInt8]) -> Bool {
+    // Zero bytes are the other halves of UTF-16.
+    let text = file.dropFirst(PlainText.byteOrderMark(of: file)?.count ?? 0)
+    let start = text.drop { $0 <= 0x20 }.prefix(10).filter { $0 != 0 }
+    return ["MSH", "FHS", "BHS"].contains { start.starts(with: $0.utf8) }
+      && start.dropFirst(3).first.map { !$0.isCapital && !$0.isDigit && $0 != 0x20 } != false
+  }
+
+  static func read(_ bytes: [UInt8], encoding: String?) throws(HL7Error) -> [HL7Result] {
+    var file = bytes[...]
+    let isConverted = encoding != nil || PlainText.byteOrderMark(of: bytes) != nil
+    do {
+      if isConverted { file = ArraySlice(try PlainText.decode(bytes, as: encoding).utf8) }
+    } catch {
+      guard case .notIn(_, let line) = error else { throw HL7Error(line: 1, rule: "\(error)") }
+      throw HL7Error(line: line, rule: "\(error)")
+    }
+    var reader = HL7Reader(converted: isConverted ? encoding ?? "UTF-8" : nil)
+    try HL7Segment.forEach(in: file.drop { $0 <= 0x20 }) { (segment) throws(HL7Error) in
+      try reader.read(segment)
+    }
     try reader.finishMessage()
     return reader.results
   }
@@ -27,8 +49,10 @@ struct HL7Reader {
     guard isResult, ["PID", "OBR", "OBX", "NTE", "DG1", "ADD", "DSC"].contains(name) else { return }
     if ["PID", "OBR"].contains(name) { try finishOrder() }
     let line = segment.line
-    let fields = HL7Fields(
-      Array(try syntax.decode(segment.bytes[...], line: line).utf8), line: line, syntax)
+    let text =
+      converted == nil
+      ? Array(try syntax.decode(segment.bytes[...], line: line).utf8) : segment.bytes
+    let fields = HL7Fields(text, line: line, syntax)
     switch name {
     case "PID": try readPatient(fields)
     case "OBR":
@@ -64,12 +88,13 @@ struct HL7Reader {
     let sets = try fields.repetitions(17, components: 1).map {
       HL7Syntax.characterSet(named: $0[0])
     }
-    guard !sets.contains(nil) else {
+    guard converted != nil || !sets.contains(nil) else {
       throw HL7Error(
         line: header.line,
         rule: "the character set in MSH-18 is unknown; send UNICODE UTF-8, or one such as 8859/1")
     }
-    syntax.characterSet = sets.compactMap { $0 }.first { $0 != "UTF-8" } ?? "UTF-8"
+    // In a converted file, only the bytes of escapes are still in this set.
+    syntax.characterSet = sets.compactMap { $0 }.first { $0 != "UTF-8" } ?? converted ?? "UTF-8"
   }
 
   private mutating func readPatient(_ fields: HL7Fields) throws(HL7Error) {

@@ -42,9 +42,15 @@ public struct HL7Result: Sendable, Equatable {
   /// text if it is imported.
   public var skipped = ""
 
+  /// Whether a file begins like HL7 v2.
+  public static func areIn(_ file: [UInt8]) -> Bool { HL7Reader.isHL7(file) }
+
   /// Parses all messages of an HL7 v2 file, and returns their results.
-  public static func read(_ file: ArraySlice<UInt8>) throws(HL7Error) -> [HL7Result] {
-    try HL7Reader.read(file)
+  ///
+  /// - Parameter encoding: that of the file. It overrules MSH-18, as a byte order mark does.
+  public static func read(_ file: [UInt8], encoding: String? = nil) throws(HL7Error) -> [HL7Result]
+  {
+    try HL7Reader.read(file, encoding: encoding)
   }
 }
 

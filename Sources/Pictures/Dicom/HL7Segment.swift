@@ -98,12 +98,12 @@ struct HL7Syntax {
     let shifts = bytes.contains(0x1B)
     if !shifts, bytes.allSatisfy({ $0 < 0x80 }) { return String(decoding: bytes, as: UTF8.self) }
     guard !shifts || characterSet.hasPrefix("ISO-2022"),
-      let text = Converter.text(bytes, in: characterSet)
+      let text = try? PlainText.convert(bytes, from: characterSet)
     else {
       throw HL7Error(
         line: line,
         rule: "the text is not in the character set \(characterSet); name the right one in MSH-18, "
-          + "such as 8859/1 or WINDOWS-1252")
+          + "such as 8859/1 or WINDOWS-1252, or with --encoding")
     }
     return text
   }

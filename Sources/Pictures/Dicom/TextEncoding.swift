@@ -1,5 +1,4 @@
 import Base
-import Glibc
 
 /// The character sets of a data set (PS3.3 C.12.1.1.2, PS3.5 section 6.1).
 ///
@@ -25,7 +24,7 @@ package struct TextEncoding: Sendable, Equatable {
   /// Loads the iconv converters of all character sets. A process calls it before it gives up its
   /// access to files.
   package static func load() {
-    for name in sets.values.map(\.name) + [kanji] { _ = Converter.text([0x41], in: name) }
+    for name in sets.values.map(\.name) + [kanji] { _ = try? PlainText.convert([], from: name) }
   }
 
   /// Decodes a text.
@@ -72,7 +71,7 @@ package struct TextEncoding: Sendable, Equatable {
   private static func text(_ bytes: ArraySlice<UInt8>, in name: String?) -> String {
     if bytes.allSatisfy({ $0 < 0x80 }) { return String(decoding: bytes, as: UTF8.self) }
     let valid =
-      if let name { Converter.text(bytes, in: name) } else {
+      if let name { try? PlainText.convert(bytes, from: name) } else {
         String(validating: bytes, as: UTF8.self)
       }
     return valid ?? String(String.UnicodeScalarView(bytes.lazy.map { Unicode.Scalar($0) }))
@@ -89,35 +88,5 @@ extension TextEncoding {
       if number == "192" { return }
       upperHalf = term.contains("GB") ? "GB18030" : Self.sets[number]?.name
     }
-  }
-}
-
-/// iconv. Its converters stay open, because opening one loads a library.
-enum Converter {
-  /// The addresses of the converters by name; -1 if one is missing.
-  private static let converters = Locked<[String: Int]>([:])
-
-  /// Converts bytes from the named character set. Returns nil if they are not valid in it.
-  static func text(_ bytes: ArraySlice<UInt8>, in name: String) -> String? {
-    var input = bytes.map(CChar.init(truncatingIfNeeded:))
-    var output = [CChar](repeating: 0, count: 4 * bytes.count)
-    var unread = input.count
-    var room = output.count
-    let status = converters.withLock { converters -> Int in
-      let address = converters[name] ?? Int(bitPattern: iconv_open("UTF-8", name))
-      converters[name] = address
-      guard address != -1 else { return -1 }
-      // The last text may have ended in another shift state.
-      iconv(iconv_t(bitPattern: address), nil, nil, nil, nil)
-      return input.withUnsafeMutableBufferPointer { input in
-        output.withUnsafeMutableBufferPointer { output in
-          var from = input.baseAddress
-          var to = output.baseAddress
-          return iconv(iconv_t(bitPattern: address), &from, &unread, &to, &room)
-        }
-      }
-    }
-    guard status != -1 else { return nil }
-    return output.dropLast(room).withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
   }
 }

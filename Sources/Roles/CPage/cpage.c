@@ -29,6 +29,9 @@ static const struct {
     {"servers.js", (const unsigned char[]){
 #embed "../WebServer/Page/servers.js" suffix(, 0)
     }},
+    {"tables.js", (const unsigned char[]){
+#embed "../WebServer/Page/tables.js" suffix(, 0)
+    }},
     {"dom.js", (const unsigned char[]){
 #embed "../WebServer/Page/dom.js" suffix(, 0)
     }},

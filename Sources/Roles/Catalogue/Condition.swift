@@ -59,7 +59,9 @@ package struct Condition: Sendable {
       (.name, filter.names), (.site, filter.sites), (.site, site.map { [$0] } ?? []),
     ]
     groups = lists.map { kind, values in values.map { Facet(kind, $0) } }
-    groups += Dictionary(grouping: filter.labels, by: \.key).values.map { $0.map(Facet.init) }
+    groups += Dictionary(grouping: filter.labels.flatMap(\.spellings), by: \.key).values.map {
+      $0.map(Facet.init)
+    }
     if let ages = filter.ages {
       try require(ages.least <= min(ages.most, Self.maximumAge), "the range of ages is empty")
       groups.append(Self.facets(ofAges: ages.least...min(ages.most, Self.maximumAge)))

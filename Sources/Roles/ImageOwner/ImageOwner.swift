@@ -49,6 +49,7 @@ public final class ImageOwner: Sendable {
   let erasures = Wakeup()
   let furtherSlices = FurtherSlices()
   let outdatedSeries = OutdatedSeries()
+  let waitingReports = WaitingReports()
   let pixels = PixelQueue()
   let findings: FindingsSource
   /// What looks at pixels. Tests without weights replace it.
@@ -137,6 +138,7 @@ public final class ImageOwner: Sendable {
     for job in Backfill.all { job.start(on: workers, at: self, if: runsJobs) }
     PixelChecker(owner: self).start(on: workers, if: runsJobs)
     outdatedSeries.start(on: workers, at: self)
+    waitingReports.start(on: workers, at: self, if: runsJobs)
     TombstoneFilling(owner: self).start(on: workers, if: runsJobs)
     PatientRegister.startReview(on: workers, at: self, if: runsJobs)
     ReviewJob(owner: self).start(on: workers, if: runsJobs)
@@ -182,7 +184,7 @@ public final class ImageOwner: Sendable {
 
   private func registerChanges(on router: inout Router) {
     router.unary(ImageOwnerMethods.setLabels) { [self] request, context in
-      try await admitted(context) { try await Labelling.answer(request, at: self, context) }
+      try await admitted(context) { try await LabelCall.answer(request, at: self, context) }
     }
     router.unary(ImageOwnerMethods.remove) { [self] request, context in
       try await admitted(context) { try await Removal.answer(request, at: self, context) }
@@ -246,6 +248,11 @@ public final class ImageOwner: Sendable {
     if request.keptOut {
       return try await admitted(context) {
         try await KeptOutTransfer(at: self, context).page(after: request.after)
+      }
+    }
+    if request.waiting {
+      return try await admitted(context) {
+        try await WaitingReports.list(after: request.after, at: self, context)
       }
     }
     if let label = request.longReport {

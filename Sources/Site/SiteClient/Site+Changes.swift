@@ -7,13 +7,30 @@ import RPC
 extension Site {
   /// Sets or removes labels.
   ///
-  /// - Parameter verbatim: sets them as given. Otherwise a stronger or later diagnosis stays.
-  package func label(_ changes: [LabelChange], verbatim: Bool = false) async throws
-    -> [TargetOutcome]
+  /// - Parameters:
+  ///   - verbatim: sets them as given. Otherwise a stronger or later diagnosis stays.
+  ///   - preview: returns the outcomes, and changes nothing.
+  package func label(_ changes: [LabelChange], verbatim: Bool = false, preview: Bool = false)
+    async throws -> [TargetOutcome]
   {
     try await change(ImageOwnerMethods.setLabels, changes) {
-      LabelRequest(command: command.bytes, changes: $0, verbatim: verbatim)
+      LabelRequest(
+        command: command.bytes, changes: preview ? [] : $0, verbatim: verbatim,
+        previewed: preview ? $0 : [])
     }
+  }
+
+  /// Returns the reports that wait for their studies, the earliest first.
+  package func waitingReports() async throws -> [WaitingReport] {
+    var reports: [WaitingReport] = []
+    var request = ListEntriesRequest(limit: 1, waiting: true)
+    repeat {
+      let reply = try await call(ImageOwnerMethods.listEntries, request)
+      reports += reply.waiting
+      request.after =
+        request.after.lexicographicallyPrecedes(reply.waitingAfter) ? reply.waitingAfter : []
+    } while !request.after.isEmpty
+    return reports.sorted { $0.receivedAtMilliseconds < $1.receivedAtMilliseconds }
   }
 
   /// Removes files in a way that can be undone, or restores them.
@@ -110,16 +127,18 @@ extension Site {
 
 extension Array {
   /// Splits the elements, in order, into batches that each fit into one request to the owner's
-  /// daemon: at most 1,000 elements and 700,000 bytes. `sizeBytes` returns an element's encoded
+  /// daemon: at most 1,000 elements and `limit` bytes. `sizeBytes` returns an element's encoded
   /// size; by default only the number of elements counts.
-  package func calls(sizeBytes: (Element) -> Int = { _ in 0 }) -> [[Element]] {
+  package func calls(ofBytes limit: Int = 700_000, sizeBytes: (Element) -> Int = { _ in 0 })
+    -> [[Element]]
+  {
     var parts: [[Element]] = []
     var room = 0
     for element in self {
       let size = sizeBytes(element)
       if parts.last?.count ?? .max >= RowLimits.targets || size > room {
         parts.append([])
-        room = 700_000
+        room = limit
       }
       parts[parts.count - 1].append(element)
       room -= size

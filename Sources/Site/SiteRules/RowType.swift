@@ -36,6 +36,8 @@ public struct RowType: Sendable {
     case none
     /// They are kept, and an undo brings them back.
     case undoable
+    /// They are kept until the row is deleted, so an undo can take back only its creation.
+    case untilDeleted
     /// They are kept, but an undo leaves the row alone, for the given reason.
     case final(because: String)
   }
@@ -71,7 +73,7 @@ public struct RowType: Sendable {
     SeriesCheck.rowType, FindingsPage.rowType,
     FormsRenewed.rowType,
     TrainingRecord.rowType,
-    ReportPart.rowType, ReportsExamined.rowType,
+    ReportPart.rowType, ReportsExamined.rowType, WaitingPart.rowType,
   ]
 
   /// Returns the type of a row, or nil if the row is not typed, or is of a later version.

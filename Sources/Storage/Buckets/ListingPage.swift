@@ -1,6 +1,6 @@
 import Base
-import CExpat
 import Glibc
+import XML
 
 /// One response of ListObjectVersions or ListObjectsV2, or of Google's own listing of versions.
 struct ListingPage {
@@ -96,44 +96,20 @@ extension Timestamp {
 }
 
 /// An XML document as S3 writes them: the root's texts, and its children with the texts below them.
-final class XMLRecords {
+final class XMLRecords: XMLVisitor {
   private(set) var root = ""
   private(set) var fields: [String: String] = [:]
   private(set) var records: [(name: String, fields: [String: String])] = []
 
   private var depth = 0
-  private var text: [UInt8] = []
   private var record: [String: String] = [:]
 
   /// Parses a document. Returns nil if the bytes are not well-formed XML.
-  init?(_ bytes: [UInt8]) {
-    guard !bytes.isEmpty, let parser = XML_ParserCreate(nil) else { return nil }
-    defer { XML_ParserFree(parser) }
-    XML_SetUserData(parser, Unmanaged.passUnretained(self).toOpaque())
-    // With this handler, Expat does not expand entities that the document defines.
-    XML_SetDefaultHandler(parser) { _, _, _ in }
-    XML_SetStartElementHandler(parser) { context, _, _ in XMLRecords.of(context).begin() }
-    XML_SetEndElementHandler(parser) { XMLRecords.of($0).end(String(cString: $1!)) }
-    XML_SetCharacterDataHandler(parser) {
-      XMLRecords.of($0).text += UnsafeRawBufferPointer(start: $1, count: Int($2))
-    }
-    let status = bytes.withUnsafeBytes {
-      XML_Parse(parser, $0.assumingMemoryBound(to: CChar.self).baseAddress, Int32($0.count), 1)
-    }
-    guard status == XML_STATUS_OK else { return nil }
-  }
+  init?(_ bytes: [UInt8]) { guard visit(bytes) else { return nil } }
 
-  private static func of(_ context: UnsafeMutableRawPointer?) -> XMLRecords {
-    Unmanaged<XMLRecords>.fromOpaque(context!).takeUnretainedValue()
-  }
+  func begin(_ name: String, _ attributes: XMLAttributes) { depth += 1 }
 
-  private func begin() {
-    depth += 1
-    text = []
-  }
-
-  private func end(_ name: String) {
-    let value = String(decoding: exchange(&text, with: []), as: UTF8.self)
+  func end(_ name: String, text value: String) {
     switch depth {
     case 1: root = name
     case 2 where record.isEmpty: fields[name] = value

@@ -124,7 +124,7 @@ import Testing
   @Test func otherCommands() throws {
     let id = "00112233445566778899aabbccddeeff"
     #expect(try parse("get \(id) -o f", GetCommand.self).targets.words == [id])
-    #expect(try parse("rm \(id) \(id)", RemoveCommand.self).targets.words.count == 2)
+    #expect(try parse("rm \(id) \(id)", RemoveCommand.self).targets.typed.words.count == 2)
     #expect(try parse("ls --all", ListCommand.self).all)
     #expect(try parse("keys rotate index", KeysRotateCommand.self).kind == .index)
     #expect(try parse("keys", KeysListCommand.self).outputOptions.json == false)

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ClusterClient
 import ImagePipeline
 import Messages
@@ -11,12 +12,12 @@ import Testing
 
 @Suite(.computes) struct LabelFileTests {
   private func rows(_ text: String, path: String = "a.csv") throws -> [LabelAssignment] {
-    try LabelFile.rows(of: Array(text.utf8), path: path)
+    try LabelFile(Array(text.utf8), path: path).rows
   }
 
   @Test func malformedTitlesAreRefusedForTheirTrueFault() {
     let wide = "id" + String(repeating: ",a", count: 100_000)
-    for (titles, fault) in [(wide, "may have 1024 columns"), ("id,\"a", "is not closed")] {
+    for (titles, fault) in [(wide, "more than 1024 columns"), ("id,\"a", "is not closed")] {
       let failure = #expect(throws: CommandFailure.self) { try rows(titles + "\n") }
       #expect(failure?.message.contains(fault) == true)
     }
@@ -43,7 +44,7 @@ import Testing
   }
 
   @Test(arguments: [
-    ",,C1", "A,,C1,", "A,\"", ",17,C1", "A,," + String(repeating: "x", count: 2000),
+    ",,C1", "A,,C1,C2", "A,\"", ",17,C1", "A,," + String(repeating: "x", count: 2000),
   ])
   func aWrongRowIsNamedByItsLine(row: String) {
     let failure = #expect(throws: CommandFailure.self) {
@@ -110,7 +111,7 @@ import Testing
     sheet.add(FileEntry(fileID: [1], metadata: metadata, withheld: true))
     metadata.fileDigest = sha256([2])
     sheet.add(FileEntry(fileID: [2], metadata: metadata))
-    let rows = try LabelFile.rows(of: sheet.bytes, path: "a.csv")
+    let rows = try LabelFile(sheet.bytes, path: "a.csv").rows
     #expect(rows.map(\.target) == Array(repeating: .digest(sha256([2])), count: 3))
     #expect(rows.flatMap { row in row.labels.map { $0.at(row.level) } } == labels)
   }

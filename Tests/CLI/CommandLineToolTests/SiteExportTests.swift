@@ -47,7 +47,7 @@ import Testing
     #expect(export.labels.first?.labels == [Label(key: "k", value: text)])
     #expect(export.withheldPatients == [text] && export.withheldDigests == [sha256([7])])
     #expect(export.lists.first?.entries == [CaseListEntry(fileID: sha256([7]), note: text)])
-    let manifest = try LabelFile.rows(of: Array(scratch.text("out/manifest.csv").utf8), path: "m")
+    let manifest = try LabelFile(Array(scratch.text("out/manifest.csv").utf8), path: "m").rows
     #expect(manifest.map(\.labels) == export.labels.map(\.labels))
   }
 
@@ -68,7 +68,7 @@ import Testing
     try #require(unlink(scratch.path("out/patients.csv")) == 0)
     let export = try SiteExport(folder: scratch.path("out"), site: "main")
     #expect(export.items.count == 1 && export.patients.isEmpty)
-    #expect(try LabelFile.rows(of: old, path: "m").map(\.labels) == export.labels.map(\.labels))
+    #expect(try LabelFile(old, path: "m").rows.map(\.labels) == export.labels.map(\.labels))
   }
 
   @Test func twoPatientsWithOnePatientIDHaveTwoFolders() {

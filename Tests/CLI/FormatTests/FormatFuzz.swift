@@ -1,5 +1,6 @@
 import Base
 import Campaigns
+import Cases
 import ClusterClient
 import DeepHash
 import Enrollment
@@ -60,7 +61,7 @@ final class FormatFuzz {
         return written
       },
       text(#"{"action": "a", "sequence": 7}"#) { try AuditEntry(json: JSONValue(parsing: $0)) },
-      text(labels) { try LabelFile.rows(of: $0, path: "labels.csv") },
+      text(labels) { try LabelFile($0, path: "labels.csv").rows },
       text(terms) { try CampaignTerms(parsing: $0) },
     ]
   }

@@ -9,15 +9,6 @@ import Testing
     #expect(CSVWriter.line(["=1", "-1.5e3", "-1+1"]) == Array("'=1,-1.5e3,'-1+1\r\n".utf8))
   }
 
-  @Test(arguments: ["\u{FEFF}size, mm;ü", "sep=|\r\nsize, mm|ü", "\"size, mm\",ü", "\nsize, mm\tü"])
-  func theSeparatorIsFoundInUTF8AndUTF16(text: String) throws {
-    let units = [0xFEFF] + text.utf16.drop { $0 == 0xFEFF }
-    let wide = [units, units.map(\.byteSwapped)].map { $0.withUnsafeBytes { [UInt8]($0) } }
-    for file in wide + [Array(text.utf8)] {
-      #expect(try CSVReader(file).map(\.fields) == [["size, mm", "ü"]])
-    }
-  }
-
   @Test(arguments: [[0x92], [0x61, 0], [0x1B, 0x24, 0x42]] as [[UInt8]])
   func anUnknownCharacterSetIsRefusedWithItsLine(cell: [UInt8]) {
     let error = #expect(throws: TableError.self) { try CSVReader(Array("a\r\nb\r".utf8) + cell) }

@@ -80,7 +80,7 @@ import TrainingSteps
     arguments: [
       ("a,b\n", 1, "no columns path and class"),
       ("path,class\n", 1, "no column split"),
-      ("path,class,split\n1.png,x\n", 2, "2 fields instead of 3"),
+      ("path,class,split\n1.png\n", 2, "the row needs 3 cells"),
       ("path,class,split\n1.png,x,train\n1.png,x,test\n", 3, "1.png is listed twice"),
       ("path,class,split\n../1.png,x,train\n", 2, "the path '../1.png' leaves the folder"),
       ("path,class,split\n/etc/passwd,x,train\n", 2, "the path '/etc/passwd' leaves the folder"),
@@ -89,7 +89,7 @@ import TrainingSteps
         "path,class,split\n1.png,x,held\n", 2, "split is 'held', not train or test"
       ),
       ("path,class,split\n1.png,,train\n", 2, "the class is ''"),
-      ("path,class,split\n1.png,x ,train\n", 2, "the class is 'x '"),
+      ("Title\nPath;Class;Split\n1.png; NA;Train\n", 3, "the class is 'NA'"),
     ])
   func refusesInvalidManifests(text: String, line: Int, reason: String) throws {
     let scratch = try Scratch()
@@ -153,7 +153,7 @@ import TrainingSteps
     }
     try file.write([0xFF, 0xFE, 0x00], to: "manifest.csv")
     let error = #expect(throws: PictureFolderError.self) { try Self.open(file) }
-    #expect(error?.description.contains("line 1: the character set is unknown") == true)
+    #expect(error?.description.contains("line 1: the text is not in the character set") == true)
   }
 
   @Test func refusesFoldersWithoutEnoughClassesOrPictures() throws {

@@ -8,7 +8,7 @@ enum DicomFuzz {
     _ = try? DicomObject(prefix: file).summary
     locateFrames(in: file)
     _ = Remainder.apply(file, to: original)
-    if (try? HL7Result.read(file[...]))?.isEmpty == false { return true }
+    if (try? HL7Result.read(file))?.isEmpty == false { return true }
     guard let object = try? DicomObject(file, inflatedLimit: 1 << 20) else { return false }
     _ = (object.reportText, object.rejectionNote, object.mayShowText, object.dataSet.isAnswer)
     _ = lenient.shifted(date: object.summary.studyDate, of: object.summary)

@@ -12,7 +12,7 @@ import Testing
   }
 
   private func result(_ segments: String..., status: String = "F") throws -> HL7Result {
-    try #require(try HL7Result.read(message(segments, status: status)[...]).first)
+    try #require(try HL7Result.read(message(segments, status: status)).first)
   }
 
   @Test(arguments: [
@@ -23,7 +23,7 @@ import Testing
     ["OBX|1|TX|R||Tear.", "OBX|2|TX|R||Cyst.||||||F "], ["OBX|1|TX|R||\\H\\Tear.\\N\\~Cyst."],
   ])
   func aReportArrivesWholeInEachForm(segments: [String]) throws {
-    let results = try HL7Result.read(message(segments)[...])
+    let results = try HL7Result.read(message(segments))
     #expect(results.map(\.reports) == [[.init(text: "Tear.\nCyst.")]] && results[0].unread == [])
   }
 
@@ -72,7 +72,7 @@ import Testing
   func lettersArriveAsWrittenOrAreRefused(set: String, hex: String, text: String?) throws {
     let file = message(["OBX|1|TX|R||"], set: set) + (try #require([UInt8](hex: hex)))
     do {
-      let read = try HL7Result.read(file[...])
+      let read = try HL7Result.read(file)
       #expect(read[0].reports.map(\.text) == [text ?? "a refusal"])
     } catch {
       #expect(text == nil && error.rule.contains("MSH-18"))

@@ -91,7 +91,7 @@ import Testing
         default: file[index] = random.next()
         }
       }
-      _ = try? HL7Result.read(file[...])
+      _ = try? HL7Result.read(file)
       _ = try? DicomObject(prefix: file).reportText
       guard let result = try? pseudonymiser.pseudonymise(file) else { continue }
       try #require(Remainder.apply(result.remainder, to: result.file) == file)

@@ -60,7 +60,7 @@ import Testing
       HL7Result(accession: "A3", order: "F3", reports: [.init(text: "Normal")], patient: patient),
       HL7Result(skipped: "the message is no result"),
     ]
-    var results = try HL7Result.read(Array(hl7.replacing("\n", with: end).utf8)[...])
+    var results = try HL7Result.read(Array(hl7.replacing("\n", with: end).utf8))
     for index in results.indices { results[index].line = 0 }
     #expect(results == expected)
   }

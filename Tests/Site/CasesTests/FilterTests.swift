@@ -32,7 +32,7 @@ import Testing
 
   @Test(arguments: [
     ("since", "2026-02-31"), ("until", "03/04/05"), ("plane", "flat"), ("sex", "x"), ("age", "9-5"),
-    ("modality", ""), ("modality", ","), ("modality", "CT, "), ("within", "e1"), ("site", ""),
+    ("modality", ""), ("modality", ","), ("modality", "CT, ,MR"), ("within", "e1"), ("site", ""),
   ]) func aWrongValueIsRefusedUnderTheNameOfItsDoor(name: String, value: String) {
     for (door, named) in [(Spelling.commandLine, "--\(name)"), (.http, "'\(name)'")] {
       let error = #expect(throws: InvalidText.self) { try parse([(name, value)], door) }

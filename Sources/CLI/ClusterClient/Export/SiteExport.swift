@@ -4,6 +4,7 @@ import Dicom
 import Glibc
 import Messages
 import SiteClient
+import Tables
 import Terminal
 
 /// The folder that `export --all` has written, read and checked for an import.
@@ -75,7 +76,7 @@ package struct SiteExport {
       }
     }
     let path = "\(folder)/\(SiteTables.labelFile)"
-    labels = try LabelFile.rows(of: bytes(of: SiteTables.labelFile), path: path)
+    labels = try LabelFile(bytes(of: SiteTables.labelFile), path: path).rows
     guard labels.allSatisfy(\.isVerbatim) else {
       throw Self.failure(
         path, "its columns must be \(LabelTable.exactColumns.joined(separator: ","))")
@@ -193,14 +194,13 @@ package struct SiteExport {
     _ take: (inout Self, Row) throws -> Void
   ) throws {
     do {
-      var reader = try CSVReader(bytes(of: name))
-      guard let columns = reader.next()?.fields, ([present] + earlier).contains(columns) else {
-        throw TableError(line: 1, "the columns must be \(present.joined(separator: ","))")
-      }
-      for row in reader {
+      let table = try InputTable(
+        bytes(of: name), wanted: "the columns must be \(present.joined(separator: ","))",
+        isHeader: ([present] + earlier).contains)
+      let columns = table.titles
+      for row in table {
         guard row.fields.count == columns.count else {
-          throw TableError(
-            line: row.line, "the row needs \(columns.count) fields and closed quotes")
+          throw TableError(line: row.line, "the row needs \(columns.count) cells")
         }
         let cells = Dictionary(uniqueKeysWithValues: zip(columns, row.fields))
         try take(&self, Row(origin: "\(name) line \(row.line)", cells: cells))

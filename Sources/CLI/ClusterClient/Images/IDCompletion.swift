@@ -13,11 +13,6 @@ extension IDPrefix: ExpressibleByArgument {
   }
 }
 
-extension [UInt8] {
-  /// The first 12 hexadecimal digits of this id, as tables show it.
-  package var shortID: String { String(hex.prefix(IDPrefix.shownDigits)) }
-}
-
 /// Finds the id that begins with the digits that a person has typed.
 package struct IDCompletion: Sendable {
   private let ask: @Sendable (CompletionRequest) async throws -> CompletionReply

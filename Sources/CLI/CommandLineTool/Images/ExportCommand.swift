@@ -26,6 +26,7 @@ struct ExportCommand: ClusterCommand {
 
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule --pseudonymised
+        sfmedir export cohort/ --from cohort.xlsx
         sfmedir export teaching/ --list teaching
         sfmedir export archive/ --all
 
@@ -46,6 +47,7 @@ struct ExportCommand: ClusterCommand {
   @Argument(help: "Export these patients, studies, series or files.") var ids: [IDPrefix] = []
   @Option(help: ArgumentHelp("The cases of the list with this name or id.", valueName: "name"))
   var list: String?
+  @OptionGroup var table: CaseTableOptions
   @Flag(help: "All files, labels, objections and lists of your site.") var all = false
   @Flag(help: "Without names, true ids and true dates.") var pseudonymised = false
 
@@ -53,8 +55,9 @@ struct ExportCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   func validate() throws {
-    guard [all, list != nil, !filters.isEmpty, !ids.isEmpty].count(where: { $0 }) == 1 else {
-      throw ValidationError("give either ids, filters, --list or --all")
+    let choices = [all, list != nil, !filters.isEmpty, !ids.isEmpty, table.from != nil]
+    guard choices.count(where: { $0 }) == 1 else {
+      throw ValidationError("give either ids, filters, --from, --list or --all")
     }
     if all, pseudonymised {
       throw ValidationError("--all has names; with --pseudonymised use --site NAME instead")
@@ -65,6 +68,7 @@ struct ExportCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     let site = try cluster.site(.imageUser)
     var tables: SiteTables?
+    let cohort = try await table.cohort(at: site.with(purpose: .browsing), output)
     let export: Export
     if all {
       for role in [Role.uploader, .reader, .admin] { try cluster.require(role) }
@@ -77,7 +81,7 @@ struct ExportCommand: ClusterCommand {
       }
       export = Export(ofSite: files)
     } else {
-      export = try await plan(at: site, output)
+      export = try await plan(cohort?.ids, at: site, output)
       try check(export, output)
     }
     try await prepareFolder(for: export, at: site, output)
@@ -88,7 +92,7 @@ struct ExportCommand: ClusterCommand {
     failures += export.withheld.filter { $0.reason == .unreadable }.lines.map {
       CommandFailure(.someFailed, "left out: \(printable($0))", advice: "'sfmedir ls' says more")
     }
-    failures += Self.failures(ofUnchecked: export)
+    failures += Self.failures(ofUnchecked: export) + (cohort?.unmatched ?? [])
     for study in tables?.uncorrectedStudies ?? [] {
       output.emit(["type": "uncorrected", "study_id": .string(study.description)])
       failures.append(
@@ -119,8 +123,8 @@ struct ExportCommand: ClusterCommand {
     ]
   }
 
-  private func plan(at site: Site, _ output: Output) async throws -> Export {
-    var selection = Export.Selection.filter(try filters.filter())
+  private func plan(_ cohort: [[UInt8]]?, at site: Site, _ output: Output) async throws -> Export {
+    var selection = try cohort.map(Export.Selection.ids) ?? .filter(filters.filter())
     if let list {
       selection = .list(try await CaseLists(at: site, for: list).only())
     } else if !ids.isEmpty {

@@ -87,7 +87,8 @@ struct ImportCommand: ClusterCommand {
     // A study must have joined its patient before that patient gets labels.
     for namesPatient in [true, false] {
       let rows = export.labels.filter { ($0.labels[Label.patient] != nil) == namesPatient }
-      problems += try await Labeller(owner).apply(rows).compactMap(\.failure)
+      let results = try await Labeller(owner).apply(rows)
+      problems += zip(rows, results).compactMap { $1.failure(of: $0) }
     }
     problems += try await add(export.lists, of: outcomes, to: cluster)
     self.report(export, problems, as: cluster.command, output)

@@ -2,10 +2,10 @@ import ArgumentParser
 import Base
 import Cases
 import ClusterClient
-import Dicom
 import Imaging
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 struct LabelCommand: ClusterCommand {
@@ -14,8 +14,9 @@ struct LabelCommand: ClusterCommand {
     abstract: "Set or remove labels, such as diagnoses and reports.",
     usage: """
       sfmedir label <target>... <key=value>... [--remove <key>]
-      sfmedir label --import <file> [--remove <key>]
+      sfmedir label --import <file> [--dry-run] [--remove <key>]
       sfmedir label --export <file>
+      sfmedir label --waiting
       """,
     discussion: """
       A target is the id of a patient, study, series or file, a UID, an accession number, a stored \
@@ -24,11 +25,14 @@ struct LabelCommand: ClusterCommand {
       narrower level has the same key. New values replace all values of their key. A diagnosis \
       also replaces earlier ones below its target.
 
-      In a CSV file, one column names the targets: path, id, sha256, uid, study_uid, series_uid, \
-      instance_uid or accession. The columns level, frame and box work like the options. Each \
-      other column is a key. Several rows of one target give several values. An empty cell changes \
-      nothing, and (none) removes the label. HL7 results set, correct and withdraw the labels \
-      diagnosis and report. The latest statement wins. A study keeps several reports and addenda.
+      In a CSV file or a workbook, a column names the targets: path, id, sha256, uid, study_uid, \
+      series_uid, instance_uid, accession, or patient_id with study_date. The columns level, frame \
+      and box work like the options. Each other column is a key. Several rows of one target give \
+      several values. An empty cell or NA changes nothing, and (none) removes the label. If a row \
+      is wrong or ambiguous, no row is imported.
+
+      HL7 results set, correct and withdraw the labels diagnosis and report. The latest statement \
+      wins. A result whose study is not stored yet waits for it for 90 days.
 
       Labels stay at this site. Only a diagnosis goes to the sites that may open the series, if \
       its words are known or approved ('sfmedir admin review'). See docs/formats/labels.md.
@@ -39,12 +43,14 @@ struct LabelCommand: ClusterCommand {
         sfmedir label ef3a5c81d2e1 --level patient smoker=yes
         sfmedir label f80c11d7e95a finding=nodule --box 120,80,40,40
         sfmedir label A-0815 --remove grade
-        sfmedir label --import labels.csv
+        sfmedir label --import labels.xlsx --dry-run
 
       JSON: a line {"type":"label"} for each target with origin, target, status (changed, \
-      unchanged, skipped, unmatched, failed), ids, files, remark, unread, error, advice, code, \
-      reason; then one {"type":"summary"} with the number for each status, and command_id. With \
-      --export only one {"type":"summary"} with path, files, patients.
+      unchanged, waiting, skipped, unmatched, failed), ids, files, remark, unread, replaced, \
+      error, advice, code, reason; then one {"type":"summary"} with the number for each status, \
+      and command_id or dry_run. With --export only one {"type":"summary"} with path, files, \
+      patients. With --waiting a line {"type":"waiting"} for each report with accession, \
+      patient_ids, received_at_milliseconds, expires_at_milliseconds.
 
       Exit codes: 0; 1 some targets are unmatched or failed; 65 a file is invalid; 66 the only \
       target is unmatched.
@@ -68,8 +74,11 @@ struct LabelCommand: ClusterCommand {
 
   @Option(
     name: .customLong("import"), parsing: .upToNextOption,
-    help: ArgumentHelp("Read targets and labels from CSV or HL7 files.", valueName: "file"))
+    help: ArgumentHelp("Read targets and labels from tables or HL7 files.", valueName: "file"))
   var imported: [String] = []
+  @Flag(help: "With --import: show what would change, and change nothing.") var dryRun = false
+  @OptionGroup var reading: TableOptions
+  @Flag(help: "List the HL7 results that wait for their studies.") var waiting = false
 
   @Option(
     help: ArgumentHelp(
@@ -110,11 +119,14 @@ struct LabelCommand: ClusterCommand {
   func validate() throws {
     let labels = try givenLabels()
     let targets = words.filter { !isLabel($0) }
-    guard [export != nil, !imported.isEmpty, !targets.isEmpty].count(where: { $0 }) == 1,
+    guard [export != nil, !imported.isEmpty, !targets.isEmpty, waiting].count(where: { $0 }) == 1,
       !targets.contains("")
-    else { throw ValidationError("give either targets, --import or --export") }
-    guard export == nil || labels.isEmpty && level == nil else {
-      throw ValidationError("--export takes no labels and no level")
+    else { throw ValidationError("give either targets, --import, --export or --waiting") }
+    guard export == nil && !waiting || labels.isEmpty && level == nil else {
+      throw ValidationError("--export and --waiting take no labels and no level")
+    }
+    guard !imported.isEmpty || !dryRun && reading.encoding == nil && reading.sheet == nil else {
+      throw ValidationError("--dry-run, --encoding and --sheet need --import")
     }
     guard
       frame == nil && box == nil || labels.contains(where: \.hasPlace) && level ?? .file == .file
@@ -126,24 +138,27 @@ struct LabelCommand: ClusterCommand {
     }
   }
 
-  private func rows() throws -> [LabelAssignment] {
+  private func rows(_ output: Output) throws -> [LabelAssignment] {
     let given = try givenLabels()
-    var rows = try imported.flatMap {
-      try LabelFile.rows(
-        of: Runtime.disk.read($0, maximumBytes: LabelFile.maximumBytes), path: $0)
+    var rows: [LabelAssignment] = []
+    for path in imported {
+      let file = try LabelFile(reading.bytes(of: path), path: path, reading.options)
+      for remark in file.remarks { output.remark(printable("\(path): \(remark)")) }
+      rows += file.rows
     }
     for word in words where !isLabel(word) {
-      let target: LabelTarget =
+      let target: CaseName =
         if Runtime.disk.exists(word) {
           .path(word)
-        } else if let subject = Subject([UInt8](hex: word) ?? []) {
+        } else if let subject = Subject([UInt8](hex: word.withoutOuterBlanks) ?? []) {
           .id(subject)
-        } else if word.count(where: { $0 == "." }) > 1, DicomUID.isValid(word) {
-          .uid(word)
         } else if ImageFormat.fileEndings.contains(where: { word.hasSuffix(".\($0)") }) {
           .path(word)
+        } else if IDPrefix(word) == nil, word.contains(".") || word.utf8.count > 16 {
+          // The owner tries a UID as an accession number too.
+          .uid(word.withoutOuterBlanks)
         } else {
-          .accession(word)
+          .accession(word.withoutOuterBlanks)
         }
       rows.append(LabelAssignment(target: target, labels: []))
     }
@@ -151,13 +166,16 @@ struct LabelCommand: ClusterCommand {
       rows[index].labels = rows[index].labels.filter { given[$0.key] == nil } + given
       if let level, rows[index].level == .unspecified { rows[index].level = level }
       if rows[index].labels.isEmpty { rows[index].skipped = "the row has no label" }
+      try Task.checkCancellation()
+      try rows[index].findFiles()
     }
     return rows
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     if let export { return try await write(export, output) }
-    var rows = try rows()
+    if waiting { return try await listWaiting(output) }
+    var rows = try rows(output)
     let skipped = rows.filter { !$0.skipped.isEmpty }
     for row in skipped.prefix(Self.namedSkips) {
       output.remark("\(row.origin): skipped, because \(row.skipped)")
@@ -171,7 +189,8 @@ struct LabelCommand: ClusterCommand {
         advice: "add a column such as diagnosis; HL7 results need a text or a code")
     }
     let owner = try await connection.site(.imageOwner, output)
-    for index in rows.indices where imported.isEmpty {
+    guard imported.isEmpty else { return try await importRows(rows, at: owner, output) }
+    for index in rows.indices {
       guard case .accession(let word) = rows[index].target,
         let subject = try await Subject(
           IDCompletion(owner, at: .imageOwner).id(beginning: word) ?? [])
@@ -180,8 +199,9 @@ struct LabelCommand: ClusterCommand {
     }
     let command = owner.command
     do {
-      let report = LabelReport(rows: rows, results: try await Labeller(owner).apply(rows))
-      return report.print(noun: imported.isEmpty ? "target" : "row", as: command, to: output)
+      let results = try await Labeller(owner).apply(rows)
+      return LabelReport(rows: rows, results: results, noun: "target").print(
+        as: command, to: output)
     } catch let error as RPCError {
       // Earlier calls may have changed labels, so the person needs the id.
       throw CommandFailure(error, during: "setting labels as command \(command.bytes.shortID)")
@@ -189,6 +209,47 @@ struct LabelCommand: ClusterCommand {
   }
 
   private static let namedSkips = 20
+
+  private func importRows(_ rows: [LabelAssignment], at owner: Site, _ output: Output) async throws
+    -> ExitStatus
+  {
+    let progress = ProgressLine(output)
+    let done: LabelImport.Report
+    do {
+      defer { progress.end() }
+      done = try await LabelImport(rows, at: owner).run(isPreview: dryRun) { stage, done, total in
+        progress.show("\(stage.rawValue) \(done) of \(total)")
+      }
+    } catch let interruption as LabelImport.Interruption {
+      var failure = CommandFailure(interruption.cause, during: "importing")
+      let command = owner.command.bytes.shortID
+      failure.advice =
+        interruption.isUndone
+        ? "the import was taken back, so nothing has changed"
+        : "some rows may be imported; run the command again, or 'sfmedir undo \(command)'"
+      // After Ctrl-C no failure is printed.
+      if Task.isCancelled { output.remark(failure.advice) }
+      throw failure
+    }
+    let report = LabelReport(rows: rows, results: done.results, noun: "row")
+    if done.isRefused { throw report.refusal(output) }
+    return dryRun ? report.printPreview(to: output) : report.print(as: owner.command, to: output)
+  }
+
+  private func listWaiting(_ output: Output) async throws -> ExitStatus {
+    let reports = try await connection.site(.imageOwner, output).waitingReports()
+    var table = Table(["ACCESSION", "PATIENT", "RECEIVED", "EXPIRES"].map { Table.Column($0) })
+    for report in reports {
+      output.emit(JSONObject("waiting", of: report))
+      let times = [report.receivedAtMilliseconds, report.expiresAtMilliseconds]
+      table.add(
+        [report.accession, report.patientIDs.joined(separator: ", ")].map(printable)
+          + times.map { Units.time(milliseconds: $0) })
+    }
+    if !reports.isEmpty { output.print(table) }
+    output.print("\(Units.count(reports.count, "report")) waiting")
+    return .success
+  }
 
   private func write(_ path: String, _ output: Output) async throws -> ExitStatus {
     try OutputPaths.check([path])

@@ -1,62 +1,97 @@
 import Base
+import Cases
 import ClusterClient
 import Messages
+import SiteClient
 import Terminal
 
 /// What `label` says about its rows.
 struct LabelReport {
-  private enum Status: String, CaseIterable {
-    case changed, unchanged, skipped, unmatched, failed
-  }
-
   let rows: [LabelAssignment]
   let results: [LabelResult]
+  /// The word for a row in the messages.
+  let noun: String
 
-  /// Prints the outcome of each row and a summary, and returns the exit code. `noun` is the word
-  /// for a row in the messages.
-  func print(noun: String, as command: CommandID, to output: Output) -> ExitStatus {
-    var counts: [Status: Int] = [:]
-    for (row, result) in zip(rows, results) {
-      let status = Self.status(of: row, result)
-      counts[status, default: 0] += 1
-      var line: JSONObject = [
-        "type": "label", "origin": .string(row.origin), "target": .string(row.target.text),
-        "status": .string(status.rawValue), "files": JSONValue(result.files),
-        "ids": JSONValue(result.ids.map(\.bytes.hex)),
-      ]
-      if status == .skipped { line["error"] = .string(row.skipped) }
-      if !row.unread.isEmpty { line["unread"] = JSONValue(row.unread) }
-      if !result.remark.isEmpty {
-        line["remark"] = .string(result.remark)
-        output.remark("\(row.place): \(printable(result.remark))")
-      }
-      result.failure?.add(to: &line)
-      output.emit(line)
-    }
-    let failures = results.compactMap(\.failure)
-    output.fail(items: failures)
-    var summary: JSONObject = ["type": "summary", "command_id": .string(command.description)]
-    for status in Status.allCases { summary[status.rawValue] = JSONValue(counts[status] ?? 0) }
+  /// The number of changing rows that a preview shows to a person.
+  private static let shownChanges = 20
+
+  private var failures: [CommandFailure] { zip(rows, results).compactMap { $1.failure(of: $0) } }
+
+  /// Prints the outcome of each row and a summary, and returns the exit code.
+  func print(as command: CommandID, to output: Output) -> ExitStatus {
+    var summary = printRows(to: output)
+    summary["command_id"] = .string(command.description)
     output.emit(summary)
     let changed = Set(results.flatMap(\.changedIDs))
     if rows.count == 1, changed.isEmpty, let failure = failures.first { return failure.status }
-    let unchanged = Set(results.flatMap(\.holderIDs)).subtracting(changed)
-    let total = Units.count(rows.count, noun)
-    var parts = [
-      changed.isEmpty ? "nothing has changed" : "labels of \(Self.text(changed)) changed"
-    ]
-    if !changed.isEmpty, !unchanged.isEmpty { parts.append("\(Self.text(unchanged)) unchanged") }
-    if let skipped = counts[.skipped] { parts.append("\(skipped) of \(total) skipped") }
-    if !failures.isEmpty { parts.append("\(failures.count) of \(total) failed") }
-    output.print(parts.joined(separator: "; "))
-    if !changed.isEmpty { output.printUndo(of: command) }
+    let nothing = results.contains { $0.status == .changed } ? "no stored label" : "nothing"
+    let start =
+      changed.isEmpty ? "\(nothing) has changed" : "labels of \(Self.text(changed)) changed"
+    output.print(sentence(beginning: start))
+    if !changed.isEmpty || results.contains(where: { $0.status == .waiting }) {
+      output.printUndo(of: command)
+    }
     return failures.isEmpty ? .success : .someFailed
   }
 
-  private static func status(of row: LabelAssignment, _ result: LabelResult) -> Status {
-    if !row.skipped.isEmpty { return .skipped }
-    if let failure = result.failure { return failure.status == .notFound ? .unmatched : .failed }
-    return result.changedIDs.isEmpty ? .unchanged : .changed
+  /// Prints what an import would change, and returns the exit code that it would have.
+  func printPreview(to output: Output) -> ExitStatus {
+    var summary = printRows(to: output)
+    summary["dry_run"] = true
+    output.emit(summary)
+    let changing = zip(rows, results).filter { $1.status == .changed }
+    for (row, result) in changing.prefix(Self.shownChanges) {
+      let former = result.replaced.isEmpty ? "" : " (replaces \(result.replaced))"
+      output.print(printable("\(row.place): \(row.labels.preview)\(former)"))
+    }
+    if changing.count > Self.shownChanges {
+      output.print("and \(Units.count(changing.count - Self.shownChanges, "more row"))")
+    }
+    let changed = Set(results.flatMap(\.changedIDs))
+    let start = changed.isEmpty ? "nothing" : "labels of \(Self.text(changed))"
+    output.print(sentence(beginning: "\(start) would change"))
+    return failures.isEmpty ? .success : .someFailed
+  }
+
+  /// Prints the rows that keep the whole import from being made, and returns its failure.
+  func refusal(_ output: Output) -> CommandFailure {
+    let wrong = zip(rows, results).filter { $1.status == .failed }
+    for (row, result) in wrong { output.emit(Self.line(of: row, result)) }
+    output.fail(items: wrong.compactMap { $1.failure(of: $0) })
+    return CommandFailure(
+      .badInput, "\(wrong.count) of \(Units.count(rows.count, noun)) cannot be imported",
+      advice: "nothing was changed; correct the file")
+  }
+
+  /// Prints each row's line, remark and failure. Returns the summary.
+  private func printRows(to output: Output) -> JSONObject {
+    for (row, result) in zip(rows, results) {
+      if !result.remark.isEmpty { output.remark(printable("\(row.place): \(result.remark)")) }
+      output.emit(Self.line(of: row, result))
+    }
+    output.fail(items: failures)
+    return results.summary
+  }
+
+  private static func line(of row: LabelAssignment, _ result: LabelResult) -> JSONObject {
+    var line = result.json(of: row)
+    result.failure(of: row)?.add(to: &line)
+    return line
+  }
+
+  private func sentence(beginning start: String) -> String {
+    let changed = Set(results.flatMap(\.changedIDs))
+    let unchanged = Set(results.flatMap(\.holderIDs)).subtracting(changed)
+    var parts = [start]
+    if !changed.isEmpty, !unchanged.isEmpty { parts.append("\(Self.text(unchanged)) unchanged") }
+    let counts = [
+      ("waiting for pictures", results.count { $0.status == .waiting }),
+      ("skipped", results.count { $0.status == .skipped }),
+      ("failed", results.count { $0.failure != nil }),
+    ]
+    let total = Units.count(rows.count, noun)
+    parts += counts.filter { $0.1 > 0 }.map { "\($0.1) of \(total) \($0.0)" }
+    return parts.joined(separator: "; ")
   }
 
   /// Returns the number of ids at each level, such as "1 study, 2 series".
@@ -65,5 +100,19 @@ struct LabelReport {
     return SubjectLevel.all.compactMap { level in byLevel[level].map { level.text(count: $0.count) }
     }
     .joined(separator: ", ")
+  }
+}
+
+extension LabelResult {
+  func failure(of row: LabelAssignment) -> CommandFailure? {
+    guard let failure else { return nil }
+    guard status == .unmatched else {
+      var failed = CommandFailure(failure, during: row.place)
+      failed.message = printable(failed.message)
+      return failed
+    }
+    return CommandFailure(
+      .notFound, printable((row.origin.isEmpty ? "" : "\(row.origin): ") + failure.message),
+      advice: "correct the name, or upload or restore the files; then run the command again")
   }
 }

@@ -39,9 +39,11 @@ struct ListCommand: ClusterCommand {
       stays_at_site, damage and no_case if they apply; at last one {"type":"summary"} with \
       patients, studies, series, files, bytes, uncompared_series if a filter could not compare \
       some, and while the masters do not answer \
-      as_of_milliseconds and omitted_files.
+      as_of_milliseconds and omitted_files. With --from, first a line {"type":"unmatched"} with \
+      line and error for each row without a case.
 
-      Exit codes: 0, also if no filter matches; 1 some records cannot be read; 66 an id is unknown.
+      Exit codes: 0, also if no filter matches; 1 some records cannot be read, or rows have no \
+      case; 65 a table is invalid; 66 an id is unknown.
       """)
 
   @Argument(help: "Show only these patients, studies, series or files.") var ids: [IDPrefix] = []
@@ -50,6 +52,7 @@ struct ListCommand: ClusterCommand {
   @Flag(help: "Show the ids of patients and studies, accession numbers and UIDs.") var uids = false
   @Flag(help: "Show all 32 digits of the ids.") var fullIds = false
   @Flag(help: "List your site's removed files, which can still be restored.") var removed = false
+  @OptionGroup var table: CaseTableOptions
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
@@ -61,6 +64,9 @@ struct ListCommand: ClusterCommand {
   func validate() throws {
     guard !removed || filters.isEmpty else { throw ValidationError("--removed takes no filters") }
     guard ids.isEmpty || filters.isEmpty else { throw ValidationError("ids exclude filters") }
+    guard table.from == nil || ids.isEmpty && filters.isEmpty && !removed else {
+      throw ValidationError("--from excludes ids, filters and --removed")
+    }
     guard !uids || !(files || removed) else {
       throw ValidationError("--uids is for the list of series; --json has the UIDs of files")
     }
@@ -86,11 +92,13 @@ struct ListCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
     // A site that only stores has no catalogue.
-    let asksOwner = removed || (filters.isEmpty && cluster.configuration.imageUsers.isEmpty)
+    let asksOwner =
+      removed || (filters.isEmpty && table.from == nil && cluster.configuration.imageUsers.isEmpty)
     let role: Role = asksOwner ? .imageOwner : .imageUser
     let daemon = try cluster.site(role)
     let complete = IDCompletion(daemon, at: role, maximumAgeMilliseconds: age.milliseconds)
-    var named: [[UInt8]] = []
+    let cohort = try await table.cohort(at: daemon, output)
+    var named = cohort?.ids ?? []
     for id in ids { named.append(try await complete(id)) }
     let listed =
       try await during(asksOwner ? "listing the files" : "listing the series") {
@@ -138,7 +146,8 @@ struct ListCommand: ClusterCommand {
       }
       throw CommandFailure.unknown(unknown.hex)
     }
-    return status
+    output.fail(items: cohort?.unmatched ?? [])
+    return cohort?.unmatched.isEmpty == false ? .someFailed : status
   }
 
   private func listFiles(of ids: [[UInt8]], at owner: Site, _ output: Output) async throws
@@ -159,22 +168,25 @@ struct ListCommand: ClusterCommand {
   private func listSeries(of ids: [[UInt8]], at user: Site, _ output: Output) async throws
     -> Listed
   {
-    let request = ListSeriesRequest(
+    var request = ListSeriesRequest(
       filter: try filters.filter(),
       limit: all || outputOptions.json || !ids.isEmpty ? 0 : Self.shownSeries,
       withFiles: files || outputOptions.json || ids.contains { Subject($0)?.level == .file },
-      maximumAgeMilliseconds: age.milliseconds, ids: ids)
+      maximumAgeMilliseconds: age.milliseconds)
     var listed = Listed()
-    let end = try await user.forEach(in: request, showsGaps: true) { item in
-      switch item {
-      case .file(let file): add(file, to: &listed, output)
-      case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
+    for part in ids.isEmpty ? [[]] : ids.calls() {
+      request.ids = part
+      let end = try await user.forEach(in: request, showsGaps: true) { [request] item in
+        switch item {
+        case .file(let file): add(file, to: &listed, output)
+        case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
+        }
       }
+      listed.hasMore = end.next != 0
+      listed.coverage = end.coverage
+      listed.asOf = Timestamp(nonzero: end.asOfMilliseconds) ?? listed.asOf
+      listed.omittedFiles += end.omittedFiles
     }
-    listed.hasMore = end.next != 0
-    listed.coverage = end.coverage
-    listed.asOf = Timestamp(nonzero: end.asOfMilliseconds)
-    listed.omittedFiles = end.omittedFiles
     return listed
   }
 

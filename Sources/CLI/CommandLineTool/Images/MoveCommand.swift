@@ -23,7 +23,7 @@ struct CollectionMoveCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The collection's name.") var collection: String
-  @OptionGroup var targets: Targets
+  @OptionGroup var targets: ListedTargets
 
   func validate() throws { try targets.requireOne() }
 
@@ -32,7 +32,7 @@ struct CollectionMoveCommand: ClusterCommand {
     let command = owner.command
     let progress = ProgressLine(output)
     return try await ChangeBatch.move.run(
-      targets.resolved(by: IDCompletion(owner, at: .imageOwner)), as: command, output
+      targets.resolved(at: owner, for: .change), as: command, output
     ) {
       if collection != "default" {
         try await owner.awaitPixelCheck(of: $0) {

@@ -37,7 +37,7 @@ struct RemoveCommand: ClusterCommand {
       """)
 
   @OptionGroup var connection: ConnectionOptions
-  @OptionGroup var targets: Targets
+  @OptionGroup var targets: ListedTargets
 
   @Flag(help: "Restore a file, or what the last removal took from a series, study or patient.")
   var undo = false
@@ -59,7 +59,7 @@ struct RemoveCommand: ClusterCommand {
     }
     guard wholeSite != "" else { throw ValidationError("--whole-site needs the name of a site") }
     if !erase { try targets.requireOne() }
-    guard [!targets.texts.isEmpty, wholeSite != nil, unknownShadows].count(where: { $0 }) == 1
+    guard [!targets.isEmpty, wholeSite != nil, unknownShadows].count(where: { $0 }) == 1
     else {
       throw ValidationError("give either ids, --whole-site or --unknown-shadows")
     }
@@ -69,7 +69,7 @@ struct RemoveCommand: ClusterCommand {
     if erase { return try await orderErasure(output) }
     let owner = try await connection.site(.imageOwner, output)
     let command = owner.command
-    let named = try await targets.resolved(by: IDCompletion(owner, at: .imageOwner))
+    let named = try await targets.resolved(at: owner, for: undo ? .change : .removal)
     return try await (undo ? ChangeBatch.restore : .remove).run(named, as: command, output) {
       try await owner.remove($0, restoring: undo)
     }
@@ -78,7 +78,7 @@ struct RemoveCommand: ClusterCommand {
   private func orderErasure(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
     let requests =
-      targets.texts.isEmpty
+      targets.isEmpty
       ? [
         ErasureOrder(
           site: wholeSite ?? "", wholeSite: wholeSite != nil, unknownShadows: unknownShadows)
@@ -87,7 +87,7 @@ struct RemoveCommand: ClusterCommand {
     for request in requests where !request.subjectIDs.isEmpty {
       try await PatientSheet(output: output).printErasure(of: request.subjectIDs, in: calls.cluster)
     }
-    if !targets.texts.isEmpty { try confirmation.ask("order this erasure", output) }
+    if !targets.isEmpty { try confirmation.ask("order this erasure", output) }
     if requests.count > 1 {
       output.remark(
         "these ids take \(requests.count) erasures; officers sign one after the other")
@@ -113,8 +113,8 @@ struct RemoveCommand: ClusterCommand {
   private func subjects(in cluster: ClusterConnection) async throws -> ErasureOrders {
     var orders = ErasureOrders()
     var others = targets
-    others.words = []
-    for word in targets.words {
+    others.typed.words = []
+    for word in targets.typed.words {
       if let id = IDPrefix(word)?.whole, let subject = Subject(id) {
         // Only an owner can tell whether strangers share a patient's id.
         if subject.level == .patient {
@@ -126,13 +126,13 @@ struct RemoveCommand: ClusterCommand {
         }
         orders.add([subject])
       } else {
-        others.words.append(word)
+        others.typed.words.append(word)
       }
     }
-    if !others.texts.isEmpty {
+    if !others.isEmpty {
       try cluster.require(.uploader)
       let owner = try cluster.site(.imageOwner)
-      for named in try await others.resolved(by: IDCompletion(owner, at: .imageOwner)) {
+      for named in try await others.resolved(at: owner, for: .change) {
         let found = try await erasedSubjects(of: named, in: cluster)
         if found.subjectIDs.isEmpty { throw named.explaining(.unknown(named.text)) }
         orders.add(found.subjectIDs.compactMap { Subject($0) }, found.erasedPatients)

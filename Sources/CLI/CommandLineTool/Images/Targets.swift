@@ -1,6 +1,10 @@
 import ArgumentParser
+import Base
+import Cases
 import ClusterClient
 import Messages
+import RPC
+import SiteClient
 import Terminal
 
 /// The patients, studies, series or files that a person has named.
@@ -45,10 +49,69 @@ struct Targets: ParsableArguments, Sendable {
   func resolved(by complete: IDCompletion) async throws -> [Named] {
     var named: [Named] = []
     for word in words {
-      let name = try await complete.id(beginning: word).map(SubjectTarget.Name.id) ?? .uid(word)
+      let name =
+        try await complete.id(beginning: word).map(SubjectTarget.Name.id)
+        ?? .uid(word.withoutOuterBlanks)
       named.append(Named(text: word, target: SubjectTarget(name: name)))
     }
-    return named + patient.map { Named(text: $0, target: SubjectTarget(name: .patient($0))) }
+    return named
+      + patient.map {
+        Named(text: $0, target: SubjectTarget(name: .patient($0.withoutOuterBlanks)))
+      }
+  }
+}
+
+/// Targets that a person can also list in a table.
+struct ListedTargets: ParsableArguments, Sendable {
+  @OptionGroup var typed: Targets
+  @OptionGroup var table: CaseTableOptions
+
+  var isEmpty: Bool { typed.texts.isEmpty && table.from == nil }
+
+  func requireOne() throws { if table.from == nil { try typed.requireOne() } }
+
+  /// What a command does with the cases in a table.
+  enum Use {
+    /// Whole patients are withheld or released, also ambiguous ones. Dates do not count.
+    case consent
+    case change
+    /// Every doubt about a patient counts.
+    case removal
+  }
+
+  /// Returns the targets. Throws if a row of the table is ambiguous, so that nothing changes.
+  func resolved(at owner: Site, for use: Use) async throws -> [Targets.Named] {
+    let rows = try rows(readsDates: use != .consent)
+    let questions = use == .consent ? [] : rows.map { LabelChange(target: $0.named.target) }
+    for (row, outcome) in zip(rows, try await owner.label(questions, preview: true)) {
+      var error = outcome.failure?.error
+      if use == .removal, outcome.ids.contains(where: { Subject($0)?.level == .patient }) {
+        do { _ = try await owner.subjectsToErase(for: row.named.target) } catch let doubt
+          as RPCError
+          where doubt.reason == .severalPatients
+        { error = doubt }
+      }
+      guard let error, error.reason != .notStored else { continue }
+      throw CommandFailure(TableError(line: row.line, error.message), in: table.from ?? "")
+    }
+    return try await rows.map(\.named) + typed.resolved(by: IDCompletion(owner, at: .imageOwner))
+  }
+
+  /// Returns the targets in the table. Throws unless each row has just one name.
+  private func rows(readsDates: Bool) throws -> [(line: Int, named: Targets.Named)] {
+    var seen: Set<CaseName> = []
+    return try (table.table(readsDates: readsDates)?.rows ?? []).compactMap { row in
+      let texts = row.names.map(\.text)
+      guard texts.count == 1, let name = row.names[0].name else {
+        let rule =
+          texts.count == 1
+          ? "a path names no case of a list; give an id, a UID, an accession number or a patient"
+          : "\(texts[0]) and \(texts[1]) could both name the case; keep one of their columns"
+        throw CommandFailure(TableError(line: row.line, rule), in: table.from ?? "")
+      }
+      guard seen.insert(row.names[0]).inserted else { return nil }
+      return (row.line, Targets.Named(text: texts[0], target: SubjectTarget(name: name)))
+    }
   }
 }
 

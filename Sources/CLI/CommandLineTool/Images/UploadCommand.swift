@@ -3,6 +3,7 @@ import Base
 import ClusterClient
 import Imaging
 import Messages
+import SiteClient
 import Terminal
 
 struct UploadCommand: ClusterCommand {

@@ -31,7 +31,7 @@ struct StudyWithholdCommand: ClusterCommand {
       """)
 
   @OptionGroup var connection: ConnectionOptions
-  @OptionGroup var targets: Targets
+  @OptionGroup var targets: ListedTargets
 
   func validate() throws { try targets.requireOne() }
 
@@ -55,7 +55,7 @@ struct StudyReleaseCommand: ClusterCommand {
       """)
 
   @OptionGroup var connection: ConnectionOptions
-  @OptionGroup var targets: Targets
+  @OptionGroup var targets: ListedTargets
 
   func validate() throws { try targets.requireOne() }
 
@@ -68,12 +68,12 @@ private struct ConsentChange {
   let withheld: Bool
   let output: Output
 
-  func run(_ targets: Targets, _ connection: ConnectionOptions) async throws -> ExitStatus {
+  func run(_ targets: ListedTargets, _ connection: ConnectionOptions) async throws -> ExitStatus {
     let owner = try await connection.site(.imageOwner, output)
     let command = owner.command
     var statuses: [ExitStatus] = []
     var hasChanged = false
-    for part in try await targets.resolved(by: IDCompletion(owner, at: .imageOwner)).calls() {
+    for part in try await targets.resolved(at: owner, for: .consent).calls() {
       let outcomes = try await owner.withhold(part.map(\.target), withheld)
       statuses += zip(part, outcomes).map { report($1, of: $0, as: command) }
       hasChanged = hasChanged || outcomes.contains(where: \.changed)

@@ -1,3 +1,3 @@
-// libarchive, which writes ZIP files in the web server, and unpacks in the reader.
+// libarchive, which writes ZIP files in the web server, and unpacks archives and workbooks.
 #include <archive.h>
 #include <archive_entry.h>

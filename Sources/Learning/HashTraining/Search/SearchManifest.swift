@@ -1,5 +1,6 @@
 import Base
 import Similarity
+import Tables
 
 /// The pictures on which a search is measured: a folder with a table `manifest.csv`, or with
 /// several such folders.
@@ -43,10 +44,9 @@ package struct SearchManifest: Sendable {
   }
 
   private mutating func read(_ folder: String) throws(PictureFolderError) {
-    var lines = try PictureFolder.table(at: folder + "/manifest.csv")
-    let columns = lines.next()?.fields ?? []
-    guard columns.contains("path") else { throw .badManifest(line: 1, reason: "no column path") }
-    for line in lines where line.fields != [""] {
+    let lines = try PictureFolder.table(at: folder + "/manifest.csv", titled: ["path"])
+    let columns = lines.titles
+    for line in lines {
       let fields = Dictionary(zip(columns, line.fields)) { first, _ in first }
       let path = fields["path"] ?? ""
       let split = fields["split"]

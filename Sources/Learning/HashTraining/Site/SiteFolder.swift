@@ -3,6 +3,7 @@ import Campaigns
 import Dicom
 import Foundation
 import Imaging
+import Tables
 
 /// The files in a site's folder of pictures, with their labels and patients.
 struct SiteFolder {
@@ -165,25 +166,26 @@ struct SiteFolder {
     do {
       bytes = try Runtime.disk.read(setup.path(of: file), maximumBytes: maximumFileBytes / 4)
     } catch { throw .unreadable(what: file, reason: error.description) }
-    var rows: CSVReader
-    do throws(TableError) { rows = try CSVReader(bytes) } catch {
-      throw .badList(name: file, line: error.line, reason: error.rule)
+    func classColumn(_ titles: [String]) -> Int {
+      titles.firstIndex(of: "class") ?? titles.firstIndex(of: "diagnosis") ?? 0
     }
-    let columns = rows.next()?.fields ?? []
-    guard let column = columns.firstIndex(of: "class") ?? columns.firstIndex(of: "diagnosis"),
-      column > 0
-    else {
-      throw .badList(name: file, line: 1, reason: "no column class or diagnosis after the first")
-    }
+    let rows: InputTable
+    do throws(TableError) {
+      rows = try InputTable(bytes, wanted: "no column class or diagnosis after the first") {
+        classColumn($0) > 0
+      }
+    } catch { throw .badList(name: file, line: error.line, reason: error.rule) }
+    let columns = rows.titles
+    let column = classColumn(columns)
     var labels: [String: String] = [:]
     for row in rows {
       guard row.fields.count == columns.count else {
         throw .badList(name: file, line: row.line, reason: "a row needs \(columns.count) fields")
       }
-      let key = row.fields[0]
-      let label = row.fields[column]
+      let key = row[0]
+      let label = row[column]
       // Another row of the same file may have the label.
-      if label.isEmpty { continue }
+      if label.isEmpty || CellWords.isMissing(label) { continue }
       labels[key] = labels[key, default: label] == label ? label : ""
     }
     return labels

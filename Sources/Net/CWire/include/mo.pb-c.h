@@ -38,8 +38,11 @@ typedef struct Sfmedir__V1__SpoolAnswer Sfmedir__V1__SpoolAnswer;
 typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
 typedef struct Sfmedir__V1__InstanceState Sfmedir__V1__InstanceState;
 typedef struct Sfmedir__V1__SubjectTarget Sfmedir__V1__SubjectTarget;
+typedef struct Sfmedir__V1__PatientDay Sfmedir__V1__PatientDay;
 typedef struct Sfmedir__V1__PatientDescription Sfmedir__V1__PatientDescription;
 typedef struct Sfmedir__V1__LabelChange Sfmedir__V1__LabelChange;
+typedef struct Sfmedir__V1__WaitingPart Sfmedir__V1__WaitingPart;
+typedef struct Sfmedir__V1__WaitingReport Sfmedir__V1__WaitingReport;
 typedef struct Sfmedir__V1__LabelRequest Sfmedir__V1__LabelRequest;
 typedef struct Sfmedir__V1__TargetOutcome Sfmedir__V1__TargetOutcome;
 typedef struct Sfmedir__V1__ChangeReply Sfmedir__V1__ChangeReply;
@@ -781,7 +784,8 @@ typedef enum {
   SFMEDIR__V1__SUBJECT_TARGET__NAME_FILE_DIGEST = 2,
   SFMEDIR__V1__SUBJECT_TARGET__NAME_UID = 3,
   SFMEDIR__V1__SUBJECT_TARGET__NAME_ACCESSION = 4,
-  SFMEDIR__V1__SUBJECT_TARGET__NAME_PATIENT = 5
+  SFMEDIR__V1__SUBJECT_TARGET__NAME_PATIENT = 5,
+  SFMEDIR__V1__SUBJECT_TARGET__NAME_DAY = 9
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__SUBJECT_TARGET__NAME__CASE)
 } Sfmedir__V1__SubjectTarget__NameCase;
 
@@ -808,6 +812,7 @@ struct  Sfmedir__V1__SubjectTarget
   union {
     ProtobufCBinaryData file_digest;
     ProtobufCBinaryData id;
+    Sfmedir__V1__PatientDay *day;
     char *accession;
     char *patient;
     char *uid;
@@ -816,6 +821,26 @@ struct  Sfmedir__V1__SubjectTarget
 #define SFMEDIR__V1__SUBJECT_TARGET__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__subject_target__descriptor) \
     , SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED, 0,NULL, NULL, SFMEDIR__V1__SUBJECT_TARGET__NAME__NOT_SET, {0} }
+
+
+/*
+ * A patient and the date of a study.
+ */
+struct  Sfmedir__V1__PatientDay
+{
+  ProtobufCMessage base;
+  /*
+   * A DICOM Patient ID, or the 32 hexadecimal digits of the patient's id.
+   */
+  char *patient;
+  /*
+   * The Study Date, as YYYYMMDD.
+   */
+  char *date;
+};
+#define SFMEDIR__V1__PATIENT_DAY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_day__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -856,10 +881,69 @@ struct  Sfmedir__V1__LabelChange
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
+  /*
+   * Further names of the same case, at most 8. The change fails if one names another stored case.
+   */
+  size_t n_other_names;
+  Sfmedir__V1__SubjectTarget **other_names;
+  /*
+   * Whether the change waits for its study if no study has the target's accession number yet.
+   */
+  protobuf_c_boolean waits;
 };
 #define SFMEDIR__V1__LABEL_CHANGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_change__descriptor) \
-    , NULL, 0,NULL }
+    , NULL, 0,NULL, 0,NULL, 0 }
+
+
+/*
+ * One part of a change that waits for its study (docs/formats/rows.md#waiting-reports).
+ */
+struct  Sfmedir__V1__WaitingPart
+{
+  ProtobufCMessage base;
+  /*
+   * A piece of the encoded LabelChange.
+   */
+  ProtobufCBinaryData change;
+  /*
+   * The token after which all parts of the change are named.
+   */
+  ProtobufCBinaryData key;
+  /*
+   * The position of the piece, from 0.
+   */
+  uint32_t number;
+  /*
+   * The number of pieces.
+   */
+  uint32_t count;
+  uint64_t received_at_milliseconds;
+  /*
+   * The position of the change in its request.
+   */
+  uint32_t position;
+};
+#define SFMEDIR__V1__WAITING_PART__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__waiting_part__descriptor) \
+    , {0,NULL}, {0,NULL}, 0, 0, 0, 0 }
+
+
+/*
+ * A report that waits for its study.
+ */
+struct  Sfmedir__V1__WaitingReport
+{
+  ProtobufCMessage base;
+  char *accession;
+  size_t n_patient_ids;
+  char **patient_ids;
+  uint64_t received_at_milliseconds;
+  uint64_t expires_at_milliseconds;
+};
+#define SFMEDIR__V1__WAITING_REPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__waiting_report__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, 0, 0 }
 
 
 /*
@@ -882,10 +966,16 @@ struct  Sfmedir__V1__LabelRequest
    * Whether to set labels as given, for an import. Otherwise a stronger or later diagnosis stays.
    */
   protobuf_c_boolean verbatim;
+  /*
+   * Instead of `changes`: changes whose outcomes are wanted, and which are not made. A daemon that
+   * lacks this field refuses the request, whereas it would ignore a flag.
+   */
+  size_t n_previewed;
+  Sfmedir__V1__LabelChange **previewed;
 };
 #define SFMEDIR__V1__LABEL_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_request__descriptor) \
-    , {0,NULL}, 0,NULL, 0 }
+    , {0,NULL}, 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -922,10 +1012,18 @@ struct  Sfmedir__V1__TargetOutcome
    */
   size_t n_holder_ids;
   ProtobufCBinaryData *holder_ids;
+  /*
+   * For a previewed change: the labels that would go, in at most 200 bytes.
+   */
+  char *replaced;
+  /*
+   * Whether the change of labels is kept until its study arrives.
+   */
+  protobuf_c_boolean is_waiting;
 };
 #define SFMEDIR__V1__TARGET_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__target_outcome__descriptor) \
-    , NULL, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0,NULL }
+    , NULL, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -1339,10 +1437,14 @@ struct  Sfmedir__V1__ListEntriesRequest
    * Whether to list what the site keeps out instead, from `after` on. Only admins may ask.
    */
   protobuf_c_boolean kept_out;
+  /*
+   * Whether to list the waiting reports instead, from `after` on.
+   */
+  protobuf_c_boolean waiting;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, 0, 0, NULL, 0 }
+    , {0,NULL}, 0, 0, 0, NULL, 0, 0, NULL, 0, 0 }
 
 
 /*
@@ -1444,10 +1546,19 @@ struct  Sfmedir__V1__ListEntriesReply
    * With `kept_out`: the `after` of the next page. It is never empty.
    */
   ProtobufCBinaryData kept_out_after;
+  /*
+   * The answer to `waiting`.
+   */
+  size_t n_waiting;
+  Sfmedir__V1__WaitingReport **waiting;
+  /*
+   * With `waiting`: the `after` of the next page; empty after the last.
+   */
+  ProtobufCBinaryData waiting_after;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_reply__descriptor) \
-    , 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, 0,NULL, {0,NULL} }
+    , 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0,NULL, {0,NULL} }
 
 
 /*
@@ -1866,12 +1977,21 @@ void   sfmedir__v1__instance_state__init
 /* Sfmedir__V1__SubjectTarget methods */
 void   sfmedir__v1__subject_target__init
                      (Sfmedir__V1__SubjectTarget         *message);
+/* Sfmedir__V1__PatientDay methods */
+void   sfmedir__v1__patient_day__init
+                     (Sfmedir__V1__PatientDay         *message);
 /* Sfmedir__V1__PatientDescription methods */
 void   sfmedir__v1__patient_description__init
                      (Sfmedir__V1__PatientDescription         *message);
 /* Sfmedir__V1__LabelChange methods */
 void   sfmedir__v1__label_change__init
                      (Sfmedir__V1__LabelChange         *message);
+/* Sfmedir__V1__WaitingPart methods */
+void   sfmedir__v1__waiting_part__init
+                     (Sfmedir__V1__WaitingPart         *message);
+/* Sfmedir__V1__WaitingReport methods */
+void   sfmedir__v1__waiting_report__init
+                     (Sfmedir__V1__WaitingReport         *message);
 /* Sfmedir__V1__LabelRequest methods */
 void   sfmedir__v1__label_request__init
                      (Sfmedir__V1__LabelRequest         *message);
@@ -1977,8 +2097,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__spool_answer__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__patient_day__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_description__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_part__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_report__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_reply__descriptor;

@@ -695,6 +695,7 @@ public struct SubjectTarget: WireMessage, Equatable {
     case uid(String)
     case accession(String)
     case patient(String)
+    case day(PatientDay)
   }
 
   public var name: Name?
@@ -732,6 +733,9 @@ public struct SubjectTarget: WireMessage, Equatable {
       case .patient(let v):
         c.name_case.rawValue = 5
         c.patient = v.wire(in: a)
+      case .day(let v):
+        c.name_case.rawValue = 9
+        c.day = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -741,12 +745,32 @@ public struct SubjectTarget: WireMessage, Equatable {
       case 3: name = .uid(try .init(wire: c.uid, in: a))
       case 4: name = .accession(try .init(wire: c.accession, in: a))
       case 5: name = .patient(try .init(wire: c.patient, in: a))
+      case 9: name = .day(try .init(wire: c.day, in: a))
       default: break
       }
     }
     try a.copy(&widenedTo, &c.widened_to)
     try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
     try a.copy(&described, &c.described)
+  }
+}
+
+public struct PatientDay: WireMessage, Equatable {
+  public var patient: String = ""
+  public var date: String = ""
+
+  public init() {}
+  public init(
+    patient: String = "", date: String = ""
+  ) {
+    self.patient = patient
+    self.date = date
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientDay>) { sfmedir__v1__patient_day__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PatientDay, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&patient, &c.patient)
+    try a.copy(&date, &c.date)
   }
 }
 
@@ -778,19 +802,84 @@ public struct PatientDescription: WireMessage, Equatable {
 public struct LabelChange: WireMessage, Equatable {
   public var target: SubjectTarget?
   public var labels: [Label] = []
+  public var otherNames: [SubjectTarget] = []
+  public var waits: Bool = false
 
   public init() {}
   public init(
-    target: SubjectTarget? = nil, labels: [Label] = []
+    target: SubjectTarget? = nil, labels: [Label] = [], otherNames: [SubjectTarget] = [],
+    waits: Bool = false
   ) {
     self.target = target
     self.labels = labels
+    self.otherNames = otherNames
+    self.waits = waits
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelChange>) { sfmedir__v1__label_change__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__LabelChange, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&target, &c.target)
     try a.copy(&labels, &c.labels, &c.n_labels)
+    try a.copy(&otherNames, &c.other_names, &c.n_other_names)
+    try a.copy(&waits, &c.waits)
+  }
+}
+
+public struct WaitingPart: WireMessage, Equatable {
+  public var change: [UInt8] = []
+  public var key: [UInt8] = []
+  public var number: UInt32 = 0
+  public var count: UInt32 = 0
+  public var receivedAtMilliseconds: UInt64 = 0
+  public var position: UInt32 = 0
+
+  public init() {}
+  public init(
+    change: [UInt8] = [], key: [UInt8] = [], number: UInt32 = 0, count: UInt32 = 0,
+    receivedAtMilliseconds: UInt64 = 0, position: UInt32 = 0
+  ) {
+    self.change = change
+    self.key = key
+    self.number = number
+    self.count = count
+    self.receivedAtMilliseconds = receivedAtMilliseconds
+    self.position = position
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WaitingPart>) { sfmedir__v1__waiting_part__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__WaitingPart, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&change, &c.change)
+    try a.copy(&key, &c.key)
+    try a.copy(&number, &c.number)
+    try a.copy(&count, &c.count)
+    try a.copy(&receivedAtMilliseconds, &c.received_at_milliseconds)
+    try a.copy(&position, &c.position)
+  }
+}
+
+public struct WaitingReport: WireMessage, Equatable {
+  public var accession: String = ""
+  public var patientIDs: [String] = []
+  public var receivedAtMilliseconds: UInt64 = 0
+  public var expiresAtMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    accession: String = "", patientIDs: [String] = [], receivedAtMilliseconds: UInt64 = 0,
+    expiresAtMilliseconds: UInt64 = 0
+  ) {
+    self.accession = accession
+    self.patientIDs = patientIDs
+    self.receivedAtMilliseconds = receivedAtMilliseconds
+    self.expiresAtMilliseconds = expiresAtMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WaitingReport>) { sfmedir__v1__waiting_report__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__WaitingReport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&accession, &c.accession)
+    try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
+    try a.copy(&receivedAtMilliseconds, &c.received_at_milliseconds)
+    try a.copy(&expiresAtMilliseconds, &c.expires_at_milliseconds)
   }
 }
 
@@ -798,14 +887,17 @@ public struct LabelRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
   public var changes: [LabelChange] = []
   public var verbatim: Bool = false
+  public var previewed: [LabelChange] = []
 
   public init() {}
   public init(
-    command: [UInt8] = [], changes: [LabelChange] = [], verbatim: Bool = false
+    command: [UInt8] = [], changes: [LabelChange] = [], verbatim: Bool = false,
+    previewed: [LabelChange] = []
   ) {
     self.command = command
     self.changes = changes
     self.verbatim = verbatim
+    self.previewed = previewed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelRequest>) { sfmedir__v1__label_request__init(c) }
@@ -813,6 +905,7 @@ public struct LabelRequest: WireMessage, Equatable {
     try a.copy(&command, &c.command)
     try a.copy(&changes, &c.changes, &c.n_changes)
     try a.copy(&verbatim, &c.verbatim)
+    try a.copy(&previewed, &c.previewed, &c.n_previewed)
   }
 }
 
@@ -823,11 +916,14 @@ public struct TargetOutcome: WireMessage, Equatable {
   public var changed: Bool = false
   public var remark: String = ""
   public var holderIDs: [[UInt8]] = []
+  public var replaced: String = ""
+  public var isWaiting: Bool = false
 
   public init() {}
   public init(
     failure: ItemFailure? = nil, ids: [[UInt8]] = [], counts: SubjectCounts? = nil,
-    changed: Bool = false, remark: String = "", holderIDs: [[UInt8]] = []
+    changed: Bool = false, remark: String = "", holderIDs: [[UInt8]] = [], replaced: String = "",
+    isWaiting: Bool = false
   ) {
     self.failure = failure
     self.ids = ids
@@ -835,6 +931,8 @@ public struct TargetOutcome: WireMessage, Equatable {
     self.changed = changed
     self.remark = remark
     self.holderIDs = holderIDs
+    self.replaced = replaced
+    self.isWaiting = isWaiting
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TargetOutcome>) { sfmedir__v1__target_outcome__init(c) }
@@ -845,6 +943,8 @@ public struct TargetOutcome: WireMessage, Equatable {
     try a.copy(&changed, &c.changed)
     try a.copy(&remark, &c.remark)
     try a.copy(&holderIDs, &c.holder_ids, &c.n_holder_ids)
+    try a.copy(&replaced, &c.replaced)
+    try a.copy(&isWaiting, &c.is_waiting)
   }
 }
 
@@ -1226,12 +1326,14 @@ public struct ListEntriesRequest: WireMessage, Equatable {
   public var onlySubjects: Bool = false
   public var keptOut: Bool = false
   public var longReport: Label?
+  public var waiting: Bool = false
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
     removed: Bool = false, target: SubjectTarget? = nil, withStoredLabels: Bool = false,
-    onlySubjects: Bool = false, keptOut: Bool = false, longReport: Label? = nil
+    onlySubjects: Bool = false, keptOut: Bool = false, longReport: Label? = nil,
+    waiting: Bool = false
   ) {
     self.after = after
     self.limit = limit
@@ -1242,6 +1344,7 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     self.onlySubjects = onlySubjects
     self.keptOut = keptOut
     self.longReport = longReport
+    self.waiting = waiting
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesRequest>) { sfmedir__v1__list_entries_request__init(c) }
@@ -1255,6 +1358,7 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     try a.copy(&onlySubjects, &c.only_subjects)
     try a.copy(&keptOut, &c.kept_out)
     try a.copy(&longReport, &c.long_report)
+    try a.copy(&waiting, &c.waiting)
   }
 }
 
@@ -1341,12 +1445,14 @@ public struct ListEntriesReply: WireMessage, Equatable {
   public var keptOut: [KeptOut] = []
   public var keptOutAfter: [UInt8] = []
   public var reportText: String = ""
+  public var waiting: [WaitingReport] = []
+  public var waitingAfter: [UInt8] = []
 
   public init() {}
   public init(
     files: [FileEntry] = [], more: Bool = false, subjectIDs: [[UInt8]] = [],
     erasedPatients: [ErasedPatient] = [], keptOut: [KeptOut] = [], keptOutAfter: [UInt8] = [],
-    reportText: String = ""
+    reportText: String = "", waiting: [WaitingReport] = [], waitingAfter: [UInt8] = []
   ) {
     self.files = files
     self.more = more
@@ -1355,6 +1461,8 @@ public struct ListEntriesReply: WireMessage, Equatable {
     self.keptOut = keptOut
     self.keptOutAfter = keptOutAfter
     self.reportText = reportText
+    self.waiting = waiting
+    self.waitingAfter = waitingAfter
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesReply>) { sfmedir__v1__list_entries_reply__init(c) }
@@ -1366,6 +1474,8 @@ public struct ListEntriesReply: WireMessage, Equatable {
     try a.copy(&keptOut, &c.kept_out, &c.n_kept_out)
     try a.copy(&keptOutAfter, &c.kept_out_after)
     try a.copy(&reportText, &c.report_text)
+    try a.copy(&waiting, &c.waiting, &c.n_waiting)
+    try a.copy(&waitingAfter, &c.waiting_after)
   }
 }
 

@@ -676,7 +676,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .unreadableArchive: "copy it again, or unpack it yourself and upload its files"
     case .archiveTooLarge: "if you trust the archive, unpack it yourself and upload its files"
     case .unusableFilter: "'sfmedir help ls' describes the filters"
-    case .severalPatients: "'sfmedir ls --uids' shows the stored series with their ids and patients"
+    case .severalPatients: "'sfmedir patient show ID' shows a candidate with its studies and doubts"
     case .noSuchSeries: "'sfmedir ls --uids' shows the UIDs of series"
     case .noSuchQuery: "search with the file again"
     case .noSuchList: "'sfmedir lists' shows your lists"

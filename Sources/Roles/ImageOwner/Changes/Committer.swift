@@ -145,6 +145,7 @@ struct Committer: Sendable {
         owner.newObjects.signal()
       }
       owner.outdatedSeries.note(rows)
+      if draft.keepsTypedRows { owner.waitingReports.note(rows, storing: record) }
       owner.pixels.note(rows, takesSynthetic: owner.takesSynthetic)
       try await owner.alarms.note(reply, of: command)
       try await owner.alarms.noteNewPatient(

@@ -14,6 +14,8 @@ struct Labelling {
   var isVerbatim = false
   /// The id of the running command, if it may remove what its labels overrule.
   var command: CommandID?
+  /// Whether the draft will be discarded. Its outcomes then say which labels would go.
+  var isPreview = false
 
   /// The label keys that assign a file to a patient or a study if the file itself names none.
   static let placingKeys = [Label.patient, Label.study]
@@ -21,27 +23,11 @@ struct Labelling {
   /// names one for each target.
   private static let maximumHolders = 16_000
 
-  static func answer(_ request: LabelRequest, at owner: ImageOwner, _ context: CallContext)
-    async throws -> ChangeReply
-  {
-    for change in request.changes {
-      // An export has the value of a withdrawal as it was stored.
-      try change.labels.filter { !request.verbatim || $0.key != Label.withdrawn }.checkAsChange()
-    }
-    let keys = Set(request.changes.flatMap(\.labels).map(\.key))
-    context.audit(detail: keys.sorted().prefix(Label.maximumCount).joined(separator: " "))
-    let committer = Committer(.label, id: CommandID(request.command), at: owner, context)
-    let reply = try await committer.run {
-      try await Labelling(draft: $0, isVerbatim: request.verbatim, command: committer.command.id)
-        .plan(request.changes)
-    }
-    context.audit(files: reply.outcomes.filter(\.changed).flatMap(\.ids))
-    return reply
-  }
-
-  private func plan(_ changes: [LabelChange]) async throws -> [TargetOutcome] {
+  /// Drafts the changes, and returns their outcomes.
+  func plan(_ changes: [LabelChange]) async throws -> [TargetOutcome] {
     let targets = changes.map { $0.target ?? SubjectTarget() }
-    var resolutions = try await TargetResolver(draft).resolve(targets, .objects)
+    var resolutions = try await TargetResolver(draft, patientDepth: .objects)
+      .resolve(targets, .objects)
     // An import restores labels as they were.
     if !isVerbatim {
       resolutions = try await PersonCheck(draft: draft, purpose: .change)
@@ -57,7 +43,9 @@ struct Labelling {
         overruling.stated.formUnion(subjects)
       }
       let stored = labels.storedForm(draft.naming)
-      if draft.keepsTypedRows { try await draft.owner.store(stored.reports, draft.context) }
+      if draft.keepsTypedRows, !isPreview {
+        try await draft.owner.store(stored.reports, draft.context)
+      }
       shortened[index].labels = stored.labels
     }
     var outcomes = zip(shortened, resolutions).map { change, resolution in
@@ -144,6 +132,13 @@ struct Labelling {
     }
     let after = names.map { draft[$0].content.labels }
     if after != before || !overruled.isEmpty { outcome.changed = true }
+    if isPreview, outcome.replaced.isEmpty {
+      let former = before + overruled.map { draft.before(.labels($0)).content.labels }
+      let gone = zip(former, after + overruled.map(draft.labels)).flatMap { old, new in
+        old.filter { !new.contains($0) }
+      }
+      outcome.replaced = gone.preview.shortened(toBytes: 200)
+    }
     var holders = [subject]
     if subject.level == .file, after != before {
       if after[0] == before[0] { holders = [] }

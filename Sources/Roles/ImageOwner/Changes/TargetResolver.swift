@@ -19,13 +19,18 @@ struct TargetResolver {
   }
 
   private let draft: Draft
+  private let patientDepth: Draft.Depth
   private var naming: SiteNaming { draft.naming }
   private var found: FoundObjects { draft.found }
   private var register: PatientRegister { PatientRegister(draft) }
 
   static let notStored = RPCError(.notStored, "nothing is stored under this name at this site")
 
-  init(_ draft: Draft) { self.draft = draft }
+  /// - Parameter patientDepth: how much of the patients with a Patient ID is looked up at least.
+  init(_ draft: Draft, patientDepth: Draft.Depth = .everything) {
+    self.draft = draft
+    self.patientDepth = patientDepth
+  }
 
   /// Returns the subjects of each target, also removed ones, and loads them to this depth.
   func resolve(_ targets: [SubjectTarget], _ depth: Draft.Depth) async throws -> [Resolution] {
@@ -33,7 +38,7 @@ struct TargetResolver {
       throw RPCError(.invalidArgument, "a call takes 1 to \(RowLimits.targets) targets")
     }
     var loaded: Set<[UInt8]> = []
-    for (needed, group) in Dictionary(grouping: targets, by: { $0.depth ?? depth }) {
+    for (needed, group) in Dictionary(grouping: targets, by: { $0.depth(patientDepth) ?? depth }) {
       let names = group.flatMap { (try? self.names(of: $0)) ?? [] }
       try await draft.load(names, needed, typed: group.flatMap(patientTokens))
       if needed == depth || depth == .samples { loaded.formUnion(names) }
@@ -61,6 +66,7 @@ struct TargetResolver {
       let id = PatientTraits.id(from: typed)
       return id.isEmpty ? [] : [naming.consentToken(id).bytes, naming.token(ofOtherID: id)]
     case .id(let id) where Subject(id)?.level == .patient: return [id]
+    case .day(let day): return Array(patientTokens(of: day.whole).prefix(1))
     default: return []
     }
   }
@@ -127,6 +133,7 @@ struct TargetResolver {
         + [.series, .instance, .accession].map { naming.token($0, uid) }
     case .accession(let number) where !number.isEmpty: [naming.token(.accession, number)]
     case .patient(let id): [try naming.consentToken(typed: id).bytes]
+    case .day(let day): try names(of: day.whole)
     default:
       throw RPCError(
         .invalidArgument, "a target is an id, a digest, a UID, an accession number or a patient")
@@ -195,8 +202,36 @@ struct TargetResolver {
           $0.view?.labels()[Label.patient].map(Patient.id) == id
             && !whole.contains($0.lineage.patient)
         }.map { Hit(subject: .study($0.lineage.study), object: $0) }
+    case .day(let day): return try hits(on: day, of: target)
     default: return hits(id: names[0]) + patients(namedBy: target).flatMap { hits(id: $0.bytes) }
     }
+  }
+
+  /// Returns the study of a patient on a day. Only a confirmed Patient ID counts.
+  private func hits(on day: PatientDay, of target: SubjectTarget) throws(RPCError) -> [Hit] {
+    let id = Patient.id(from: day.patient)
+    let holders = Set(patients(namedBy: target))
+    let studies = try hits(of: day.whole).map(\.object).filter { object in
+      let isConfirmed =
+        day.whole.name != .patient(day.patient) || holders.contains(object.lineage.patient)
+        || draft[.study(object.lineage.study)].content.patient == id
+      // A corrected study has its former date in removed copies.
+      let isPresent =
+        object.view?.visibleFiles != 0 || found.counts(object.lineage.study.bytes).files == 0
+      return isConfirmed && isPresent
+        && CalendarDay(object.common.dicom?.studyDate)?.text == day.date
+    }
+    let all = studies.map { Hit(subject: .study($0.lineage.study), object: $0) }
+    let hits = try ofOnePatient(all, "Patient ID")
+    let ids = Set(hits.map(\.object.lineage.study)).sorted()
+    guard ids.count <= 1 else {
+      throw RPCError(
+        .invalidArgument,
+        "the patient has \(ids.count) studies on this day:"
+          + " \(ids.prefix(8).map(\.bytes.shortID).joined(separator: ", ")); name one by its"
+          + " accession number")
+    }
+    return hits
   }
 
   private func hits(id: [UInt8]) -> [Hit] {
@@ -245,7 +280,7 @@ struct TargetResolver {
 }
 
 extension SubjectTarget {
-  fileprivate var accession: String? {
+  var accession: String? {
     switch name {
     case .uid(let text), .accession(let text): text
     default: nil
@@ -253,13 +288,22 @@ extension SubjectTarget {
   }
 
   /// The depth of the lookup that resolves the target, or nil if any depth will do.
-  fileprivate var depth: Draft.Depth? {
+  fileprivate func depth(_ ofPatient: Draft.Depth) -> Draft.Depth? {
     switch name {
-    case .patient: .everything
+    case .patient: ofPatient
+    case .day: .objects
     case .id(let id) where Subject(id) == nil: .everything
     case .uid: .descriptions
     default: widenedTo == .unspecified ? nil : .descriptions
     }
+  }
+}
+
+extension PatientDay {
+  /// The target that names the whole patient.
+  fileprivate var whole: SubjectTarget {
+    let id = [UInt8](hex: patient) ?? []
+    return SubjectTarget(name: Subject(id)?.level == .patient ? .id(id) : .patient(patient))
   }
 }
 

@@ -16,6 +16,7 @@ struct ErasureTraces {
       try await draft.dropDecisionsAboutErasedFiles()
       try await committer.commit(draft)
     }
+    try await WaitingReports.pass(at: owner)
     try await PatientRegister.review(at: owner)
   }
 

@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import Enrollment
 import HTTP
 import Messages
@@ -31,9 +32,10 @@ struct LabelRoutes {
       switch key {
       case "id", "case": .id(try fields.id(key))
       case "digest": .fileDigest(try fields.id(key, bytes: 32))
-      case "uid": .uid(try fields.text(key, bytes: 1...64))
-      case "patient": .patient(try fields.text(key, bytes: 1...Label.maximumValueBytes))
-      default: .accession(try fields.text(key, bytes: 1...64))
+      case "uid": .uid(try fields.text(key, bytes: 1...DicomUID.maximumBytes).withoutOuterBlanks)
+      case "patient":
+        .patient(try fields.text(key, bytes: 1...Label.maximumValueBytes).withoutOuterBlanks)
+      default: .accession(try fields.text(key, bytes: 1...DicomUID.maximumBytes).withoutOuterBlanks)
       }
     var target = SubjectTarget(name: name, widenedTo: key == "case" ? .series : .unspecified)
     if fields.has("level") {

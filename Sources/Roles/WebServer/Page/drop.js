@@ -16,6 +16,7 @@ import {
   sentences,
 } from "/dom.js";
 import { keepQuery, rememberDropped } from "/stack.js";
+import { isTable, openTable } from "/tables.js";
 
 // Progress is shown, and work is repeated, request by request. A request ends with a folder once
 // it has this size, and inside a folder at ten times the size.
@@ -98,6 +99,7 @@ function offer(all) {
   const files = all
     .filter(({ path }) => !isHidden(path))
     .sort((a, b) => order.compare(a.path, b.path));
+  if (files.length === 1 && isTable(files[0].path)) return files[0].open().then(openTable);
   const body = h("div");
   const node = dialog(files.length === 1 ? files[0].path : counted(files.length, "file"), body);
   const cancel = button("Cancel", () => node.close());

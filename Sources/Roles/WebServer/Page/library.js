@@ -6,6 +6,7 @@ import { pickFiles } from "/drop.js";
 import { FILTERS, Filters, only, uncomparedText } from "/filters.js";
 import { Selection } from "/selection.js";
 import { sorted, studiesOf, studyGrid, studyTable, timeline } from "/studies.js";
+import { pickTable } from "/tables.js";
 
 const PAGE_CASES = 60;
 // The server has only this order. The browser sorts at most so many cases in another one.
@@ -43,6 +44,7 @@ class Library {
         this.filters.form,
         button("Open files…", () => pickFiles(false)),
         button("Open a folder…", () => pickFiles(true)),
+        (session.has("uploader") || session.opensFiles()) && button("Open a table…", pickTable),
       ),
       this.side,
       h(

@@ -134,7 +134,7 @@ export function askToExport(what, parameters, resolve) {
     choice(
       nameless,
       "Without names",
-      "Pseudonyms, shifted dates, and diagnoses of one ASCII word. Other labels, reports, " +
+      "Pseudonyms, shifted dates, and known or approved diagnoses. Other labels, reports, " +
         (session.has("reader") ? "a list's titles and notes, " : "") +
         "and heads are left out. Text in pictures is painted out. omissions.csv lists both.",
     ),

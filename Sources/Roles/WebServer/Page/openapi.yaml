@@ -275,7 +275,7 @@ paths:
                       file: {type: string, minLength: 1, contentEncoding: base64}
                       id: *id
                       query: *short_id
-                      series: {type: string, minLength: 1, maxLength: 64, description: A Series Instance UID.}
+                      series: {type: string, minLength: 1, maxLength: 256, description: A Series Instance UID.}
       responses:
         <<: *problems
         "200":
@@ -405,14 +405,59 @@ paths:
   /api/tables:
     post:
       operationId: readTable
-      summary: Read a CSV file of labels, as 'sfmedir label --import' does
-      description: It may have 16 MiB and 400,000 cells. Nothing is changed. A problem names the wrong line.
+      summary: Read a file of labels, as 'sfmedir label --import' does
+      description: It is CSV, a workbook or HL7, and may have 64 MiB and 1,000,000 cells. Nothing is changed. A problem names the wrong line.
+      parameters:
+        - &encoding {name: encoding, in: query, schema: {type: string}, description: "The character set of a text file, such as windows-1252. By default UTF-8."}
+        - &sheet {name: sheet, in: query, schema: {type: string}, description: "The sheet, if a workbook has several tables."}
       requestBody: {required: true, content: *file}
       responses:
         <<: *problems
         "200":
-          description: A line of JSON for each target, with kind (path, id, digest, uid or accession), target, level, labels and verbatim.
+          description: A line of JSON for each target, with kind (path, id, digest, uid, accession, patient or patient_and_date), target, level, labels and verbatim.
           content: {application/x-ndjson: {}}
+  /api/imports:
+    post:
+      operationId: importLabels
+      summary: Import a file of labels, or preview that
+      description: It needs the role uploader, and takes the files of /api/tables. If a row of a table fails, no row is imported. An import goes on if the client leaves, and may be repeated.
+      parameters:
+        - *encoding
+        - *sheet
+        - *command
+        - {name: alone, in: query, schema: {type: boolean}, description: "The given command has no other changes, so the server undoes it if the import breaks off. It does so for a command that it has chosen."}
+        - {name: preview, in: query, schema: {type: boolean}, description: Nothing is changed.}
+        - {name: paths, in: query, schema: {type: boolean}, description: "A JSON object in one line comes before the file. It has the SHA-256 of each path in the table, or null to leave that path out."}
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "200":
+          description: >-
+            Lines of JSON. Those of the type progress have stage, done and total. Then each row has a line of the type label, with origin,
+            target, status (changed, unchanged, waiting, skipped, unmatched, failed), ids, files, counts, labels, and perhaps replaced,
+            remark, unread and error. The last line is a summary with the number for each status, refused, remarks and command_id; or it
+            is a problem. Only a summary that is not refused says that the rows are imported.
+          content: {application/x-ndjson: {}}
+  /api/cohorts:
+    post:
+      operationId: findCohort
+      summary: Find the cases that the rows of a table name
+      description: The table is CSV or a workbook. A problem names a row that is malformed, or that may mean several cases.
+      parameters: [*encoding, *sheet]
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "200":
+          description: The ids of the series, or of named files, in the order of the rows.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [rows, cases, unmatched]
+                properties:
+                  rows: {type: integer}
+                  cases: {type: array, items: *id}
+                  unmatched: {type: array, items: {type: object, required: [line, detail], properties: {line: {type: integer}, detail: {type: string}}}}
   /api/labels:
     patch:
       operationId: changeLabels
@@ -446,8 +491,8 @@ paths:
                       patient: {type: string, minLength: 1, description: A Patient ID.}
                       level: {<<: *level, description: A target of a narrower level stands for its subject of this one.}
                       digest: *digest
-                      uid: {type: string, minLength: 1, maxLength: 64, description: "Of a study, a series or an instance."}
-                      accession: {type: string, minLength: 1, maxLength: 64}
+                      uid: {type: string, minLength: 1, maxLength: 256, description: "Of a study, a series or an instance."}
+                      accession: {type: string, minLength: 1, maxLength: 256}
                       labels: {oneOf: [*label_values, *label_list], description: They replace all values of their keys. An empty value removes its key.}
       responses:
         <<: *problems

@@ -28,13 +28,19 @@ package struct TimeRange: Sendable {
   ].reduce(into: [:]) { all, unit in
     for name in unit.value.split(separator: " ") { all[name] = unit.key }
   }
+  /// The names of each month, in English and German.
   private static let months = [
-    "january", "february", "march", "april", "may", "june", "july", "august", "september",
-    "october", "november", "december",
-  ]
+    "january januar", "february februar", "march marz maerz mrz", "april", "may mai", "june juni",
+    "july juli", "august", "september", "october oktober", "november", "december dezember",
+  ].map { $0.split(separator: " ") }
+
+  /// How a date such as 03/04/2026 is meant.
+  enum Order: CaseIterable { case dayFirst, monthFirst }
 
   private enum Refusal: String, Error {
     case unknown = "is no time; write it like 2026-03-01, '2026-03-01 14:05', 14:05 or 2h"
+    case noDate = "is no date; write it like 2026-03-01"
+    case serial = "may be a spreadsheet's number of a day; format the column as a date"
     case noSuchDay = "is no day of the calendar"
     case noSuchTime = "has no time of the day; those are 00:00 to 23:59:59"
     case shortYear = "does not show which number is the year; write it like 2026-03-01"
@@ -48,11 +54,42 @@ package struct TimeRange: Sendable {
   package init(_ text: String, of name: String, now: Timestamp = Runtime.clock.wallTime())
     throws(InvalidText)
   {
+    do { self = try Self.parse(Self.words(of: text), now: now) } catch {
+      throw Self.invalid(text, name, error)
+    }
+  }
+
+  private static func words(of text: String) throws(Refusal) -> Substring {
+    guard text.utf8.count <= 256 else { throw .unknown }
     let words = text.lowercased().split(whereSeparator: \.isWhitespace).joined(separator: " ")
+      .replacing("ä", with: "a")
+    guard words.utf8.count <= 64, words.allSatisfy(\.isASCII) else { throw .unknown }
+    return words[...]
+  }
+
+  /// Parses the date of an event. A time of the day after it is ignored.
+  static func day(_ text: String, of name: String, order: Order? = nil) throws(InvalidText)
+    -> CalendarDay
+  {
     do throws(Refusal) {
-      guard words.utf8.count <= 64, words.allSatisfy(\.isASCII) else { throw .unknown }
-      self = try Self.parse(words[...], now: now)
-    } catch { throw Self.invalid(text, name, error) }
+      var date = try words(of: text)
+      if let colon = date.firstIndex(of: ":") {
+        date = date[..<colon]
+        while date.last?.isNumber == true { date.removeLast() }
+        date = date.dropLast()
+      } else if date.prefix(while: \.isNumber).count >= 10 || date.dropFirst(8).first == "t",
+        date.prefix(8).allSatisfy(\.isNumber)
+      {
+        date = date.prefix(8)
+      }
+      if let number = Double(date), (10_000..<100_000).contains(number) { throw .serial }
+      guard date.contains(where: \.isNumber) else { throw .noDate }
+      let days = try days(of: date, today: 0, order: order)
+      guard days.count == 1, let day = CalendarDay(CalendarDay(number: days.lowerBound).text) else {
+        throw .noDate
+      }
+      return day
+    } catch { throw invalid(text, name, error == .unknown ? .noDate : error) }
   }
 
   /// Returns the moment at which a written time begins. It is later than the start of 1970, because
@@ -163,7 +200,9 @@ package struct TimeRange: Sendable {
 
   // MARK: Dates
 
-  private static func days(of text: Substring, today: Int) throws(Refusal) -> ClosedRange<Int> {
+  private static func days(of text: Substring, today: Int, order: Order? = nil) throws(Refusal)
+    -> ClosedRange<Int>
+  {
     if let number = ["today": today, "yesterday": today - 1][text] { return number...number }
     var parts = text.dropLast(text.last == "z" ? 1 : 0).split { " ,-./".contains($0) }
     guard text.first?.isLetter == true || text.first?.isNumber == true else { throw .unknown }
@@ -176,9 +215,8 @@ package struct TimeRange: Sendable {
     // Each number is a year, a day or month, or something else.
     let shape = String(parts.map { $0.count == 4 ? "y" : $0.count <= 2 ? "n" : "?" })
     if let named {
-      guard named.count >= 3, let month = months.firstIndex(where: { $0.hasPrefix(named) }) else {
-        throw .unknown
-      }
+      let month = months.firstIndex { $0.contains { $0.hasPrefix(named) } }
+      guard named.count >= 3, let month else { throw .unknown }
       switch shape {
       case "y": return try days(numbers[0], month + 1)
       case "ny": return try days(numbers[1], month + 1, numbers[0])
@@ -195,7 +233,10 @@ package struct TimeRange: Sendable {
     case "ny": return try days(numbers[1], numbers[0])
     case "ynn": return try days(numbers[0], numbers[1], numbers[2])
     // Countries that write dots put the day first. Other separators are used in both orders.
-    case "nny" where text.contains(".") || numbers[0] > 12 || numbers[0] == numbers[1]:
+    case "nny" where order == .monthFirst && !text.contains("."):
+      return try days(numbers[2], numbers[0], numbers[1])
+    case "nny"
+    where order == .dayFirst || text.contains(".") || numbers[0] > 12 || numbers[0] == numbers[1]:
       return try days(numbers[2], numbers[1], numbers[0])
     case "nny" where numbers[1] > 12: return try days(numbers[2], numbers[0], numbers[1])
     case "nny": throw .dayOrMonth

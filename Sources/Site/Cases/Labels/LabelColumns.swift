@@ -1,5 +1,7 @@
 import Base
+import Foundation
 import Messages
+import Tables
 
 /// What the columns of a ``LabelTable`` mean.
 struct LabelColumns {
@@ -12,154 +14,206 @@ struct LabelColumns {
     case manifest
   }
 
+  private struct Labelling {
+    let column: Int
+    let key: String
+    /// How the column names the case in a row that has no more specific name, if it does.
+    let kind: CaseColumns.Kind?
+    /// Whether a dash means "negative", because the column has plus signs too.
+    var hasSigns = false
+    var days: DayColumn?
+  }
+
   let layout: Layout
   private let titles: [String]
-  /// The indices of the columns that name a target, the most specific first.
-  private let naming: [Int]
-  private let labelling: [Int]
+  private let cases: CaseColumns
+  private var labelling: [Labelling] = []
+  /// How often each word for a missing value has occurred, and its first line.
+  private var missing: [String: (count: Int, line: Int)] = [:]
+  /// The first number in an unusual spelling, such as 4.0 or 4e0, with its key.
+  private var number: Label?
 
   /// The cell that removes a key. An empty cell changes nothing, because most sheets have gaps.
   static let removal = "(none)"
-  /// The prefix that turns a title with a reserved meaning into the key of a label.
-  private static let keyMark = "label:"
-  private static let targets = [
-    "sha256", "file_id", "id", "instance_uid", "sopinstanceuid", "path", "uid", "series_uid",
-    "seriesinstanceuid", "study_uid", "studyinstanceuid", "accession", "accession_number",
-    "accessionnumber",
-  ]
-  private static let reserved = targets + ["level", "frame", "box"]
+  private static let places = ["level", "frame", "box"]
 
   static func title(for key: String) -> String {
-    reserved.contains(key) || key == "group" || key.hasPrefix(keyMark) ? keyMark + key : key
+    let isReserved =
+      CaseColumns.kind(ofTitle: key)?.isAlwaysName == true || (places + ["group"]).contains(key)
+      || isNameless(key) || self.key(ofTitle: key) != key
+    return isReserved ? CaseColumns.keyMark + key : key
   }
 
-  init(_ header: CSVReader.Row?) throws(TableError) {
-    let titles = header?.fields.map(Label.key(from:)) ?? []
-    self.titles = titles
+  private static func key(ofTitle title: String) -> String {
+    if title.hasPrefix(CaseColumns.keyMark) { return String(title.dropFirst(6)) }
+    let bare = CaseColumns.bare(title)
+    return (Statement.keys + [Label.report]).first { CaseColumns.bare($0) == bare } ?? title
+  }
+
+  /// Whether a title is that of row numbers, which spreadsheets, R and pandas add.
+  private static func isNameless(_ title: String) -> Bool {
+    title.isEmpty || title.hasPrefix("unnamed:_")
+  }
+
+  init(_ table: InputTable) throws(TableError) {
+    titles = table.titles
     layout =
       titles == LabelTable.exactColumns
       ? .exact : ExportManifest.layouts.contains(titles) ? .manifest : .sheet
-    // An export numbers its patients in "group". Spreadsheets and pandas write nameless columns.
-    let ignored =
-      Self.reserved + (titles.starts(with: ["file_id", "group"]) ? ["", "group"] : [""])
-    naming = Self.targets.compactMap(titles.firstIndex)
-    labelling = titles.indices.filter { !ignored.contains(titles[$0]) }
-    let line = header?.line ?? 1
-    guard !naming.isEmpty else {
-      throw TableError(
-        line: line,
-        "no column names the targets; call one path, id, sha256, uid, study_uid, series_uid or "
-          + "accession")
+    cases = try CaseColumns(table, readsDates: layout == .sheet)
+    for title in Self.places where titles.firstIndex(of: title) != titles.lastIndex(of: title) {
+      throw TableError(line: table.line, "the column \(title) occurs twice")
     }
-    for title in Self.reserved where titles.firstIndex(of: title) != titles.lastIndex(of: title) {
-      throw TableError(line: line, "the column \(title) occurs twice")
+    guard layout == .sheet else { return }
+    try CaseColumns.refuseSecondTitles(in: table)
+    // An export numbers its patients in "group".
+    let ignored = Self.places + (titles.starts(with: ["file_id", "group"]) ? ["group"] : [])
+    var signed: Set<Int> = []
+    for row in table { signed.formUnion(row.fields.indices.filter { row[$0].hasPrefix("+") }) }
+    for (column, title) in titles.enumerated() where !ignored.contains(title) {
+      let kind = CaseColumns.kind(ofTitle: title)
+      if Self.isNameless(title) || kind?.isAlwaysName == true { continue }
+      let key = Self.key(ofTitle: title)
+      labelling.append(
+        Labelling(
+          column: column, key: key, kind: kind, hasSigns: signed.contains(column),
+          days: key == Label.date ? DayColumn(column, of: table) : nil))
     }
   }
 
-  /// Returns the rows of a line: none for a line of empty cells, and for a line of a manifest one
-  /// for each level with labels.
-  func rows(of line: CSVReader.Row) throws(TableError) -> [LabelTable.Row] {
-    guard line.fields.count == titles.count else {
-      throw TableError(line: line.line, "the row needs \(titles.count) fields and closed quotes")
+  /// What a person should know about how the cells were read so far.
+  var remarks: [String] {
+    var remarks = missing.sorted { ($0.value.line, $0.key) < ($1.value.line, $1.key) }.prefix(5).map
+    {
+      "'\($0)' counts as an empty cell (\($1.count) \($1.count == 1 ? "time" : "times"), first in"
+        + " line \($1.line)); to store it, write json:\(JSONValue.string($0).text)"
     }
-    if line.fields.allSatisfy({ $0.allSatisfy(\.isWhitespace) }) { return [] }
+    if let number {
+      remarks.append(
+        "'\(number.key)' has numbers in the spelling \(number.value); they are stored as written"
+          + (number.value.wholeNumberWithPoint == nil
+            ? "" : ", and filters find them without .0 too"))
+    }
+    return remarks
+  }
+
+  /// Returns the rows of a line: one, or for a line of a manifest one for each level with labels.
+  mutating func rows(of line: InputTable.Row) throws(TableError) -> [LabelTable.Row] {
+    guard layout == .sheet || line.fields.count == titles.count else {
+      throw TableError(line: line.line, "the row needs \(titles.count) cells")
+    }
     if layout == .manifest { return try rows(ofManifest: line) }
-    let target = try target(of: line)
+    let names = try cases.names(in: line)
     let level = try value("level", in: line, "patient, study, series or file") {
       SubjectLevel(name: $0)
     }
+    if level != .patient { try cases.refuseWidening(to: names[0], in: line) }
     let frame = try value("frame", in: line, "a number from 1") {
-      // pandas writes "3.0" in a column with gaps.
-      UInt32($0.hasSuffix(".0") ? $0.dropLast(2) : $0[...]).flatMap { $0 > 0 ? $0 : nil }
+      UInt32($0.wholeNumberWithPoint ?? $0).flatMap { $0 > 0 ? $0 : nil }
     }
     let box = try value("box", in: line, "x,y,width,height in pixels") { PictureRegion(text: $0) }
     guard frame == nil && box == nil || level ?? .file == .file else {
       throw TableError(line: line.line, "only a label of a file can have a frame or a box")
     }
+    var row = LabelTable.Row(line: line.line, target: names[0].name, level: level ?? .unspecified)
+    if layout == .exact {
+      let texts = line.fields[2...3].map(ExactCell.text(of:))
+      row.labels = [Label(key: texts[0], value: texts[1], frameNumber: frame ?? 0, box: box)]
+      return [row]
+    }
+    let naming = names[0].kind.isAlwaysName ? [] : names.map(\.kind) + [.date]
     // A table that has only boxes marks findings without naming them.
     let unnamed = labelling.isEmpty && box != nil ? [Label(key: "finding", value: "marked")] : []
-    let labels = (labels(of: line) + unnamed).map {
-      layout == .exact
-        ? Label(key: $0.key, value: $0.value, frameNumber: frame ?? 0, box: box)
-        : $0.placed(frameNumber: frame ?? 0, box: box)
+    row.labels = (try labels(of: line, besides: naming) + unnamed).map {
+      $0.placed(frameNumber: frame ?? 0, box: box)
     }
-    return [
-      LabelTable.Row(line: line.line, target: target, level: level ?? .unspecified, labels: labels)
-    ]
+    // A file without attributes gets its patient from the table.
+    let hasPatient = ![.digest, .fileID, .id, .path].contains(names[0].kind)
+    row.otherNames = names.dropFirst().filter { $0.kind != .patient || hasPatient }.map(\.name)
+    return [row]
   }
 
-  private func labels(of line: CSVReader.Row) -> [Label] {
-    if layout == .exact {
-      let texts = labelling.map { ExactCell.text(of: line.fields[$0]) }
-      return [Label(key: texts[0], value: texts[1])]
+  private mutating func labels(of line: InputTable.Row, besides naming: [CaseColumns.Kind])
+    throws(TableError)
+    -> [Label]
+  {
+    var labels: [Label] = []
+    for one in labelling where one.kind.map(naming.contains) != true {
+      let text = line[one.column]
+      if text.isEmpty { continue }
+      if text == Self.removal {
+        labels.append(Label(key: one.key))
+      } else if CellWords.isMissing(text), !(one.hasSigns && text.first?.isDash == true) {
+        missing[text, default: (0, line.line)].count += 1
+      } else if let day = try one.days?.day(in: line) {
+        labels.append(Label(key: one.key, value: day))
+      } else {
+        try line.refuseError(in: one.column, titled: titles[one.column])
+        let value = ExactCell.text(of: Self.composed(text))
+        labels.append(Label(writtenKey: one.key, value: value))
+        if number == nil, !Statement.keys.contains(one.key), text.isUnusualNumber {
+          number = labels.last
+        }
+      }
     }
-    return labelling.compactMap { column in
-      let text = Self.trimmed(line.fields[column])
-      if text.isEmpty { return nil }
-      let key = String(titles[column].trimmingPrefix(Self.keyMark))
-      return text == Self.removal
-        ? Label(key: key) : Label(writtenKey: key, value: ExactCell.text(of: text))
-    }
+    return labels
   }
 
-  private func rows(ofManifest line: CSVReader.Row) throws(TableError) -> [LabelTable.Row] {
+  /// Joins letters with their accents, which macOS stores apart. Filters compare bytes.
+  static func composed(_ text: String) -> String {
+    let hasMarks = text.unicodeScalars.contains { (0x300...0x36F).contains($0.value) }
+    return hasMarks && !ExactCell.isExact(text) ? text.precomposedStringWithCanonicalMapping : text
+  }
+
+  private func rows(ofManifest line: InputTable.Row) throws(TableError) -> [LabelTable.Row] {
     let text = cell(ExportManifest.labelColumn, in: line)
     guard let labels = ExportManifest.storedLabels(in: text) else {
       throw TableError(line: line.line, "\(ExportManifest.labelColumn) is no list of labels")
     }
     if labels.isEmpty { return [] }
-    let target = try target(of: line)
+    let digest = [UInt8](hex: cell("sha256", in: line)) ?? []
+    let id = [UInt8](hex: cell("id", in: line)).flatMap { Subject($0) }
+    guard let target = digest.count == 32 ? .digest(digest) : id.map(CaseName.id) else {
+      throw TableError(line: line.line, "'sha256' must be 64 hexadecimal digits")
+    }
     return SubjectLevel.all.map { level in
       let own = labels.filter { $0.level == level }.map { $0.at(.unspecified) }
       return LabelTable.Row(line: line.line, target: target, level: level, labels: own)
     }.filter { !$0.labels.isEmpty }
   }
 
-  private func target(of line: CSVReader.Row) throws(TableError) -> LabelTarget {
-    for title in naming.map({ titles[$0] }) {
-      let form =
-        title == "sha256" ? "64 hexadecimal digits" : "32 digits from 'sfmedir ls --full-ids'"
-      if let target = try value(title, in: line, form, { Self.target($0, in: title) }) {
-        return target
-      }
-    }
-    throw TableError(line: line.line, "the row names no target")
-  }
-
-  private static func target(_ text: String, in title: String) -> LabelTarget? {
-    if title == "path" { return .path(String(text.trimmingPrefix("./"))) }
-    if title.hasSuffix("uid") { return .uid(text) }
-    if title.hasPrefix("accession") { return .accession(text) }
-    guard let bytes = [UInt8](hex: text) else { return nil }
-    if title == "sha256" { return bytes.count == 32 ? .digest(bytes) : nil }
-    return Subject(bytes).map(LabelTarget.id)
-  }
-
   /// Parses a cell with `read`. Returns nil if the cell is empty, or if there is no such column.
   private func value<Value>(
-    _ title: String, in line: CSVReader.Row, _ form: String, _ read: (String) -> Value?
+    _ title: String, in line: InputTable.Row, _ form: String, _ read: (String) -> Value?
   ) throws(TableError) -> Value? {
     let text = cell(title, in: line)
-    if text.isEmpty { return nil }
+    if text.isEmpty || CellWords.isMissing(text) { return nil }
     guard let value = read(text) else {
       throw TableError(
         line: line.line,
         "'\(title)' must be \(form); if the column is a label, "
-          + "rename it to '\(Self.keyMark)\(title)'"
+          + "rename it to '\(CaseColumns.keyMark)\(title)'"
       )
     }
     return value
   }
 
-  private func cell(_ title: String, in line: CSVReader.Row) -> String {
-    titles.firstIndex(of: title).map { Self.trimmed(line.fields[$0]) } ?? ""
+  private func cell(_ title: String, in line: InputTable.Row) -> String {
+    titles.firstIndex(of: title).map { line[$0] } ?? ""
   }
+}
 
-  static func trimmed(_ text: String) -> String {
-    var rest = text.drop(while: \.isWhitespace)
-    while rest.last?.isWhitespace == true { rest.removeLast() }
-    return String(rest)
+extension String {
+  /// Whether the text is a number with ".0", with an exponent, or with digits beyond ASCII.
+  fileprivate var isUnusualNumber: Bool {
+    guard first?.isNumber == true, utf8.count <= 32 else { return false }
+    return wholeNumberWithPoint != nil || contains(where: "eE".contains) && Double(self) != nil
+      || allSatisfy { $0.isNumber && !$0.isASCII }
   }
+}
+
+extension Character {
+  fileprivate var isDash: Bool { "-–—".contains(self) }
 }
 
 extension Label {

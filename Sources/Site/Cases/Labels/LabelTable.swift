@@ -1,25 +1,28 @@
 import Base
 import Messages
+import Tables
 
-/// A CSV table of labels, parsed in the same way for all clients (docs/formats/labels.md).
+/// A table of labels, parsed in the same way for all clients (docs/formats/labels.md).
 package struct LabelTable {
-  /// The labels that a CSV table gives one patient, study, series or file, collected from all lines
+  /// The labels that a table gives one patient, study, series or file, collected from all lines
   /// that name it. If a later line has a diagnosis with another date or source, that diagnosis gets
   /// a `Row` of its own.
   package struct Row: Sendable {
     /// The number of the first line of the table that contributes to this row.
     package let line: Int
-    package let target: LabelTarget
+    package let target: CaseName
     /// The level (patient, study, series or file) that gets this row's labels. For example, if
     /// `target` is a file and the level is `study`, the file's study gets them. If the level is
     /// unspecified or not wider than `target`, the labels go to `target` itself.
     package let level: SubjectLevel
     /// The labels to set. A label without a value removes its key.
-    package var labels: [Label]
+    package var labels: [Label] = []
+    /// The other names that the lines have for the case.
+    var otherNames: [CaseName] = []
   }
 
   private struct Place: Hashable {
-    let target: LabelTarget
+    let target: CaseName
     let level: SubjectLevel
     /// The date and the source of a statement. Empty for the target's first row.
     var origin: [String] = []
@@ -29,11 +32,15 @@ package struct LabelTable {
   /// export of a site's files contains.
   package static let exactColumns = ["sha256", "level", "key", "value", "frame", "box"]
 
+  /// The most further names of one case.
+  package static let maximumOtherNames = 8
+
   package private(set) var rows: [Row] = []
   /// Whether the table comes from an export, and has the labels exactly as they were stored. The
   /// owner's daemon must then store them as they are, and not drop a diagnosis because another one
   /// has a later date or a more reliable source.
   package let isVerbatim: Bool
+  private(set) var remarks: [String] = []
   private var rowIndices: [Place: Int] = [:]
   /// For each label of each row, the line that has given it.
   private var labelLines: [[Int]] = []
@@ -42,17 +49,18 @@ package struct LabelTable {
   /// itself, with the prefix "label:" if the key has another meaning as a title, such as "path".
   package static func column(for key: String) -> String { LabelColumns.title(for: key) }
 
-  /// Parses a CSV table of labels. Throws if any row is wrong or contradicts another one.
+  /// Parses a table of labels. Throws if any row is wrong or contradicts another one.
   ///
-  /// - Parameter maximumCells: the limit for the number of labels plus the number of patients,
-  ///   studies, series and files that get them. It bounds the memory.
-  package init(_ bytes: [UInt8], maximumCells: Int) throws(TableError) {
-    var reader = try CSVReader(bytes)
-    let columns = try LabelColumns(reader.next())
+  /// The options' `maximumCells` limits the number of labels plus the number of their subjects.
+  init(_ bytes: [UInt8], _ options: InputTable.Options) throws(TableError) {
+    let table = try InputTable(
+      bytes, options, wanted: CaseColumns.wanted, isHeader: CaseColumns.isHeader)
+    let maximumCells = options.maximumCells
+    var columns = try LabelColumns(table)
     isVerbatim = columns.layout != .sheet
     var cells = 0
     var edition: ReportEdition?
-    for line in reader {
+    for line in table {
       for var row in try columns.rows(of: line) {
         if columns.layout == .exact, row.labels[0].key == ReportEdition.exportKey {
           edition = ReportEdition(text: row.labels[0].value)
@@ -67,6 +75,7 @@ package struct LabelTable {
         try merge(row)
       }
     }
+    remarks = columns.remarks
   }
 
   private mutating func merge(_ row: Row) throws(TableError) {
@@ -75,6 +84,13 @@ package struct LabelTable {
     var dated = place
     if !isVerbatim { dated.origin = [Label.date, Label.source].map { row.labels[$0] ?? "" } }
     if rowIndices[place] == nil { rowIndices[dated] = index(of: place, line: row.line) }
+    let first = index(of: place, line: row.line)
+    for name in row.otherNames where !rows[first].otherNames.contains(name) {
+      guard rows[first].otherNames.count < Self.maximumOtherNames else {
+        throw TableError(line: row.line, "the lines of \(row.target.text) name different cases")
+      }
+      rows[first].otherNames.append(name)
+    }
     var changed: Set<Int> = []
     for label in row.labels {
       let isStated = Statement.keys.contains(label.key) || label.key == Label.report
@@ -116,38 +132,5 @@ package struct LabelTable {
     }
     rows[index].labels.append(label)
     labelLines[index].append(line)
-  }
-}
-
-/// The patient, study, series or file to which a person gives labels, as that person has named it.
-package enum LabelTarget: Hashable, Sendable {
-  case path(String)
-  case id(Subject)
-  /// The SHA-256 of a file.
-  case digest([UInt8])
-  case uid(String)
-  case accession(String)
-
-  /// The id, SHA-256, path, UID or accession number by which a person has named what is to be
-  /// labelled, as a text for messages.
-  package var text: String {
-    switch self {
-    case .id(let subject): subject.bytes.hex
-    case .digest(let digest): digest.hex
-    case .path(let text), .uid(let text), .accession(let text): text
-    }
-  }
-
-  /// The labelled patient, study, series or file in the form that a request to the owner's daemon
-  /// needs. It is nil if the person has named a local path, because only the client can read the
-  /// files there.
-  package var name: SubjectTarget.Name? {
-    switch self {
-    case .path: nil
-    case .id(let subject): .id(subject.bytes)
-    case .digest(let digest): .fileDigest(digest)
-    case .uid(let uid): .uid(uid)
-    case .accession(let number): .accession(number)
-    }
   }
 }

@@ -1,6 +1,7 @@
 import Dicom
 import Messages
 import RPC
+import Tables
 
 /// The label keys that have a meaning, and the limits of labels (docs/formats/labels.md).
 extension Label {
@@ -64,8 +65,13 @@ extension Label {
 
   /// Converts a text as people write it in a spreadsheet into a label key: lower case, with
   /// underscores for spaces.
-  public static func key(from text: String) -> String {
-    text.lowercased().split(whereSeparator: \.isWhitespace).joined(separator: "_")
+  public static func key(from text: String) -> String { InputTable.title(text) }
+
+  /// The label in each spelling that tables have for its value, such as "true" for "yes". A code
+  /// has only one.
+  public var spellings: [Label] {
+    if Self.singleValued.contains(key) || Self.statementKeys.contains(key) { return [self] }
+    return CellWords.spellings(of: value).map { Label(key: key, value: $0) }
   }
 
   /// Whether the text is a valid date of the form YYYYMMDD, with or without hhmmss.
@@ -78,9 +84,12 @@ extension Label {
   /// date of a diagnosis.
   public init(writtenKey: String, value: String) {
     switch Self.key(from: writtenKey) {
-    case Self.source: self.init(key: Self.source, value: value.lowercased())
+    case Self.source:
+      let letters = value.lowercased().filter(\.isLetter)
+      let known = Statement.sources.first { $0.filter(\.isLetter) == letters }
+      self.init(key: Self.source, value: known ?? value.lowercased())
     case Self.date where !Self.isDate(value):
-      self.init(key: Self.date, value: CalendarDay(value)?.text ?? value)
+      self.init(key: Self.date, value: (try? TimeRange.day(value, of: ""))?.text ?? value)
     case let key: self.init(key: key, value: value)
     }
   }
@@ -112,6 +121,15 @@ extension [Label] {
     let shown = filter { $0.key == Label.diagnosis } + filter { $0.key != Label.diagnosis }
     return shown.filter { !hidden.contains($0.key) }.map { "\($0.key)=\($0.value)" }
       .joined(separator: " ")
+  }
+
+  /// All labels as one short line. A report has only its beginning, and a removal no value.
+  public var preview: String {
+    map { label in
+      let value = label.value.prefix(60).map { $0.isNewline ? " " : $0 }
+      return "\(label.key)=\(value.isEmpty ? LabelColumns.removal : String(value))"
+        + (label.value.dropFirst(60).isEmpty ? "" : "…")
+    }.joined(separator: ", ")
   }
 
   /// Checks that the labels can be stored, and throws the reason if not.

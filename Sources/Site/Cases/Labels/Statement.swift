@@ -1,5 +1,6 @@
 import Base
 import Messages
+import Tables
 
 /// A statement about a case: the labels of a diagnosis with its source and date
 /// (docs/formats/labels.md#statements).
@@ -38,12 +39,10 @@ struct Statement {
   /// Reads a value of `diagnosis_withdrawn`. Returns nil if it is neither a clear yes nor a clear
   /// no. The marks that an export has are a yes.
   static func isYes(_ text: String) -> Bool? {
-    let word = text.lowercased()
-    if ["", "no", "n", "false", "f", "0", "0.0", "nein", "falsch", "na", "n/a"].contains(word) {
-      return false
-    }
-    let yes = ["yes", "y", "true", "t", "1", "1.0", "ja", "j", "wahr", "x", "withdrawn"]
-    return yes.contains(word) || word.split(separator: " ").allSatisfy(isMark) ? true : nil
+    let words = text.lowercased().split(separator: " ")
+    if words.isEmpty { return false }
+    return CellWords.isYes(text)
+      ?? (words == ["withdrawn"] || words.allSatisfy(isMark) ? true : nil)
   }
 
   private static func isMark(_ word: some StringProtocol) -> Bool {

@@ -28,6 +28,8 @@ public struct SiteNaming: Sendable {
     case alias = 8
     /// A device or a diagnosis, about which people decide.
     case review = 10
+    /// The content of a report that waits for its study.
+    case waiting = 11
   }
 
   private let key: SecretBytes

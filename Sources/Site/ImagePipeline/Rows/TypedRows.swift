@@ -27,6 +27,7 @@ extension PlainRow {
       return
     }
     facts.deleted = true
+    if case .untilDeleted = RowType(of: facts)?.history { facts.hasNoHistory = true }
     facts.tokens = []
     content.value = []
     content.sharedValue = []

@@ -1,2 +1,0 @@
-// Expat, which parses the XML of S3.
-#include <expat.h>
