@@ -48,10 +48,6 @@ import Testing
     try await fixture.site.waitingReports().map(\.accession).sorted()
   }
 
-  private func deliver() async throws {
-    try await fixture.owner.waitingReports.deliverArrived(at: fixture.owner)
-  }
-
   @Test func aPreviewSaysWhatWouldGoAndChangesNothing() async throws {
     let her = try await fixture.study(1, of: .anna)
     try await run("accession,diagnosis,k\nA1,ganglion,1")
@@ -107,7 +103,6 @@ import Testing
     let her = try await fixture.study(1, of: .anna)
     let his = try await fixture.study(2, of: .bernd)
     try await fixture.study(3, of: .anna)
-    try await deliver()
     #expect(try await values("report", of: her) == ["Corrected."])
     #expect(try await values("report", of: his) == [])
     #expect(try await waiting() == ["A2"])
@@ -116,11 +111,25 @@ import Testing
     #expect(try await statuses(result("A2", "Still not his.")) == [.unmatched])
   }
 
-  @Test func aPassDeliversWhatAnEndedDaemonHasMissed() async throws {
-    try await run(result("A1", "Effusion."))
+  @Test func aPassDeliversWhatAnUploadHasMissedAndDropsWhatHasExpired() async throws {
     let her = try await fixture.study(1, of: .anna)
+    let changes = ["A1", "A2", "A3"].map {
+      LabelChange(
+        target: SubjectTarget(name: .accession($0)), labels: [Label(key: "report", value: "Late.")])
+    }
+    let committer = Committer(.label, at: fixture.owner, .background())
+    try await committer.attempting { draft in
+      try await WaitingChange.keep(changes, in: draft)
+      let token = draft.naming.token(.accession, "A2")
+      let name = try #require(draft.rows(withToken: token).first?.name)
+      var old = try #require(draft[name].value(WaitingPart.self))
+      old.receivedAtMilliseconds -= 91 * 86_400_000
+      draft[name].set(old, parent: nil, tokens: [token])
+      try await committer.commit(draft)
+    }
     try await WaitingReports.pass(at: fixture.owner)
-    #expect(try await values("report", of: her) == ["Effusion."])
+    #expect(try await values("report", of: her) == ["Late."])
+    #expect(try await waiting() == ["A3"])
   }
 
   @Test func anUndoEndsTheWaitAndLeavesNoVersion() async throws {

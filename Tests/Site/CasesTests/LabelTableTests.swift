@@ -92,6 +92,7 @@ import Testing
     let ids = try file("patient_id,study_id,a\n7,\(study),1\n8,trial-1,1").rows
     #expect(ids.map(\.target) == [.id(.study(study)), .patient("8")])
     #expect(ids.map(\.labels.preview) == ["a=1", "study_id=trial-1, a=1"])
+    #expect(try labels("MRN,key\n7,accession") == ["key=accession"])
     #expect(try file("MRN,smoker\n7,yes").rows.map(\.target) == [.patient("7")])
   }
 

@@ -98,7 +98,8 @@ def test_a_damaged_file_does_not_hide_a_failure_of_labels(sites):
     with mock.patch.object(sfmedir.Archive, "_label", side_effect=sfmedir.Error("no labels")):
         with pytest.warns(UserWarning, match="damaged"):
             with pytest.raises(sfmedir.Error, match="no labels"):
-                sites.python.upload(sites.write([encoded(scan())[:-100]]))
+                table = pd.DataFrame({"accession": ["A1"], "grade": [1]})
+                sites.python.upload(sites.write([encoded(scan())[:-100]]), labels=table)
 
 
 def test_a_table_may_have_a_row_for_each_finding(sites):

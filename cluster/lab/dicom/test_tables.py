@@ -9,7 +9,6 @@ import pytest
 
 import sfmedir
 from cluster.lab.dicom.objects import scan
-from cluster.lab.harness import wait_for
 
 TITLES = ["Accession No.", "Diagnosis", "Diagnosis Source", "Diagnosis Date", "Smoker"]
 LABELS = {
@@ -142,5 +141,5 @@ def test_a_report_waits_for_its_pictures_across_a_restart(sites):
     [line] = sites.lines("waiting", "label", "--waiting")
     assert (line["accession"], line["patient_ids"]) == (one.AccessionNumber, [one.PatientID])
     sites.upload([one])
-    wait_for("the report", lambda: labels_of(sites, one).get("report") == "Osteoma.")
+    assert labels_of(sites, one)["report"] == "Osteoma."
     assert sites.lines("waiting", "label", "--waiting") == []

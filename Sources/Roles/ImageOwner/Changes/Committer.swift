@@ -114,6 +114,7 @@ struct Committer: Sendable {
     do { try await completePatients(of: draft) } catch {
       owner.logger.warning("change of patients not completed", metadata: ["error": "\(error)"])
     }
+    await WaitingReports.deliver(foundBy: draft)
     return shadowBytes
   }
 

@@ -136,7 +136,14 @@ struct WaitingReports: Sendable {
     }
   }
 
-  func deliverArrived(at owner: ImageOwner) async throws {
+  /// Delivers the reports that an upload's lookup has found, so that they are there when it is
+  /// answered. After a failure the worker does it.
+  static func deliver(foundBy draft: Draft) async {
+    let tokens = Set(draft.storedRows(of: WaitingPart.rowType).flatMap(\.facts.tokens))
+    if !tokens.isEmpty { try? await settle(Array(tokens), at: draft.owner) }
+  }
+
+  private func deliverArrived(at owner: ImageOwner) async throws {
     let tokens = arrived.withLock { $0 }.sorted { $0.lexicographicallyPrecedes($1) }
     for part in tokens.parts(of: Self.tokensAtOnce) {
       arrived.withLock { $0.subtract(part) }

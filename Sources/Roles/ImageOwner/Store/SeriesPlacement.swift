@@ -73,9 +73,10 @@ struct SeriesPlacement {
     let tombstones = TombstoneLedger.names(
       of: instances, in: instances.isEmpty ? [] : named.removable)
     let (typed, surveyed) = person.names(for: named.study)
+    let waiting = draft.naming.token(.accession, metadata.dicom?.accession ?? "")
     try await draft.load(
       names, .descriptions, study: named.study,
-      typed: typed + tombstones + [KeptOut.keysRow.id] + checkNames,
+      typed: typed + tombstones + [KeptOut.keysRow.id, waiting] + checkNames,
       surveyed: surveyed + tokens)
     try await draft.findLost(
       among: files.map(\.id).filter {

@@ -114,11 +114,11 @@ struct CaseColumns {
   }
 
   /// Throws if the first row has titles too. The upper ones may then be those of groups.
-  static func refuseSecondTitles(in table: InputTable) throws(TableError) {
-    guard let row = table.makeIterator().next() else { return }
-    // These two are also usual values.
-    let cells = row.fields.map(InputTable.title).filter { !["patient", "path"].contains($0) }
-    guard isHeader(cells) else { return }
+  func refuseSecondTitles(in table: InputTable) throws(TableError) {
+    // A label can have a value such as "patient", but an id has digits.
+    guard let row = table.makeIterator().next(), Self.isHeader(row.fields.map(InputTable.title)),
+      !columns.contains(where: { $0.kind == .path || row[$0.index].contains(where: \.isNumber) })
+    else { return }
     throw TableError(
       line: row.line, "this row and line \(table.line) both look like titles; keep only one of them"
     )

@@ -24,7 +24,7 @@ package struct CaseTable: Sendable {
     let table = try InputTable(
       file, options, wanted: CaseColumns.wanted, isHeader: CaseColumns.isHeader)
     let columns = try CaseColumns(table, readsDates: readsDates)
-    try CaseColumns.refuseSecondTitles(in: table)
+    try columns.refuseSecondTitles(in: table)
     var rows: [Row] = []
     for row in table {
       guard rows.count < min(Self.maximumRows, options.maximumCells) else {
