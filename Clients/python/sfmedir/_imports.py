@@ -46,6 +46,8 @@ def find_cohort(
 ) -> tuple[list[Line], dict[int, str]]:
     """Returns the cases in the order of the rows, and the cause for each line without any."""
     found = http.request("POST", "cohorts", content=content, params=params).json()
+    for remark in found["remarks"]:
+        warnings.warn(remark, stacklevel=3)
     places = {id: at for at, id in enumerate(found["cases"])}
     parts = in_batches(found["cases"], IDS_AT_ONCE)
     cases = {case["id"]: case for part in parts for case in list_cases({"within": part})}
@@ -58,7 +60,13 @@ def import_labels(
 ) -> pd.DataFrame:
     """Imports a file, and returns a row for each of its targets. Raises if the file is refused."""
     body = json.dumps(paths).encode() + b"\n" + content
-    *rows, summary = http.retrying(lambda: _post(http, body, params | {"paths": True}))
+    try:
+        *rows, summary = http.retrying(lambda: _post(http, body, params | {"paths": True}))
+    except KeyboardInterrupt:
+        if "command" in params:
+            advice = f"undo({params['command'][:12]!r}) then takes it back"
+            warnings.warn(f"the server finishes the import; {advice}", stacklevel=4)
+        raise
     if summary["refused"]:
         wrong = [row for row in rows if row["status"] == "failed"]
         raise Error(
@@ -68,6 +76,8 @@ def import_labels(
             "Nothing was changed; correct the file.",
         )
     unread = [f"{row['origin']}: {part}" for row in rows for part in row.get("unread", ())]
+    for remark in summary["remarks"]:
+        warnings.warn(remark, stacklevel=4)
     if unread:
         warnings.warn(f"{len(unread)} parts were not imported. {unread[0]}", stacklevel=4)
     table = pd.DataFrame([_row(row) for row in rows], columns=COLUMNS)

@@ -134,6 +134,8 @@ def label_rows(
 
 
 def _as_csv(labels: pd.DataFrame) -> bytes:
+    if levels := [name for name in labels.index.names if name and name not in labels.columns]:
+        labels = labels.reset_index(levels)
     names = [str(name).strip().lower() for name in labels.columns]
     # A whole table of cases has several, and would turn all its attributes into labels.
     if sum(name in TARGETS for name in names) > 1:

@@ -27,6 +27,8 @@ public struct InputTable: Sequence {
   public let titles: [String]
   /// The number of the line with the titles, from 1.
   public let line: Int
+  /// A sentence for each sheet that has values, and is not read.
+  public private(set) var remarks: [String] = []
   private let rows: AnySequence<Row>
   /// Whether rows omit their empty cells at the end, as those of a workbook do.
   private let isSparse: Bool
@@ -167,7 +169,12 @@ public struct InputTable: Sequence {
       throw TableError(
         line: line, "a formula has no stored result; open the workbook in Excel, and save it")
     }
-    return first.table
+    var table = first.table
+    let others = workbook.sheets.filter { !$0.rows.isEmpty && $0.name != first.sheet.name }
+    table.remarks = others.prefix(8).map {
+      "the sheet '\($0.name)' lacks the titles, and is not read"
+    }
+    return table
   }
 }
 

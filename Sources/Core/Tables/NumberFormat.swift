@@ -3,14 +3,15 @@ import Glibc
 /// What the format of a workbook's cell says about its number (ECMA-376, part 1, 18.8.30 and 31).
 enum NumberFormat: Equatable {
   case plain
-  /// A whole number with at least so many digits, as ids with leading zeros have.
-  case padded(Int)
+  /// At least so many digits before and after the point, as ids and codes have.
+  case padded(before: Int, after: Int)
   case percent
   /// Days since the workbook's first day, with the time as their fraction.
   case date
 
   init(builtIn number: Int) {
     switch number {
+    case 2: self = .padded(before: 1, after: 2)
     case 9, 10: self = .percent
     case 14...22, 27...36, 45...47, 50...58: self = .date
     default: self = .plain
@@ -28,12 +29,19 @@ enum NumberFormat: Equatable {
       default: marks.append(mark)
       }
     }
-    if marks.contains(where: "ydhms".contains), marks != "standard" {
+    let halves = marks.filter { $0 != " " }.split(separator: ".")
+    if code.lowercased().hasPrefix("[h") {
+      // A duration is no day.
+      self = .plain
+    } else if marks.contains(where: "ydhms".contains), marks != "standard" {
       self = .date
     } else if marks.contains("%") {
       self = .percent
+    } else if (1...2).contains(halves.count), halves.joined().allSatisfy({ $0 == "0" }) {
+      let counts = halves.map { min($0.count, 64) } + [0]
+      self = .padded(before: counts[0], after: counts[1])
     } else {
-      self = marks.allSatisfy { $0 == "0" } ? .padded(min(marks.count, 64)) : .plain
+      self = .plain
     }
   }
 
@@ -41,9 +49,12 @@ enum NumberFormat: Equatable {
   func text(of number: Double, from1904: Bool) -> String {
     switch self {
     case .percent: return Self.digits(100 * number) + "%"
-    case .padded(let count) where number >= 0 && number < 1e15 && number == number.rounded():
-      let digits = Self.digits(number)
-      return String(repeating: "0", count: max(0, count - digits.count)) + digits
+    case .padded(let before, let after) where number == 0 || (1e-4..<1e15).contains(number):
+      // Digits that the format hides stay.
+      let parts = Self.digits(number).split(separator: ".").map(String.init) + [""]
+      let fraction = parts[1] + String(repeating: "0", count: max(0, after - parts[1].count))
+      return String(repeating: "0", count: max(0, before - parts[0].count)) + parts[0]
+        + (fraction.isEmpty ? "" : ".\(fraction)")
     case .date where (0..<2_900_000).contains(number):
       return Self.time(of: number, from1904: from1904)
     default: return Self.digits(number)

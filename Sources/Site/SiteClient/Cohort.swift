@@ -23,7 +23,6 @@ package struct Cohort: Sendable {
 
   /// The size of the names in one question. A filter may have 4 KiB.
   private static let bytesAtOnce = 3800
-  private static let explainedRows = 50
 
   /// Finds the cases. Throws a `TableError` if a row may mean several cases.
   package init(_ table: CaseTable, at site: Site) async throws {
@@ -35,17 +34,25 @@ package struct Cohort: Sendable {
     let rows = table.rows.map { (line: $0.line, names: $0.cohortNames) }
     let found = try await Self.matches(of: Set(rows.flatMap(\.names)), at: site)
     let missing = rows.filter { found[$0.names[0]] == nil }
-    let similar = missing.prefix(Self.explainedRows).flatMap { $0.names[0].similar }
+    let similar = missing.prefix(CaseName.explainedCount).flatMap { $0.names[0].similar }
     let stored = try await Self.matches(of: Set(similar), at: site)
+    let withheld = site.purpose == .care ? "" : ", or the patient is withheld"
     unmatched = missing.map { line, names in
       let name = names[0]
       let hint = name.similar.first { stored[$0] != nil }.map { "; " + name.suggestion(of: $0) }
-      return TableError(line: line, name.absence + (hint ?? ""))
+      return TableError(line: line, name.absence + (hint ?? withheld))
+    }
+    // Otherwise a column of Patient IDs has codes of its own.
+    let hasTrueIDs = rows.contains {
+      $0.names.dropFirst().contains { $0.isPatient && found[$0] != nil }
     }
     var seen: Set<[UInt8]> = []
     for (line, names) in rows {
       guard let matches = found[names[0]] else { continue }
       if let rule = Self.ambiguity(of: names, found) { throw TableError(line: line, rule) }
+      if hasTrueIDs, names.contains(where: { $0.isPatient && found[$0] == nil }) {
+        throw TableError(line: line, CaseName.unknownPatient)
+      }
       ids += matches.map(\.id).filter { seen.insert($0).inserted }
     }
   }

@@ -80,7 +80,8 @@ import Testing
     ("<c t='s'><v>0</v></c>", "meniscal tear"), ("<c t='s'><v>1</v></c>", "a\nb_x0041_"),
     ("<c s='1'><v>46095</v></c>", "2026-03-14"),
     ("<c s='3'><v>46095.5</v></c>", "2026-03-14 12:00:00"),
-    ("<c s='2'><v>815</v></c>", "000815"), ("<c s='4'><v>3</v></c>", "3"),
+    ("<c s='2'><v>815</v></c>", "000815"), ("<c s='4'><v>410</v></c>", "410.0"),
+    ("<c s='4'><v>0.25</v></c>", "0.25"),
     ("<c s='5'><v>0.07</v></c>", "7%"), ("<c><v>0.30000000000000004</v></c>", "0.3"),
     ("<c><v>1.23456789012E+11</v></c>", "123456789012"), ("<c><v>1.2345E+17</v></c>", "1.2345E+17"),
     ("<c t='b'><v>0</v></c>", "FALSE"), ("<c t='e'><f>1/0</f><v>#DIV/0!</v></c>", "#DIV/0!"),
@@ -110,6 +111,10 @@ import Testing
     let second = "\(Self.titles)<row><c><v>2</v></c></row>"
     let notes = "<row>\(Self.text("Read me"))</row>"
     #expect(try cells(of: workbook(["Notes": notes, ".old": second, "a": first]))[1][0] == "1")
+    let table = try InputTable(workbook(["Notes": notes, "a": first]), wanted: "") {
+      $0.contains("id")
+    }
+    #expect(table.remarks == ["the sheet 'Notes' lacks the titles, and is not read"])
     let both = workbook(["2025": first, "New Cases": second])
     #expect(refusal(of: both).contains("'2025', 'New Cases'"))
     #expect(try cells(of: both, .init(sheet: "new cases"))[1][0] == "2")

@@ -85,6 +85,15 @@ import Testing
     #expect(try await values("k", of: her) == ["y"])
   }
 
+  @Test func anUnknownPatientIDFailsIfItsColumnHasTrueOnes() async throws {
+    try await fixture.study(1, of: .anna)
+    try await fixture.study(2, of: .bernd)
+    let report = try await run("accession,mrn,k\nA1,100,x\nA2,999,x")
+    #expect(report.isRefused && report.results.map(\.status) == [.changed, .failed])
+    let codes = try await run("accession,mrn,k\nA1,998,x\nA2,999,x")
+    #expect(!codes.isRefused && codes.results.map(\.remark.isEmpty) == [false, true])
+  }
+
   @Test func anIDWithoutItsZerosIsNamedAndNotGuessed() async throws {
     let her = try await fixture.study(1, of: Person.anna.with([.patientID: "000815"]))
     let failure = try await run("patient_id,k\n815,x").results[0].failure

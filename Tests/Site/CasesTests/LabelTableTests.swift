@@ -105,6 +105,7 @@ import Testing
     ("accession,patient_id,a\n#N/A,7,1", "2: 'accession' is empty"),
     ("patient_id,mri_date,a\nc\(String(repeating: "0", count: 31)),,1", "1: the column 'mri_date'"),
     ("Patient,,Tumour,End\nNo.,MRN,Code,State\n1,4711,C71,a", "2: this row and line 1 both"),
+    ("MRN,a\n1,x\n\nMRN,b\n2,y", "4: this row and line 1 both"),
     ("id,accession,a\n1,A1,1", "2: 'id' must be"), ("name,a\nx,1", "1: no column names"),
   ])
   func aTableWhoseKeyIsUnclearIsRefused(text: String, start: String) {

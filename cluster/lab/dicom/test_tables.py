@@ -5,6 +5,7 @@ import io
 import secrets
 
 import openpyxl
+import pandas as pd
 import pytest
 
 import sfmedir
@@ -117,9 +118,20 @@ def test_a_table_names_a_cohort_and_a_list_of_patients(lab, sites):
     assert code == 65 and "line 3: the patient has 2 studies" in messages
     sites.cluster.command("rm", "--from", save(sites, f"patient,date\n{first.PatientID},20260402"))
     assert list(sites.python.cases(patient=first.PatientID).study_uid) == [first.StudyInstanceUID]
+    shortened = save(sites, f"MRN\n{int(other.PatientID)}")
+    code, _, messages = sites.run("admin", "study", "withhold", "--from", shortened)
+    assert code == 66 and f"{other.PatientID} is stored" in messages
     objections = save(sites, f"Patient-ID,Date\n{first.PatientID},today\n{other.PatientID},")
     sites.cluster.command("admin", "study", "withhold", "--from", objections)
     assert sites.python.cases(patient=[first.PatientID, other.PatientID]).empty
+
+
+def test_the_index_of_a_data_frame_names_cases_too(sites):
+    first = study(sites)
+    later = study(sites, PatientID=first.PatientID, StudyDate="20260402")
+    table = pd.DataFrame({"MRN": [first.PatientID], "date": ["2026-04-02"], "k": ["x"]})
+    sites.python.label(table.set_index("date"))
+    assert (labels_of(sites, first), labels_of(sites, later)) == ({}, {"k": "x"})
 
 
 def test_a_cohort_may_have_more_uids_than_one_filter(sites):

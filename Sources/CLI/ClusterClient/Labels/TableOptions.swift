@@ -38,12 +38,14 @@ package struct CaseTableOptions: ParsableArguments, Sendable {
   /// Reads the table, or returns nil if none is given.
   ///
   /// - Parameter readsDates: whether a date narrows a patient to one study.
-  package func table(readsDates: Bool = true) throws -> CaseTable? {
+  package func table(readsDates: Bool = true, _ output: Output) throws -> CaseTable? {
     guard let from else { return nil }
     let bytes = try reading.bytes(of: from)
-    do { return try CaseTable(bytes, reading.options, readsDates: readsDates) } catch {
-      throw CommandFailure(error, in: from)
-    }
+    do {
+      let table = try CaseTable(bytes, reading.options, readsDates: readsDates)
+      for remark in table.remarks { output.remark(printable("\(from): \(remark)")) }
+      return table
+    } catch { throw CommandFailure(error, in: from) }
   }
 
   /// Returns the ids of the table's cases, and a failure for each row without any. Throws if a row
@@ -51,7 +53,7 @@ package struct CaseTableOptions: ParsableArguments, Sendable {
   package func cohort(at site: Site, _ output: Output) async throws -> (
     ids: [[UInt8]], unmatched: [CommandFailure]
   )? {
-    guard let from, let table = try table() else { return nil }
+    guard let from, let table = try table(output) else { return nil }
     let cohort: Cohort
     do { cohort = try await Cohort(table, at: site) } catch let error as TableError {
       throw CommandFailure(error, in: from)

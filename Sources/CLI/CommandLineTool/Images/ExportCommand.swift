@@ -68,7 +68,7 @@ struct ExportCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     let site = try cluster.site(.imageUser)
     var tables: SiteTables?
-    let cohort = try await table.cohort(at: site.with(purpose: .browsing), output)
+    let cohort = try await table.cohort(at: site, output)
     let export: Export
     if all {
       for role in [Role.uploader, .reader, .admin] { try cluster.require(role) }

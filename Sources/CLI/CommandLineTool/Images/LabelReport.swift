@@ -24,7 +24,8 @@ struct LabelReport {
     output.emit(summary)
     let changed = Set(results.flatMap(\.changedIDs))
     if rows.count == 1, changed.isEmpty, let failure = failures.first { return failure.status }
-    let nothing = results.contains { $0.status == .changed } ? "no stored label" : "nothing"
+    let concernsWaiting = results.contains { [.changed, .waiting].contains($0.status) }
+    let nothing = concernsWaiting ? "no stored label" : "nothing"
     let start =
       changed.isEmpty ? "\(nothing) has changed" : "labels of \(Self.text(changed)) changed"
     output.print(sentence(beginning: start))

@@ -32,7 +32,7 @@ struct CollectionMoveCommand: ClusterCommand {
     let command = owner.command
     let progress = ProgressLine(output)
     return try await ChangeBatch.move.run(
-      targets.resolved(at: owner, for: .change), as: command, output
+      targets.resolved(at: owner, for: .change, output), as: command, output
     ) {
       if collection != "default" {
         try await owner.awaitPixelCheck(of: $0) {

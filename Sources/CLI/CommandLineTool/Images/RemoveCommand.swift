@@ -69,7 +69,7 @@ struct RemoveCommand: ClusterCommand {
     if erase { return try await orderErasure(output) }
     let owner = try await connection.site(.imageOwner, output)
     let command = owner.command
-    let named = try await targets.resolved(at: owner, for: undo ? .change : .removal)
+    let named = try await targets.resolved(at: owner, for: undo ? .change : .removal, output)
     return try await (undo ? ChangeBatch.restore : .remove).run(named, as: command, output) {
       try await owner.remove($0, restoring: undo)
     }
@@ -83,7 +83,7 @@ struct RemoveCommand: ClusterCommand {
         ErasureOrder(
           site: wholeSite ?? "", wholeSite: wholeSite != nil, unknownShadows: unknownShadows)
       ]
-      : try await subjects(in: calls.cluster).orders
+      : try await subjects(in: calls.cluster, output).orders
     for request in requests where !request.subjectIDs.isEmpty {
       try await PatientSheet(output: output).printErasure(of: request.subjectIDs, in: calls.cluster)
     }
@@ -110,7 +110,9 @@ struct RemoveCommand: ClusterCommand {
 
   /// Resolves the targets to ids. Their order is always the same, so that a repeated command finds
   /// the decision that was signed.
-  private func subjects(in cluster: ClusterConnection) async throws -> ErasureOrders {
+  private func subjects(in cluster: ClusterConnection, _ output: Output) async throws
+    -> ErasureOrders
+  {
     var orders = ErasureOrders()
     var others = targets
     others.typed.words = []
@@ -132,7 +134,7 @@ struct RemoveCommand: ClusterCommand {
     if !others.isEmpty {
       try cluster.require(.uploader)
       let owner = try cluster.site(.imageOwner)
-      for named in try await others.resolved(at: owner, for: .change) {
+      for named in try await others.resolved(at: owner, for: .change, output) {
         let found = try await erasedSubjects(of: named, in: cluster)
         if found.subjectIDs.isEmpty { throw named.explaining(.unknown(named.text)) }
         orders.add(found.subjectIDs.compactMap { Subject($0) }, found.erasedPatients)

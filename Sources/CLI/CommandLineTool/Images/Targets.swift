@@ -70,6 +70,12 @@ struct ListedTargets: ParsableArguments, Sendable {
 
   func requireOne() throws { if table.from == nil { try typed.requireOne() } }
 
+  private struct Row {
+    let line: Int
+    let name: CaseName
+    let named: Targets.Named
+  }
+
   /// What a command does with the cases in a table.
   enum Use {
     /// Whole patients are withheld or released, also ambiguous ones. Dates do not count.
@@ -80,10 +86,17 @@ struct ListedTargets: ParsableArguments, Sendable {
   }
 
   /// Returns the targets. Throws if a row of the table is ambiguous, so that nothing changes.
-  func resolved(at owner: Site, for use: Use) async throws -> [Targets.Named] {
-    let rows = try rows(readsDates: use != .consent)
-    let questions = use == .consent ? [] : rows.map { LabelChange(target: $0.named.target) }
-    for (row, outcome) in zip(rows, try await owner.label(questions, preview: true)) {
+  func resolved(at owner: Site, for use: Use, _ output: Output) async throws -> [Targets.Named] {
+    let rows = try rows(readsDates: use != .consent, output)
+    let outcomes = try await owner.label(
+      rows.map { LabelChange(target: $0.named.target) }, preview: true)
+    let unmatched = zip(rows, outcomes).filter { $1.failure?.error.reason == .notStored }.map(\.0)
+    let suggestions = try await Labeller(owner).suggestions(for: unmatched.map(\.name))
+    for row in unmatched {
+      guard let text = suggestions[row.name] else { continue }
+      output.remark(printable("\(table.from ?? "") line \(row.line): \(row.name.absence); \(text)"))
+    }
+    for (row, outcome) in zip(rows, outcomes) where use != .consent {
       var error = outcome.failure?.error
       if use == .removal, outcome.ids.contains(where: { Subject($0)?.level == .patient }) {
         do { _ = try await owner.subjectsToErase(for: row.named.target) } catch let doubt
@@ -98,9 +111,9 @@ struct ListedTargets: ParsableArguments, Sendable {
   }
 
   /// Returns the targets in the table. Throws unless each row has just one name.
-  private func rows(readsDates: Bool) throws -> [(line: Int, named: Targets.Named)] {
+  private func rows(readsDates: Bool, _ output: Output) throws -> [Row] {
     var seen: Set<CaseName> = []
-    return try (table.table(readsDates: readsDates)?.rows ?? []).compactMap { row in
+    return try (table.table(readsDates: readsDates, output)?.rows ?? []).compactMap { row in
       let texts = row.names.map(\.text)
       guard texts.count == 1, let name = row.names[0].name else {
         let rule =
@@ -110,7 +123,8 @@ struct ListedTargets: ParsableArguments, Sendable {
         throw CommandFailure(TableError(line: row.line, rule), in: table.from ?? "")
       }
       guard seen.insert(row.names[0]).inserted else { return nil }
-      return (row.line, Targets.Named(text: texts[0], target: SubjectTarget(name: name)))
+      let named = Targets.Named(text: texts[0], target: SubjectTarget(name: name))
+      return Row(line: row.line, name: row.names[0], named: named)
     }
   }
 }

@@ -73,7 +73,7 @@ private struct ConsentChange {
     let command = owner.command
     var statuses: [ExitStatus] = []
     var hasChanged = false
-    for part in try await targets.resolved(at: owner, for: .consent).calls() {
+    for part in try await targets.resolved(at: owner, for: .consent, output).calls() {
       let outcomes = try await owner.withhold(part.map(\.target), withheld)
       statuses += zip(part, outcomes).map { report($1, of: $0, as: command) }
       hasChanged = hasChanged || outcomes.contains(where: \.changed)

@@ -94,6 +94,9 @@ struct LabelCall {
       let resolutions = try await TargetResolver(draft, patientDepth: .samples)
         .resolve(part.map(\.target), .samples)
       for (name, resolution) in zip(part, resolutions) {
+        if case .patient = name.target.name, case .failure(TargetResolver.notStored) = resolution {
+          outcomes[name.index].remark = CaseName.unknownPatient
+        }
         let own = outcomes[name.index].ids.compactMap { Subject($0) }
         guard case .success(let others) = resolution, let first = own.first,
           let other = others.first,

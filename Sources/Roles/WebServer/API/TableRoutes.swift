@@ -76,6 +76,7 @@ struct TableRoutes {
     }
     return HTTPResponse(json: [
       "rows": JSONValue(table.rows.count), "cases": JSONValue(cohort.ids.map(\.hex)),
+      "remarks": JSONValue(table.remarks),
       "unmatched": .list(
         cohort.unmatched.map { ["line": JSONValue($0.line), "detail": .string($0.rule)] }),
     ])

@@ -457,6 +457,7 @@ paths:
                 properties:
                   rows: {type: integer}
                   cases: {type: array, items: *id}
+                  remarks: {type: array, items: {type: string}}
                   unmatched: {type: array, items: {type: object, required: [line, detail], properties: {line: {type: integer}, detail: {type: string}}}}
   /api/labels:
     patch:

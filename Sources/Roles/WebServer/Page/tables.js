@@ -13,7 +13,8 @@ import { askToAdd, askToExport } from "./lists.js";
  * @typedef {{type: "progress", stage: string, done: number, total: number}} Progress
  * @typedef {{type: "problem", status: number, detail: string, advice: string}} Failure
  * @typedef {{rows: Row[], summary: Summary}} Report
- * @typedef {{rows: number, cases: string[], unmatched: {line: number, detail: string}[]}} Cohort
+ * @typedef {{rows: number, cases: string[], remarks: string[],
+ *   unmatched: {line: number, detail: string}[]}} Cohort
  */
 
 const ENDINGS = [".csv", ".tsv", ".txt", ".xlsx", ".xls", ".hl7"];
@@ -281,13 +282,14 @@ class TableDialog {
   }
 
   /** @param {Cohort} cohort */
-  showCohort({ rows, cases, unmatched }) {
+  showCohort({ rows, cases, remarks, unmatched }) {
     const what = counted(cases.length, "case");
     const shown = unmatched.slice(0, SHOWN_ROWS).map(({ line, detail }) => [line, detail]);
     const matched = (rows - unmatched.length).toLocaleString("en");
     fill(
       this.body,
       h("p", h("b", what), ` in ${matched} of ${counted(rows, "row")}`),
+      remarks.map((remark) => h("p.literal", `${remark}.`)),
       unmatched.length > 0 &&
         group("without a stored case", ["Line", "Note"], shown, unmatched.length, true),
     );

@@ -65,7 +65,6 @@ struct LabelColumns {
       throw TableError(line: table.line, "the column \(title) occurs twice")
     }
     guard layout == .sheet else { return }
-    try cases.refuseSecondTitles(in: table)
     // An export numbers its patients in "group".
     let ignored = Self.places + (titles.starts(with: ["file_id", "group"]) ? ["group"] : [])
     var signed: Set<Int> = []

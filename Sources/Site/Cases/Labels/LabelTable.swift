@@ -75,7 +75,7 @@ package struct LabelTable {
         try merge(row)
       }
     }
-    remarks = columns.remarks
+    remarks = table.remarks + columns.remarks
   }
 
   private mutating func merge(_ row: Row) throws(TableError) {

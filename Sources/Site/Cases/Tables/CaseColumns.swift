@@ -30,7 +30,8 @@ struct CaseColumns {
     .instanceUID: "instanceuid sopinstanceuid", .seriesUID: "seriesuid seriesinstanceuid",
     .studyUID: "studyuid studyinstanceuid", .seriesID: "seriesid", .studyID: "studyid",
     .accession: "accession accessionnumber accessionno accessionnr accessionnummer accno",
-    .patient: "patient patientid patid mrn patientnumber patientno patientenid patientennummer",
+    .patient: "patient patientid patid patnr mrn patientnumber patientno patientenid"
+      + " patientennummer",
     .date: "date studydate examdate examinationdate scandate datum untersuchungsdatum studiendatum",
   ].reduce(into: [:]) { all, kind in
     for title in kind.value.split(separator: " ") { all[title] = kind.key }
@@ -70,6 +71,7 @@ struct CaseColumns {
 
   /// Returns the names in a row, the most specific first. Patient and date come last.
   func names(in row: InputTable.Row) throws(TableError) -> [Name] {
+    try refuseTitles(in: row)
     var names: [Name] = []
     var firstColumns: [Kind: Int] = [:]
     for (index, kind) in columns where kind != .date {
@@ -113,14 +115,15 @@ struct CaseColumns {
         + " '\(Self.keyMark)\(dated)' if the rows mean whole patients")
   }
 
-  /// Throws if the first row has titles too. The upper ones may then be those of groups.
-  func refuseSecondTitles(in table: InputTable) throws(TableError) {
+  /// Throws if a row has titles: those of another table, or the true ones below those of groups.
+  private func refuseTitles(in row: InputTable.Row) throws(TableError) {
     // A label can have a value such as "patient", but an id has digits.
-    guard let row = table.makeIterator().next(), Self.isHeader(row.fields.map(InputTable.title)),
-      !columns.contains(where: { $0.kind == .path || row[$0.index].contains(where: \.isNumber) })
+    guard
+      !columns.contains(where: { $0.kind == .path || row[$0.index].contains(where: \.isNumber) }),
+      Self.isHeader(row.fields.map(InputTable.title))
     else { return }
     throw TableError(
-      line: row.line, "this row and line \(table.line) both look like titles; keep only one of them"
+      line: row.line, "this row and line \(line) both look like titles; keep only one of them"
     )
   }
 

@@ -12,6 +12,8 @@ package struct CaseTable: Sendable {
   }
 
   package let rows: [Row]
+  /// What a person should know about how the file was read.
+  package let remarks: [String]
 
   package static let maximumRows = 1_000_000
 
@@ -24,7 +26,7 @@ package struct CaseTable: Sendable {
     let table = try InputTable(
       file, options, wanted: CaseColumns.wanted, isHeader: CaseColumns.isHeader)
     let columns = try CaseColumns(table, readsDates: readsDates)
-    try columns.refuseSecondTitles(in: table)
+    remarks = table.remarks
     var rows: [Row] = []
     for row in table {
       guard rows.count < min(Self.maximumRows, options.maximumCells) else {

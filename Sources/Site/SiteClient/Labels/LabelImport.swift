@@ -29,8 +29,8 @@ package struct LabelImport: Sendable {
   /// Takes back the import's command, and returns whether nothing of it is left.
   private let undo: @Sendable () async throws -> Bool
 
-  /// The number of unmatched rows for which similar ids are looked up.
-  private static let explainedRows = 50
+  private static let remarkOnCodes =
+    CaseName.unknownPatient + ", nor does that of any other row; the column counts as a label"
 
   init(
     _ rows: [LabelAssignment], by labeller: Labeller,
@@ -61,15 +61,20 @@ package struct LabelImport: Sendable {
       try await progress(.checking, $0, $1)
     }
     markContradictions(in: &outcomes, of: steps)
-    let suggestions = try await suggestions(for: LabelResult.all(for: rows, steps, outcomes))
+    let doubted = markUnknownPatients(in: &outcomes, of: steps)
+    let previewed = LabelResult.all(for: rows, steps, outcomes)
+    let unmatched = rows.indices.filter { previewed[$0].status == .unmatched }
+    let suggestions = try await labeller.suggestions(for: unmatched.map { rows[$0].target })
     let isRefused = refusal(in: outcomes, of: steps) != nil
     if !isPreview, !isRefused, outcomes.contains(where: { $0.changed || $0.isWaiting }) {
       let chosen = steps.indices.filter { outcomes[$0].failure == nil }
       let answers = try await change(chosen.map { steps[$0] }, progress)
       for (index, answer) in zip(chosen, answers) { outcomes[index] = answer }
     }
+    if let doubted { outcomes[doubted].remark = Self.remarkOnCodes }
     var results = LabelResult.all(for: rows, steps, outcomes)
-    for (index, text) in suggestions where results[index].status == .unmatched {
+    for index in unmatched where results[index].status == .unmatched {
+      guard let text = suggestions[rows[index].target] else { continue }
       results[index].failure = RPCError(.notStored, "\(rows[index].absence); \(text)")
     }
     return Report(results: results, isRefused: isRefused)
@@ -119,22 +124,22 @@ package struct LabelImport: Sendable {
     }
   }
 
-  /// Returns a hint for each of the first unmatched rows whose id is stored in a similar spelling.
-  private func suggestions(for results: [LabelResult]) async throws -> [Int: String] {
-    let unmatched = rows.indices.lazy.filter { results[$0].status == .unmatched }
-    let similar = unmatched.prefix(Self.explainedRows).flatMap { index in
-      rows[index].target.similar.map { (row: index, name: $0) }
+  /// Fails each row with an unknown Patient ID beside its name, if other rows show that the column
+  /// has true ones. Otherwise it has codes, and this returns the first step with one.
+  private func markUnknownPatients(in outcomes: inout [TargetOutcome], of steps: [Labeller.Step])
+    -> Int?
+  {
+    let stating = steps.indices.filter {
+      outcomes[$0].failure == nil && rows[steps[$0].row].otherNames.contains(where: \.isPatient)
     }
-    let steps = similar.map {
-      Labeller.Step(row: $0.row, target: SubjectTarget(name: $0.name.name))
+    let unknown = stating.filter { outcomes[$0].remark == CaseName.unknownPatient }
+    let hasCodes = unknown.count == stating.count
+    for index in unknown {
+      outcomes[index].remark = ""
+      if hasCodes { continue }
+      outcomes[index].failure = ItemFailure(RPCError(.unusableLabels, CaseName.unknownPatient))
     }
-    var suggestions: [Int: String] = [:]
-    for (one, outcome) in zip(similar, try await labeller.send(Array(steps), of: rows, .naming)) {
-      if outcome.failure == nil {
-        suggestions[one.row] = rows[one.row].target.suggestion(of: one.name)
-      }
-    }
-    return suggestions
+    return hasCodes ? unknown.first : nil
   }
 }
 

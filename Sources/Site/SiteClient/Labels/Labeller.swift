@@ -55,6 +55,21 @@ package struct Labeller: Sendable {
     return outcomes.contains(where: \.changed)
   }
 
+  /// Returns a hint for each of the first unmatched names that is stored in a similar spelling.
+  package func suggestions(for unmatched: [CaseName]) async throws -> [CaseName: String] {
+    let similar = unmatched.prefix(CaseName.explainedCount).flatMap { name in
+      name.similar.map { (name: name, other: $0) }
+    }
+    if similar.isEmpty { return [:] }
+    let questions = similar.map { LabelChange(target: SubjectTarget(name: $0.other.name)) }
+    var suggestions: [CaseName: String] = [:]
+    for (one, outcome) in zip(similar, try await call(questions, false, true))
+    where outcome.failure == nil {
+      suggestions[one.name] = one.name.suggestion(of: one.other)
+    }
+    return suggestions
+  }
+
   /// Returns the subjects of all rows that are not skipped.
   func steps(of rows: [LabelAssignment]) async throws -> [Step] {
     let steps = rows.indices.filter { rows[$0].skipped.isEmpty }.flatMap { index -> [Step] in
