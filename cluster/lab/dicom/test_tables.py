@@ -10,6 +10,7 @@ import pytest
 
 import sfmedir
 from cluster.lab.dicom.objects import scan
+from cluster.lab.harness import run
 
 TITLES = ["Accession No.", "Diagnosis", "Diagnosis Source", "Diagnosis Date", "Smoker"]
 LABELS = {
@@ -38,6 +39,13 @@ def save(sites, content, name="table.csv"):
     return sites.write({name: content.encode() if isinstance(content, str) else content})[0]
 
 
+def typed(sites, *words):
+    """Runs a command without --json, and returns its exit code and its messages."""
+    cluster = sites.cluster
+    done = run(cluster.programs / "sfmedir", *words, "--config", cluster.config, check=False)
+    return done.returncode, done.stderr
+
+
 def workbook(accession):
     book = openpyxl.Workbook()
     book.active.append(["Read me first"])
@@ -54,6 +62,7 @@ def text(accession):
     return f"Knees;;\n\n{';'.join(TITLES)}\n{accession};Ödem;pathology;14.03.2026;TRUE\n \n"
 
 
+@pytest.mark.filterwarnings("ignore:the sheet 'Sheet' lacks the titles")
 def test_each_form_of_a_table_gives_the_same_labels_at_each_door(sites):
     forms = [
         (workbook, {}),
@@ -78,7 +87,7 @@ def test_an_ambiguous_table_changes_nothing(sites):
         f"{hers.AccessionNumber},{his.StudyInstanceUID},,x": "different case",
     }
     for row, cause in rows.items():
-        code, _, messages = sites.run("label", "--import", path := save(sites, start + row))
+        code, messages = typed(sites, "label", "--import", path := save(sites, start + row))
         assert code == 65 and "line 3" in messages and cause in messages
         with pytest.raises(sfmedir.Error, match=f"Line 3: .*{cause}"):
             sites.python.label(path)
@@ -119,7 +128,7 @@ def test_a_table_names_a_cohort_and_a_list_of_patients(lab, sites):
     sites.cluster.command("rm", "--from", save(sites, f"patient,date\n{first.PatientID},20260402"))
     assert list(sites.python.cases(patient=first.PatientID).study_uid) == [first.StudyInstanceUID]
     shortened = save(sites, f"MRN\n{int(other.PatientID)}")
-    code, _, messages = sites.run("admin", "study", "withhold", "--from", shortened)
+    code, messages = typed(sites, "admin", "study", "withhold", "--from", shortened)
     assert code == 66 and f"{other.PatientID} is stored" in messages
     objections = save(sites, f"Patient-ID,Date\n{first.PatientID},today\n{other.PatientID},")
     sites.cluster.command("admin", "study", "withhold", "--from", objections)
