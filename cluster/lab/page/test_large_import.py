@@ -1,4 +1,4 @@
-"""Measures imports of 10,000 and 100,000 rows, each of which names a stored study."""
+"""Measures imports of 10,000 and 100,000 rows, each of which names a stored study or file."""
 
 import pytest
 from playwright.sync_api import expect
@@ -10,18 +10,26 @@ from cluster.lab.page.hospital import drop, press
 SMALL, LARGE = 10_000, 100_000
 GOAL = 12
 SECONDS = 3600
-MARK = "987654321"
+STUDY, FILE = "987654321", "876543219"
+# The title of the key column, the key of a row, and the number of files in a study.
+KEYS = {"studies": ("Accession", "A1{:08d}", 1), "files": ("Instance UID", "2.25.31{:08d}", 200)}
 
 
-def store(hospital, count):
-    uids = ("StudyInstanceUID", "SeriesInstanceUID", "SOPInstanceUID")
-    names = {name: f"2.25.{place + 1}{MARK}" for place, name in enumerate(uids)}
-    names |= {"PatientID": MARK, "AccessionNumber": f"A{MARK}"}
-    template = encoded(scan(picture(16), **names))
-    for number in range(count):
+def store(hospital, slices):
+    made = scan(
+        picture(16),
+        PatientID=STUDY,
+        AccessionNumber=f"A{STUDY}",
+        StudyInstanceUID=f"2.25.1{STUDY}",
+        SeriesInstanceUID=f"2.25.2{STUDY}",
+        SOPInstanceUID=f"2.25.3{FILE}",
+    )
+    template = encoded(made)
+    for number in range(LARGE):
         path = hospital.folder / f"all/{number // 1000}/{number}.dcm"
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(template.replace(MARK.encode(), b"1%08d" % number))
+        of_study = template.replace(STUDY.encode(), b"1%08d" % (number // slices))
+        path.write_bytes(of_study.replace(FILE.encode(), b"1%08d" % number))
     hospital.cluster.command("upload", hospital.folder / "all", seconds=SECONDS)
 
 
@@ -40,16 +48,19 @@ def on_the_page(hospital, path, count):
 
 
 @pytest.mark.timeout(3 * SECONDS)
-def test_100000_rows_are_imported(new_hospital):
+@pytest.mark.parametrize("level", KEYS)
+def test_100000_rows_are_imported(new_hospital, level):
+    title, key, slices = KEYS[level]
     hospital = new_hospital("--masters", 1, "--slaves", 3)
-    store(hospital, LARGE)
+    store(hospital, slices)
     ratios = []
     for door in (by_command, on_the_page):
         seconds = []
         for count in (SMALL, LARGE):
-            rows = (f"A1{n:08d};{door.__name__} {count};{n % 4};14.03.2026\n" for n in range(count))
+            cohort = f"{door.__name__} {count}"
+            rows = (f"{key.format(n)};{cohort};{n % 4};14.03.2026\n" for n in range(count))
             path = hospital.folder / "labels.csv"
-            path.write_text("Accession;Cohort;Grade;Diagnosis Date\n" + "".join(rows))
+            path.write_text(f"{title};Cohort;Grade;Diagnosis Date\n" + "".join(rows))
             seconds.append(timed(door, hospital, path, count)[0])
         ratios.append(seconds[1] / seconds[0])
         print(

@@ -8,7 +8,7 @@ DATA is a folder with:
 
 The labels are model-labelled, from contact sheets, before the detector saw the pictures. `text`
 means three letters or digits in a row. Pictures in doubt have no label. The method was tuned on
-other patients.
+other patients. 92a03c0e0111b154 was labelled again after the detector had found its small text.
 """
 
 import csv
