@@ -1,4 +1,4 @@
-/// Decodes files that hold a secret. It makes no `String`, because nobody can erase one.
+/// Decodes a secret file into bytes, because the memory of a `String` cannot be zeroed.
 public enum SecretText {
   /// Returns a file's text in UTF-8, without its byte order mark. The caller erases the result.
   ///

@@ -148,7 +148,8 @@ struct PersonCheck {
         + " their \(values) differ; if they are of one person, label the study by its id")
   }
 
-  /// Throws for the strongest reason first. Nobody must be advised to merge declared strangers.
+  /// Throws if the patients may be different people. If staff have declared two of them different,
+  /// the error does not advise a merge.
   private func requireOnePerson(_ people: [Person]) throws(RPCError) {
     for person in people {
       guard let split = person.record.doubts.first(where: \.otherPatient.isEmpty) else { continue }

@@ -5,9 +5,9 @@ import Tables
 package struct CaseTable: Sendable {
   package struct Row: Sendable {
     package let line: Int
-    /// The names of the case, the one that selects it first.
+    /// The names of the case. The first name selects it.
     package let names: [CaseName]
-    /// Those that count in a cohort, in the same way.
+    /// The names that a cohort uses. An id comes first, and paths are left out.
     package let cohortNames: [CaseName]
   }
 

@@ -14,9 +14,9 @@ package struct LabelResult: Sendable {
   /// The ids of the patients, studies, series or files on which the labels are stored. They can
   /// differ from ``ids``: for example, the labels for a PNG file are stored on its series.
   package private(set) var holderIDs: [Subject] = []
-  /// Those of ``holderIDs`` whose labels have changed.
+  /// The ids in ``holderIDs`` whose labels have changed.
   package private(set) var changedIDs: [Subject] = []
-  /// All to which the labels apply.
+  /// The numbers of patients, studies, series and files to which the labels apply.
   package private(set) var counts = SubjectCounts()
   /// Says which labels now differ from the requested ones, and why. It is empty if none do.
   package private(set) var remark = ""
