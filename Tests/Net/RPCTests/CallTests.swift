@@ -295,6 +295,20 @@ import Testing
     }
   }
 
+  @Test func repliesBeforeAFailureReachALateReader() async throws {
+    let harness = try Harness { router in
+      router.streaming(SlaveCloudMethods.getShadow) { call in
+        try await call.send(GetShadowHeader())
+        throw RPCError(.dataLoss, "damaged")
+      }
+    }
+    let call = try await harness.channel().open(SlaveCloudMethods.getShadow)
+    // A send fails once the trailer has arrived.
+    await eventually { await failure { try await call.send(GetShadowRequest()) } != nil }
+    #expect(try await call.receiveMessage() != nil)
+    #expect(await failure { try await call.receiveMessage() }?.code == .dataLoss)
+  }
+
   @Test func aMessageLargerThanAFrameIsRefusedByItsSender() async throws {
     let channel = try Harness(routes: Self.echoRoutes).channel()
     let request = ListShadowsRequest(after: [UInt8](repeating: 1, count: 2 << 20))

@@ -205,9 +205,9 @@ final class Stream: @unchecked Sendable {
 
   /// Ends the call. Pending sends fail, and a pending receive returns the outcome.
   ///
-  /// A client can still read parts that it received before a success. They are dropped after a
-  /// failure, and on a server whose handler did not read everything, because they hold credit of
-  /// the whole connection.
+  /// A client can still read all that the server sent before its trailer, even if that reports a
+  /// failure. Unread parts hold credit of the whole connection, so they are dropped after an abort,
+  /// and on a server.
   func end(_ error: RPCError?, aborted: Bool) {
     guard !isFinished else { return }
     finish = .finished(error)
@@ -223,7 +223,7 @@ final class Stream: @unchecked Sendable {
         }
       }
     }
-    if error != nil || connection.side == .server { dropInbox() }
+    if aborted || connection.side == .server { dropInbox() }
     switch reading {
     case .nothing: break
     case .part(let waiting):
