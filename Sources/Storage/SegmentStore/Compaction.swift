@@ -75,7 +75,8 @@ struct Compactor {
       throw .disk(error)
     }
     do throws(SegmentStoreError) {
-      for source in sources { try copy(source, after: sources[0].identifier, to: &target) }
+      let mayHaveEarlierValue = earlierValues(than: sources[0].identifier)
+      for source in sources { try copy(source, to: &target, mayHaveEarlierValue) }
       if !sources.allSatisfy(\.file.isLocal) { try requireAllKeys(of: sources, in: target.moves) }
       let nextSequence = sources[sources.count - 1].nextSequence
       do throws(DiskError) { try target.finish(nextSequence) } catch { throw .disk(error) }
@@ -94,7 +95,8 @@ struct Compactor {
   }
 
   private func copy(
-    _ source: Segment, after first: UInt64, to target: inout CompactionTarget
+    _ source: Segment, to target: inout CompactionTarget,
+    _ mayHaveEarlierValue: ([UInt8]) -> Bool
   ) throws(SegmentStoreError) {
     let window = SegmentWindow(
       file: source.file, sizeBytes: source.sizeBytes,
@@ -115,7 +117,12 @@ struct Compactor {
       }
       throttle.spend(bytes: Int(clamping: header.recordSizeBytes))
       guard header.isData else { continue }
-      guard isUseful(header, key, first) else { continue }
+      // Keep a value that its key points to, and a tombstone that hides an earlier value.
+      let current = shared.withLock { $0.index[key]?.location.sequence }
+      guard
+        header.kind == .tombstone
+          ? current == nil && mayHaveEarlierValue(key) : current == header.sequence
+      else { continue }
       throttle.spend(bytes: Int(clamping: header.recordSizeBytes))
       let location = RecordLocation(of: header, in: source.identifier, at: offset)
       do throws(DiskError) {
@@ -143,17 +150,18 @@ struct Compactor {
     }
   }
 
-  /// Whether the record must be kept: a value that its key points to, or a tombstone that hides a
-  /// value in an earlier segment.
-  ///
-  /// - Parameter first: the first of the segments that are being compacted.
-  private func isUseful(_ header: RecordHeader, _ key: [UInt8], _ first: UInt64) -> Bool {
-    shared.withLock { state in
-      let entry = state.index[key]
-      if header.kind == .tombstone {
-        return entry == nil && state.segments.contains { $0.identifier < first }
-      }
-      return entry?.location.sequence == header.sequence
+  /// Returns a test whether a segment before `first` may have a value of a deleted key.
+  private func earlierValues(than first: UInt64) -> ([UInt8]) -> Bool {
+    let (isOldest, isUnsure, outdated) = shared.withLock {
+      ($0.segments.first?.identifier == first, $0.startedWithDamage, $0.outdatedKeys(before: first))
+    }
+    if isOldest { return { _ in false } }
+    // A bucket may still have an earlier segment as it was before its compaction.
+    if isUnsure || files.bucket != nil { return { _ in true } }
+    var hashes: Set<Int>?
+    return { key in
+      if hashes == nil { hashes = Set(outdated.joined()) }
+      return hashes?.contains(key.hashValue) == true
     }
   }
 }

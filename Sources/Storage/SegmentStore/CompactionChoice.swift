@@ -9,10 +9,12 @@ extension StoreState {
   ) -> [Segment] {
     let rolled = Array(segments.dropLast())
     let limit = UInt64(maximumSegmentSizeBytes)
-    if let worst = rolled.indices.filter({ isWorthwhile(rolled[$0], settings) })
-      .max(by: { garbageBytes(of: rolled[$0]) < garbageBytes(of: rolled[$1]) })
+    let worthwhile = rolled.indices.filter { isWorthwhile(rolled[$0], settings) }
+    // Small segments go in their order, so that values are gone before their tombstones are met.
+    if let next = worthwhile.first(where: { rolled[$0].sizeBytes <= settings.promptSegmentBytes })
+      ?? worthwhile.max(by: { garbageBytes(of: rolled[$0]) < garbageBytes(of: rolled[$1]) })
     {
-      return grow(worst..<worst + 1, in: rolled, settings, limit)
+      return grow(next..<next + 1, in: rolled, settings, limit)
     }
     for start in rolled.indices where isSmall(rolled[start], limit) {
       let run = rolled[start...].prefix { isSmall($0, limit) && isGood($0) }

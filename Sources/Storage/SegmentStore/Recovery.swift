@@ -331,6 +331,7 @@ struct Recovery {
     _ kind: SegmentDamage.Kind, _ segment: UInt64, offset: UInt64, size: UInt64,
     key: [UInt8]? = nil, missing: ClosedRange<UInt64>? = nil
   ) {
+    state.startedWithDamage = true
     report.damages.append(
       SegmentDamage(
         kind: kind, segmentIdentifier: segment, offsetBytes: offset, sizeBytes: size, key: key,

@@ -43,6 +43,10 @@ struct StoreState {
   var uncompactable: Set<UInt64> = []
   /// Segments with payload bytes that no key points to: deleted, replaced, torn or damaged ones.
   var unpurged: Set<UInt64> = []
+  /// The hashes of the keys of deleted and replaced values, by the segment that still has them.
+  private var outdatedKeys: [UInt64: Set<Int>] = [:]
+  /// Whether the start has met damage, which may hide values that a later start can read.
+  var startedWithDamage = false
   /// The value of ``SegmentStoreConfiguration/needsPurge``.
   var needsPurge: @Sendable ([UInt8]) -> Bool = { _ in true }
   /// Bytes of the records that keys point to, by segment. Invariant: a segment counts each record
@@ -89,6 +93,11 @@ struct StoreState {
     return keys
   }
 
+  /// Returns the hashes of the keys that have a deleted or replaced value before this segment.
+  func outdatedKeys(before identifier: UInt64) -> [Set<Int>] {
+    outdatedKeys.filter { $0.key < identifier }.map(\.value)
+  }
+
   /// Points the key to `entry`. Returns the previous entry.
   @discardableResult
   mutating func setEntry(_ key: [UInt8], _ entry: IndexEntry) -> IndexEntry? {
@@ -104,6 +113,7 @@ struct StoreState {
 
   private mutating func forget(_ entry: IndexEntry, of key: [UInt8]) {
     countLive(entry, -1)
+    outdatedKeys[entry.location.segmentIdentifier, default: []].insert(key.hashValue)
     if needsPurge(key) { unpurged.insert(entry.location.segmentIdentifier) }
   }
 
@@ -154,8 +164,13 @@ struct StoreState {
     let sources = compacted.sources
     uncompactable.subtract(sources)
     unpurged.subtract(sources)
+    for source in sources { outdatedKeys[source] = nil }
     // A key may have been deleted or replaced after its record was copied.
-    if liveBytes[identifier, default: 0] < compacted.valueBytes { unpurged.insert(identifier) }
+    if liveBytes[identifier, default: 0] < compacted.valueBytes {
+      unpurged.insert(identifier)
+      let late = compacted.moves.filter { index[$0.key]?.location.sequence != $0.from.sequence }
+      outdatedKeys[identifier] = Set(late.map(\.key.hashValue))
+    }
     replaced[identifier] = nil
     segments.removeAll { sources.contains($0.identifier) && $0.identifier != identifier }
     for source in sources where source != identifier { liveBytes[source] = nil }
@@ -170,6 +185,7 @@ struct StoreState {
     segments.removeAll { $0.identifier <= identifier }
     liveBytes = liveBytes.filter { $0.key > identifier }
     unpurged = unpurged.filter { $0 > identifier }
+    outdatedKeys = outdatedKeys.filter { $0.key > identifier }
     var droppedSizeBytes: UInt64 = 0
     index.removeAll { entry in
       guard entry.location.segmentIdentifier <= identifier else { return false }

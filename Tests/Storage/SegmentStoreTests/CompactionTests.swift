@@ -97,6 +97,26 @@ import Testing
     }
   }
 
+  /// A slave destroys the blocks of each checkpoint, and its first segment stays for good.
+  @Test func tombstonesGoWithTheirValues() async throws {
+    let (disk, store) = try newStore()
+    _ = try await store.append(key: bytes("stays"), payload: payload(1, 3900))
+    var settings = CompactionSettings()
+    settings.promptSegmentBytes = 8192
+    for round in 0..<4 {
+      let numbers = 200 * round..<200 * (round + 1)
+      try await store.fill(numbers, payloadBytes: 20)
+      for number in numbers { try await store.delete(key: bytes("key-\(number)")) }
+      _ = try await compactAll(store, settings)
+    }
+    #expect(store.statistics().totalSizeBytes < 3 * 4096)
+    await store.close()
+    let (again, report) = try open(disk.copy())
+    #expect(report.damages == [] && report.tombstones < 100)
+    #expect(again.keys(limit: 10) == [bytes("stays")])
+    await again.close()
+  }
+
   /// Performs random operations on a store and a dictionary, and compares them.
   @Test(arguments: 1...12 as ClosedRange<UInt64>)
   func aStoreBehavesLikeADictionary(seed: UInt64) async throws {
