@@ -117,6 +117,29 @@ import Testing
     await again.close()
   }
 
+  @Test func aKeyThatIsDeletedDuringItsCompactionStaysDeleted() async throws {
+    let (disk, store) = try newStore()
+    for (name, size) in [("gone", 100), ("stays", 2000), ("garbage", 1000), ("filler", 3000)] {
+      _ = try await store.append(key: bytes(name), payload: payload(1, size))
+    }
+    try await store.delete(key: bytes("garbage"))
+    let gate = Monitor(false)
+    let next = disk.synchronizations + 1
+    disk.onSynchronize { if $0 == next { gate.wait { $0 ? () : nil } } }
+    let first = Task { try await store.compact(Self.eager) }
+    await eventually { disk.synchronizations == next }
+    try await store.delete(key: bytes("gone"))
+    gate.withLockSignalling { $0 = true }
+    #expect(try await first.value?.segments == [1])
+    try await store.delete(key: bytes("filler"))
+    _ = try await store.append(key: bytes("last"), payload: payload(1, 3900))
+    #expect(try await compactAll(store, CompactionSettings()).map(\.segments) == [[2]])
+    await store.close()
+    let (again, _) = try open(disk.copy())
+    #expect(again.keys(limit: 10) == [bytes("last"), bytes("stays")])
+    await again.close()
+  }
+
   /// Performs random operations on a store and a dictionary, and compares them.
   @Test(arguments: 1...12 as ClosedRange<UInt64>)
   func aStoreBehavesLikeADictionary(seed: UInt64) async throws {
