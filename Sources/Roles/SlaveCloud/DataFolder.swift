@@ -24,6 +24,14 @@ struct DataFolder: Sendable {
       "\(node): \(lost) is gone or was replaced; bring it back, or restart the slave")
   }
 
+  /// Throws `StorageFailed` while the disk refuses a read.
+  func checkReads() async throws(RPCError) {
+    for segments in stores {
+      guard let failure = await segments.store.lastingReadFailure() else { continue }
+      throw RPCError(.storageFailed, "\(node): \(failure); repair the disk, or replace the slave")
+    }
+  }
+
   /// Refuses a shadow or a block before its bytes arrive if the folder is gone, or the disk is
   /// nearly full. A write that runs out of space would make the whole store read-only.
   func checkRoom(for bytes: UInt64, isJournal: Bool = false) async throws(RPCError) {

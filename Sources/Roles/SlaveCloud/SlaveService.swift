@@ -122,8 +122,9 @@ public final class SlaveService: Sendable {
 
   func status(for context: CallContext) async throws -> SlaveStatusReply {
     if context.identity.role == .master { readyAt.withLock { $0 = min($0, .now) } }
-    // Ask the disk first, because that may take time. If the folder is gone, the call fails, so
-    // that masters count the slave's shadows as unavailable.
+    // Ask the disk first, because that may take time. If the folder is gone or cannot be read, the
+    // call fails, so that masters count the slave's shadows as unavailable.
+    try await folder.checkReads()
     return status(freeBytes: try await folder.freeSpaceBytes())
   }
 
@@ -215,7 +216,7 @@ public final class SlaveService: Sendable {
       }
       rest.removeFirst(bodies.count)
       guard bodies.isEmpty else { continue }
-      // A failure makes the caller drop what it has not read, so only the first shadow may fail.
+      // Only the first shadow may fail, because the caller asks again for the others.
       guard rest.count == names.count, let (name, range) = rest.popFirst() else { return }
       try await sendInPieces(name, range, on: call)
     }

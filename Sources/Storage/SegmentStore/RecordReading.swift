@@ -78,8 +78,20 @@ extension SegmentStore {
       }
     } catch {
       if case .damaged = error { shared.withLock { $0.damagedReads += 1 } }
+      if case .disk = error { shared.withLock { $0.refusedKey = reader.key } }
       throw error
     }
+  }
+
+  /// Repeats the last read that failed without damage, such as for a missing permission or a stale
+  /// mount. Returns the disk's error if it still fails.
+  public func lastingReadFailure() async -> DiskError? {
+    guard let key = shared.withLock({ $0.refusedKey }) else { return nil }
+    do { _ = try await readUnverified(key: key, range: 0..<0) } catch {
+      if case .disk(let failure) = error { return failure }
+    }
+    shared.withLock { if $0.refusedKey == key { $0.refusedKey = nil } }
+    return nil
   }
 
   private func reader(for key: [UInt8], _ range: Range<Int>?) -> RecordReader? {

@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Glibc
 import Messages
 import RPC
 import SegmentStore
@@ -75,6 +76,18 @@ import Testing
     try disk.removeTree(path)
     try disk.rename(slave.directory.path("away"), to: path)
     for call in calls { try await call() }
+  }
+
+  @Test func aSlaveThatCannotReadFailsUntilItCan() async throws {
+    let stored = block(1)
+    try await put(stored)
+    disk.readError.withLock { $0 = ESTALE }
+    await #expect(throws: RPCError.self) { try await get(stored.key) }
+    let error = await #expect(throws: RPCError.self) { try await slave.status() }
+    #expect(error?.reason == .storageFailed)
+    disk.readError.withLock { $0 = nil }
+    _ = try await slave.status()
+    #expect(try await get(stored.key) == stored.bytes)
   }
 
   @Test func aStoreThatIsReopenedAfterAFailureMayHaveAnotherFolder() async throws {

@@ -10,6 +10,8 @@ public final class FillableDisk: Disk, @unchecked Sendable {
   private let synchronizesFolders: Bool
   /// The paths of the folders whose entries were flushed.
   public let synchronizedFolders = Locked<Set<String>>([])
+  /// The `errno` with which all reads fail, if any.
+  public let readError = Locked<Int32?>(nil)
   private let whenAsked: @Sendable () -> Void
 
   /// - Parameter whenAsked: called by each ``freeSpaceBytes(_:)`` on the caller's thread.
@@ -46,7 +48,12 @@ public final class FillableDisk: Disk, @unchecked Sendable {
 
     func read(
       into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64
-    ) throws(DiskError) -> Int { try real.read(into: buffer, at: offset) }
+    ) throws(DiskError) -> Int {
+      if let code = disk.readError.withLock({ $0 }) {
+        throw DiskError(operation: .read, path: "segment", code: code)
+      }
+      return try real.read(into: buffer, at: offset)
+    }
     func write(_ buffer: UnsafeRawBufferPointer, at offset: UInt64) throws(DiskError) {
       let lacksRoom = disk.stopsGrowth ? try offset + UInt64(buffer.count) > sizeBytes() : false
       if disk.isFull || lacksRoom {
