@@ -51,6 +51,7 @@ package final class Archive {
     reader = JournalReader(index: index, before: before, findings: findings)
     do {
       for source in sources { try index.add(source.journal) }
+      if let before { try index.ignoreDates(ofSlavesSince: before) }
       keyStore = try index.explainingAbsence { [reader] in try reader.keyStore(opening: key) }
     } catch {
       if isNew { try? Runtime.disk.removeTree(workFolder) }

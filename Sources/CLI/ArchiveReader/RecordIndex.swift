@@ -53,6 +53,8 @@ final class RecordIndex {
   private(set) var refreshes = 0
   /// Whether missing segments count as a problem at once. A check first asks if they are needed.
   var reportsGaps = true
+  /// The identities of the stores whose dates do not count.
+  private var latecomers: Set<[UInt8]> = []
   private let database: Database
   private let findings: Findings
 
@@ -242,12 +244,32 @@ final class RecordIndex {
     return nil
   }
 
+  /// Ignores the dates of the slaves that joined at `time` or later. Such a slave has copied all
+  /// earlier blocks, and dates them to that day.
+  func ignoreDates(ofSlavesSince time: Timestamp) throws {
+    latecomers = Set(journals.keys)
+    for (number, store) in stores.enumerated() {
+      let first = try database.first(
+        """
+        SELECT name FROM records WHERE is_block = 1 AND store = ? AND part = 0
+        ORDER BY sequence LIMIT 1
+        """, [.integer(Int64(number))]
+      ) { $0.blob(0) }
+      let copy = try first.flatMap { try copies($0, isBlock: true).first { $0.store === store } }
+      if let copy, copy.parts[0]?.date ?? 0 < time.milliseconds {
+        latecomers.remove(store.identity)
+      }
+    }
+  }
+
   /// Reads when a block or a root arrived at the slaves, and when it was deleted there.
   func dates(of name: BlockName) throws -> BlockDates {
     var repetitions = Self.repetitions
     while true {
       let copies = try copies(name.bytes, isBlock: true)
-      let dates = BlockDates(copies, slaves: journals.count)
+      let dates = BlockDates(
+        copies.filter { !latecomers.contains($0.store.identity) },
+        slaves: journals.count - latecomers.count)
       // No seal proves a date, so only its segment shows that it was read at the right place.
       guard repetitions > 0, try refresh(copies) else { return dates }
       repetitions -= 1

@@ -76,6 +76,19 @@ import Testing
     try await expectAllFiles([], "left out: 3 facts")
   }
 
+  @Test func slavesThatJoinedLaterDoNotDateTheirCopies() async throws {
+    let blocks = try Self.blocks(in: slaves[0] + "/journal")
+    let later = (5...9).map { folder.path("scs-\($0)") }
+    for slave in later {
+      try Runtime.disk.createDirectories(slave)
+      try await add(blocks, to: slave)
+    }
+    let restore = ["restore", "--files", folder.path("out"), "--before", "\(Self.arrival)"]
+    let outcome = try await run(restore + later)
+    #expect(outcome.status == 0, outcome.comment)
+    #expect(outcome.summary["files"]?.number == Self.fileCount)
+  }
+
   private func expectRefusal() async throws {
     for command in [["check"], ["restore", "--files", folder.path("refused")]] {
       let outcome = try await run(command)
@@ -132,14 +145,16 @@ import Testing
 
   /// Stores a block or a root on all slaves.
   private func add(_ block: SealedBlock) async throws {
+    for slave in slaves { try await add([block], to: slave) }
+  }
+
+  private func add(_ blocks: [SealedBlock], to slave: String) async throws {
     var date: [UInt8] = []
     date.append(bigEndian: Self.arrival)
-    for slave in slaves {
-      let store = try await blocking {
-        try SegmentStore.open(directory: slave + "/journal", disk: Runtime.disk).0
-      }
-      _ = try await store.append([(block.key, date + block.bytes)])
-      await store.close()
+    let store = try await blocking {
+      try SegmentStore.open(directory: slave + "/journal", disk: Runtime.disk).0
     }
+    _ = try await store.append(blocks.map { ($0.key, date + $0.bytes) })
+    await store.close()
   }
 }
