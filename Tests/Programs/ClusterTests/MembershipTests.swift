@@ -81,14 +81,15 @@ extension InspectionTests {
       try await cluster.kill("mcs-1")
       #expect(try await cluster.leader() == "mcs-3")
 
-      // The commands wait for the user's daemon, which finds the new master after its restart.
+      // The user's daemon finds the new master after its restart.
       try await cluster.kill("mu-1")
-      async let listed = cluster.run(["ls", "--all"])
       let user = try cluster.start(
         program: "sfmedir-mu", ["--config", cluster.directory.path("dev/config/mu-1.toml")])
       defer { user.killIfRunning() }
+      try await cluster.eventually {
+        try await cluster.run(["ls", "--all"]).lines.count { $0["type"]?.text == "file" } == 4
+      }
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
-      #expect(try await listed.lines.count { $0["type"]?.text == "file" } == 4)
     }
   }
 

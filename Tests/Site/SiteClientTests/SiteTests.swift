@@ -66,6 +66,26 @@ import Testing
     await network.stop([server])
   }
 
+  @Test func aPersonsCallWaitsForADaemonThatRestarts() async throws {
+    let channel = network.channel(
+      to: Address(host: "mo-2", port: 1), of: .imageOwner, as: site.person)
+    let isCalling = Locked(false)
+    let waiting = Site(of: site.person, timeouts: CallTimeouts()) { _ in
+      isCalling.withLock { $0 = true }
+      return channel
+    }
+    async let reply = waiting.call(ImageOwnerMethods.checkFiles, CheckFilesRequest())
+    await eventually { isCalling.withLock { $0 } }
+    await #expect(throws: RPCError.self) {
+      try await channel.unary(ImageOwnerMethods.checkFiles, CheckFilesRequest(), .generous)
+    }
+    _ = try network.serve(.imageOwner, "mo-2") { router in
+      router.unary(ImageOwnerMethods.checkFiles) { _, _ in CheckFilesReply(timeMilliseconds: 7) }
+    }
+    #expect(try await reply.timeMilliseconds == 7)
+    await network.stop([server])
+  }
+
   @Test func anExportCountsTheFilesThatADaemonOmitsWithoutAReason() async throws {
     let export = try await Export(.filter(SeriesFilter()), pseudonymised: true, at: site)
     #expect(export.fileCount == 0 && export.notPseudonymised.files == 3)
