@@ -79,8 +79,11 @@ struct DevConfigurationText {
   private var dicomPeers: [String] {
     [
       "", "[[pacs]]", #"title = "PACS""#, #"from = ["127.0.0.1"]"#, #"address = "127.0.0.1:4242""#,
-      "", "[[senders]]", #"title = "*""#, #"from = ["127.0.0.1"]"#,
     ]
+      // By its own title, the PACS may still store after it has been admitted to read.
+      + ["*", "PACS"].flatMap {
+        ["", "[[senders]]", "title = \"\($0)\"", #"from = ["127.0.0.1"]"#]
+      }
   }
 
   static let graceSeconds = 5

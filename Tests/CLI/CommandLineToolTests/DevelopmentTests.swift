@@ -146,6 +146,15 @@ import Testing
     #expect(try scratch.text("config/mcs-2.toml") == "# edited")
   }
 
+  /// A peer that may read stores only if `[[senders]]` has its own title.
+  @Test func thePracticePACSIsASenderByItsTitle() throws {
+    try folder.create()
+    var plan = plan()
+    plan.nodes.append(DevNode(name: "gateway-1", role: .gateway, port: 21_000))
+    try folder.writeConfigurations(plan)
+    #expect(try scratch.text("config/gateway-1.toml").contains("[[senders]]\ntitle = \"PACS\""))
+  }
+
   @Test func aRemovedNodeIsNoMemberUntilItIsAddedAgain() throws {
     try folder.create()
     let plan = plan()
