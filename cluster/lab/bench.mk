@@ -34,6 +34,14 @@ series: ## compare series with MinIO, and queries with one server; needs root; S
 	@$(PEERS)/.build-python/bin/python -m cluster.lab.bench.series $(STEPS) --series '$(SERIES)' \
 	  $(if $(DATA),--data '$(DATA)') $(ARGUMENTS)
 
+doors: export PYTHONPATH = $(CURDIR)/Clients/python:$(CURDIR)/Tests/Interop
+doors: ## compare each door with Orthanc and restic; SERIES=a CT, DATA=mixed DICOM, IMAGES=JPEG files
+	@cluster/install-dependencies.sh dcmtk orthanc orthanc-dicomweb restic
+	@cluster/python-environment.sh .build-lab/python cluster/lab/requirements.txt
+	@$(PROGRAMS)
+	@.build-lab/python/bin/python -m cluster.lab.bench.doors $(STEPS) --series '$(SERIES)' \
+	  --mixed '$(DATA)' --pictures '$(IMAGES)' $(ARGUMENTS)
+
 segments: build ## compare segment files with the raw disk; DIR=folder on that disk
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench segments --dir "$(or $(DIR),$(CURDIR))" --json
 

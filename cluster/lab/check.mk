@@ -90,7 +90,7 @@ dicom: python ## test DICOM's rules, and DICOMweb with real clients; DATA= SERIE
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/dicom
 
-viewing: python ## test the cache and a lost link, and measure beside Orthanc; SERIES= STEPS=short
+viewing: python ## test the cache, a lost link and the traffic of viewing; SERIES= STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/viewing

@@ -6,7 +6,6 @@ import http.server
 import json
 import os
 import re
-import statistics
 import sys
 import threading
 import zipfile
@@ -17,7 +16,7 @@ import pydicom
 import pytest
 from playwright.sync_api import expect
 
-from cluster.lab.bench.series.meter import Meter, nodes
+from cluster.lab.bench.series.meter import nodes
 from cluster.lab.dicom import web
 from cluster.lab.dicom.objects import decoded, encoded, patient, scan
 from cluster.lab.harness import HOST, ROOT, free_port, listens, run, wait_for
@@ -55,20 +54,20 @@ def test_the_example_in_python_stores_and_fetches_a_scan(sites):
 
 @pytest.fixture
 def orthanc(lab, sites):
-    """A client of its REST API, and its process id."""
+    """A client of its REST API."""
     [config] = sites.write({"orthanc.json": b""})
     ports = {"HttpPort": free_port(), "DicomServerEnabled": False,
              "HttpsCACertificates": os.environ.get("SSL_CERT_FILE", "")}
     config.write_text(json.dumps(json.loads(_documented("json", sites)) | ports))
-    process = lab.start("/usr/sbin/Orthanc", config, cwd=config.parent,
-                        environment={"no_proxy": HOST}, ready=lambda: listens(ports["HttpPort"]))
+    lab.start("/usr/sbin/Orthanc", config, cwd=config.parent,
+              environment={"no_proxy": HOST}, ready=lambda: listens(ports["HttpPort"]))
     url = f"http://{HOST}:{ports['HttpPort']}"
-    return httpx.Client(base_url=url, trust_env=False, timeout=600), process.pid
+    return httpx.Client(base_url=url, trust_env=False, timeout=600)
 
 
 @pytest.mark.short
 def test_orthanc_sends_a_study_and_fetches_it_back(sites, orthanc, files):
-    client, _ = orthanc
+    client = orthanc
     same = patient()
     objects = [pydicom.dcmread(file) for file in files[:30]]
     for one in objects:
@@ -97,25 +96,16 @@ def _slave_bytes(sites):
     return sum(int(Path(f"/proc/{pid}/io").read_text().split()[1]) for pid in pids)
 
 
-def test_metadata_costs_no_more_than_in_orthanc(sites, orthanc, files, options):
-    peer, pid = orthanc
+def test_metadata_reads_a_small_part_of_a_series(sites, files, options):
     sites.run("upload", *files)
-    stored = sum(peer.post("instances", content=file.read_bytes()).is_success for file in files)
     url = "studies/{}/series/{}/metadata".format(*web.uids(pydicom.dcmread(files[0])))
-    client, meters = web.http(*sites.home), [Meter(nodes(sites.cluster)), Meter({"orthanc": pid})]
-    works = [lambda: len(client.get(url).json()), lambda: len(peer.get(f"dicom-web/{url}").json())]
-    # Only the first request reads the slaves.
-    before = _slave_bytes(sites)
-    assert [work() for work in works] == [len(files), stored]
-    rounds = [[sum(meter.by_role(work, 1).values()) for meter, work in zip(meters, works)]
-              for _ in range(5)]
+    client, before = web.http(*sites.home), _slave_bytes(sites)
+    assert len(client.get(url).json()) == len(files)
     read, size = _slave_bytes(sites) - before, sum(file.stat().st_size for file in files)
-    ours, theirs = map(statistics.median, zip(*rounds))
-    print(f"  metadata of {len(files)} slices: {ours:.0f} ms of processor time, Orthanc"
-          f" {theirs:.0f} ms; the slaves have read {read / 1e6:.2f} MB for {size / 1e6:.0f} MB")
+    print(f"  the slaves have read {read / 1e6:.2f} MB for {size / 1e6:.0f} MB")
     if not options.series:
         pytest.skip("the metadata is complete, but its cost counts only for a real CT: set SERIES")
-    assert ours <= theirs and read < size / 20
+    assert read < size / 20
 
 
 @pytest.fixture

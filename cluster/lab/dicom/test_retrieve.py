@@ -1,19 +1,16 @@
-"""The gateway as a provider of Query/Retrieve: rights, statuses, counts and costs."""
+"""The gateway as a provider of Query/Retrieve: rights, statuses and counts."""
 
 import contextlib
 import itertools
 import struct
 
 import numpy as np
-import pydicom
 import pytest
 from pydicom import uid
 
-from cluster.lab.bench.series import slices
-from cluster.lab.bench.series.meter import Meter, compare, nodes
 from cluster.lab.dicom.objects import attributes, decoded, encoded, patient, scan, tiny_series
 from cluster.lab.dicom.sites import Sites
-from cluster.lab.dicom.workstation import LEVELS, NO_DELAY, Orthanc, Workstation, counts, naming
+from cluster.lab.dicom.workstation import LEVELS, NO_DELAY, Workstation, counts, naming
 from cluster.lab.harness import HOST, kill, listens, peak_mebibytes, run, wait_for
 from cluster.lab.pacs.gateway import dcmtk
 
@@ -182,25 +179,3 @@ def test_a_gibibyte_passes_the_gateway_in_little_memory(lab, sites, station):
     sites.cluster.command("rm", stored["file_id"])
     print(f"  1 GiB by C-MOVE, converted, and by C-GET: {peak_mebibytes(process):.1f} MiB")
     assert next(folder.iterdir()).stat().st_size > 1 << 30 and peak_mebibytes(process) <= 64
-
-
-def test_the_cost_of_a_move_beside_orthanc(lab, options):
-    sources = slices.real(options.series or pytest.skip("needs a real CT: set SERIES"))
-    whole = [one for one in sources if one.stat().st_size > 0.99 * sources[0].stat().st_size]
-    sites = Sites(lab, "--masters", 2, "--slaves", 5)
-    gateway = Workstation(lab, sites.gateway).gateway
-    gateway.let_read("PACS", "station")
-    peer = Orthanc(lab, gateway)
-    copies = [slices.write(whole, lab.folder() / "ct", 275) for _ in range(5)]
-    sites.cluster.command("upload", *(paths[0].parent for paths in copies))
-    assert all(peer.store(path.read_bytes()) for paths in copies for path in paths)
-    sides = [(peer.port, Meter({"orthanc": peer.process.pid}, 10)),
-             (gateway.port, Meter(nodes(sites.cluster) | {"gateway": gateway.process.pid}))]
-    with sink(lab, gateway) as move:
-        def fetch(port, paths):
-            assert move(port, pydicom.dcmread(paths[0]).StudyInstanceUID) >= len(paths)
-
-        costs = list(zip(*[[meter.by_role(lambda: fetch(port, paths), len(paths))
-                            for port, meter in 2 * sides[::-1]] for paths in copies]))
-    print("  first: {:.2f} {}\n  again: {:.2f} {}".format(
-        *compare(*costs[:2]), *compare(*costs[2:])))

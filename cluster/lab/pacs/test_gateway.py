@@ -284,22 +284,6 @@ def test_orthanc_sends_and_receives_with_tls_only_under_its_name(hospital, gatew
     assert hospital.cluster.command(*words, check=False)[-1]["failed"] == 2
 
 
-def test_the_gateway_is_five_times_as_fast_as_orthanc(hospital, gateway, samples, monkeypatch):
-    # Without it DCMTK, which Orthanc uses too, waits 40 ms for each object.
-    monkeypatch.setenv("TCP_NODELAY", "1")
-
-    def rate(title, port):
-        seconds, _ = timed(dcmtk, "storescu", port, "+sd", samples / "mr_t1_series", title=title)
-        return SLICES / seconds
-
-    hospital.start_pacs()
-    theirs = rate("PACS", gateway.pacs_port)
-    ours = rate("SFMEDIR", gateway.port)
-    print(f"  storescu: {ours:.0f} files/s, Orthanc {theirs:.1f}: {ours / theirs:.1f} times")
-    assert gateway.drain()["refused"] == 0
-    assert ours >= 5 * theirs
-
-
 def test_silent_connections_and_a_gibibyte_cost_little_time_and_memory(hospital, gateway):
     echoes = []
     for count in (20, 500):

@@ -1,10 +1,8 @@
 """What viewing costs. `SERIES` is a real CT, and times are processor time of all daemons."""
 
 import io
-import json
 import statistics
 
-import httpx
 import pydicom
 import pytest
 from PIL import Image
@@ -16,13 +14,12 @@ from cluster.lab.bench.series.meter import Meter, compare, nodes
 from cluster.lab.dicom.objects import picture, scan
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import http, path
-from cluster.lab.harness import HOST, free_port, listens, timed, wait_for
-from cluster.lab.viewing.viewer import FRAME, get_all, open_series, view
+from cluster.lab.harness import timed, wait_for
+from cluster.lab.viewing.viewer import FRAME, open_series, view
 from cluster.lab.viewing.wan import Wan
 
 ROUNDS = 5
 SLICES = 275
-THUMBNAILS = 48
 # Turns the wheel as soon as a slice is shown.
 SCROLL = """async ([canvas, count]) => {
   const label = canvas.closest(".viewer").querySelector(".slice");
@@ -44,24 +41,6 @@ def new_series(lab, options):
     return lambda count=SLICES, first=0: slices.write(whole[first:], lab.folder() / "ct", count)
 
 
-class Orthanc:
-    """One plain copy, and no TLS. Compressing its answers would take most of its time."""
-
-    def __init__(self, lab):
-        folder, port = lab.folder(), free_port()
-        (folder / "orthanc.json").write_text(json.dumps({
-            "HttpPort": port, "DicomServerEnabled": False, "HttpCompressionEnabled": False,
-            "Plugins": ["/usr/share/orthanc/plugins/libOrthancDicomWeb.so"]}))
-        self.pid = lab.start("/usr/sbin/Orthanc", "orthanc.json", cwd=folder,
-                             ready=lambda: listens(port)).pid
-        self.rest = httpx.Client(base_url=f"http://{HOST}:{port}", trust_env=False, timeout=600)
-        self.web = http(f"http://{HOST}:{port}/dicom-web", "none")
-
-    def store(self, paths):
-        for file in paths:
-            self.rest.post("instances", content=file.read_bytes()).raise_for_status()
-
-
 def check(rounds, **goals):
     """Each round has our cost and the peer's for each goal."""
     costs, missed = list(zip(*rounds)), []
@@ -75,49 +54,6 @@ def check(rounds, **goals):
 def api(sites):
     root, token = sites.home
     return http(root.replace("/dicomweb", "/api"), token)
-
-
-def test_frames_beside_orthanc(lab, new_series):
-    sites, peer = Sites(lab, "--masters", 2, "--slaves", 5), Orthanc(lab)
-    copies = [new_series() for _ in range(ROUNDS)]
-    for paths in copies:
-        sites.cluster.command("upload", *paths)
-    for paths in copies:
-        peer.store(paths)
-    sides = [(peer.web, Meter({"orthanc": peer.pid}, 10)),
-             (http(*sites.home), Meter(nodes(sites.cluster)))]
-    rounds = []
-    for paths in copies:
-        read = [pydicom.dcmread(file) for file in paths]
-        for client, _ in sides:
-            open_series(client, read)
-        rounds.append([meter.by_role(lambda: view(client, read), SLICES)
-                       for client, meter in 2 * sides[::-1]])
-    check(rounds, first=2.5, again=1.2)
-
-
-def test_thumbnails_beside_orthanc(lab, new_series):
-    """Each side lists a page of the library, and renders its pictures."""
-    sites, peer = Sites(lab, "--masters", 2, "--slaves", 5), Orthanc(lab)
-    paths = [file for first in range(ROUNDS * THUMBNAILS) for file in new_series(3, first)]
-    sites.cluster.command("upload", *paths)
-    peer.store(paths)
-    client, pages = api(sites), {0: ""}
-
-    def ours(page):
-        found = client.get(f"cases?limit={THUMBNAILS}{pages[page]}").json()
-        pages[page + 1] = f"&after={found['next']}"
-        get_all(client, [f"files/{one['file_id']}/preview?size=256" for one in found["cases"]])
-
-    def theirs(page):
-        found = peer.rest.get(f"series?expand&since={page * THUMBNAILS}&limit={THUMBNAILS}").json()
-        pictures = [f"instances/{one['Instances'][0]}/rendered?width=256&height=256"
-                    for one in found]
-        get_all(peer.rest, pictures, {"Accept": "image/jpeg"})
-
-    sides = [(theirs, Meter({"orthanc": peer.pid}, 12)), (ours, Meter(nodes(sites.cluster)))]
-    check([[meter.by_role(lambda: show(page), THUMBNAILS) for show, meter in 2 * sides[::-1]]
-           for page in range(ROUNDS)], first=4, again=0.7)
 
 
 def test_calls_and_bytes_on_the_wan(lab, new_series):
