@@ -17,7 +17,8 @@ extension NodeDaemon {
       let (owner, user) = daemons.channels(of: node, node.dialer())
       let gateway = try await blocking {
         try GatewayService(
-          settings, node: node, owner: owner, user: user, readers: Readers(node, daemons))
+          settings, node: node, owner: owner, user: user,
+          readers: Readers(node, daemons, maximumAssociations: settings.maximumAssociations))
       }
       gateway.register(on: &router)
       node.selfCheck.need(.imageOwner, at: owner)

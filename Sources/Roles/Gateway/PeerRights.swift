@@ -10,9 +10,15 @@ struct PeerRights: Sendable {
   private let membership: Readers.Membership?
 
   init(of title: String, _ settings: GatewaySettings, _ readers: Readers?) async {
+    let isListed = settings.pacs(titled: title) != nil
+    let membership = isListed ? await readers?.membership(of: title) : nil
+    self.init(of: title, settings, membership: membership)
+  }
+
+  init(of title: String, _ settings: GatewaySettings, membership: Readers.Membership?) {
     self.title = title
     self.settings = settings
-    membership = settings.pacs(titled: title) == nil ? nil : await readers?.membership(of: title)
+    self.membership = membership
   }
 
   /// Why the gateway neither serves nor calls the peer, or nil if it does.

@@ -111,11 +111,15 @@ final class Reception: Sendable {
     }
     forget(ObjectIdentifier(association))
     let provider = await provider(for: request, host)
-    defer { provider?.connections.close() }
+    let rights =
+      if let provider {
+        PeerRights(of: calling, context.settings, membership: provider.connections.membership)
+      } else {
+        await services.rights(of: calling)
+      }
     let objects = await Session(
       services: services, association: association, request: request, host: host,
-      provider: provider,
-      rights: services.rights(of: calling)
+      provider: provider, rights: rights
     ).run()
     context.associations.withLock { $0 -= 1 }
     if objects > 0 { await context.record("received objects", "\(objects) \(caller)") }

@@ -3,6 +3,8 @@
 import contextlib
 import itertools
 import struct
+import tomllib
+from pathlib import Path
 
 import numpy as np
 import pydicom
@@ -53,6 +55,38 @@ def test_only_a_peer_with_the_right_of_an_officer_reads(sites, station):
     sites.gateway.let_read("PACS", next(_members), "researcher")
     status, found = studies(station, PatientName="")
     assert status == 0 and {str(one.PatientName)[:9] for one in found} == {"PSEUDONYM"}
+
+
+def ports_towards(address, pid):
+    """The local ports of a process's open connections to this address."""
+    sockets = set()
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(OSError):
+            sockets.add(str(link.readlink()))
+    rows = [line.split() for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines()[1:]]
+    return {row[1] for row in rows if f"socket:[{row[9]}]" in sockets
+            and int(row[2].split(":")[1], 16) == int(address.split(":")[1])}
+
+
+@pytest.mark.short
+def test_a_peer_keeps_its_connection_until_it_joins_anew_or_is_revoked(sites, station):
+    address = tomllib.loads(sites.cluster.config.read_text())["image_user"]
+
+    def connections():
+        return ports_towards(address, sites.gateway.process.pid)
+
+    def kept_connections():
+        """The connections after each of three queries, if they are the same. One may be the
+        gateway's own, and a late bulletin may end the peer's."""
+        found = [(studies(station, PatientID="nobody"), connections()) for _ in range(3)]
+        return found == [((0, []), found[0][1])] * 3 and found[0][1]
+
+    first = wait_for("a kept connection", kept_connections)
+    sites.gateway.let_read("PACS", successor := next(_members))
+    second = wait_for("a new connection", kept_connections, until=lambda now: now and now - first)
+    wait_for("the end of the former connection", lambda: first - connections())
+    sites.cluster.command("admin", "member", "revoke", successor)
+    wait_for("the end of the revoked connection", lambda: second - first - connections())
 
 
 @pytest.mark.short

@@ -17,10 +17,33 @@ final class Readers: Sendable {
     let hasEnded: @Sendable () -> Bool
   }
 
+  /// A peer's certificate as it was last loaded, and the connections that use it.
+  private final class Member: Sendable {
+    let certificate: NodeIdentity
+    let key: [UInt8]?
+    let connections = Locked<ReaderConnections?>(nil)
+
+    init(_ certificate: NodeIdentity) {
+      self.certificate = certificate
+      key = certificate.keyDigest
+    }
+  }
+
+  private struct Trust {
+    var bulletin = Bulletin()
+    /// The peers that have called lately, by their titles.
+    var members: [String: Member] = [:]
+
+    func revokes(_ key: [UInt8]?) -> Bool {
+      key == nil || bulletin.revocations.contains { $0.keyDigest == key }
+    }
+  }
+
   private let node: Node
   private let daemons: SiteDaemonAddresses
   private let folder: String
-  private let bulletin = Locked(Bulletin())
+  private let limits: ConnectionLimits
+  private let trust = Locked(Trust())
   /// For each title, lets one association join at a time, because a join file works only once.
   private let joining = Locked<[String: AdmissionGate]>([:])
   /// The last time at which the KCE did not answer about each title.
@@ -29,36 +52,60 @@ final class Readers: Sendable {
     name: "attributes", places: 64, bytes: 64 << 20, queueLimit: 256)
 
   private static let pauseAfterSilence = Duration.seconds(600)
+  /// How long a certificate and its connections are kept. The next association then loads the
+  /// certificate again, and renews it if that is due.
+  private static let keptFor = Duration.seconds(600)
 
   /// Creates the folder for the peers' certificates. Blocks on the disk.
-  init(_ node: Node, _ daemons: SiteDaemonAddresses) throws {
+  init(_ node: Node, _ daemons: SiteDaemonAddresses, maximumAssociations: Int) throws {
+    var limits = ConnectionLimits()
+    // A slow peer must not fill the memory with the files that wait for it.
+    limits.streamWindowBytes = 2 * limits.maximumFrameBytes
+    // The associations of a peer share a connection, and slow ones must not stall the others.
+    limits.connectionWindowBytes = (maximumAssociations + 1) * limits.streamWindowBytes
+    self.limits = limits
     self.node = node
     self.daemons = daemons
     folder = node.settings.stateDirectory + "/readers"
     try Runtime.disk.createSecretDirectory(folder)
   }
 
-  func follow(_ news: Bulletin) { bulletin.withLock { $0 = news } }
+  /// Takes the KCE's latest bulletin. If it trusts other keys, no association gets a connection
+  /// that was made before.
+  func follow(_ news: Bulletin) {
+    trust.withLock {
+      if news.authorities != $0.bulletin.authorities
+        || news.revocations.map(\.keyDigest) != $0.bulletin.revocations.map(\.keyDigest)
+      {
+        $0.members = [:]
+      }
+      $0.bulletin = news
+    }
+  }
 
-  /// Opens connections with the certificate of a peer. Throws unless the peer has the right to
-  /// read.
+  /// Returns the connections with the certificate of a peer, which its associations share. Throws
+  /// unless the peer has the right to read.
   func open(_ title: String) async throws -> ReaderConnections {
-    let member = try await identity(of: title)
-    guard member.identity.opensFiles, member.identity.site == node.identity.site else {
-      throw RPCError(.permissionDenied, "\(member.identity.node) is no reader of this site")
+    _ = await isAdmitted(title)
+    let member = try await member(title)
+    let identity = member.certificate.identity
+    guard identity.opensFiles, identity.site == node.identity.site else {
+      throw RPCError(.permissionDenied, "\(identity.node) is no reader of this site")
     }
-    guard !isRevoked(member.keyDigest) else {
-      throw RPCError(.permissionDenied, "an officer has revoked \(member.identity.node)")
+    guard !isRevoked(member.key) else {
+      throw RPCError(.permissionDenied, "an officer has revoked \(identity.node)")
     }
-    let credentials = member.credentials.following(bulletin.withLock { $0 })
-    var limits = ConnectionLimits()
-    // A slow peer must not fill the memory with the files that wait for it.
-    limits.streamWindowBytes = 2 * limits.maximumFrameBytes
-    let dialer = Dialer(
-      tls: try .client(credentials), group: node.group, logger: node.logger, limits: limits)
-    return ReaderConnections(
-      member: member.identity,
-      channels: daemons.channels(of: node, dialer), memory: memory)
+    return try member.connections.withLock { kept in
+      if let kept { return kept }
+      let credentials = member.certificate.credentials.following(trust.withLock { $0.bulletin })
+      let dialer = Dialer(
+        tls: try .client(credentials), group: node.group, logger: node.logger, limits: limits)
+      let connections = ReaderConnections(
+        member: identity, membership: membership(of: member.key),
+        channels: daemons.channels(of: node, dialer), memory: memory)
+      kept = connections
+      return connections
+    }
   }
 
   /// Returns the membership of a peer, or nil if it has neither a join file nor a certificate.
@@ -66,15 +113,9 @@ final class Readers: Sendable {
   /// While the KCE is absent, the last bulletin decides, so that a PACS can go on storing.
   func membership(of title: String) async -> Membership? {
     let path = path(of: title)
-    let isAdmitted = try? await blocking {
-      try Runtime.disk.contains(path + ".join") || Runtime.disk.contains(path + ".member")
-    }
-    if isAdmitted == false { return nil }
+    guard await isAdmitted(title) else { return nil }
     if unanswered.withLock({ $0[title] }).map({ .now > $0 + Self.pauseAfterSilence }) != false {
-      do {
-        let key = try await identity(of: title).keyDigest
-        return Membership { self.isRevoked(key) }
-      } catch {
+      do { return membership(of: try await member(title).key) } catch {
         // A bulletin forgets old revocations, but the KCE never renews a revoked key.
         if case .refused(_, let answer)? = error as? EnrollmentError, answer.isAnswer,
           [.permissionDenied, .unauthenticated].contains(answer.code)
@@ -88,8 +129,26 @@ final class Readers: Sendable {
     return Membership { stored != nil && self.isRevoked(stored) }
   }
 
-  private func isRevoked(_ key: [UInt8]?) -> Bool {
-    key == nil || bulletin.withLock { $0.revocations.contains { $0.keyDigest == key } }
+  private func membership(of key: [UInt8]?) -> Membership {
+    Membership { [trust] in trust.withLock { $0.revokes(key) } }
+  }
+
+  private func isRevoked(_ key: [UInt8]?) -> Bool { trust.withLock { $0.revokes(key) } }
+
+  /// Returns whether a peer may have a join file or a certificate. Forgets its kept certificate
+  /// if it has a join file, or if the certificate is gone.
+  private func isAdmitted(_ title: String) async -> Bool {
+    let path = path(of: title)
+    let found = try? await blocking {
+      try (
+        joinFile: Runtime.disk.contains(path + ".join"),
+        certificate: Runtime.disk.contains(path + ".member")
+      )
+    }
+    if found?.joinFile != false || found?.certificate != true {
+      trust.withLock { $0.members[title] = nil }
+    }
+    return found.map { $0.joinFile || $0.certificate } ?? true
   }
 
   private func path(of title: String) -> String {
@@ -104,7 +163,8 @@ final class Readers: Sendable {
     }
   }
 
-  private func identity(of title: String) async throws -> NodeIdentity {
+  private func member(_ title: String) async throws -> Member {
+    if let kept = kept(title) { return kept }
     let gate = joining.withLock { gates in
       let gate =
         gates[title] ?? AdmissionGate(name: "certificates", places: 1, bytes: 1, queueLimit: 256)
@@ -112,7 +172,23 @@ final class Readers: Sendable {
       return gate
     }
     return try await gate.run(for: nil) {
-      try await BlockingQueue().host { try await self.loadOrJoin(title) }
+      let member = Member(try await BlockingQueue().host { try await self.loadOrJoin(title) })
+      self.keep(member, as: title)
+      return member
+    }
+  }
+
+  private func kept(_ title: String) -> Member? {
+    trust.withLock { $0.members[title] }.flatMap {
+      Runtime.clock.wallTime() < $0.certificate.expiresAt ? $0 : nil
+    }
+  }
+
+  private func keep(_ member: Member, as title: String) {
+    trust.withLock { $0.members[title] = member }
+    let left = member.certificate.expiresAt.duration(since: Runtime.clock.wallTime())
+    BlockingQueue().submit(after: min(Self.keptFor, left / 2)) { [trust, weak member] in
+      trust.withLock { if $0.members[title] === member { $0.members[title] = nil } }
     }
   }
 
@@ -145,18 +221,29 @@ extension NodeIdentity {
   }
 }
 
-/// The connections of one association, with the certificate of its peer.
-struct ReaderConnections: Sendable {
+/// The connections with the certificate of a peer. They close with the last reference.
+final class ReaderConnections: Sendable {
   let member: Identity
-  let channels: (owner: Channel, user: Channel)
-  let memory: AdmissionGate
+  let membership: Readers.Membership
+  private let channels: Site.Channels
+  private let memory: AdmissionGate
+
+  init(
+    member: Identity, membership: Readers.Membership, channels: Site.Channels,
+    memory: AdmissionGate
+  ) {
+    self.member = member
+    self.membership = membership
+    self.channels = channels
+    self.memory = memory
+  }
+
+  deinit {
+    channels.owner.close()
+    channels.user.close()
+  }
 
   func library(purpose: String) -> Library {
     Library(site: Site(channels, for: member, reason: purpose), memory: memory)
-  }
-
-  func close() {
-    channels.owner.close()
-    channels.user.close()
   }
 }
