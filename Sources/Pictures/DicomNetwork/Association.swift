@@ -132,8 +132,12 @@ package final class Association: TransportOwner, @unchecked Sendable {
       switch action {
       case .write(let unit):
         guard link == .open else { continue }
-        let bytes = unit.encoded
-        transport.append(slice: bytes, from: 0, to: bytes.count)
+        // In one buffer, many small units leave with one system call.
+        unit.encode { part in
+          part.withUnsafeBytes {
+            if !$0.isEmpty { transport.reserve($0.count).copyMemory(from: $0) }
+          }
+        }
       case .deliver(let indication): resume(.success(indication))
       case .close(let error):
         link = .lost(error)

@@ -64,32 +64,30 @@ enum PDU: Equatable {
     return fragments
   }
 
-  var encoded: [UInt8] {
-    var type: UInt8 = 0
-    var body: [UInt8] = [0, 0, 0, 0]
-    switch self {
-    case .request(let request):
-      type = 1
-      body = request.encoded(isRequest: true)
-    case .accept(let answer):
-      type = 2
-      body = answer.encoded(isRequest: false)
-    case .reject(let rejection):
-      type = 3
-      body = [0] + rejection.codes
-    case .data(let fragments):
-      type = 4
-      body = []
-      for fragment in fragments {
-        body.append(fragment.bytes.count + 2, width: 4, bigEndian: true)
-        body += [fragment.context, (fragment.isCommand ? 1 : 0) | (fragment.isLast ? 2 : 0)]
-        body += fragment.bytes
-      }
-    case .releaseRequest: type = 5
-    case .releaseReply: type = 6
-    case .abort: type = 7
+  /// Passes the encoded unit to `write` in parts, so that the bytes of fragments are not copied.
+  func encode(to write: (ArraySlice<UInt8>) -> Void) {
+    func unit(_ type: UInt8, _ body: [UInt8] = [0, 0, 0, 0]) {
+      write([type, 0] + counted(body, width: 4)[...])
     }
-    return [type, 0] + counted(body, width: 4)
+    switch self {
+    case .request(let request): unit(1, request.encoded(isRequest: true))
+    case .accept(let answer): unit(2, answer.encoded(isRequest: false))
+    case .reject(let rejection): unit(3, [0] + rejection.codes)
+    case .data(let fragments):
+      var start: [UInt8] = [4, 0]
+      start.append(fragments.reduce(0) { $0 + $1.bytes.count + 6 }, width: 4, bigEndian: true)
+      write(start[...])
+      for fragment in fragments {
+        start.removeAll(keepingCapacity: true)
+        start.append(fragment.bytes.count + 2, width: 4, bigEndian: true)
+        start += [fragment.context, (fragment.isCommand ? 1 : 0) | (fragment.isLast ? 2 : 0)]
+        write(start[...])
+        write(fragment.bytes)
+      }
+    case .releaseRequest: unit(5)
+    case .releaseReply: unit(6)
+    case .abort: unit(7)
+    }
   }
 }
 

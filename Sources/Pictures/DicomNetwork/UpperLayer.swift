@@ -58,9 +58,16 @@ struct UpperLayer {
     return messages.accepted.values.contains(syntax)
   }
 
-  mutating func receive(_ bytes: some Sequence<UInt8>) {
-    // A slice would keep the bytes that were parsed.
-    if input.startIndex > 0 { input = Array(input)[...] }
+  mutating func receive(_ bytes: some Collection<UInt8>) {
+    // A slice would keep the bytes that were parsed. The new buffer has room for the rest of a
+    // large PDU, so that it is not copied again when it grows.
+    if input.startIndex > 0 {
+      let count = input.count + bytes.count
+      var unread: [UInt8] = []
+      unread.reserveCapacity(count < 4096 ? count : count + PDU.announcedBytes + PDU.headerBytes)
+      unread += input
+      input = unread[...]
+    }
     input += bytes
   }
 

@@ -52,6 +52,32 @@ import Testing
     #expect(taken == PDU.maximumBytes + 4096)
   }
 
+  @Test func smallUnitsLeaveInLargeWrites() async throws {
+    var request = Negotiation(from: "A", to: "B", proposing: [Syntax(DicomUID.secondaryCapture)])
+    request.maximumBytes = 4096
+    let writes = await withCheckedContinuation { continuation in
+      loop.execute { [loop, request] in
+        let peer = DeafPeer(loop: loop)
+        peer.input = PDU.request(request).encoded[...]
+        let association = Association(peer, timeout: .seconds(100))
+        nonisolated(unsafe) let transport = peer
+        Task {
+          _ = try? await association.receiveRequest(within: .seconds(100))
+          try? await association.accept { $1.first }
+          try? await association.send(data: [UInt8](repeating: 0, count: 150_000))
+          loop.execute {
+            var sizes: [Int] = []
+            while transport.takeOutput(limit: 64 << 10, { bytes, _ in sizes.append(bytes.count) }) {
+            }
+            association.abort()
+            continuation.resume(returning: sizes)
+          }
+        }
+      }
+    }
+    #expect(writes.count == 3 && writes.reduce(0, +) > 150_000)
+  }
+
   @Test(arguments: 0..<3) func everyWaitTimesOut(step: Int) async {
     let association = await connect(step == 0 ? Array(opening.prefix(20)) : opening).association
     await #expect(throws: AssociationError.timeout) {

@@ -110,3 +110,11 @@ import Testing
     #expect(sent.map(\.isLast) == [false, false, true])
   }
 }
+
+extension PDU {
+  var encoded: [UInt8] {
+    var bytes: [UInt8] = []
+    encode { bytes += $0 }
+    return bytes
+  }
+}
