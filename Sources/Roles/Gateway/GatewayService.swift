@@ -88,10 +88,18 @@ package final class GatewayService: NodeService {
   /// Deletes what the site's pending erasures cover from the spool. Returns remarks for their
   /// receipts about what stays. `logIndex` is ignored.
   package func purge(through logIndex: UInt64) async throws -> [String] {
-    if case let pending = erasures.withLock({ $0 }), !pending.isEmpty {
-      return try await SpoolErasure(services: services, recovery: recovery, erasures: pending).run()
-    }
+    let pending = erasures.withLock { $0 }
     // A key control entity of the former version lists no erasures.
+    let remarks =
+      try await pending.isEmpty
+      ? remarksOnSpool()
+      : SpoolErasure(services: services, recovery: recovery, erasures: pending).run()
+    // Batches also have the encrypted bytes of objects that were stored before the erasure.
+    try await blocking { [context] in try context.spool.batches.wipe() }
+    return remarks
+  }
+
+  private func remarksOnSpool() -> [String] {
     let status = status
     guard status.spoolBytes > 0 else { return [] }
     return [

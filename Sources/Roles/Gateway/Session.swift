@@ -149,12 +149,14 @@ struct Session: Sendable {
     var unwritten = DicomObject.header(
       classUID: command.syntax.classUID, instanceUID: uid,
       transferSyntax: command.syntax.transferSyntax)
+    unwritten.reserveCapacity(SpoolBatches.objectBytes + SpoolFile.pieceBytes)
     // After a failure, the rest is read and dropped: the response must follow the data.
     var written = Result<Spool.Draft?, any Error>.success(nil)
     try await association.receiveData(of: command) { piece in
       guard case .success(let draft) = written else { return }
       unwritten += piece
-      guard unwritten.count >= SpoolFile.pieceBytes else { return }
+      guard unwritten.count > (draft == nil ? SpoolBatches.objectBytes : SpoolFile.pieceBytes)
+      else { return }
       let bytes = exchange(&unwritten, with: [])
       written = await blocking { Result { try write(bytes, to: draft) } }
     }

@@ -1,11 +1,12 @@
 import Base
 import Glibc
 
-/// A folder with one encrypted file for each acknowledged object, query and request for commitment
+/// A folder with an encrypted entry for each acknowledged object, query and request for commitment
 /// (docs/formats/spool.md). All methods block on the disk.
 ///
-/// A file gets its name when its content is durable. The name says all that the gateway needs to
-/// order its work. A second file marks a refused object and has the reason.
+/// A small object is appended to a batch. Any other entry is a file, which gets its name when its
+/// content is durable. An entry's name says all that the gateway needs to order its work. A second
+/// file marks a refused object and has the reason.
 final class Spool: Sendable {
   private struct Contents {
     /// The bytes that each entry is charged, by its name.
@@ -22,6 +23,8 @@ final class Spool: Sendable {
   /// The queue that deletes abandoned drafts.
   let removals = BlockingQueue()
   let disk: any Disk
+  let batches: SpoolBatches
+  private let directory: SpoolFolder
   private let lock: any DiskLock
   private let reserveBytes: UInt64
   private let used = Locked<UInt64>(0)
@@ -50,10 +53,12 @@ final class Spool: Sendable {
     self.lock = lock
     self.quotaBytes = quotaBytes
     self.reserveBytes = reserveBytes
+    directory = SpoolFolder(folder, on: disk)
+    batches = SpoolBatches(in: directory, quotaBytes: quotaBytes)
     keys = try SpoolKeys(folder + "/keys", enrolment: enrolment, disk: disk)
   }
 
-  var usedBytes: UInt64 { used.withLock { $0 } }
+  var usedBytes: UInt64 { used.withLock { $0 } + batches.deadBytes }
   /// The number of entries of a former version that could not be encrypted.
   var plainCount: Int { contents.withLock { $0.plain.count } }
 
@@ -69,20 +74,16 @@ final class Spool: Sendable {
     var entries = try FormerSpool(self).takeOver()
     contents.withLock { $0.plain = Set(entries.map(\.name)) }
     let names = Set(try disk.listDirectory(folder))
-    for name in names where name.hasSuffix(Self.sealedEnding) {
-      guard var entry = SpoolEntry(name: name.dropLast(Self.sealedEnding.count)) else { continue }
-      let size = try disk.open(path(name), mode: .readOnly).sizeBytes()
-      entry.sizeBytes = SpoolCipher.contentBytes(ofFileWith: size) ?? size
-      entries.append(entry)
-    }
+    entries += try encryptedEntries(among: names)
     var needed: Set<[UInt8]> = []
     var isEachKeyKnown = true
     for index in entries.indices {
       let entry = entries[index]
-      for name in [Self.sealedEnding, Self.reasonEnding].map({ entry.name + $0 })
-      where names.contains(name) {
-        let header = try? disk.open(path(name), mode: .readOnly)
-          .read(at: 0, count: SpoolCipher.headerBytes)
+      let isRefused = names.contains(entry.name + Self.reasonEnding)
+      var parts = isPlain(entry) ? [] : [try? sealedBytes(of: entry)]
+      if isRefused { parts.append(try? FilePart(path(entry.name + Self.reasonEnding), on: disk)) }
+      for part in parts {
+        let header = try? part?.read(at: 0, count: SpoolCipher.headerBytes)
         guard let id = header.flatMap(SpoolCipher.keyID) else {
           isEachKeyKnown = false
           continue
@@ -90,14 +91,14 @@ final class Spool: Sendable {
         needed.insert(id)
         if keys.isAwaited(id) { entries[index].isLocked = true }
       }
-      if names.contains(entry.name + Self.reasonEnding) {
+      if isRefused {
+        try? moveOutOfBatch(entry)
         entries[index].refusal =
           entries[index].isLocked ? SpoolEntry.lockedRefusal : reason(of: entry)
       }
       let charge = entry.kind == .request ? 0 : entry.sizeBytes + Self.overheadBytes
       used.withLock { $0 += charge }
       contents.withLock { $0.charges[entry.name] = charge }
-      lastNumber.withLock { $0 = max($0, entry.number) }
     }
     for name in names where name.hasSuffix(Self.reasonEnding) {
       guard !has(String(name.dropLast(Self.reasonEnding.count))) else { continue }
@@ -108,13 +109,41 @@ final class Spool: Sendable {
     return entries.sorted { $0.number < $1.number }
   }
 
+  /// Returns the entries in batches and in these files. New numbers then exceed all known ones.
+  private func encryptedEntries(among files: Set<String>) throws -> [SpoolEntry] {
+    let own = files.filter { $0.hasSuffix(Self.sealedEnding) }.map {
+      String($0.dropLast(Self.sealedEnding.count))
+    }
+    // A crash may leave an entry both in its batch and in its own file.
+    let names = try Set(own).union(batches.recover())
+    for name in names.union(files) {
+      guard let number = UInt64(name.prefix(while: \.isNumber)), number < 1 << 62 else { continue }
+      lastNumber.withLock { $0 = max($0, number) }
+    }
+    let damaged = batches.nameDamagedRecords {
+      let number = nextNumber()
+      return SpoolEntry(number: number, kind: .object, title: "?", instance: "\(number)").name
+    }
+    return try (names.sorted() + damaged).compactMap { name in
+      guard var entry = SpoolEntry(name: name) else { return nil }
+      let size = try sealedBytes(of: entry).sizeBytes
+      entry.sizeBytes = SpoolCipher.contentBytes(ofFileWith: size) ?? size
+      return entry
+    }
+  }
+
   func contains(_ entry: SpoolEntry) -> Bool { has(entry.name) }
 
   func open(_ entry: SpoolEntry) throws -> SpoolFile {
-    guard contents.withLock({ $0.plain.contains(entry.name) }) else {
-      return try open(sealed: entry.name + Self.sealedEnding)
+    if isPlain(entry) { return try SpoolFile(plain: path(entry.name), on: disk) }
+    do {
+      return try SpoolFile(sealed: sealedBytes(of: entry), path: path(entry.name), keys: keys)
+    } catch {
+      // The entry may be leaving its batch, and then has its own file already.
+      let own = entry.name + Self.sealedEnding
+      guard (try? disk.contains(path(own))) == true else { throw error }
+      return try open(sealed: own)
     }
-    return try SpoolFile(plain: path(entry.name), on: disk)
   }
 
   /// Returns why the owner has refused an object.
@@ -127,9 +156,8 @@ final class Spool: Sendable {
 
   /// Removes durably: otherwise an older copy could return after a crash and replace a newer one.
   func remove(_ entries: [SpoolEntry]) throws {
-    let plain = contents.withLock { contents in entries.filter { contents.plain.contains($0.name) }
-    }
-    for entry in plain { try FormerSpool(self).remove(entry) }
+    for entry in entries where isPlain(entry) { try FormerSpool(self).remove(entry) }
+    try batches.remove(entries.map(\.name))
     for entry in entries { try disk.removeIfPresent(path(entry.name + Self.sealedEnding)) }
     try disk.synchronizeDirectory(folder)
     for entry in entries { try? disk.removeIfPresent(path(entry.name + Self.reasonEnding)) }
@@ -140,6 +168,17 @@ final class Spool: Sendable {
     let draft = try Draft(in: self, isCharged: false)
     try draft.finish(with: Array(reason.utf8))
     try draft.store(as: entry.name + Self.reasonEnding)
+    // Without room for the copy, the object stays in its batch until the next start.
+    try? moveOutOfBatch(entry)
+  }
+
+  /// Gives an entry its own file. A refused object may stay for weeks, and would keep its whole
+  /// batch on the disk.
+  private func moveOutOfBatch(_ entry: SpoolEntry) throws {
+    guard let part = try batches.open(entry.name) else { return }
+    try disk.write(
+      part.read(at: 0, count: Int(part.sizeBytes)), to: path(entry.name + Self.sealedEnding))
+    try batches.remove([entry.name])
   }
 
   func path(_ name: String) -> String { "\(folder)/\(name)" }
@@ -147,7 +186,15 @@ final class Spool: Sendable {
   private func has(_ name: String) -> Bool { contents.withLock { $0.charges[name] != nil } }
 
   private func open(sealed name: String) throws -> SpoolFile {
-    try SpoolFile(sealed: path(name), on: disk, keys: keys)
+    try SpoolFile(sealed: FilePart(path(name), on: disk), path: path(name), keys: keys)
+  }
+
+  private func isPlain(_ entry: SpoolEntry) -> Bool {
+    contents.withLock { !$0.plain.isEmpty && $0.plain.contains(entry.name) }
+  }
+
+  private func sealedBytes(of entry: SpoolEntry) throws -> FilePart {
+    try batches.open(entry.name) ?? FilePart(path(entry.name + Self.sealedEnding), on: disk)
   }
 
   // MARK: Accounts
@@ -163,8 +210,9 @@ final class Spool: Sendable {
     guard try disk.freeSpaceBytes(folder) >= reserveBytes + count else {
       throw DiskError(operation: .write, path: folder, code: ENOSPC)
     }
+    let deadBytes = batches.deadBytes
     try used.withLock {
-      guard $0 + count <= quotaBytes else {
+      guard $0 + deadBytes + count <= quotaBytes else {
         throw DiskError(operation: .write, path: folder, code: EDQUOT)
       }
       $0 += count
@@ -173,7 +221,7 @@ final class Spool: Sendable {
 
   func release(_ count: UInt64) { used.withLock { $0 -= min($0, count) } }
 
-  /// Lists an entry before its file gets its name, which keeps the barrier up.
+  /// Lists an entry before the disk has it, which keeps the barrier up.
   func announce(_ entry: SpoolEntry, charged: UInt64) throws {
     let hasBarrier = contents.withLock {
       $0.charges[entry.name] = charged
@@ -209,6 +257,7 @@ final class Spool: Sendable {
   private func raiseBarrier() throws {
     let number = UInt64.random(in: 0..<1 << 32, using: &Runtime.random)
     let barrier = try FormerVersionBarrier(number: number, in: folder, disk: disk)
+    directory.noteChange()
     contents.withLock { $0.barriers.append(barrier) }
   }
 }

@@ -56,6 +56,20 @@ struct SpoolCipher: Sendable {
     output += mac
   }
 
+  /// Returns a whole encrypted file.
+  ///
+  /// - Parameter room: the number of zeros that come before it.
+  func file(of content: [UInt8], after room: Int = 0) -> [UInt8] {
+    var output: [UInt8] = []
+    output.reserveCapacity(room + content.count + content.count / 2048 + 2 * SpoolRecord.pageBytes)
+    output += repeatElement(0, count: room)
+    output += header
+    for (number, start) in zip(0..., stride(from: 0, through: content.count, by: Self.chunkBytes)) {
+      seal(content[start...].prefix(Self.chunkBytes), asChunk: UInt64(number), into: &output)
+    }
+    return output
+  }
+
   /// Replaces consecutive chunks by their content.
   func open(_ bytes: inout [UInt8], from first: UInt64) throws {
     var size = 0

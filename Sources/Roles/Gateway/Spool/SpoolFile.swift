@@ -5,16 +5,16 @@ import RPC
 
 /// An open file of the spool.
 struct SpoolFile: Sendable {
-  private let file: any DiskFile
+  private let file: any ReadableFile
   private let path: String
-  /// The file's cipher, or nil for a plain file of a former version.
+  /// The file's cipher, or nil for bytes in memory or a plain file of a former version.
   private let cipher: SpoolCipher?
   /// The size of the content.
   let sizeBytes: UInt64
 
   static let pieceBytes = 256 << 10
 
-  init(_ file: any DiskFile, path: String, cipher: SpoolCipher?, sizeBytes: UInt64) {
+  init(_ file: any ReadableFile, path: String, cipher: SpoolCipher?, sizeBytes: UInt64) {
     self.file = file
     self.path = path
     self.cipher = cipher
@@ -22,11 +22,10 @@ struct SpoolFile: Sendable {
   }
 
   /// Opens an encrypted file. Blocks on the disk.
-  init(sealed path: String, on disk: any Disk, keys: SpoolKeys) throws {
-    let file = try disk.open(path, mode: .readOnly)
+  init(sealed file: FilePart, path: String, keys: SpoolKeys) throws {
     let header = try file.read(at: 0, count: SpoolCipher.headerBytes)
     guard let id = SpoolCipher.keyID(in: header),
-      let size = SpoolCipher.contentBytes(ofFileWith: try file.sizeBytes())
+      let size = SpoolCipher.contentBytes(ofFileWith: file.sizeBytes)
     else { throw Self.damage(at: path) }
     guard let secret = keys[id] else {
       throw DiskError(.read, path, ENOKEY, "has a key that is lost, or of another site")
