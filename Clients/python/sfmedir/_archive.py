@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 from tqdm.auto import tqdm
 
-from sfmedir import _duplicates, _volume
+from sfmedir import _duplicates, _originals, _volume
 from sfmedir._filters import as_query, warn_of_gaps
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
@@ -300,12 +300,11 @@ class Archive:
         Raises ValueError for other formats, for colour, and for frames of several sizes.
         """
         about = self._json("GET", f"cases/{self._id(id)}")
-        paths = [f"files/{file['id']}" for file in about["files"] if file["frames"]]
+        files = [file for file in about["files"] if file["frames"]]
         if about["case"]["format"] == "nifti":
-            volume = _volume.of_nifti(self._bytes(paths[0]))
-        elif about["case"]["format"] == "dicom" and paths:
-            files = in_parallel(lambda path: self._bytes(path, uncompressed=True), paths, 3)
-            volume = _volume.of_dicom(file for _, file in files)
+            volume = _volume.of_nifti(self._bytes(f"files/{files[0]['id']}"))
+        elif about["case"]["format"] == "dicom" and files:
+            volume = _volume.of_dicom(_originals.uncompressed(self._http, files))
         else:
             raise ValueError(f"{id} has no slices of DICOM or NIfTI; read a picture with pixels()")
         if volume.problem:

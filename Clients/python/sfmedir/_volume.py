@@ -55,12 +55,20 @@ class Volume:
 
 
 class Plane(NamedTuple):
-    """`values` is [columns][rows]. `steps` lead to the next column and row: [2][3], in LPS."""
+    """`values` is [columns][rows]. `steps` lead to the next column and row: [2][3], in LPS.
+
+    The values still need their `slope` and `intercept`.
+    """
 
     values: np.ndarray
     position: np.ndarray | None = None
     steps: np.ndarray | None = None
     thickness: float = 0
+    slope: float = 1
+    intercept: float = 0
+
+    def unplaced(self) -> "Plane":
+        return self._replace(position=None, steps=None)
 
 
 def of_nifti(file: bytes) -> Volume:
@@ -101,7 +109,20 @@ def _drift(plane: Plane, first: Plane) -> float:
 
 
 def _unplaced(planes: list[Plane], problem: str) -> Volume:
-    return Volume(np.stack([plane.values for plane in planes], axis=2), None, problem=problem)
+    return Volume(_stacked(planes), None, problem=problem)
+
+
+def _stacked(planes: list[Plane]) -> np.ndarray:
+    """Returns [columns][rows][planes]. The memory has the order of the files, which is NIfTI's too,
+    so each value is converted and written once."""
+    stack = np.empty((*planes[0].values.shape, len(planes)), np.float32, order="F")
+    for at, plane in enumerate(planes):
+        is_exact = plane.slope == 1 and plane.intercept % 1 == 0 and abs(plane.intercept) < 2 ** 23
+        if is_exact and plane.values.itemsize <= 2:
+            np.add(plane.values, np.float32(plane.intercept), out=stack[..., at], dtype=np.float32)
+        else:
+            stack[..., at] = plane.values.astype(np.float64) * plane.slope + plane.intercept
+    return stack
 
 
 def _by_position(planes: list[Plane], normal: np.ndarray) -> list[list[Plane]]:
@@ -115,8 +136,8 @@ def _by_position(planes: list[Plane], normal: np.ndarray) -> list[list[Plane]]:
 
 def _placed(slices: list[list[Plane]], normal: np.ndarray) -> Volume:
     first = slices[0][0]
-    values = np.array([[plane.values for plane in repeats] for repeats in slices])
-    values = values.transpose(2, 3, 0, 1)
+    values = _stacked([plane for repeat in zip(*slices) for plane in repeat])
+    values = values.reshape((*first.values.shape, len(slices), -1), order="F")
     values = values if values.shape[3] > 1 else values[..., 0]
     stated = np.array([[plane.position for plane in repeats] for repeats in slices])
     positions = stated[:, 0] @ LPS_TO_RAS[:3, :3]
@@ -141,7 +162,7 @@ def _planes(scan: pydicom.Dataset) -> Iterator[Plane]:
     if "MOSAIC" in (scan.get("ImageType") or []):
         yield from _tiles(scan)
         return
-    frames = scan.pixel_array.reshape(-1, scan.Rows, scan.Columns)
+    frames = pydicom.pixels.pixel_array(scan).reshape(-1, scan.Rows, scan.Columns)
     own_groups = list(scan.get("PerFrameFunctionalGroupsSequence") or [])
     shared_groups = list(scan.get("SharedFunctionalGroupsSequence") or [])
     offsets = _numbers([scan], "GridFrameOffsetVector", len(frames))
@@ -161,25 +182,31 @@ def _planes(scan: pydicom.Dataset) -> Iterator[Plane]:
             yield plane._replace(position=plane.position + shift)
         else:
             # The position is that of the first frame only.
-            yield Plane(plane.values)
+            yield plane.unplaced()
 
 
 def _plane(frame: np.ndarray, sets: list[pydicom.Dataset]) -> Plane:
     scale = next((one for one in sets if _numbers([one], "RescaleSlope", 1) is not None), sets[-1])
-    values = pydicom.pixels.apply_rescale(frame, scale) * sets[-1].get("DoseGridScaling", 1)
-    values = values.T.astype(np.float32)
+    plane = Plane(frame.T)
+    if "DoseGridScaling" in sets[-1] or "ModalityLUTSequence" in scale:
+        values = pydicom.pixels.apply_rescale(frame, scale) * sets[-1].get("DoseGridScaling", 1)
+        plane = Plane(values.T)
+    elif "RescaleSlope" in scale and "RescaleIntercept" in scale:
+        plane = Plane(frame.T, slope=float(scale.RescaleSlope),
+                      intercept=float(scale.RescaleIntercept))
     spacing = _numbers(sets, "PixelSpacing", 2)
     cosines = _numbers(sets, "ImageOrientationPatient", 6)
     # A screen shot may keep the spacing of the picture that it shows at another scale.
     is_capture = f"{sets[-1].get('SOPClassUID')}.".startswith("1.2.840.10008.5.1.4.1.1.7.")
     if is_capture or spacing is None or cosines is None or min(spacing) <= 0:
-        return Plane(values)
+        return plane
     axes = cosines.reshape(2, 3)
-    if not np.allclose(axes @ axes.T, np.eye(2), atol=0.01):
-        return Plane(values)
+    if np.abs(axes @ axes.T - np.eye(2)).max() > 0.01:
+        return plane
     thickness = _numbers(sets, "SliceThickness", 1)
-    return Plane(values, _numbers(sets, "ImagePositionPatient", 3), axes * spacing[::-1, None],
-                 0 if thickness is None else thickness[0])
+    return plane._replace(
+        position=_numbers(sets, "ImagePositionPatient", 3), steps=axes * spacing[::-1, None],
+        thickness=0 if thickness is None else thickness[0])
 
 
 def _tiles(scan: pydicom.Dataset) -> Iterator[Plane]:
@@ -191,8 +218,9 @@ def _tiles(scan: pydicom.Dataset) -> Iterator[Plane]:
         # Without Siemens' header, only the number of the slices is known.
         count = int(scan.get("ImagesInAcquisition") or 1)
         side = int(np.ceil(np.sqrt(count)))
-        rows = np.hsplit(_plane(scan.pixel_array, [scan]).values, side)
-        yield from [Plane(tile) for row in rows for tile in np.vsplit(row, side)][:count]
+        whole = _plane(scan.pixel_array, [scan]).unplaced()
+        tiles = [tile for row in np.hsplit(whole.values, side) for tile in np.vsplit(row, side)]
+        yield from [whole._replace(values=tile) for tile in tiles[:count]]
         return
     affine = mosaic.affine[:3]
     for number, tile in enumerate(mosaic.get_data().astype(np.float32).T):

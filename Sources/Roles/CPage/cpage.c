@@ -56,6 +56,9 @@ static const struct {
     {"viewport.js", (const unsigned char[]){
 #embed "../WebServer/Page/viewport.js" suffix(, 0)
     }},
+    {"samples.js", (const unsigned char[]){
+#embed "../WebServer/Page/samples.js" suffix(, 0)
+    }},
     {"stack.js", (const unsigned char[]){
 #embed "../WebServer/Page/stack.js" suffix(, 0)
     }},

@@ -2,7 +2,7 @@ import Base
 import Messages
 import RPC
 
-/// The methods of the owner's and the user's daemon that change something.
+/// The methods of the owner's and the user's daemon that change or fetch something.
 final class FakeSite: Sendable {
   struct State {
     var settings: [[UInt8]: [UInt8]] = [:]
@@ -15,6 +15,11 @@ final class FakeSite: Sendable {
     var changes: [HistoryEntry] = []
     /// The plan of each `Undo` call.
     var undoPlans: [[UInt8]] = []
+    /// The 16-bit samples of each frame.
+    var samples: [UInt8] = []
+    /// The contents of the files by their ids, and the number of calls that have asked for some.
+    var files: [[UInt8]: [UInt8]] = [:]
+    var fileCalls = 0
   }
 
   let state = Locked(State())
@@ -25,9 +30,32 @@ final class FakeSite: Sendable {
     }
     router.streaming(ImageOwnerMethods.store) { [self] in try await store($0) }
     router.streaming(ImageOwnerMethods.undo) { [self] in try await undo($0) }
+    router.streaming(ImageUserMethods.getFile) { [self] in try await getFile($0) }
+    router.streaming(ImageUserMethods.getFrame) { [self] call in
+      _ = try await call.receiveMessage()
+      let samples = state.withLock { $0.samples }
+      var header = FrameReply()
+      header.bits = 16
+      header.sizeBytes = UInt64(samples.count)
+      try await call.send(header)
+      try await call.send(bulk: samples)
+    }
     router.unary(ImageOwnerMethods.setLabels) { [self] request, _ in
       state.withLock { $0.labelRequests.append(request) }
       return ChangeReply(outcomes: request.changes.map { _ in TargetOutcome(changed: true) })
+    }
+  }
+
+  private func getFile(_ call: ServerCall<GetFileRequest, GetFileHeader>) async throws {
+    let request = try await call.receiveMessage()
+    state.withLock { $0.fileCalls += 1 }
+    for id in [request.fileID] + request.furtherIDs {
+      guard let file = state.withLock({ $0.files[id] }) else {
+        if id == request.fileID { throw RPCError(.notStored, "") }
+        return
+      }
+      try await call.send(GetFileHeader(fileID: id, fileBytes: UInt64(file.count)))
+      try await call.send(bulk: file)
     }
   }
 

@@ -4,6 +4,7 @@ import csv
 import functools
 import io
 import re
+import struct
 import time
 import zipfile
 from collections import Counter
@@ -12,7 +13,7 @@ import pydicom
 import pytest
 from playwright.sync_api import expect
 
-from cluster.lab.page.hospital import drop, press, search_with, settle, type_at
+from cluster.lab.page.hospital import drop, press, search_with, settle, type_at, write_ct
 
 
 @pytest.mark.short
@@ -175,6 +176,23 @@ class Traffic:
 
     def _finished(self, event):
         self.bytes += event["encodedDataLength"]
+
+
+@pytest.mark.short
+def test_a_slice_reaches_the_page_compressed_and_unchanged(hospital):
+    path = write_ct(hospital.folder / "packed.dcm", 431, 0, side=255)
+    stored = hospital.db.upload(path)
+    plain = hospital.session().get(f"files/{stored.id[0]}/values").content
+    page = hospital.page()
+    with page.expect_response("**/values?*") as answer:
+        samples = page.evaluate("""async (source) => {
+          const { values } = await import("/stack.js");
+          return [...(await values({ source, frame: 0 })).samples];
+        }""", f"files/{stored.id[0]}")
+    hospital.db.undo(stored)
+    assert struct.pack(f"<{len(samples)}H", *samples) == plain and len(samples) == 255 ** 2
+    fields = answer.value.all_headers()
+    assert fields["content-encoding"] == "zstd" and int(fields["content-length"]) < len(plain) / 2
 
 
 def test_the_first_screen_causes_little_traffic_and_slices_load_once(hospital):

@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import warnings
 
+import httpx
 import nibabel
 import numpy as np
 import pandas as pd
@@ -38,6 +39,29 @@ def test_an_affine_is_true_or_absent(hospital, patient, places, spacing, problem
     assert np.array_equal(image.dataobj[..., 2], pydicom.dcmread(paths[2]).pixel_array.T - 1024.0)
     assert np.allclose(image.affine @ [10, 20, 2, 1], [-12, -40 - places[2][0], 4, 1])
     assert image.header["qform_code"] == (places[2][0] == 0)
+
+
+@pytest.mark.short
+def test_a_volume_takes_few_requests_and_only_compressed_files_are_converted(hospital, monkeypatch):
+    scans = []
+    for number in range(30):
+        path = write_ct(hospital.folder / f"few/{number}.dcm", 425, number, side=16,
+                        RescaleSlope=[1, 0.3][number % 2])
+        scans.append(scan := pydicom.dcmread(path))
+        scan.file_meta.TransferSyntaxUID = pydicom.uid.ImplicitVRLittleEndian
+        if number == 29:
+            scan.compress(pydicom.uid.RLELossless)
+        scan.save_as(path)
+    stored = hospital.db.upload(hospital.folder / "few")
+    asked = []
+    send = httpx.Client.send
+    monkeypatch.setattr(httpx.Client, "send", lambda client, request, **more: (
+        asked.append(request.url.params.get("uncompressed", "")) or send(client, request, **more)))
+    volume = hospital.db.volume(stored.series_id[0])
+    assert sorted(asked) == ["", "false", "true"]
+    hospital.db.undo(stored)
+    expected = [pydicom.pixels.apply_rescale(scan.pixel_array, scan) for scan in scans]
+    assert np.array_equal(volume.values, np.array(expected, np.float32).T)
 
 
 @pytest.mark.short

@@ -80,6 +80,7 @@ struct CaseRoutes {
             "id": .string($0.fileID.hex),
             "frames": JSONValue(metadata.width == 0 ? 0 : max(1, metadata.frames)),
           ]
+          if let dicom = metadata.dicom { file["transfer_syntax"] = .string(dicom.transferSyntax) }
           let labels = metadata.labels.filter { $0.level == .file }
           if !labels.isEmpty { file["labels"] = .list(labels.map(\.json)) }
           if let geometry = metadata.frameGeometry {

@@ -66,6 +66,7 @@ struct Route: Sendable {
       try await PictureRoutes(context: $0).frame(kept: false, values: true)
     },
     Route("GET /api/files/{id}") { try await PictureRoutes(context: $0).original() },
+    Route("GET /api/files") { try await PictureRoutes(context: $0).originals() },
     Route("POST /api/files") { try await UploadRoutes(context: $0).store() },
     Route("POST /api/digests") { try await UploadRoutes(context: $0).check() },
     Route("PATCH /api/labels") { try await LabelRoutes(context: $0).change() },

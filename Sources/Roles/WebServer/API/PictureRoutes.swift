@@ -3,10 +3,13 @@ import Cases
 import HTTP
 import Messages
 import RPC
+import SiteClient
 
 /// The routes for previews, pixel values and original files. Their bytes pass through in pieces.
 struct PictureRoutes {
   let context: RequestContext
+
+  private static let maximumOriginals = 100
 
   /// Answers with one frame of a picture.
   ///
@@ -29,10 +32,16 @@ struct PictureRoutes {
       request.windowWidth = numbers[1].bitPattern
     }
     let (call, header) = try await context.site.frame(request)
-    var response = HTTPResponse(
-      type: values ? "application/octet-stream" : "image/jpeg",
-      .stream(sizeBytes: header.sizeBytes) { try await call.relay(count: header.sizeBytes, to: $0) }
-    )
+    var response: HTTPResponse
+    if values, let packed = PackedSamples(header, for: context.request) {
+      response = try await packed.response(from: call, context)
+    } else {
+      response = HTTPResponse(
+        type: values ? "application/octet-stream" : "image/jpeg",
+        .stream(sizeBytes: header.sizeBytes) {
+          try await call.relay(count: header.sizeBytes, to: $0)
+        })
+    }
     response.fields["Frame"] = Self.json(of: header, withValues: values).line
     return response
   }
@@ -49,6 +58,38 @@ struct PictureRoutes {
     response.fields["Content-Disposition"] =
       "attachment; filename=\"\(ExportManifest.name(of: header.metadata, or: id.description))\""
     return response
+  }
+
+  /// Answers with several files, each after a line of JSON. The answer ends before a file that
+  /// cannot be fetched, so that the client can ask for it again, and gets its problem.
+  func originals() async throws -> HTTPResponse {
+    let parameters = try context.parameters(["id", "uncompressed"])
+    guard (1...Self.maximumOriginals).contains(parameters.all("id").count) else {
+      throw Problem(400, "'id' must be given 1 to \(Self.maximumOriginals) times.")
+    }
+    let converts = try parameters.flag("uncompressed")
+    let ids = try parameters.all("id").map {
+      guard let id = FileID(try JSONFields.id($0, "id", FileID.byteCount)) else {
+        throw RPCError(.notStored, "")
+      }
+      return id
+    }
+    let reader = FileStream(ids.map { ($0, converts) }, from: context.site)
+    try await reader.next()
+    return HTTPResponse(
+      type: "application/octet-stream",
+      .stream(sizeBytes: nil) { write in
+        for (at, id) in ids.enumerated() {
+          try context.requireLogin()
+          if at > 0, (try? await reader.next()) == nil { return }
+          let line: JSONObject = [
+            "id": .string(id.bytes.hex), "bytes": JSONValue(reader.leftBytes),
+          ]
+          try await write(Array((line.line + "\n").utf8))
+          try await reader.copyWhole(to: write)
+        }
+        await reader.finish()
+      })
   }
 
   private static func json(of header: FrameReply, withValues: Bool) -> JSONObject {

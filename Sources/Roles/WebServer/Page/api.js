@@ -61,9 +61,10 @@ export function request(method, path, options = {}) {
   return atAnyServer(attempt, options.signal, !makesAnother);
 }
 
-async function send(origin, method, path, { json, file, signal, token, read }, stop) {
+async function send(origin, method, path, { json, file, signal, token, read, accept }, stop) {
   const bearer = token ?? keptToken();
   const headers = { Authorization: `Bearer ${bearer}` };
+  if (accept) headers.Accept = accept;
   if (json || file)
     headers["Content-Type"] = json ? "application/json" : "application/octet-stream";
   let response;

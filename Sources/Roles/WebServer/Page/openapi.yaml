@@ -98,9 +98,15 @@ x-shared:
   values: &values
     <<: *problems
     "200":
-      description: "Unsigned samples, row by row, little endian. value = sample * slope + intercept."
+      description: |
+        Unsigned samples, row by row, little endian. value = sample * slope + intercept.
+
+        If Accept names `application/vnd.sfmedir.planes` and Accept-Encoding names `zstd`, the answer may be
+        compressed, and may have that type. It then has the lower bytes of all 16-bit numbers, and then their upper
+        bytes. The numbers 0, 1, 2, 3, 4, ... mean that a sample differs from the previous one by 0, -1, 1, -2, 2, ...,
+        modulo 65536. The first sample follows 0.
       headers: *frame_header
-      content: *file
+      content: {<<: *file, application/vnd.sfmedir.planes: {schema: {type: string, format: binary}}}
   zip: &zip
     <<: *problems
     "200":
@@ -175,6 +181,7 @@ paths:
                       properties:
                         id: *id
                         frames: {type: integer, description: "0 if the file has no picture."}
+                        transfer_syntax: {type: string, description: "The UID of a DICOM file's encoding."}
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
                         middle_frame: {type: integer, description: "The central frame of an enhanced object, from 1."}
                         labels: {<<: *label_list, description: The file's own labels.}
@@ -303,6 +310,20 @@ paths:
     get: {operationId: getQueryValues, summary: The values of a frame of a kept query,
           parameters: [*path_short_id, *frame, *size], responses: *values}
   /api/files:
+    get:
+      operationId: getFiles
+      summary: Several original files; pseudonymised if they are of another site
+      parameters:
+        - {name: id, in: query, required: true, schema: {type: array, minItems: 1, maxItems: 100, items: *id},
+           description: "The id of a file. Repeat it for each file."}
+        - {name: uncompressed, in: query, schema: {type: boolean}, description: Decompress the pixels of DICOM.}
+      responses:
+        <<: *problems
+        "200":
+          description: |
+            The files in the order of the request, each after a line of JSON such as `{"id": "…", "bytes": 526000}`.
+            The answer ends before a file that cannot be fetched. Ask for the rest; a problem is that of the first file.
+          content: *file
     post:
       operationId: storeFiles
       summary: Store any files, and the files in archives

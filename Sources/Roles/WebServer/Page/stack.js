@@ -1,5 +1,6 @@
 // Pictures from the server, kept in memory. The browser's own cache would write them to disk.
 import { retrying, request } from "/api.js";
+import { SAMPLE_TYPES, samplesOf } from "/samples.js";
 
 const MAXIMUM_BYTES = 600e6;
 const SLICES_AHEAD = 6;
@@ -10,11 +11,11 @@ const FETCHES_AHEAD = 3;
 const cache = new Map();
 let cachedBytes = 0;
 
-function cached(path, read) {
+function cached(path, read, accept) {
   let entry = cache.get(path);
   cache.delete(path);
   if (!entry) {
-    const fetch = () => retrying(() => request("GET", path, { read }), null, 8);
+    const fetch = () => retrying(() => request("GET", path, { read, accept }), null, 8);
     entry = { bytes: 0, promise: withQuery(path.split("/")[1], fetch) };
     entry.promise.then(
       (picture) => admit(path, entry, picture),
@@ -104,11 +105,11 @@ export async function windowOfCT({ source, frame }) {
 
 export async function values(slice) {
   await slice.keep?.();
-  return cached(`${slice.source}/values?${framed(slice.frame)}`, async (response) => {
+  const read = async (response) => {
     const picture = described(response);
-    const Samples = picture.bits === 8 ? Uint8Array : Uint16Array;
-    return { ...picture, samples: new Samples(await response.arrayBuffer()) };
-  });
+    return { ...picture, samples: await samplesOf(response, picture.bits) };
+  };
+  return cached(`${slice.source}/values?${framed(slice.frame)}`, read, SAMPLE_TYPES);
 }
 
 // The slices of a series in order. It fetches the neighbours of the shown one ahead.

@@ -1,0 +1,43 @@
+"""Fetches the DICOM files of a series with few requests, in a syntax that is cheap to read."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from pydicom.uid import ExplicitVRLittleEndian, ImplicitVRLittleEndian
+
+from sfmedir._http import Connection, Error
+from sfmedir._work import in_batches, in_parallel
+
+# A request has so many frames, or one file. The server decompresses for several requests at once.
+FRAMES = 24
+REQUESTS_AT_ONCE = 3
+
+
+def uncompressed(http: Connection, files: list[dict[str, Any]]) -> Iterator[bytes]:
+    """Yields the files of a case in their order. The server converts only those that need it."""
+    batches = in_batches(files, FRAMES, FRAMES, lambda file: file["frames"])
+    for _, answers in in_parallel(lambda batch: _fetch(http, batch), batches, REQUESTS_AT_ONCE):
+        while answers:
+            yield bytes(answers.pop(0))
+
+
+def _fetch(http: Connection, files: list[dict[str, Any]]) -> list[memoryview]:
+    plain = (ExplicitVRLittleEndian, ImplicitVRLittleEndian)
+    converts = any(file.get("transfer_syntax") not in plain for file in files)
+    found: list[memoryview] = []
+    # An answer ends before a file that fails. The next request then gets that file's problem.
+    while ids := [file["id"] for file in files[len(found) :]]:
+        body = http.request("GET", "files", params={"id": ids, "uncompressed": converts}).content
+        if not body:
+            raise Error("The server has sent no file.", 502)
+        found += _split(body)
+    return found
+
+
+def _split(body: bytes) -> Iterator[memoryview]:
+    end = 0
+    while end < len(body):
+        start = body.index(b"\n", end) + 1
+        end = start + json.loads(body[end:start])["bytes"]
+        yield memoryview(body)[start:end]
