@@ -170,7 +170,7 @@ private func make(_ body: HTTPResponse.Body, _ exchange: HTTPExchange) -> Opaque
   case .stream(let sizeBytes, _):
     // The slot of the request keeps the exchange alive. -1 ends the body, and -2 breaks it off.
     return MHD_create_response_from_callback(
-      sizeBytes ?? .max, 64 << 10,
+      sizeBytes ?? .max, sizeBytes ?? 0 > 1 << 20 ? 256 << 10 : 64 << 10,
       { exchange, _, buffer, size in
         switch (object(at: exchange) as HTTPExchange).send(into: .init(start: buffer, count: size))
         {

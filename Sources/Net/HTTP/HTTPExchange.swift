@@ -2,17 +2,20 @@ import Base
 import Glibc
 
 /// Passes the bodies of one request and its answer between the connection's thread, which blocks,
-/// and the handler's task. It holds one piece at a time.
+/// and the handler's task. It holds one piece of the request at a time, and lets the answer run a
+/// little ahead of the connection.
 final class HTTPExchange: Sendable {
   private struct State {
     /// The handler's continuation while it waits for a piece of the request.
     var reader: CheckedContinuation<[UInt8]?, any Error>?
     var isRequestComplete = false
     var response: HTTPResponse?
-    /// The bytes of the answer that the connection has not taken. Invariant: `writer` is set as
-    /// long as this is not empty.
-    var unsent: ArraySlice<UInt8> = []
-    var writer: CheckedContinuation<Void, any Error>?
+    /// The pieces of the answer that the connection has not taken, and their size. Invariant: none
+    /// is empty.
+    var unsent: [ArraySlice<UInt8>] = []
+    var unsentBytes = 0
+    /// The handler's continuation while it waits until at most `limit` bytes are unsent.
+    var writer: (continuation: CheckedContinuation<Void, any Error>, limit: Int)?
     var isResponseComplete = false
     var isBroken = false
     /// Whether a broken answer ends with a TCP reset. Invariant: the socket is open while this is
@@ -32,6 +35,9 @@ final class HTTPExchange: Sendable {
   /// The longest wait of the connection's thread for the handler. Handlers have shorter deadlines
   /// of their own.
   private static let timeoutSeconds = 3600
+  /// The unsent bytes with which the handler goes on. Each wait costs two changes of threads.
+  private static let aheadBytes = 256 << 10
+  private static let aheadPieces = 64
 
   init(socket: Int32) { self.socket = socket }
 
@@ -48,10 +54,11 @@ final class HTTPExchange: Sendable {
       let response = await handler()
       state.withLockSignalling { $0.response = response }
       guard case .stream(_, let produce) = response.body else { return }
-      do {
-        try await produce { [self] in try await write($0) }
-        state.withLockSignalling { $0.isResponseComplete = true }
-      } catch { end() }
+      let outcome: Void? = try? await produce { [self] in try await write($0) }
+      if outcome != nil { state.withLockSignalling { $0.isResponseComplete = true } }
+      // The client also gets the status and the bytes that precede a failure.
+      try? await drain(to: 0)
+      if outcome == nil { end() }
     }
     state.withLock { if $0.isBroken { task.cancel() } else { $0.task = task } }
   }
@@ -69,12 +76,24 @@ final class HTTPExchange: Sendable {
 
   private func write(_ bytes: [UInt8]) async throws {
     if bytes.isEmpty { return }
+    let pieces = state.withLockSignalling { state in
+      if state.isBroken { return 0 }
+      state.unsent.append(bytes[...])
+      state.unsentBytes += bytes.count
+      return state.unsent.count
+    }
+    try await drain(to: pieces < Self.aheadPieces ? Self.aheadBytes : 0)
+  }
+
+  /// Waits until the connection has taken all but `limit` bytes.
+  private func drain(to limit: Int) async throws {
+    if state.withLock({ !$0.isBroken && $0.unsentBytes <= limit }) { return }
     try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, _>) in
-      state.withLockSignalling { state in
+      state.withLock { state in
         if state.isBroken { return continuation.resume(throwing: HTTPError.brokenOff) }
+        if state.unsentBytes <= limit { return continuation.resume() }
         precondition(state.writer == nil, "two tasks write one body")
-        state.unsent = bytes[...]
-        state.writer = continuation
+        state.writer = (continuation, limit)
       }
     }
   }
@@ -84,6 +103,7 @@ final class HTTPExchange: Sendable {
     let task = state.withLockSignalling { state in
       state.isBroken = true
       state.unsent = []
+      state.unsentBytes = 0
       if exchange(&state.resetsIfBroken, with: false) {
         // Connecting to an empty address resets the connection at once. libmicrohttpd would close
         // it in an orderly way.
@@ -91,7 +111,7 @@ final class HTTPExchange: Sendable {
         _ = connect(socket, &none, socklen_t(MemoryLayout<sockaddr>.size))
       }
       state.reader.take()?.resume(throwing: HTTPError.brokenOff)
-      state.writer.take()?.resume(throwing: HTTPError.brokenOff)
+      state.writer.take()?.continuation.resume(throwing: HTTPError.brokenOff)
       return state.task.take()
     }
     task?.cancel()
@@ -136,11 +156,20 @@ final class HTTPExchange: Sendable {
   func send(into buffer: UnsafeMutableRawBufferPointer) -> Output {
     let output = wait { state -> Output? in
       if state.unsent.isEmpty { return state.isResponseComplete ? .end : nil }
-      let piece = state.unsent.prefix(buffer.count)
-      piece.withUnsafeBytes { buffer.copyMemory(from: $0) }
-      state.unsent = state.unsent.dropFirst(piece.count)
-      if state.unsent.isEmpty { state.writer.take()?.resume() }
-      return .bytes(count: piece.count)
+      var count = 0
+      while count < buffer.count, let piece = state.unsent.first?.prefix(buffer.count - count) {
+        piece.withUnsafeBytes {
+          UnsafeMutableRawBufferPointer(rebasing: buffer[count...]).copyMemory(from: $0)
+        }
+        count += piece.count
+        state.unsent[0] = state.unsent[0].dropFirst(piece.count)
+        if state.unsent[0].isEmpty { state.unsent.removeFirst() }
+      }
+      state.unsentBytes -= count
+      if let limit = state.writer?.limit, state.unsentBytes <= limit {
+        state.writer.take()?.continuation.resume()
+      }
+      return .bytes(count: count)
     }
     if output == nil { end() }
     if case .end = output { setResetsIfBroken(false) }

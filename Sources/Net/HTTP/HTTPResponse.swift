@@ -1,7 +1,7 @@
 /// An HTTP response that a handler returns: status, header fields and body.
 package struct HTTPResponse: Sendable {
   /// A function that sends a piece of a streamed body, and returns when the connection has taken
-  /// the bytes. Throws ``HTTPError/brokenOff``.
+  /// all but 256 KiB of the body so far. Throws ``HTTPError/brokenOff``.
   package typealias Write = @Sendable ([UInt8]) async throws -> Void
 
   /// The body of an HTTP response: bytes in memory, or a stream.
