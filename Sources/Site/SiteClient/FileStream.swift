@@ -21,7 +21,7 @@ package final class FileStream: @unchecked Sendable {
 
   private static let filesPerCall = 500
   /// The size of a copied piece. It is even, as DICOM's fragments need.
-  private static let pieceBytes: UInt64 = 512 << 10
+  private static let pieceBytes: UInt64 = 1 << 20
 
   package init(_ files: [File], from site: Site, maximumAgeMilliseconds: UInt64 = 0) {
     self.site = site
@@ -30,6 +30,10 @@ package final class FileStream: @unchecked Sendable {
   }
 
   deinit { call?.cancel() }
+
+  /// The event loop on which the files arrive. A task that runs there reads them without a change
+  /// of threads, but must not block.
+  package var executor: (any TaskExecutor)? { call?.executor }
 
   /// Moves on to the next of the requested files, whose bytes can then be read. If this throws,
   /// that file is skipped, and calling it again moves to the file after it. At least one file must
@@ -62,6 +66,10 @@ package final class FileStream: @unchecked Sendable {
   /// Returns the next `count` bytes of the present file without consuming them. Returns fewer only
   /// at the end of the file.
   package func peek(_ count: Int) async throws -> [UInt8] {
+    // A small rest arrives in one array, without a copy.
+    if buffer.isEmpty, count > 0, leftBytes <= Self.pieceBytes, let call {
+      buffer = try await call.receiveBulk(count: leftBytes, maximum: .max)[...]
+    }
     while buffer.count < min(UInt64(count), leftBytes) {
       guard case .bulk(let piece)? = try await call?.receive(),
         buffer.count + piece.count <= leftBytes

@@ -38,6 +38,8 @@ package struct Library: Sendable {
   /// The limit on the memory that parsed DICOM attributes take. A request reserves its bytes here
   /// before it parses a file's attributes.
   package let memory: AdmissionGate
+  /// Whether lists may be 5 s behind, which saves the calls to the masters.
+  package var mayLag = false
 
   private static let maximumSeries: UInt32 = 10_000
 
@@ -58,7 +60,8 @@ package struct Library: Sendable {
     let count = SearchQuery.nameBytes / longest
     for start in stride(from: 0, to: named.count, by: count) {
       let some = Array(named[start...].prefix(count))
-      var request = ListSeriesRequest(filter: SeriesFilter(names: some), limit: Self.maximumSeries)
+      var request = ListSeriesRequest(
+        filter: SeriesFilter(names: some), limit: Self.maximumSeries, recent: mayLag)
       var reply = try await site.list(request)
       if reply.next != 0 {
         request.filter?.sites = [self.site.person.site]
@@ -94,7 +97,8 @@ package struct Library: Sendable {
   package func readableInstances(of series: SeriesEntry) async throws -> (
     instances: [Instance], unreadable: Int
   ) {
-    let request = ListSeriesRequest(withFiles: true, ids: [series.central?.seriesID ?? []])
+    var request = ListSeriesRequest(withFiles: true, ids: [series.central?.seriesID ?? []])
+    request.recent = mayLag
     let files = try await site.list(request).files
     return (
       files.filter { !$0.isUnreadable }.compactMap(Instance.init).filter {

@@ -101,6 +101,23 @@ def test_synthetic_objects_come_back_with_equal_bytes_and_frames(sites):
     _round_trip(sites, [encoded(one) for one in objects])
 
 
+@pytest.mark.short
+def test_a_file_in_the_default_syntax_is_not_converted_and_a_series_has_a_length(sites):
+    same = patient()
+    objects = [scan(syntax=kind, **same) for kind in (uid.ImplicitVRLittleEndian, uid.RLELossless)]
+    root, token = sites.home
+    api = http(root.replace("/dicomweb", "/api"), token)
+    plain, packed = (api.get(f"files/{file}?uncompressed=true").raise_for_status().content
+                     for file in sites.upload(objects))
+    assert plain == encoded(objects[0])
+    assert decoded(packed).file_meta.TransferSyntaxUID == uid.ExplicitVRLittleEndian
+    answer = http(root, token).get(
+        f"studies/{same['StudyInstanceUID']}", headers={"Accept": f"{OBJECTS}; transfer-syntax=*"})
+    assert int(answer.headers["Content-Length"]) == len(answer.content)
+    assert answer.content.endswith(b"--\r\n")
+    assert all(encoded(one) in answer.content for one in objects)
+
+
 @pytest.mark.timeout(3600)
 def test_real_objects_come_back_with_equal_bytes_and_frames(sites, data):
     files = [file.read_bytes() for file in real_files(data)]

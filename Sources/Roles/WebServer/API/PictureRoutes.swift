@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import HTTP
 import Messages
 import RPC
@@ -39,13 +40,16 @@ struct PictureRoutes {
 
   func original() async throws -> HTTPResponse {
     let uncompressed = try context.parameters(["uncompressed"]).flag("uncompressed")
-    let id = try await FileID(received: context.site.mainSeries(of: context.id()).file.fileID)
+    let file = try await context.site.mainSeries(of: context.id()).file
+    let id = try FileID(received: file.fileID)
+    // Every reader of DICOM knows the default syntax, and its pixels are not compressed.
+    let isPlain =
+      file.metadata?.dicom?.transferSyntax == TransferSyntax.implicitLittleEndian
+      && file.metadata?.damage.isEmpty == true
     let (call, header) = try await context.site.file(
-      GetFileRequest(fileID: id.bytes, uncompressed: uncompressed))
+      GetFileRequest(fileID: id.bytes, uncompressed: uncompressed && !isPlain))
     var response = HTTPResponse(
-      type: "application/octet-stream",
-      .stream(sizeBytes: header.fileBytes) { try await call.relay(count: header.fileBytes, to: $0) }
-    )
+      type: "application/octet-stream", try await call.body(count: header.fileBytes))
     response.fields["Content-Disposition"] =
       "attachment; filename=\"\(ExportManifest.name(of: header.metadata, or: id.description))\""
     return response

@@ -12,7 +12,6 @@ struct PixelRetrieval {
 
   static let octets = "application/octet-stream"
   private static let maximumFrames = 1000
-  private static let largestCollectedBytes = 1 << 20
   private static let maximumStoredFrames: UInt32 = 1 << 20
 
   /// Parses a list of frame numbers. Throws 400 if it is malformed, and 404 if the instance lacks
@@ -71,11 +70,10 @@ struct PixelRetrieval {
         type: "\(type); transfer-syntax=\(header.transferSyntax)",
         location: "\(url)/frames/\(number)", sizeBytes: header.sizeBytes)
     }
-    // Send a small frame at once, because each piece of a stream costs two changes of threads.
-    if numbers.count == 1, first.sizeBytes <= Self.largestCollectedBytes {
+    if numbers.count == 1, first.sizeBytes <= HTTPResponse.largestCollectedBytes {
       var bytes = start(first, numbers[0])
       bytes.reserveCapacity(2 * bytes.count + Int(first.sizeBytes))
-      try await call.relay(count: first.sizeBytes) { bytes += $0 }
+      bytes += try await call.collect(count: first.sizeBytes)
       bytes += body.separator + body.end
       return HTTPResponse(type: body.contentType(of: type), .bytes(bytes))
     }
@@ -161,7 +159,7 @@ struct PixelRetrieval {
     var frame = first
     defer { frame.call.cancel() }
     for (at, number) in request.frameNumbers.enumerated() {
-      try await take(frame, number)
+      try await withTaskExecutorPreference(frame.call.executor) { try await take(frame, number) }
       if let header = try await frame.call.receiveMessage() {
         frame.header = header
       } else if at + 1 < request.frameNumbers.count {

@@ -42,10 +42,7 @@ struct Rendering {
       request.windowWidth = numbers[1].bitPattern
     }
     let (call, header) = try await context.site.frame(request)
-    var response = HTTPResponse(
-      type: type,
-      .stream(sizeBytes: header.sizeBytes) { try await call.relay(count: header.sizeBytes, to: $0) }
-    )
+    var response = HTTPResponse(type: type, try await call.body(count: header.sizeBytes))
     if !parameters.all("annotation").isEmpty {
       response.fields["Warning"] = "299 sfmedir \"The annotations are not supported.\""
     }
@@ -53,7 +50,7 @@ struct Rendering {
   }
 
   private func instance() async throws -> Instance {
-    let resource = Resource(context: context)
+    let resource = Resource(context: context, mayLag: context.names.count >= 3)
     let found =
       context.names.count >= 3
       ? try await resource.instance()

@@ -7,6 +7,14 @@ import SiteClient
 /// The study, series or instance that a path names.
 struct Resource: Sendable {
   let context: RequestContext
+  /// Whether the answer may be 5 s behind, as that of a frame or a thumbnail may.
+  var mayLag = false
+
+  private var library: Library {
+    var library = context.library
+    library.mayLag = mayLag
+    return library
+  }
 
   static let absent = Problem(
     404, "There is no such study, series or instance.",
@@ -16,7 +24,7 @@ struct Resource: Sendable {
   func series() async throws -> [SeriesEntry] {
     let study = context.names[0]
     let series = context.names.dropFirst().first
-    let found = try await context.library.series(ofStudies: [study])[study]?.filter {
+    let found = try await library.series(ofStudies: [study])[study]?.filter {
       series == nil || series == $0.central?.metadata?.dicom?.seriesUid
     }
     guard let found, !found.isEmpty else { throw Self.absent }
@@ -24,7 +32,7 @@ struct Resource: Sendable {
   }
 
   private func instances(of series: SeriesEntry) async throws -> [Instance] {
-    let instances = try await context.library.instances(of: series)
+    let instances = try await library.instances(of: series)
     context.web.instances.withLock { recent in
       for instance in instances {
         recent.keep((instance.id, instance.dicom.transferSyntax), of: instance.uids)
@@ -58,6 +66,14 @@ struct Resource: Sendable {
     {
       return known
     }
+    guard mayLag else { return try await listed(uids) }
+    do { return try await listed(uids) } catch  where Problem(error).status == 404 {
+      // The instance may have been stored a moment ago.
+      return try await Resource(context: context).listed(uids)
+    }
+  }
+
+  private func listed(_ uids: [String]) async throws -> Instance {
     for series in try await series() {
       if let found = try await instances(of: series).first(where: { $0.uids == uids }) {
         return found

@@ -30,26 +30,47 @@ struct Retrieval {
     guard !ranges.isEmpty else {
       return HTTPResponse(
         type: Self.type(of: files[0]),
-        .stream(sizeBytes: reader.leftBytes) {
-          try await reader.copy(to: $0)
+        .stream(sizeBytes: reader.leftBytes) { write in
+          try await withTaskExecutorPreference(reader.executor) { try await reader.copy(to: write) }
           await reader.finish()
         })
     }
+    return multipart(files, from: reader)
+  }
+
+  /// Answers with a part for each file. `reader` is at the first one.
+  private func multipart(_ files: [File], from reader: FileStream) -> HTTPResponse {
     let body = MultipartWriter()
+    @Sendable func start(_ file: File, sizeBytes: UInt64) -> [UInt8] {
+      body.start(
+        type: Self.type(of: file), location: context.url(of: file.instance.uids),
+        sizeBytes: sizeBytes)
+    }
+    // A body of known length needs no chunks, which cost both sides time. A researcher may get
+    // painted copies, whose sizes the list lacks.
+    let isSized = !context.site.person.isResearcher && !files.contains(where: \.converts)
+    func sizeBytes() -> UInt64 {
+      files.reduce(UInt64(body.end.count)) { sum, file in
+        let count = file.instance.metadata.fileBytes
+        return sum + count + UInt64(start(file, sizeBytes: count).count + body.separator.count)
+      }
+    }
     return HTTPResponse(
       type: body.contentType(of: Self.type),
-      .stream(sizeBytes: nil) { write in
-        for (at, file) in files.enumerated() {
-          try context.requireLogin()
-          if at > 0 { try await reader.next() }
-          try await write(
-            body.start(
-              type: Self.type(of: file), location: context.url(of: file.instance.uids),
-              sizeBytes: reader.leftBytes))
-          try await reader.copy(to: write)
-          try await write(body.separator)
+      .stream(sizeBytes: isSized ? sizeBytes() : nil) { write in
+        try await withTaskExecutorPreference(reader.executor) {
+          for (at, file) in files.enumerated() {
+            try context.requireLogin()
+            if at > 0 { try await reader.next() }
+            guard !isSized || reader.leftBytes == file.instance.metadata.fileBytes else {
+              throw RPCError(.dataLoss, "a file does not have the size that its list states")
+            }
+            try await write(start(file, sizeBytes: reader.leftBytes))
+            try await reader.copy(to: write)
+            try await write(body.separator)
+          }
+          await reader.finish()
         }
-        await reader.finish()
         try await write(body.end)
       })
   }

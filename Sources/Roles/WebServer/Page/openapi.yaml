@@ -359,7 +359,7 @@ paths:
     get:
       operationId: getFile
       summary: The original file; pseudonymised if it is of another site
-      parameters: [*path_id, {name: uncompressed, in: query, schema: {type: boolean}, description: Decompress the pixels of DICOM.}]
+      parameters: [*path_id, {name: uncompressed, in: query, schema: {type: boolean}, description: Decompress the pixels of DICOM. The file then has Explicit or Implicit VR Little Endian.}]
       responses: {<<: *problems, "200": {description: The file., content: *file}}
   /api/files/{id}/preview:
     get: {operationId: getPreview, summary: A frame as JPEG, parameters: [*path_id, *frame, *size, *window], responses: *preview}
