@@ -11,6 +11,8 @@ struct FrameService {
 
   private static let sides: ClosedRange<UInt32> = 16...4096
   private static let largestThumbnail: UInt32 = 511
+  /// The side of the thumbnails that the page and DICOMweb ask for.
+  private static let usualThumbnail: UInt32 = 256
   private static let jpegQuality = 82
 
   func serve(_ call: ServerCall<GetFrameRequest, FrameReply>) async throws {
@@ -28,7 +30,9 @@ struct FrameService {
           try await user.readers.read(file, $0, for: context.caller)
         }
       }
-    case .id(let id): frame = try await stored(id, request, context)
+    case .id(let id):
+      let use: CaseAccess.Use = Self.isThumbnail(request) ? .glance : .viewer
+      frame = try await stored(id, request, CaseAccess(user: user, context: context, use: use))
     case nil: throw RPCError(.invalidArgument, "name an id or a kept query")
     }
     defer { frame.memory?.leave() }
@@ -36,14 +40,22 @@ struct FrameService {
     try await call.send(bulk: frame.bytes)
   }
 
+  /// Renders the usual thumbnail of a file into the cache, unless it is there.
+  func prepareThumbnail(of id: FileID, _ access: CaseAccess) async throws {
+    try await stored(id.bytes, GetFrameRequest(side: Self.usualThumbnail), access).memory?.leave()
+  }
+
+  private static func isThumbnail(_ request: GetFrameRequest) -> Bool {
+    !request.withValues && request.windowWidth == 0 && request.side <= largestThumbnail
+  }
+
   /// Renders a frame of a stored file, or takes its thumbnail from the cache. Refuses withheld
   /// patients.
-  private func stored(_ subject: [UInt8], _ request: GetFrameRequest, _ context: CallContext)
+  private func stored(_ subject: [UInt8], _ request: GetFrameRequest, _ access: CaseAccess)
     async throws -> Frame
   {
-    let isThumbnail =
-      !request.withValues && request.windowWidth == 0 && request.side <= Self.largestThumbnail
-    let access = CaseAccess(user: user, context: context, use: isThumbnail ? .glance : .viewer)
+    let isThumbnail = Self.isThumbnail(request)
+    let context = access.context
     let id = try await CatalogueView.file(standingFor: subject, access)
     context.audit(files: [id.bytes])
     let cache = user.cache
@@ -62,11 +74,12 @@ struct FrameService {
       try await user.accessReporter.note([id], of: file.view, access)
       return frame
     }
-    let (file, frames) = try await user.openFrames.open(id, access)
+    // The middle frame can be found only in the whole file.
+    let isListed = request.frameNumber > 0
+    let (file, frames) = try await user.openFrames.open(id, onlyFrames: isListed, access)
     defer { file.memory?.leave() }
     let frame = try await render(request, context) { job in
-      // The middle frame can be found only in the whole file.
-      guard let frames, request.frameNumber > 0 else {
+      guard let frames, isListed else {
         return try await user.readers.read(file.content, job, for: context.caller)
       }
       return try await user.readers.read(frames, job, for: context.caller)

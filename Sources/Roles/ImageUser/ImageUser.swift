@@ -53,6 +53,7 @@ public final class ImageUser: Sendable {
   let cache: ObjectCache
   let watch: ChangeWatch
   let readAhead = ReadAhead()
+  let arrivals: Arrivals
   let accessReporter: CacheAccessReporter
   let openFrames = OpenFrames()
   /// The revision of the cache up to which the index has all changes.
@@ -97,7 +98,11 @@ public final class ImageUser: Sendable {
     conversions = AdmissionGate(name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
     reads = MasterReads(leader: master, any: anyMaster, link: link)
     cache = ObjectCache(folder, site: identity.site, keys: keys)
-    watch = ChangeWatch(forget: cache.noteChanges)
+    arrivals = Arrivals(limits)
+    watch = ChangeWatch { [cache, arrivals] in
+      cache.noteChanges(of: $0)
+      arrivals.note($0 ?? [])
+    }
     self.limits = limits
     self.summaryLabels = summaryLabels
     self.queries = queries
@@ -157,6 +162,7 @@ public final class ImageUser: Sendable {
     damage = main.damage
     opener = main.opener
     accessReporter = main.accessReporter
+    arrivals = main.arrivals
     queries = main.queries
     lists = main.lists
     settings = main.settings
@@ -196,7 +202,6 @@ public final class ImageUser: Sendable {
   public func start(on workers: Workers) {
     workers.start(Worker("index", every: .seconds(5), wakeOn: cache.reviewWakeup)) { [self] in
       openFrames.removeExpired()
-      readAhead.removeExpired()
       _ = try await heads(of: followMasters())
       await research?.follow()
       try await raiseAlarms()
@@ -207,6 +212,7 @@ public final class ImageUser: Sendable {
       try await watch.listen(to: master, within: $0, waits: $1)
     }
     accessReporter.start(on: workers, to: master)
+    arrivals.start(on: workers, at: self)
     damage.start(on: workers)
     opener.start(on: workers)
     models.encoder?.watch(on: workers)

@@ -10,6 +10,9 @@ public struct ImageUserLimits: Sendable {
   public var wholeFileBytes = 256 << 20
   /// The largest size of the cache on disk, in bytes. The value 0 turns the cache off.
   public var cacheBytes = 10 << 30
+  /// The most bytes of new studies that are fetched into the cache at once, and again in each
+  /// quarter of an hour. The value 0 turns that off.
+  public var arrivalBytes = 1 << 30
   /// The number of processors to use. The limits on confined readers and on pictures that are
   /// decoded or drawn at once are derived from it.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))

@@ -106,8 +106,7 @@ struct InstanceService {
     let memory = try await user.filesInMemory.enter(
       sizeBytes: 2 * min(Int(file.metadata.fileBytes), limit), for: context.caller)
     defer { memory.leave() }
-    let source = access.reader.source(of: file, in: opened.view, opened.permit)
-    let header = try await file.header(from: source).prefix(limit)
+    let header = try await access.reader.header(of: opened).prefix(limit)
     context.audit(files: [file.id.bytes])
     try await call.send(GetFileHeader(fileID: file.id.bytes, fileBytes: UInt64(header.count)))
     try await call.send(bulk: Array(header))

@@ -39,7 +39,6 @@ extension ImageUser {
     _ = await heads(of: snapshot)
     try await cache.purge(keepingCurrentIn: kind == .erasure ? snapshot.index : nil)
     openFrames.removeAll()
-    readAhead.removeAll()
     guard snapshot.isComplete else {
       throw RPCError(.catalogueBehind, "the catalogue is being filled")
     }

@@ -119,6 +119,7 @@ extension ImageUserLimits {
   fileprivate init(_ file: ConfigurationFile) throws(ConfigurationError) {
     self.init()
     cacheBytes = try file.integer("cache_bytes", default: cacheBytes, in: 0...(1 << 40))
+    arrivalBytes = try file.integer("arrival_bytes", default: arrivalBytes, in: 0...(1 << 40))
     wholeFileBytes = try file.integer(
       "whole_file_bytes", default: wholeFileBytes, in: (1 << 20)...(448 << 20))
   }

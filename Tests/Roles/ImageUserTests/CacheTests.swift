@@ -29,7 +29,7 @@ extension UserFixture {
     return fixture
   }
 
-  fileprivate var fetches: Int {
+  var fetches: Int {
     master.requests(MasterCloudMethods.fetchFiles).count { !$0.withoutContent }
   }
 

@@ -104,7 +104,7 @@ def test_a_long_header_in_a_series_can_be_read(sites):
 
 
 def test_an_unreadable_series_costs_only_its_own_attributes(lab):
-    sites = Sites(lab)
+    sites = Sites(lab, mu="arrival_bytes = 0")
     for day, files in enumerate([1, 2, 1], 20260301):
         same = patient() | {"StudyDate": str(day), "IssuerOfPatientID": "WEST"}
         sites.upload([_slice(picture(), depth, **same) for depth in range(files)])

@@ -78,7 +78,7 @@ def api(sites):
 
 
 def test_frames_beside_orthanc(lab, new_series):
-    sites, peer = Sites(lab, "--masters", 2, "--slaves", 5), Orthanc(lab)
+    sites, peer = Sites(lab, "--masters", 2, "--slaves", 5, mu="arrival_bytes = 0"), Orthanc(lab)
     copies = [new_series() for _ in range(ROUNDS)]
     for paths in copies:
         sites.cluster.command("upload", *paths)
@@ -98,7 +98,7 @@ def test_frames_beside_orthanc(lab, new_series):
 
 def test_thumbnails_beside_orthanc(lab, new_series):
     """Each side lists a page of the library, and renders its pictures."""
-    sites, peer = Sites(lab, "--masters", 2, "--slaves", 5), Orthanc(lab)
+    sites, peer = Sites(lab, "--masters", 2, "--slaves", 5, mu="arrival_bytes = 0"), Orthanc(lab)
     paths = [file for first in range(ROUNDS * THUMBNAILS) for file in new_series(3, first)]
     sites.cluster.command("upload", *paths)
     peer.store(paths)
@@ -121,7 +121,7 @@ def test_thumbnails_beside_orthanc(lab, new_series):
 
 
 def test_calls_and_bytes_on_the_wan(lab, new_series):
-    sites = Sites(lab)
+    sites = Sites(lab, mu="arrival_bytes = 0")
     viewed, exported = ([pydicom.dcmread(file) for file in new_series()] for _ in range(2))
     sites.upload(viewed + exported)
     wan, client = Wan(lab, sites.cluster), http(*sites.home)
@@ -144,7 +144,7 @@ def test_calls_and_bytes_on_the_wan(lab, new_series):
 
 
 def test_scrolling_over_delayed_links(lab, new_series, chromium):
-    sites = Sites(lab)
+    sites = Sites(lab, mu="arrival_bytes = 0")
     ids = [sites.lines("file", "upload", *new_series())[0]["file_id"] for _ in range(2 * ROUNDS)]
     wan, page = Wan(lab, sites.cluster), chromium().new_page()
     link = sites.cluster.command("login", "--browser")[0]["link"]

@@ -104,7 +104,7 @@ def test_another_site_is_audited_and_loses_its_cache_with_the_grant(lab):
 
 
 def test_a_site_works_while_its_link_is_down(lab, chromium, options):
-    sites = Sites(lab)
+    sites = Sites(lab, mu="arrival_bytes = 0")
     link = Wan(lab, sites.cluster).hospital
     seen, unseen, sent = series(), series(), series()
     ids = sites.upload(seen + unseen)

@@ -1,6 +1,5 @@
 import Base
 import Glibc
-import ImageCipher
 
 /// Sealed parts of objects in a folder of bounded size (docs/design/cache.md#the-folder).
 ///
@@ -107,9 +106,9 @@ final class CacheFolder: Sendable {
     return true
   }
 
-  /// Returns the disk space of an entry: whole disk blocks, with room for the seal.
+  /// Returns the disk space of a file: whole disk blocks.
   private static func diskBytes(for count: Int) -> Int {
-    ((count + 64) / diskBlockBytes + 1) * diskBlockBytes
+    (count / diskBlockBytes + 1) * diskBlockBytes
   }
 
   var isEnabled: Bool { capacityBytes > 0 }
@@ -131,15 +130,19 @@ final class CacheFolder: Sendable {
     await writer.run { self.state.withLock { $0.folders.mapValues { Array($0.sizes.keys) } } }
   }
 
-  /// Opens an entry. Unless `isUse`, that neither counts as a hit nor delays its eviction.
-  func read(_ name: Name, key: SecretBytes, isUse: Bool = true) async -> [UInt8]? {
+  /// Opens an entry, or only a range of it. Unless `isUse`, that neither counts as a hit nor delays
+  /// its eviction.
+  func read(_ name: Name, _ range: Range<Int>? = nil, key: SecretBytes, isUse: Bool = true) async
+    -> [UInt8]?
+  {
     guard let size = state.withLock({ $0.folders[name.object]?.sizes[name] }) else { return nil }
     var bytes: [UInt8]?
     do {
       bytes = try await blocking { [path] in
-        SealedRecord.open(
-          try Runtime.disk.read("\(path)/\(name.path)", maximumBytes: size), key: key,
-          authenticating: Array(name.path.utf8))
+        let name = name.path
+        let file = try Runtime.disk.open("\(path)/\(name)", mode: .readOnly)
+        guard try file.sizeBytes() <= size else { throw AuthenticationFailure() }
+        return try SealedBlocks(key: key, name: name).read(range, from: file)
       }
     } catch {
       if let error = error as? DiskError, [EMFILE, ENFILE, ENOMEM].contains(error.code) {
@@ -167,11 +170,9 @@ final class CacheFolder: Sendable {
     guard isWritable, !entries.isEmpty else { return }
     await writer.run { [self] in
       for entry in entries where isWanted(entry.name.object) {
-        store(
-          SealedRecord.seal(
-            entry.bytes, key: entry.key, authenticating: Array(entry.name.path.utf8),
-            entropy: Runtime.entropy),
-          as: entry.name)
+        store(entry.name, sizeBytes: SealedBlocks.sizeBytes(for: entry.bytes.count)) {
+          try SealedBlocks(key: entry.key, name: entry.name.path).write(entry.bytes, to: $0)
+        }
       }
     }
   }
@@ -181,12 +182,12 @@ final class CacheFolder: Sendable {
     guard isWritable, state.withLock({ $0.folders[object]?.isViewed }) == false else { return }
     state.withLock { $0.folders[object]?.isViewed = true }
     writer.submit { [self] in
-      if has(object) { store([], as: Name(object: object, part: Self.viewedMark)) }
+      if has(object) { store(Name(object: object, part: Self.viewedMark), sizeBytes: 0) { _ in } }
     }
   }
 
-  private func store(_ sealed: [UInt8], as name: Name) {
-    let size = Self.diskBytes(for: sealed.count)
+  private func store(_ name: Name, sizeBytes: Int, _ write: (any DiskFile) throws -> Void) {
+    let size = Self.diskBytes(for: sizeBytes)
     let folder = state.withLock { $0.folders[name.object]?.bytes }
     guard isWritable, (folder ?? 0) + size <= capacityBytes / 4 else { return }
     let file = "\(path)/\(name.path)"
@@ -201,7 +202,7 @@ final class CacheFolder: Sendable {
         try Runtime.disk.createDirectories(file.parentFolder)
       }
       // A reader must not see half of the file.
-      try Runtime.disk.open(file + ".new", mode: .createNew).write(sealed, at: 0)
+      try write(Runtime.disk.open(file + ".new", mode: .createNew))
       try Runtime.disk.rename(file + ".new", to: file)
       state.withLock { $0.set(name, bytes: size) }
     } catch {

@@ -15,6 +15,8 @@ struct CaseAccess: Sendable {
     /// behind.
     case exact
     case glance, viewer, export
+    /// The daemon's own work, which fills the cache.
+    case filling
 
     var readsAhead: Bool { self == .viewer || self == .export }
     var isViewed: Bool { self == .viewer || self == .glance }
@@ -34,6 +36,8 @@ struct CaseAccess: Sendable {
 
   /// The cache's revision before the call has read any record.
   let firstRevision: UInt64
+  /// The files whose contents the call has fetched last. Reading ahead leaves them to the call.
+  let lastFetched = Locked<Set<FileID>>([])
 
   /// Creates the access for the purpose that a call states, as far as its caller may have it. The
   /// web server never gets care, because a stolen one could name any person.
@@ -169,6 +173,13 @@ struct CaseAccess: Sendable {
     return opened
   }
 
+  /// Admits a fetched file, and returns it without its content.
+  func describe(_ fetched: FetchedFile) async throws -> CaseFile {
+    var described = fetched
+    described.wantsContent = false
+    return try await open(described)
+  }
+
   func open(_ fetched: FetchedFile) async throws -> CaseFile {
     do { return try await openCopy(fetched) } catch let error as RPCError
       where error.reason == .notStored && fetched.wantsContent && fetched.content == nil
@@ -197,8 +208,7 @@ struct CaseAccess: Sendable {
     let (view, permit) = try await admit(fetched)
     var opened = CaseFile(view: view, permit: permit, description: try fetched.description.get())
     guard fetched.wantsContent else { return opened }
-    opened.content = try await reader.content(
-      of: opened.description, in: view, sealed: fetched.content, permit)
+    opened.content = try await reader.content(of: fetched, opened)
     if !permit.boxes.isEmpty { try await opened.paint(at: user, for: context.caller) }
     if use.readsAhead {
       user.readAhead.start(around: opened.description.id, in: view.id, for: self)

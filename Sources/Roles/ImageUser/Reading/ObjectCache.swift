@@ -1,12 +1,10 @@
 import Base
 import Catalogue
-import ImageCipher
 import ImagePipeline
 import Keys
 import Messages
-import RPC
 
-/// What the daemon keeps of objects: records in memory, and sealed bytes in a ``CacheFolder``
+/// What the daemon keeps of objects: records in memory, and verified files in a ``CacheFolder``
 /// (docs/design/cache.md). ``CaseAccess`` checks the permissions.
 final class ObjectCache: Sendable {
   let folder: CacheFolder
@@ -19,7 +17,6 @@ final class ObjectCache: Sendable {
   /// revisions.
   private let pendingReview = Locked<[ObjectID: UInt64]>([:])
 
-  private static let blockBytes = 512 << 10
   private static let keyUse = "SFMedIR/cache/1"
   private static let keyVersions = 4
   private static let recordPart = "record"
@@ -160,12 +157,8 @@ final class ObjectCache: Sendable {
     await write(entry(of: pages.map(\.record), in: first.id), askedAt: revision)
   }
 
-  /// Keeps the records and the encrypted contents of fetched files.
-  ///
-  /// - Parameter skips: selects the files whose encrypted contents are not worth keeping.
-  func keep(_ files: [FetchedFile], askedAt revision: UInt64, skips: (OpenedFile, CaseView) -> Bool)
-    async
-  {
+  /// Keeps the records of fetched files.
+  func keep(_ files: [FetchedFile], askedAt revision: UInt64) async {
     guard files.allSatisfy({ (try? $0.description.get()) != nil }) else { return }
     var entries: [CacheFolder.Entry] = []
     var last: CaseView?
@@ -181,9 +174,6 @@ final class ObjectCache: Sendable {
         record.files = [fetched.file]
         entries += entry(of: [record], in: view.id, file: file.id)
       }
-      guard let content = fetched.content, !skips(file, view) else { continue }
-      entries.append(
-        .init(name: Self.block(0, of: file.id, in: view.id), key: file.cacheKey, bytes: content))
     }
     await write(entries, askedAt: revision)
   }
@@ -204,59 +194,45 @@ final class ObjectCache: Sendable {
 
   // MARK: Contents
 
-  private static func block(_ number: Int, of file: FileID, in object: ObjectID) -> CacheFolder.Name
-  {
-    .init(object: object, file: file, part: "\(number)")
+  /// Returns the name of the entry with the whole file, which was verified by its SHA-256.
+  static func verified(_ file: FileID, in object: ObjectID) -> CacheFolder.Name {
+    .init(object: object, file: file, part: "verified")
   }
 
-  /// Whether the folder has the content, or the beginning of a large one.
+  /// Whether the folder has the file, or the beginning of a large one.
   func hasContent(of file: FileID) -> Bool {
     folder.object(of: file).map {
-      folder.has(Self.block(0, of: file, in: $0)) || folder.has(Self.unpacked(file, in: $0))
+      folder.has(Self.verified(file, in: $0)) || folder.has(CachedStripes.name(0, of: file, in: $0))
     } ?? false
   }
+}
 
-  /// Returns the name of the entry with the decompressed and verified file. That entry opens
-  /// faster, and takes more space.
-  static func unpacked(_ file: FileID, in object: ObjectID) -> CacheFolder.Name {
-    .init(object: object, file: file, part: "unpacked")
+/// The decrypted stripes of a file that is read in parts. Each was verified by its MAC.
+struct CachedStripes: StripeStore {
+  let cache: ObjectCache
+  let file: OpenedFile
+  let object: ObjectID
+  /// The cache's revision from before the file's record was read.
+  let revision: UInt64
+
+  fileprivate static func name(_ stripe: Int, of file: FileID, in object: ObjectID)
+    -> CacheFolder.Name
+  {
+    .init(object: object, file: file, part: "stripe\(stripe)")
   }
 
-  /// Reads the encrypted content from the folder, and what is missing there from the masters.
-  func source(of file: OpenedFile, in object: ObjectID, from masters: @escaping SealedSource)
-    -> SealedSource
-  {
-    let all = 0..<Int(clamping: file.sealedBytes)
-    let size = file.sealedBytes <= FetchBatch.contentBytes ? max(1, all.count) : Self.blockBytes
-    return { [self] range in
-      let rest = Locked(range)
-      let running = Locked<BulkReader?>(nil)
-      let revision = revision
-      let key = file.cacheKey
-      @Sendable func name(_ block: Int) -> CacheFolder.Name {
-        Self.block(block, of: file.id, in: object)
-      }
-      @Sendable func read(_ block: Int) async throws -> [UInt8] {
-        var reader = running.withLock { $0?.remaining == 0 ? nil : $0 }
-        if reader == nil {
-          if let bytes = await folder.read(name(block), key: key) { return bytes }
-          let missing = (block + 1..<(range.upperBound + size - 1) / size).prefix {
-            !folder.has(name($0))
-          }
-          reader = masters((block * size..<missing.endIndex * size).clamped(to: all))
-          running.withLock { [reader] in $0 = reader }
-        }
-        let bytes = try await reader?.next(size) ?? []
-        await write([.init(name: name(block), key: key, bytes: bytes)], askedAt: revision)
-        return bytes
-      }
-      return BulkReader(count: range.count) {
-        let wanted = rest.withLock { $0 }
-        let block = try await read(wanted.lowerBound / size)
-        let piece = block.dropFirst(wanted.lowerBound % size).prefix(wanted.count)
-        rest.withLock { $0 = $0.dropFirst(piece.count) }
-        return piece.isEmpty ? nil : piece.count == block.count ? block : Array(piece)
-      }
-    }
+  private func name(_ stripe: Int) -> CacheFolder.Name {
+    Self.name(stripe, of: file.id, in: object)
+  }
+
+  func has(_ stripe: Int) -> Bool { cache.folder.has(name(stripe)) }
+
+  func read(_ stripe: Int) async -> [UInt8]? {
+    await cache.folder.read(name(stripe), key: file.cacheKey)
+  }
+
+  func write(_ bytes: [UInt8], as stripe: Int) async {
+    await cache.write(
+      [.init(name: name(stripe), key: file.cacheKey, bytes: bytes)], askedAt: revision)
   }
 }

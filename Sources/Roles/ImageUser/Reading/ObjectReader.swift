@@ -5,8 +5,8 @@ import Messages
 import RPC
 import SiteRules
 
-/// Gets encrypted files and descriptions for all methods: from the cache as far as that is
-/// current, and otherwise from the masters (docs/design/cache.md).
+/// Gets files and descriptions for all methods: from the cache as far as that is current, and
+/// otherwise from the masters (docs/design/cache.md#the-stack).
 struct ObjectReader: Sendable {
   let access: CaseAccess
 
@@ -50,10 +50,13 @@ struct ObjectReader: Sendable {
     let alike =
       [id]
       + ids.dropFirst().prefix(FetchBatch.maximumFiles).prefix {
-        cache.hasContent(of: $0) != needsContent
+        cache.hasContent(of: $0) != needsContent && !user.readAhead.isFetching($0)
       }
     let batch = try await fetch(alike, withContents: needsContent)
-    if needsContent { return batch }
+    if needsContent {
+      access.lastFetched.withLock { $0 = Set(alike.prefix(batch.files.count)) }
+      return batch
+    }
     if let view = try? batch.files[0].view.get() {
       try await user.accessReporter.note([id], of: view, access)
     }
@@ -61,58 +64,109 @@ struct ObjectReader: Sendable {
       FetchedFile(batch.files[0].file, in: batch.files[0].view, wantsContent: true), access)
   }
 
-  /// Asks the masters, and keeps their answer.
+  /// Asks the masters, and keeps the records of their answer.
   func fetch(_ ids: [FileID], withContents: Bool) async throws -> SealedBatch {
     let revision = cache.revision
-    let batch = try await SealedBatch(ids, withContents: withContents, access)
-    // A thumbnail stands for its series, and few of those are opened.
-    await cache.keep(batch.files, askedAt: revision) {
-      unpacks($0) || access.use == .glance && $1.visibleFiles > 1
-    }
+    var batch = try await SealedBatch(ids, withContents: withContents, access)
+    for at in batch.files.indices { batch.files[at].revision = revision }
+    await cache.keep(batch.files, askedAt: revision)
     return batch
   }
 
-  /// Whether the cache keeps the file decompressed and verified, so that it opens faster.
-  func unpacks(_ file: OpenedFile) -> Bool {
-    usesCache && access.use == .viewer && file.metadata.fileBytes <= FetchBatch.contentBytes
-      && !file.isLarge(for: user.limits.wholeFileBytes)
-  }
+  // MARK: Contents
 
-  /// Decrypts a file that the call may see.
-  func content(of file: OpenedFile, in view: CaseView, sealed: [UInt8]?, _ permit: Permit)
-    async throws -> PlainFile
-  {
-    let name = ObjectCache.unpacked(file.id, in: view.id)
+  /// Returns the content of a file that the call may see. Unless the cache has it, this decrypts
+  /// and verifies it, and then keeps it there.
+  func content(of fetched: FetchedFile, _ opened: CaseFile) async throws -> PlainFile {
+    let file = opened.description
+    let view = opened.view
+    let name = ObjectCache.verified(file.id, in: view.id)
+    let revision = fetched.revision ?? access.firstRevision
     defer { if access.use.isViewed { cache.folder.noteViewed(view.id) } }
-    if access.use.isViewed, let bytes = user.readAhead.take(name) { return .whole(bytes) }
-    if sealed == nil, let bytes = await cache.folder.read(name, key: file.cacheKey) {
-      if access.use.isViewed { return .whole(bytes) }
-      guard try await compute({ sha256(bytes) }) == file.metadata.fileDigest else {
-        throw PipelineError.digestMismatch
-      }
+    if !file.isLarge(for: user.limits.wholeFileBytes), cache.folder.has(name),
+      let bytes = await cache.folder.read(name, key: file.cacheKey)
+    {
       return .whole(bytes)
     }
-    // Only the digest shows that an owner has exchanged a file when it wrote the object anew.
-    // The command line verifies the digest itself; a browser that saves an export does not.
+    // A thumbnail stands for its series, and few of those are opened.
+    let keeps =
+      usesCache && cache.folder.isWritable && !opened.permit.isOnlyForCare
+      && (access.use != .glance || view.visibleFiles == 1)
+    // Only the digest shows that an owner has exchanged a file when it wrote the object anew. The
+    // command line verifies it itself; a browser that saves an export does not, and any reader may
+    // get what the cache has.
     let content = try await file.content(
-      sealed: sealed, from: source(of: file, in: view, permit),
-      wholeFileBytes: user.limits.wholeFileBytes,
-      trustsOwner: access.use != .export && view.record.fileDelays.isEmpty)
-    if case .whole(let bytes) = content, unpacks(file), !permit.isOnlyForCare {
-      await cache.write(
-        [.init(name: name, key: file.cacheKey, bytes: bytes)], askedAt: access.firstRevision)
+      sealed: fetched.content, from: source(of: opened), wholeFileBytes: user.limits.wholeFileBytes,
+      trustsOwner: !keeps && access.use != .export && view.record.fileDelays.isEmpty)
+    switch content {
+    case .whole(let bytes):
+      guard keeps else { return content }
+      await cache.write([.init(name: name, key: file.cacheKey, bytes: bytes)], askedAt: revision)
+      return content
+    case .large(var large):
+      large.store = stripes(of: opened, askedAt: revision)
+      return .large(large)
     }
-    guard case .large(var large) = content else { return content }
-    large.onDamage = { [cache] in Task { await cache.remove(view.id) } }
-    return .large(large)
   }
 
-  func source(of file: OpenedFile, in view: CaseView, _ permit: Permit) -> SealedSource {
-    let masters = user.reads.source(
-      of: file.id, in: view.id, maximumAgeMilliseconds: access.maximumAgeMilliseconds
+  /// Returns the start of a DICOM file, up to its pixels or a little further.
+  func header(of opened: CaseFile) async throws -> [UInt8] {
+    try await opened.description.header(
+      from: source(of: opened), store: stripes(of: opened, askedAt: access.firstRevision))
+  }
+
+  /// Returns a function that reads ranges of a file without opening all of it, or nil if the file
+  /// must be verified as a whole first (docs/design/cache.md#frames-of-large-files).
+  func ranges(of opened: CaseFile, outline: LargeFile.Outline) async throws -> SingleFrames.Read? {
+    let file = opened.description
+    let name = ObjectCache.verified(file.id, in: opened.view.id)
+    guard cache.folder.has(name) else {
+      guard await stripesProveContent(of: opened.view) else { return nil }
+      return try file.ranges(from: source(of: opened), outline: outline)
+    }
+    cache.folder.noteViewed(opened.view.id)
+    let key = file.cacheKey
+    let whole = Locked<CaseFile?>(nil)
+    return { range in
+      if let bytes = await cache.folder.read(name, range, key: key) { return bytes }
+      // The entry was evicted or damaged. No call may wait for memory while it holds some.
+      opened.memory?.leave()
+      var again = whole.withLock { $0 }
+      if again == nil { again = try await access.fetch(file.id, withContent: true) }
+      whole.withLock { [again] in $0 = again }
+      guard again?.metadata.fileDigest == file.metadata.fileDigest,
+        case .whole(let bytes)? = again?.content
+      else { throw CaseAccess.unavailable }
+      return Array(bytes[range.clamped(to: bytes.indices)])
+    }
+  }
+
+  /// Whether the MACs of a file's stripes prove as much as its digest. They do not if another site
+  /// may have their key, or if an owner has written the object anew.
+  private func stripesProveContent(of view: CaseView) async -> Bool {
+    // The digest of another site's file is sealed under the same key.
+    guard view.record.site == user.site else { return true }
+    guard view.record.fileDelays.isEmpty, let row = view.rows[RowName(.object, view.id.bytes)],
+      row.version == 1, row.facts.collection.isEmpty
+    else { return false }
+    // A master could replay the row from before the object was shared.
+    guard let known = try? await user.index.snapshot.index.objects([view.id]) else { return false }
+    return known[0].map { $0.common.collection == view.collection } ?? true
+  }
+
+  /// Returns the function that fetches ranges of a file's encrypted content from the masters.
+  func source(of opened: CaseFile) -> SealedSource {
+    user.reads.source(
+      of: opened.description.id, in: opened.view.id,
+      maximumAgeMilliseconds: access.maximumAgeMilliseconds
     ) { access.context }
-    return cache.folder.isEnabled && (usesCache || access.isOffline) && !permit.isOnlyForCare
-      ? cache.source(of: file, in: view.id, from: masters) : masters
+  }
+
+  private func stripes(of opened: CaseFile, askedAt revision: UInt64) -> CachedStripes? {
+    guard cache.folder.isEnabled, usesCache || access.isOffline, !opened.permit.isOnlyForCare
+    else { return nil }
+    return CachedStripes(
+      cache: cache, file: opened.description, object: opened.view.id, revision: revision)
   }
 
   // MARK: Lists
@@ -155,11 +209,9 @@ struct ObjectReader: Sendable {
     async throws -> Value?
   {
     if !access.isCoveredByWatch, cache.known.withLock({ find(&$0) }) != nil {
-
       try await user.reads.ask(maximumAgeMilliseconds: 0, within: access.context) {
         try await user.watch.ask($0, CallOptions(within: access.context))
       }
-
     }
     return access.isCoveredByWatch ? cache.known.withLock { find(&$0) } : nil
   }

@@ -59,7 +59,7 @@ extension ImageUser {
     } else if view.check != nil {
       known = try await findings.findings(for: [id], in: view, access.context)
     } else if try await !findings.keepsRows(access.context) {
-      let source = access.reader.source(of: file.description, in: view, file.permit)
+      let source = access.reader.source(of: file)
       let header = try await file.description.attributes(from: source)
       known = SeriesFindings(files: [FileFinding(of: id, file.metadata, header: header)])
     }

@@ -2,14 +2,13 @@ import Base
 import Messages
 import RPC
 
-/// Fetches the slices around the one that a viewer shows into the cache.
+/// Fetches files into the cache before a call needs them, such as the slices around the one that a
+/// viewer shows.
 final class ReadAhead: Sendable {
   private struct State {
     var viewers = 0
     /// The files that are being fetched.
     var fetching: Set<FileID> = []
-    /// Files that wait for their viewer, the oldest first. This saves reading them from the folder.
-    var ready: [(name: CacheFolder.Name, bytes: [UInt8], end: Instant)] = []
   }
 
   private let state = Locked(State())
@@ -20,97 +19,86 @@ final class ReadAhead: Sendable {
   /// itself.
   private static let maximumWait = Duration.seconds(2)
 
-  private static let readyBytes = 32 << 20
-  private static let readyLife = Duration.seconds(30)
-
-  /// Removes a decrypted file from the waiting ones, and returns it. The caller must have admitted
-  /// the file.
-  func take(_ name: CacheFolder.Name) -> [UInt8]? {
-    state.withLock { state in
-      state.ready.firstIndex { $0.name == name }.map { state.ready.remove(at: $0).bytes }
-    }
-  }
-
-  private func offer(_ bytes: [UInt8], as name: CacheFolder.Name) {
-    state.withLock { state in
-      state.ready.append((name, bytes, .now + Self.readyLife))
-      while state.ready.reduce(0, { $0 + max($1.bytes.count, 64 << 10) }) > Self.readyBytes {
-        state.ready.removeFirst()
-      }
-    }
-  }
-
-  func removeExpired() { state.withLock { $0.ready.removeAll { $0.end <= .now } } }
-
-  func removeAll() { state.withLock { $0.ready = [] } }
-
   var isIdle: Bool { state.withLock { $0.viewers == 0 } }
+
+  func isFetching(_ file: FileID) -> Bool { state.withLock { $0.fetching.contains(file) } }
 
   /// Waits until the file is no longer being fetched, at most for `maximumWait`.
   func wait(for file: FileID) async {
     let deadline = Instant.now + Self.maximumWait
-    while case let seen = arrivals.count, state.withLock({ $0.fetching.contains(file) }),
+    while case let seen = arrivals.count, isFetching(file),
       .now < deadline, !Task.isCancelled
     {
       await arrivals.wait(after: seen, atMost: deadline - .now)
     }
   }
 
+  /// Starts to fetch the runs of files around this one.
   func start(around file: FileID, in object: ObjectID, for access: CaseAccess) {
     let user = access.user
-    let use = access.use
-    guard user.cache.folder.isWritable, user.link.outage == nil,
-      state.withLock({ $0.viewers < Self.maximumViewers })
-    else { return }
+    guard mayStart(at: user) else { return }
     let runs = user.cache.known.withLock { $0.runs(around: file, in: object) }
-    guard let own = runs.first else { return }
+    if runs.isEmpty { return }
+    let own = access.lastFetched.withLock { $0 }
+    start(runs.map { $0.files.filter { !own.contains($0) } }, at: user)
+  }
+
+  /// Starts to fetch one file, of which a viewer reads frames.
+  func start(_ file: FileID, at user: ImageUser) {
+    if mayStart(at: user) { start([[file]], at: user) }
+  }
+
+  private func mayStart(at user: ImageUser) -> Bool {
+    user.cache.folder.isWritable && user.link.outage == nil
+      && state.withLock { $0.viewers < Self.maximumViewers }
+  }
+
+  private func start(_ runs: [[FileID]], at user: ImageUser) {
     state.withLock { $0.viewers += 1 }
     // The viewer's next request must find its file claimed.
-    let first = claim(own, user.cache)
+    let first = claim(runs[0], user.cache)
     Task {
-      await fetch(first, use, at: user)
+      await fetch(claimed: first, at: user)
       await withTaskGroup(of: Void.self) { group in
         for (number, run) in runs.dropFirst().enumerated() {
           if number >= 2 { await group.next() }
-          group.addTask { await self.fetch(self.claim(run, user.cache), use, at: user) }
+          group.addTask { await self.fetch(run, at: user) }
         }
       }
       state.withLock { $0.viewers -= 1 }
     }
   }
 
-  private func claim(_ run: KnownObjects.Run, _ cache: ObjectCache) -> [FileID] {
-    let missing = run.files.filter { id in
+  /// Fetches those of the files into the cache that are neither there nor on their way.
+  func fetch(_ files: [FileID], at user: ImageUser) async {
+    await fetch(claimed: claim(files, user.cache), at: user)
+  }
+
+  private func claim(_ files: [FileID], _ cache: ObjectCache) -> [FileID] {
+    let missing = files.filter { id in
       !cache.hasContent(of: id) || cache.known.withLock { $0.file(id) } == nil
     }
     return state.withLock { state in missing.filter { state.fetching.insert($0).inserted } }
   }
 
-  /// Fetches the files into the cache. No person has asked for them, so the call is the daemon's
-  /// own. After a failure, a viewer gets the error when it needs one of the files.
-  private func fetch(_ files: [FileID], _ use: CaseAccess.Use, at user: ImageUser) async {
+  /// No person has asked for the files, so the call is the daemon's own. After a failure, a viewer
+  /// gets the error when it needs one of them.
+  private func fetch(claimed files: [FileID], at user: ImageUser) async {
     if files.isEmpty { return }
-    let reader = CaseAccess(user: user, context: .background(seconds: 60), use: use).reader
+    let access = CaseAccess(user: user, context: .background(seconds: 60), use: .filling)
     var rest = files[...]
     while !rest.isEmpty,
-      let batch = try? await reader.fetch(
+      let batch = try? await access.reader.fetch(
         Array(rest), withContents: !rest.allSatisfy(user.cache.hasContent))
     {
-      for fetched in batch.files where use == .viewer && fetched.content != nil {
-        guard let file = try? fetched.description.get(), reader.unpacks(file),
-          let (view, permit) = try? await reader.access.admit(fetched)
-        else { continue }
-        if case .whole(let bytes) = try? await reader.content(
-          of: file, in: view, sealed: fetched.content, permit)
-        {
-          offer(bytes, as: ObjectCache.unpacked(file.id, in: view.id))
-        }
-        release([file.id])
+      for fetched in batch.files {
+        let id = rest.removeFirst()
+        if !user.cache.hasContent(of: id) { _ = try? await access.open(fetched) }
+        release([id])
       }
       batch.memory?.leave()
-      rest = rest.dropFirst(batch.files.count)
     }
-    release(files)
+    release(Array(rest))
   }
 
   private func release(_ files: [FileID]) {

@@ -6,7 +6,7 @@ import RPC
 /// One answer of the masters: the first of the requested files, with encrypted contents.
 struct SealedBatch: Sendable {
   /// The files in the requested order. Invariant: not empty.
-  private(set) var files: [FetchedFile] = []
+  var files: [FetchedFile] = []
   /// The pass for the memory of the encrypted contents, and of the files that are made of them.
   private(set) var memory: AdmissionPass?
 
@@ -100,9 +100,11 @@ struct FetchedFile: Sendable {
   let file: ObjectFile
   let view: Result<CaseView, PipelineError>
   let description: Result<OpenedFile, PipelineError>
-  let wantsContent: Bool
+  var wantsContent: Bool
   /// The encrypted content, or nil if the cache has it or it must be fetched by ranges.
   var content: [UInt8]?
+  /// The cache's revision from before the masters were asked, or nil if they were not.
+  var revision: UInt64?
 
   init(_ file: ObjectFile, in view: Result<CaseView, PipelineError>, wantsContent: Bool) {
     self.file = file

@@ -3,6 +3,7 @@ import Dicom
 import ImageCipher
 import Imaging
 import Messages
+import RPC
 
 /// A stored file whose metadata have been decrypted and verified, and whose content can now be
 /// read. ``CaseView/open(_:)`` creates it.
@@ -100,7 +101,7 @@ public final class OpenedFile: Sendable {
     sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int,
     trustsOwner: Bool = false
   ) async throws -> PlainFile {
-    let stored = try stored(at: source)
+    let stored = try stored(at: sealed.map(Self.source) ?? source)
     guard !isLarge(for: wholeFileBytes) else {
       if needsWork { throw PipelineError.malformedRecord("a file of this size has no remainder") }
       return .large(stored)
@@ -111,6 +112,44 @@ public final class OpenedFile: Sendable {
       try await compute(sizeBytes: description.needsRemainder ? .max : contentBytes) {
         try self.decrypt(bytes, verifying: trustsOwner ? .mac : .digest)
       })
+  }
+
+  private static func source(of sealed: [UInt8]) -> SealedSource {
+    { range in BulkReader(count: range.count) { Array(sealed[range]) } }
+  }
+
+  /// Returns a function that reads ranges of the file, and decrypts only the stripes that they
+  /// touch. Each stripe has a MAC under the content's key, but the file's digest is not verified.
+  ///
+  /// - Parameter outline: keeps the offsets of the stripes for later calls.
+  public func ranges(from source: @escaping SealedSource, outline: LargeFile.Outline)
+    throws(PipelineError) -> SingleFrames.Read
+  {
+    var stored = try stored(at: source)
+    stored.outline = outline
+    guard description.needsRemainder else { return stored.bytes }
+    let known = Locked<Remainder.Layout?>(nil)
+    return { [stored] range in
+      var layout = known.withLock { $0 }
+      if layout == nil {
+        let remainder = try await self.remainder(in: stored)
+        let fileBytes = Int(self.description.shared.fileBytes)
+        layout = try await compute { Remainder.Layout(remainder, fileBytes: fileBytes) }
+        known.withLock { [layout] in $0 = layout }
+      }
+      guard let bytes = try await layout?.bytes(range, read: stored.bytes) else {
+        throw PipelineError.malformedRecord("its remainder is damaged")
+      }
+      return bytes
+    }
+  }
+
+  private func remainder(in stored: @autoclosure () throws -> LargeFile) async throws -> [UInt8] {
+    guard let attached = AttachedRemainder(key: description.remainder) else {
+      return description.remainder
+    }
+    let range = Int(description.shared.fileBytes)..<contentBytes
+    return try await attached.open(stored().bytes(range))
   }
 
   /// Decrypts a file's encrypted content, and verifies its SHA-256. Returns the original file at
@@ -187,31 +226,34 @@ public final class OpenedFile: Sendable {
   /// sites.
   ///
   /// The bytes come from the file's encrypted description if they are there. Otherwise they are
-  /// read from `source`.
-  public func header(from source: @escaping SealedSource) async throws -> [UInt8] {
-    let fileBytes = Int(description.shared.fileBytes)
+  /// read from `store`, and what is missing there from `source`.
+  public func header(from source: @escaping SealedSource, store: (any StripeStore)? = nil)
+    async throws -> [UInt8]
+  {
     if description.needsRemainder {
-      var remainder = description.remainder
-      if let attached = AttachedRemainder(key: remainder) {
-        remainder = try await attached.open(stored(at: source).bytes(fileBytes..<contentBytes))
-      }
-      let header = try await compute(sizeBytes: 16 * remainder.count) { [remainder] in
+      let remainder = try await remainder(in: stored(at: source, store: store))
+      let header = try await compute(sizeBytes: 16 * remainder.count) {
         Remainder.header(remainder)
       }
       guard let header else { throw PipelineError.malformedRecord("its remainder is damaged") }
       return header
     }
     guard storedHeader.isEmpty else { return storedHeader }
-    return try await stored(at: source).header(within: fileBytes)
+    return try await stored(at: source, store: store)
+      .header(within: Int(description.shared.fileBytes))
   }
 
-  private func stored(at source: @escaping SealedSource) throws(PipelineError) -> LargeFile {
+  private func stored(at source: @escaping SealedSource, store: (any StripeStore)? = nil)
+    throws(PipelineError) -> LargeFile
+  {
     let cipher = cipher
     guard sealedBytes <= cipher.maximumSealedBytes, sealedBytes > 0 else {
       throw .malformedRecord("it claims \(sealedBytes) encrypted bytes")
     }
-    return LargeFile(
+    var file = LargeFile(
       cipher: cipher, sealedBytes: Int(sealedBytes), digest: description.shared.fileDigest,
       source: source)
+    file.store = store
+    return file
   }
 }

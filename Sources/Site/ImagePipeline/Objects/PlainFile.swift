@@ -45,13 +45,23 @@ extension ReaderPool {
 /// empty.
 public typealias SealedSource = @Sendable (Range<Int>) -> BulkReader
 
+/// A place that keeps the decrypted stripes of one file, by their numbers.
+public protocol StripeStore: Sendable {
+  func has(_ stripe: Int) -> Bool
+  /// Returns a stripe as it was written, or nil if it is lost.
+  func read(_ stripe: Int) async -> [UInt8]?
+  func write(_ bytes: [UInt8], as stripe: Int) async
+}
+
 /// A file that is too large for memory. Its stripes are read and decrypted when they are needed.
 public struct LargeFile: Sendable {
   /// The offsets of a large file's stripes and frames, as far as they are known. Keeping the
   /// outline saves reading them again.
   public struct Outline: Sendable {
     fileprivate let offsets = Locked<[Int]>([])
-    fileprivate let frames = Locked<FrameLocator??>(nil)
+    let frames = Locked<FrameLocator??>(nil)
+
+    public init() {}
   }
 
   /// The memory that a daemon reserves for reading a large file in parts.
@@ -64,9 +74,8 @@ public struct LargeFile: Sendable {
   let digest: [UInt8]
   let source: SealedSource
   public var outline = Outline()
-  /// A function that is called if stored bytes of the large file cannot be decrypted, for instance
-  /// to drop a damaged copy from the cache.
-  public var onDamage: @Sendable () -> Void = {}
+  /// The place from which stripes are read first, and which gets those that were decrypted.
+  public var store: (any StripeStore)?
   /// The stripes that were read last, the newest last.
   private let recent = Locked<[(number: Int, bytes: [UInt8])]>([])
 
@@ -90,7 +99,7 @@ public struct LargeFile: Sendable {
   }
 
   public var frames: SingleFrames {
-    SingleFrames(fileBytes: cipher.fileBytes, locator: outline.frames, read: bytes)
+    SingleFrames(fileBytes: cipher.fileBytes, outline: outline, read: bytes)
   }
 
   /// Returns the start of a DICOM file up to its pixels, which lie within `limit` bytes.
@@ -131,18 +140,32 @@ public struct LargeFile: Sendable {
 
   private func read(_ stripes: Range<Int>, _ take: (Int, [UInt8]) async throws -> Void) async throws
   {
-    if stripes.isEmpty { return }
+    var rest = stripes
+    while let first = rest.first {
+      if let bytes = await store?.read(first) {
+        try await take(first, bytes)
+        rest.removeFirst()
+        continue
+      }
+      let missing = first..<(rest.dropFirst().first { store?.has($0) == true } ?? rest.upperBound)
+      try await fetch(missing, take)
+      rest.removeFirst(missing.count)
+    }
+  }
+
+  private func fetch(_ stripes: Range<Int>, _ take: (Int, [UInt8]) async throws -> Void)
+    async throws
+  {
     let offsets = try await offsets()
     let reader = source(offsets[stripes.lowerBound]..<offsets[stripes.upperBound])
     for number in stripes {
       let sealed = try await reader.next(offsets[number + 1] - offsets[number])
-      let bytes = try await compute { [cipher, onDamage] in
+      let bytes = try await compute { [cipher] in
         do throws(ImageCipherError) { return try cipher.open(sealed, stripe: number) } catch {
-          onDamage()
-
           throw PipelineError(error)
         }
       }
+      await store?.write(bytes, as: number)
       try await take(number, bytes)
     }
   }
@@ -155,10 +178,7 @@ public struct LargeFile: Sendable {
       let offsets = try cipher.offsets(table: table, sealedBytes: sealedBytes)
       outline.offsets.withLock { $0 = offsets }
       return offsets
-    } catch {
-      onDamage()
-      throw PipelineError(error)
-    }
+    } catch { throw PipelineError(error) }
   }
 }
 

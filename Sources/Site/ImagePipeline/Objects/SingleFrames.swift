@@ -10,7 +10,20 @@ public struct SingleFrames: Sendable {
   /// The positions of the frames. The outer nil means that the file has not been read yet, the
   /// inner one that it has no separate frames.
   let locator: Locked<FrameLocator??>
-  let read: @Sendable (Range<Int>) async throws -> [UInt8]
+  let read: Read
+
+  /// A function that returns a range of a file's bytes.
+  public typealias Read = @Sendable (Range<Int>) async throws -> [UInt8]
+
+  /// Creates the frames of a file that `read` returns in ranges. `outline` keeps their positions.
+  public init(fileBytes: Int, outline: LargeFile.Outline, read: @escaping Read) {
+    self.fileBytes = fileBytes
+    locator = outline.frames
+    self.read = read
+  }
+
+  /// Reads the file's header, and returns whether its frames can be read one by one.
+  public func areSeparate() async throws -> Bool { try await withFrames { _ in true } ?? false }
 
   /// Returns a DICOM file that has only the frame with this index, from 0, or nil if the frame
   /// cannot be extracted.
@@ -33,7 +46,7 @@ public struct SingleFrames: Sendable {
 extension SingleFrames {
   /// Locates all frames of a DICOM file in memory. Returns nil unless they can be read one by one.
   public init?(_ file: [UInt8]) async throws {
-    self.init(fileBytes: file.count, locator: Locked(nil)) {
+    self.init(fileBytes: file.count, outline: LargeFile.Outline()) {
       Array(file[$0.clamped(to: file.indices)])
     }
     let last = try await computeStream { [self] in

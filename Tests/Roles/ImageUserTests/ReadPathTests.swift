@@ -1,0 +1,163 @@
+import Base
+import Dicom
+import ImagePipeline
+import ImageTestSupport
+import Keys
+import Messages
+import RPC
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import ImageUser
+
+extension UserFixture {
+  fileprivate static func following(change: (inout ImageUserLimits) -> Void = { _ in })
+    async throws -> UserFixture
+  {
+    let fixture = try UserFixture {
+      $0.cacheBytes = 256 << 20
+      $0.wholeFileBytes = 16 << 20
+      change(&$0)
+    }
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    return fixture
+  }
+
+  fileprivate func fetchArrivals() async throws {
+    try await user.watch.ask(user.master, options)
+    await user.arrivals.fetch(unchangedSince: .now, at: user)
+  }
+
+  fileprivate func pixels(_ id: FileID, frame: UInt32 = 1) async throws -> [UInt8] {
+    let call = try await client.open(ImageUserMethods.getPixels, options)
+    try await call.sendLast(GetPixelsRequest(fileID: id.bytes, frameNumbers: [frame]))
+    let header = try #require(try await call.receiveMessage())
+    let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 24)
+    #expect(try await call.receiveMessage() == nil)
+    return bytes
+  }
+
+  /// The number of bytes that were requested from the masters in ranges.
+  fileprivate var rangeBytes: UInt64 {
+    master.requests(MasterCloudMethods.fetchFiles).reduce(0) { $0 + ($1.range?.length ?? 0) }
+  }
+
+  /// Stores a pseudonymised file of 5 MiB, and returns its id and its ten frames.
+  fileprivate func storeLoop(into collection: String = "default") async throws
+    -> (FileID, [[UInt8]])
+  {
+    let frames = (0..<10).map { _ in SystemEntropy().bytes(512 << 10) }
+    var set = try DicomObject(scan(1, patient: 1)).dataSet
+    set.set(.rows, 512)
+    set.set(.columns, 512)
+    set.set(.numberOfFrames, frames.count)
+    set.set(.pixelData, bytes: frames.reduce(into: [], +=))
+    let id = try await store(set.file(), into: collection)
+    #expect(try await site.view(of: id).common.staysAtSite == "")
+    try await user.watch.ask(user.master, options)
+    return (id, frames)
+  }
+}
+
+/// What reading costs: fetches from the masters, and entries of the cache.
+@Suite(.calls) struct ReadPathTests {
+  @Test func aFileIsOpenedOnceForAllReaders() async throws {
+    let fixture = try await UserFixture.following()
+    let file = try scan(1, patient: 1)
+    let id = try await fixture.store(file)
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    #expect(try await fixture.get(id.bytes).file == file)
+    let first = fixture.user.cache.folder.usage
+    #expect(try await fixture.pixels(id) == file.suffix(64 * 64 * 2))
+    _ = try await fixture.frame(.id(id.bytes))
+    #expect(try await fixture.get(id.bytes).file == file)
+    let usage = fixture.user.cache.folder.usage
+    #expect(fixture.fetches == 1 && usage.misses == first.misses && usage.hits == first.hits + 3)
+    await fixture.stop()
+  }
+
+  @Test func aNewSeriesIsCachedWithItsThumbnailAndIsFetchedOnce() async throws {
+    let fixture = try await UserFixture.following()
+    let object = try await fixture.store(slices: 1...12, patient: 1)
+    try await fixture.fetchArrivals()
+    #expect(fixture.fetches == 1)
+    try await fixture.site.label(.series(object.lineage.series), [Label(key: "a", value: "b")])
+    try await fixture.fetchArrivals()
+    let calls = fixture.master.requests(MasterCloudMethods.fetchFiles).count
+    let misses = fixture.user.cache.folder.usage.misses
+    let call = try await fixture.client.open(ImageUserMethods.getFrame, fixture.options)
+    try await call.sendLast(GetFrameRequest(picture: .id(object.lineage.series.bytes), side: 256))
+    let header = try #require(try await call.receiveMessage())
+    #expect(try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 20).first == 0xFF)
+    for (number, id) in zip(1..., object.fileIDs) {
+      #expect(try await fixture.get(id.bytes).file == scan(number, patient: 1))
+    }
+    #expect(fixture.master.requests(MasterCloudMethods.fetchFiles).count == calls)
+    #expect(fixture.fetches == 1 && fixture.user.cache.folder.usage.misses == misses)
+    await fixture.stop()
+  }
+
+  @Test func arrivalsKeepToTheirBudgetAndLeaveOutWithheldPatientsAndPlainPictures() async throws {
+    // The budget has room for three small files, and needs five minutes for a fourth one.
+    let fixture = try await UserFixture.following { $0.arrivalBytes = 3 << 17 }
+    try await fixture.store(scan(1, patient: 9))
+    try await fixture.site.withhold("ID-9")
+    try await fixture.store(TestImages.png(1))
+    try await fixture.store(slices: 1...4, patient: 1)
+    try await fixture.fetchArrivals()
+    #expect(fixture.fetches == 0 && fixture.user.cache.folder.objects.isEmpty)
+    for patient in 2...3 { try await fixture.store(slices: 1...2, patient: patient) }
+    try await fixture.fetchArrivals()
+    #expect(fixture.fetches == 1 && fixture.user.cache.folder.objects.count == 1)
+    await fixture.stop()
+  }
+
+  @Test func aFrameCostsItsStripesAndTheNextOnesComeFromTheCache() async throws {
+    let fixture = try await UserFixture.following()
+    let (id, frames) = try await fixture.storeLoop()
+    #expect(try await sha256(fixture.pixels(id, frame: 7)) == sha256(frames[6]))
+    // The stripe of the header, and the two that the frame touches.
+    #expect(fixture.rangeBytes < 7 << 18 && !fixture.user.cache.hasContent(of: id))
+    #expect(try await sha256(fixture.pixels(id, frame: 10)) == sha256(frames[9]))
+    await eventually { fixture.user.readAhead.isIdle }
+    let fetched = fixture.rangeBytes
+    #expect(try await sha256(fixture.pixels(id, frame: 2)) == sha256(frames[1]))
+    #expect(fixture.rangeBytes == fetched && fixture.user.cache.hasContent(of: id))
+    // The loss of the folder costs only time.
+    try Runtime.disk.removeTree(fixture.folder.path("cache"))
+    #expect(try await sha256(fixture.pixels(id, frame: 3)) == sha256(frames[2]))
+    try await fixture.remove(id)
+    #expect(await refusalOf { _ = try await fixture.pixels(id) }?.reason == .notStored)
+    await fixture.stop()
+  }
+
+  @Test func aSharedFileIsVerifiedAsAWholeBeforeItsFirstFrame() async throws {
+    let fixture = try await UserFixture.following()
+    let (id, frames) = try await fixture.storeLoop(into: "research")
+    #expect(try await sha256(fixture.pixels(id, frame: 7)) == sha256(frames[6]))
+    #expect(fixture.rangeBytes > 5 << 20 && fixture.user.cache.hasContent(of: id))
+    await fixture.stop()
+  }
+
+  @Test(arguments: [0, 1, 65_536, 65_537, 400_000])
+  func anEntryGivesEachRangeAndNoneAfterAChange(count: Int) async throws {
+    let folder = try TemporaryDirectory()
+    let text = SystemEntropy().bytes(count)
+    let blocks = SealedBlocks(key: .init(randomCount: 32, entropy: SystemEntropy()), name: "a")
+    let file = try Runtime.disk.open(folder.path("a"), mode: .createNew)
+    try blocks.write(text, to: file)
+    #expect(try file.sizeBytes() == UInt64(SealedBlocks.sizeBytes(for: count)))
+    #expect(try sha256(blocks.read(from: file)) == sha256(text))
+    for range in [0..<0, 0..<1, 65_535..<65_537, 65_536..<65_536, 70_000..<500_000, count..<count] {
+      let expected = Array(text[range.clamped(to: text.indices)])
+      #expect(try sha256(blocks.read(range, from: file)) == sha256(expected))
+    }
+    #expect(throws: AuthenticationFailure.self) {
+      try SealedBlocks(key: blocks.key, name: "b").read(from: file)
+    }
+    guard count > 65_536 else { return }
+    try file.truncate(toSizeBytes: UInt64(SealedBlocks.sizeBytes(for: 65_536)))
+    #expect(throws: AuthenticationFailure.self) { try blocks.read(0..<1, from: file) }
+  }
+}
