@@ -28,7 +28,8 @@ def cached(sites):
 
 @pytest.mark.short
 def test_the_cache_has_nothing_plain_and_follows_each_change(lab):
-    sites = Sites(lab)
+    # The folder must not change while it is read and copied.
+    sites = Sites(lab, mu="arrival_bytes = 0")
     slices = series()
     ids = sites.upload(slices)
     client = http(*sites.home)
