@@ -57,7 +57,7 @@ def api(sites):
 
 
 def test_calls_and_bytes_on_the_wan(lab, new_series):
-    sites = Sites(lab)
+    sites = Sites(lab, mu="arrival_bytes = 0")
     viewed, exported = ([pydicom.dcmread(file) for file in new_series()] for _ in range(2))
     sites.upload(viewed + exported)
     wan, client = Wan(lab, sites.cluster), http(*sites.home)
@@ -80,7 +80,7 @@ def test_calls_and_bytes_on_the_wan(lab, new_series):
 
 
 def test_scrolling_over_delayed_links(lab, new_series, chromium):
-    sites = Sites(lab)
+    sites = Sites(lab, mu="arrival_bytes = 0")
     ids = [sites.lines("file", "upload", *new_series())[0]["file_id"] for _ in range(2 * ROUNDS)]
     wan, page = Wan(lab, sites.cluster), chromium().new_page()
     link = sites.cluster.command("login", "--browser")[0]["link"]
