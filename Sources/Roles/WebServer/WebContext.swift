@@ -24,6 +24,8 @@ final class WebContext: Sendable {
   let bodies = AdmissionGate(name: "request bodies", places: 64, bytes: 32 << 20, queueLimit: 256)
   /// Limits the memory for DICOM objects, their attributes, and the answers to uploads.
   let files = AdmissionGate(name: "DICOM objects", places: 64, bytes: 512 << 20, queueLimit: 256)
+  /// Limits the memory for slices that are being compressed. They must not wait for uploads.
+  let slices = AdmissionGate(name: "slices", places: 64, bytes: 256 << 20, queueLimit: 1024)
   let instances = Locked(RecentInstances())
   let stateDirectory: String
   let downloads = Locked(DownloadTickets())

@@ -33,7 +33,7 @@ struct PackedSamples {
     async throws -> HTTPResponse
   {
     defer { call.cancel() }
-    let memory = try await context.web.files.enter(
+    let memory = try await context.web.slices.enter(
       sizeBytes: 3 * sizeBytes, for: context.site.person)
     var samples: [UInt8] = []
     samples.reserveCapacity(sizeBytes)

@@ -6,7 +6,8 @@ import Messages
 import RPC
 import SiteClient
 
-/// The routes for previews, pixel values and original files. Their bytes pass through in pieces.
+/// The routes for previews, pixel values and original files. Their bytes pass through in pieces,
+/// except those of ``PackedSamples``.
 struct PictureRoutes {
   let context: RequestContext
 
