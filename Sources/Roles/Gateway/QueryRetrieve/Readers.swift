@@ -62,7 +62,9 @@ final class Readers: Sendable {
     // A slow peer must not fill the memory with the files that wait for it.
     limits.streamWindowBytes = 2 * limits.maximumFrameBytes
     // The associations of a peer share a connection, and slow ones must not stall the others.
-    limits.connectionWindowBytes = (maximumAssociations + 1) * limits.streamWindowBytes
+    // Credit returns in quarters of the window.
+    limits.connectionWindowBytes = (maximumAssociations + 1) * limits.streamWindowBytes * 4 / 3
+    limits.maximumReconnectMilliseconds = 500
     self.limits = limits
     self.node = node
     self.daemons = daemons
@@ -172,6 +174,7 @@ final class Readers: Sendable {
       return gate
     }
     return try await gate.run(for: nil) {
+      if let kept = self.kept(title) { return kept }
       let member = Member(try await BlockingQueue().host { try await self.loadOrJoin(title) })
       self.keep(member, as: title)
       return member
