@@ -112,7 +112,8 @@ final class Forwarder: Sendable {
       let entries = backlog.takeRefused(Set(numbers))
       var count = 0
       for var entry in entries {
-        if !numbers.isEmpty || ![Self.outdated, SpoolEntry.lockedRefusal].contains(entry.refusal) {
+        let needNumbers = [Self.outdated, SpoolEntry.lockedRefusal, SpoolEntry.namelessRefusal]
+        if !numbers.isEmpty || !needNumbers.contains(entry.refusal) {
           entry.refusal = nil
           count += 1
         }

@@ -34,13 +34,13 @@ import Testing
     disk.paths.filter { $0.hasSuffix(SpoolBatches.ending) }
   }
 
-  @Test func anObjectCostsOneWriteAndOneFlush() throws {
+  @Test func anObjectCostsTwoWritesAndOneFlush() throws {
     let spool = try open(disk).spool
     try add(0, to: spool)
     let operations = disk.operations
     let flushes = disk.synchronizations
     let entries = try (1...5).map { try add($0, to: spool) }
-    #expect(disk.operations - operations == 10 && disk.synchronizations - flushes == 5)
+    #expect(disk.operations - operations == 15 && disk.synchronizations - flushes == 5)
     try spool.remove(entries)
     #expect(disk.synchronizations - flushes == 6 && batches(on: disk).count == 1)
   }
@@ -140,22 +140,37 @@ import Testing
     #expect(try read(add(5, to: spool), in: spool) == content(5))
   }
 
-  @Test(arguments: [0, 15, 20, 300, 3000])
-  func aDamagedRecordIsReportedAndHidesNoOther(offset: Int) throws {
+  @Test(arguments: [0, 15, 16, 20, 300, 3000], [2, 3])
+  func aDamagedRecordIsReportedAndHidesNoOther(offset: Int, victim: Int) throws {
     let first = try open(disk).spool
     for number in 1...3 { try add(number, to: first) }
     let damaged = disk.copy()
     let path = batches(on: disk)[0]
     var bytes = try #require(disk.content(path))
-    bytes[bytes.count / 3 + offset] ^= 1
+    bytes[8192 * (victim - 1) + offset] ^= 0xFF
     damaged.setContent(path, bytes)
     let (spool, found) = try open(damaged)
     #expect(found.count == 3)
     let read = found.compactMap { try? self.read($0, in: spool) }
-    #expect(read.contains(content(1)) && read.contains(content(3)))
+    let others = [1, 5 - victim]
+    #expect(others.allSatisfy { read.contains(content($0)) })
+    // Without its name, an object could replace its own correction.
+    #expect(found.count { $0.refusal != nil } == ([0, 15, 20].contains(offset) ? 1 : 0))
     #expect(read.allSatisfy { (1...3).map { content($0) }.contains($0) })
-    try spool.remove(found.filter { !["1", "3"].contains($0.title) })
-    #expect(try open(damaged.copy()).entries.map(\.title) == ["1", "3"])
+    let titles = others.map { "\($0)" }
+    try spool.remove(found.filter { !titles.contains($0.title) })
+    #expect(try open(damaged.copy()).entries.map(\.title) == titles)
+  }
+
+  @Test func aRefusalThatIsRepeatedAfterAnyFailureKeepsTheObject() throws {
+    for point in 0..<20 {
+      let disk = SimulatedDisk()
+      let spool = try open(disk).spool
+      let entries = try (1...2).map { try add($0, to: spool) }
+      disk.fail(operation: disk.operations + point, code: 5)
+      for _ in 0..<3 { try? spool.refuse(entries[0], because: "why") }
+      #expect(try read(entries[0], in: spool) == content(1), "\(point)")
+    }
   }
 
   @Test func theRecordsOfAnotherBatchDoNotCount() throws {

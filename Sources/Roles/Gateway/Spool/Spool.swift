@@ -95,6 +95,9 @@ final class Spool: Sendable {
         try? moveOutOfBatch(entry)
         entries[index].refusal =
           entries[index].isLocked ? SpoolEntry.lockedRefusal : reason(of: entry)
+      } else if entry.isNameless {
+        try? moveOutOfBatch(entry)
+        entries[index].refusal = SpoolEntry.namelessRefusal
       }
       let charge = entry.kind == .request ? 0 : entry.sizeBytes + Self.overheadBytes
       used.withLock { $0 += charge }
@@ -120,10 +123,7 @@ final class Spool: Sendable {
       guard let number = UInt64(name.prefix(while: \.isNumber)), number < 1 << 62 else { continue }
       lastNumber.withLock { $0 = max($0, number) }
     }
-    let damaged = batches.nameDamagedRecords {
-      let number = nextNumber()
-      return SpoolEntry(number: number, kind: .object, title: "?", instance: "\(number)").name
-    }
+    let damaged = batches.nameDamagedRecords { SpoolEntry(nameless: nextNumber()).name }
     return try (names.sorted() + damaged).compactMap { name in
       guard var entry = SpoolEntry(name: name) else { return nil }
       let size = try sealedBytes(of: entry).sizeBytes
@@ -176,8 +176,13 @@ final class Spool: Sendable {
   /// batch on the disk.
   private func moveOutOfBatch(_ entry: SpoolEntry) throws {
     guard let part = try batches.open(entry.name) else { return }
-    try disk.write(
-      part.read(at: 0, count: Int(part.sizeBytes)), to: path(entry.name + Self.sealedEnding))
+    let own = path(entry.name + Self.sealedEnding)
+    if try disk.contains(own) {
+      // An earlier attempt has made the file, and may have destroyed the salt in the batch.
+      try disk.synchronizeDirectory(folder)
+    } else {
+      try disk.write(part.read(at: 0, count: Int(part.sizeBytes)), to: own)
+    }
     try batches.remove([entry.name])
   }
 

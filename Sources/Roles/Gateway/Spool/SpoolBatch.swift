@@ -115,6 +115,22 @@ final class SpoolBatch: Sendable {
     return true
   }
 
+  /// Writes an empty record behind a durable entry, unless another record follows. A start then
+  /// takes damage of that entry for what it is. Nobody waits for a flush, and the next record takes
+  /// this place.
+  func confirm(_ name: String) {
+    let end: Int? = state.withLock { state in
+      guard !state.isWriting, state.live[name]?.end == state.end else { return nil }
+      state.isWriting = true
+      return state.end
+    }
+    guard let end else { return }
+    let empty = SpoolRecord(at: end, sealedBytes: 0, flushedBytes: end)
+    let file = state.withLock { $0.appending } ?? (try? disk.open(path, mode: .readWrite))
+    try? file?.write(empty.header(in: path.lastPathPart, name: nil), at: UInt64(end))
+    state.withLockSignalling { $0.isWriting = false }
+  }
+
   /// Closes the batch if it has no other entries than these, and returns whether it has none.
   func close(ifItHasOnly names: Set<String>) -> Bool {
     state.withLock {

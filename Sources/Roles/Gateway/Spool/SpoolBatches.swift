@@ -82,6 +82,7 @@ final class SpoolBatches: Sendable {
         tidy(batch)
         throw error
       }
+      batch.confirm(name)
       return state.withLock { $0.homes[name] = batch }
     }
   }

@@ -28,7 +28,11 @@ struct SpoolEntry: Sendable, Hashable {
 
   /// What stands for the refusal of a locked entry.
   static let lockedRefusal = "the reason is encrypted until the owner's daemon answers"
+  /// The refusal of a record that has lost its name, and so its place among later corrections.
+  static let namelessRefusal =
+    "its record is damaged; if no later copy was sent, retry it by its number"
 
+  var isNameless: Bool { instance == "\(number)" }
   var age: Duration { Runtime.clock.wallTime().duration(since: Timestamp(milliseconds: number)) }
 
   /// Returns the hash that stands for an instance UID, because file names appear in the log.
@@ -41,6 +45,10 @@ struct SpoolEntry: Sendable, Hashable {
 }
 
 extension SpoolEntry {
+  init(nameless number: UInt64) {
+    self.init(number: number, kind: .object, title: "?", instance: "\(number)")
+  }
+
   init?(name: some StringProtocol) {
     let parts = name.split(separator: "_").map { String($0) }
     guard parts.count == 4, let number = UInt64(parts[0]), number < 1 << 62,

@@ -105,12 +105,14 @@ struct SpoolRecord: Sendable {
     guard header.starts(with: record.header(in: batch, name: nil).prefix(fixedBytes)) else {
       return nil
     }
-    if header[fixedBytes] == 0 { return (record, .nothing) }
+    // An intact name outweighs the byte that marks a removal, which has no checksum of its own.
     let text = header[(fixedBytes + 2)...].dropLast(4).prefix(Int(header[fixedBytes + 1]))
-    guard let name = String(validating: text, as: UTF8.self),
-      header == record.header(in: batch, name: name)
-    else { return (record, .damage) }
-    return (record, .entry(name: name))
+    if let name = String(validating: text, as: UTF8.self),
+      header[(fixedBytes + 1)...] == record.header(in: batch, name: name)[(fixedBytes + 1)...]
+    {
+      return (record, .entry(name: name))
+    }
+    return (record, header[fixedBytes] == 0 ? .nothing : .damage)
   }
 
   private func isTorn(in file: any ReadableFile) -> Bool {
