@@ -248,18 +248,32 @@ final class RecordIndex {
   /// earlier blocks, and dates them to that day.
   func ignoreDates(ofSlavesSince time: Timestamp) throws {
     latecomers = Set(journals.keys)
-    for (number, store) in stores.enumerated() {
-      let first = try database.first(
+    for number in stores.indices {
+      guard let first = try firstDate(in: number), first < time.milliseconds else { continue }
+      latecomers.remove(stores[number].identity)
+    }
+    for store in stores where latecomers.contains(store.identity) {
+      findings.remark(
+        "\(store.origin.name) has nothing from before that time; its dates are ignored")
+    }
+  }
+
+  /// Returns the date of the block that a store has had longest, or nil if it cannot be read.
+  private func firstDate(in number: Int) throws -> UInt64? {
+    for _ in 0...Self.repetitions {
+      let name = try database.first(
         """
         SELECT name FROM records WHERE is_block = 1 AND store = ? AND part = 0
         ORDER BY sequence LIMIT 1
         """, [.integer(Int64(number))]
       ) { $0.blob(0) }
-      let copy = try first.flatMap { try copies($0, isBlock: true).first { $0.store === store } }
-      if let copy, copy.parts[0]?.date ?? 0 < time.milliseconds {
-        latecomers.remove(store.identity)
+      let own = try name.map { try copies($0, isBlock: true) }?.filter {
+        $0.store === stores[number]
       }
+      let date = own?.first?.parts[0]?.date
+      guard try refresh(own ?? []) else { return date }
     }
+    return nil
   }
 
   /// Reads when a block or a root arrived at the slaves, and when it was deleted there.
