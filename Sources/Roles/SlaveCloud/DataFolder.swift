@@ -24,7 +24,7 @@ struct DataFolder: Sendable {
       "\(node): \(lost) is gone or was replaced; bring it back, or restart the slave")
   }
 
-  /// Throws `StorageFailed` while the disk refuses a read.
+  /// Throws `StorageFailed` while the disk refuses all reads.
   func checkReads() async throws(RPCError) {
     for segments in stores {
       guard let failure = await segments.store.lastingReadFailure() else { continue }

@@ -78,20 +78,28 @@ extension SegmentStore {
       }
     } catch {
       if case .damaged = error { shared.withLock { $0.damagedReads += 1 } }
-      if case .disk = error { shared.withLock { $0.refusedKey = reader.key } }
+      shared.withLock { $0.doubtsDisk = true }
       throw error
     }
   }
 
-  /// Repeats the last read that failed without damage, such as for a missing permission or a stale
-  /// mount. Returns the disk's error if it still fails.
+  /// Returns the disk's error if a read has failed, and the disk now refuses the start and the end
+  /// of the newest segment too. A single unreadable file or sector is no such failure.
   public func lastingReadFailure() async -> DiskError? {
-    guard let key = shared.withLock({ $0.refusedKey }) else { return nil }
-    do { _ = try await readUnverified(key: key, range: 0..<0) } catch {
-      if case .disk(let failure) = error { return failure }
+    guard let newest = shared.withLock({ $0.doubtsDisk ? $0.segments.last : nil }) else {
+      return nil
     }
-    shared.withLock { if $0.refusedKey == key { $0.refusedKey = nil } }
-    return nil
+    return await blocking { [shared] in
+      var failure: DiskError?
+      for offset in [0, newest.sizeBytes - 1] {
+        do throws(DiskError) {
+          _ = try newest.file.read(at: offset, count: 1)
+          shared.withLock { $0.doubtsDisk = false }
+          return nil
+        } catch { failure = error }
+      }
+      return failure
+    }
   }
 
   private func reader(for key: [UInt8], _ range: Range<Int>?) -> RecordReader? {

@@ -134,6 +134,7 @@ struct Recovery {
   private func finish(store: StoreIdentifier, active: ActiveSegment?) -> RecoveredStore {
     var state = state
     var report = report
+    state.startedWithDamage = !report.damages.isEmpty
     state.nextSequence = expectedSequence ?? 1
     report.nextSequence = state.nextSequence
     report.segments = state.segments.count
@@ -331,7 +332,6 @@ struct Recovery {
     _ kind: SegmentDamage.Kind, _ segment: UInt64, offset: UInt64, size: UInt64,
     key: [UInt8]? = nil, missing: ClosedRange<UInt64>? = nil
   ) {
-    state.startedWithDamage = true
     report.damages.append(
       SegmentDamage(
         kind: kind, segmentIdentifier: segment, offsetBytes: offset, sizeBytes: size, key: key,

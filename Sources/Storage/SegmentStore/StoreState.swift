@@ -58,8 +58,8 @@ struct StoreState {
   var batches: UInt64 = 0
   var recordsWritten: UInt64 = 0
   var damagedReads: UInt64 = 0
-  /// The key of the last read that the disk has refused, until its repetition succeeds.
-  var refusedKey: [UInt8]?
+  /// Whether a read has failed, and none has been seen to work since.
+  var doubtsDisk = false
   var hintFailures: UInt64 = 0
 
   func segment(_ identifier: UInt64) -> Segment? {

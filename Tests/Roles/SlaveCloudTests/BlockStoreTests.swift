@@ -78,10 +78,11 @@ import Testing
     for call in calls { try await call() }
   }
 
-  @Test func aSlaveThatCannotReadFailsUntilItCan() async throws {
+  @Test(arguments: [ESTALE, EIO])
+  func aSlaveThatCannotReadFailsUntilItCan(code: Int32) async throws {
     let stored = block(1)
     try await put(stored)
-    disk.readError.withLock { $0 = ESTALE }
+    disk.readError.withLock { $0 = code }
     await #expect(throws: RPCError.self) { try await get(stored.key) }
     let error = await #expect(throws: RPCError.self) { try await slave.status() }
     #expect(error?.reason == .storageFailed)
