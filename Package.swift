@@ -155,6 +155,7 @@ package.targets += layer(
   .target(name: "CDicom", cxxSettings: [.unsafeFlags(["-O2"])], linkerSettings: ["dcmjpeg", "oflog",
     "dcmdata", "ofstd", "charls", "openjp2"].map(library)),
   .target(name: "CThumbnailMap", exclude: ["map.bin"]),
+  .target(name: "CIntegerLayers", cSettings: vectorized),
   .target(name: "CPoppler", linkerSettings: [library("poppler-cpp")]),
   .target(name: "CText", cxxSettings: [.unsafeFlags(["-O2", "-isystem", "/usr/include/opencv4"])],
     linkerSettings: ["opencv_dnn", "opencv_imgproc", "opencv_core"].map(library)),
@@ -166,8 +167,8 @@ package.targets += layer(
   .target(name: "Imaging", dependencies: ["Base", "CDicom", "CImage", "Dicom"],
     swiftSettings: fast),
   .target(name: "DeepHash", dependencies: ["Base", "CKernels", "COpenBLAS"], swiftSettings: fast),
-  .target(name: "ImageEncoder", dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash"],
-    swiftSettings: fast),
+  .target(name: "ImageEncoder", dependencies: ["Base", "CIntegerLayers", "CKernels", "COpenBLAS",
+    "DeepHash"], swiftSettings: fast),
   .target(name: "Similarity", dependencies: ["Base", "CKernels", "COpenBLAS", "CThumbnailMap",
     "DeepHash", "ImageEncoder", "Imaging"], swiftSettings: fast),
   .target(name: "Inference", dependencies: ["Base", "HTTPClient", "ImageEncoder", "Similarity"],
@@ -187,8 +188,9 @@ package.targets += layer(
   .testTarget(name: "PictureReadingTests", dependencies: ["Base", "CArchive", "Dicom",
     "ImageTestSupport", "Imaging", "Messages", "PictureReading", "RPC", "Similarity",
     "TestScheduling", "TestSupport"]),
-  .testTarget(name: "SimilarityTests", dependencies: ["Base", "CKernels", "DeepHash",
-    "ImageEncoder", "Imaging", "Similarity", "TestScheduling"], resources: [.copy("Resources")]))
+  .testTarget(name: "SimilarityTests", dependencies: ["Base", "CIntegerLayers", "CKernels",
+    "DeepHash", "ImageEncoder", "Imaging", "Similarity", "TestScheduling"],
+    resources: [.copy("Resources")]))
 
 // What all daemons share: identities, keys, audit, configuration.
 package.targets += layer(
@@ -453,14 +455,11 @@ for target in package.targets where target.swiftSettings == nil {
 let parts = [
   "demo": ["sfmedir"]
     + ["kce", "mcs", "scs", "mo", "mu", "web", "reader", "detector"].map { "sfmedir-\($0)" },
-  "rpc": [
-    "InteropTests", "MessagesTests", "MonitoringTests", "RPCTests", "TransportTests", "wiregen",
-  ],
+  "rpc": ["InteropTests", "MessagesTests", "MonitoringTests", "RPCTests", "TransportTests",
+    "wiregen"],
   "deephash": ["DeepHashTests", "HashTrainingTests", "ImagingTests", "SimilarityTests"],
-  "masters": [
-    "ConsensusTests", "EnrollmentTests", "KeyControlTests", "MasterCloudTests", "MessagesTests",
-    "SlaveCloudTests", "sfmedir-kce", "sfmedir-mcs",
-  ],
+  "masters": ["ConsensusTests", "EnrollmentTests", "KeyControlTests", "MasterCloudTests",
+    "MessagesTests", "SlaveCloudTests", "sfmedir-kce", "sfmedir-mcs"],
   "pictures": ["DicomTests", "ImagingTests"],
   "raft": ["RaftTests"],
   "simulator": ["ConsensusTests", "RaftTests", "SegmentStoreTests", "SimulatorTests"],

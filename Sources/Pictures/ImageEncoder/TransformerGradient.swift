@@ -7,7 +7,7 @@ package struct TransformerGradient: Sendable {
   private let network: VisionTransformer
 
   package init(_ model: EncoderModel, side: Int = EncoderConfiguration.side) {
-    network = VisionTransformer(model, side: side, hasGradient: true)
+    network = VisionTransformer(model, side: side, for: .gradient)
   }
 
   /// Returns the gradient of a function of the transformer's output with respect to the input

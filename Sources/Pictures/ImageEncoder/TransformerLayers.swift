@@ -1,3 +1,4 @@
+import CIntegerLayers
 import CKernels
 import DeepHash
 
@@ -38,8 +39,45 @@ struct Panels: @unchecked Sendable {
   }
 }
 
+/// A matrix, rounded to bytes and arranged for products with rows of tokens.
+struct BytePanels: @unchecked Sendable {
+  private let storage: FloatBuffer
+  private let (inputs, outputs): (Int, Int)
+
+  /// Rounds a matrix [outputs][inputs]. Returns nil if this processor has no product for its size.
+  init?(_ matrix: [Float], inputs: Int) {
+    guard sfmedir_has_byte_product(inputs, matrix.count / inputs) else { return nil }
+    self.inputs = inputs
+    outputs = matrix.count / inputs
+    storage = FloatBuffer(count: sfmedir_byte_panel_floats(inputs, outputs))
+    sfmedir_make_byte_panels(matrix, storage.pointer, inputs, outputs)
+  }
+
+  func product(_ rows: [Float], bias: [Float], into out: UnsafeMutablePointer<Float>, adds: Bool) {
+    let count = rows.count / inputs
+    let scratch = FloatBuffer(count: sfmedir_byte_scratch_floats(count, inputs))
+    withExtendedLifetime(scratch) {
+      sfmedir_byte_product(
+        rows, storage.pointer, bias, out, scratch.pointer, count, inputs, outputs, adds)
+    }
+  }
+}
+
+/// What a network is prepared for.
+enum Preparation {
+  case integers, floats
+  /// Floats, and the way back.
+  case gradient
+}
+
 struct Linear: Sendable {
-  let weight: Panels
+  private enum Weight {
+    case floats(Panels)
+    case bytes(BytePanels)
+  }
+
+  private let weight: Weight
+  private let inputs: Int
   let bias: [Float]
   /// The matrix that maps gradients of the outputs to those of the inputs, if gradients are wanted.
   let transposed: Panels?
@@ -49,26 +87,43 @@ struct Linear: Sendable {
   /// - Parameters:
   ///   - weight: the matrix as [outputs][inputs].
   ///   - scales: a factor for each output, which is folded into weight and bias.
-  init(weight: [Float], bias: [Float], scales: [Float]? = nil, hasGradient: Bool) {
-    let inputs = weight.count / bias.count
+  init(weight: [Float], bias: [Float], scales: [Float]? = nil, for preparation: Preparation) {
+    inputs = weight.count / bias.count
     var weight = weight
     for (output, scale) in (scales ?? []).enumerated() {
       for at in output * inputs..<(output + 1) * inputs { weight[at] *= scale }
     }
-    self.weight = Panels(weight, inputs: inputs)
+    if preparation == .integers, let bytes = BytePanels(weight, inputs: inputs) {
+      self.weight = .bytes(bytes)
+    } else {
+      self.weight = .floats(Panels(weight, inputs: inputs))
+    }
     self.bias = scales.map { zip(bias, $0).map(*) } ?? bias
-    transposed = hasGradient ? Panels(weight, inputs: bias.count, isTransposed: true) : nil
+    transposed =
+      preparation == .gradient ? Panels(weight, inputs: bias.count, isTransposed: true) : nil
   }
 
   func callAsFunction(_ rows: [Float]) -> [Float] {
-    var outputs = weight.product(rows)
-    sfmedir_add_row(bias, 1, &outputs, outputs.count / bias.count, bias.count)
-    return outputs
+    let count = rows.count / inputs
+    switch weight {
+    case .bytes(let panels):
+      return [Float](count: count * bias.count) {
+        panels.product(rows, bias: bias, into: $0, adds: false)
+      }
+    case .floats(let panels):
+      var outputs = panels.product(rows)
+      sfmedir_add_row(bias, 1, &outputs, count, bias.count)
+      return outputs
+    }
   }
 
   func add(_ rows: [Float], to sums: inout [Float]) {
-    sfmedir_add_row(bias, 1, &sums, sums.count / bias.count, bias.count)
-    weight.addProduct(rows, to: &sums)
+    switch weight {
+    case .bytes(let panels): panels.product(rows, bias: bias, into: &sums, adds: true)
+    case .floats(let panels):
+      sfmedir_add_row(bias, 1, &sums, sums.count / bias.count, bias.count)
+      panels.addProduct(rows, to: &sums)
+    }
   }
 }
 
@@ -103,15 +158,15 @@ struct TransformerBlock: Sendable {
   let mix: Linear
   let (expand, contract): (Linear, Linear)
 
-  init(_ model: EncoderModel, layer: Int, hasGradient: Bool) {
+  init(_ model: EncoderModel, layer: Int, for preparation: Preparation) {
     let prefix = "encoder.layer.\(layer)."
     func linear(_ names: String..., scale: Int? = nil) -> Linear {
       let isScaled = model.configuration.hasLayerScale
       return Linear(
-        weight: names.flatMap { model["\(prefix)\($0).weight"] },
+        weight: names.reduce(into: []) { $0 += model["\(prefix)\($1).weight"] },
         bias: names.flatMap { model["\(prefix)\($0).bias"] },
         scales: isScaled ? scale.map { model["\(prefix)layer_scale\($0).lambda1"] } : nil,
-        hasGradient: hasGradient)
+        for: preparation)
     }
     firstNorm = model.norm(prefix + "norm1")
     secondNorm = model.norm(prefix + "norm2")

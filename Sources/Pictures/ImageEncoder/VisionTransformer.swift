@@ -1,8 +1,17 @@
+import CIntegerLayers
 import CKernels
 
 /// The forward pass of a vision transformer (Dosovitskiy et al., 2021), with the layer scale of
 /// DINOv2 (Oquab et al., 2024). Any number of threads can share one value.
 public struct VisionTransformer: Sendable {
+  /// The numbers in which the transformer multiplies (docs/formats/encoder.md#8-bit-products).
+  public enum Arithmetic: Sendable {
+    /// Integers of 8 and 16 bits if the processor and a layer's size allow it, and else floats.
+    case fastest
+    /// Floats of 32 bits, which give nearly the same tokens on every processor.
+    case floats
+  }
+
   /// What the gradient of a block needs.
   struct Activations {
     let (first, second): (LayerNorm.Standardized, LayerNorm.Standardized)
@@ -13,6 +22,7 @@ public struct VisionTransformer: Sendable {
 
   public let configuration: EncoderConfiguration
   let side: Int
+  private let preparation: Preparation
   let stem: Linear
   let blocks: [TransformerBlock]
   let norm: LayerNorm
@@ -22,20 +32,23 @@ public struct VisionTransformer: Sendable {
   /// Prepares an encoder's network for square pictures of one size.
   ///
   /// - Parameter side: the side of the input in pixels, a multiple of that of a patch.
-  public init(_ model: EncoderModel, side: Int = EncoderConfiguration.side) {
-    self.init(model, side: side, hasGradient: false)
+  public init(
+    _ model: EncoderModel, side: Int = EncoderConfiguration.side, arithmetic: Arithmetic = .fastest
+  ) {
+    self.init(model, side: side, for: arithmetic == .fastest ? .integers : .floats)
   }
 
-  init(_ model: EncoderModel, side: Int, hasGradient: Bool) {
+  init(_ model: EncoderModel, side: Int, for preparation: Preparation) {
+    self.preparation = preparation
     configuration = model.configuration
     precondition(side % configuration.patch == 0, "\(side) pixels for \(configuration.patch)")
     self.side = side
     let name = "embeddings.patch_embeddings.projection"
+    // The detail of a patch is small beside its brightness, so bytes would lose it.
     stem = Linear(
-      weight: model[name + ".weight"], bias: model[name + ".bias"], hasGradient: hasGradient)
-    blocks = (0..<configuration.layers).map {
-      TransformerBlock(model, layer: $0, hasGradient: hasGradient)
-    }
+      weight: model[name + ".weight"], bias: model[name + ".bias"],
+      for: preparation == .integers ? .floats : preparation)
+    blocks = (0..<configuration.layers).map { TransformerBlock(model, layer: $0, for: preparation) }
     norm = model.norm("layernorm")
     positions = Self.positions(of: model, grid: side / configuration.patch)
   }
@@ -52,37 +65,52 @@ public struct VisionTransformer: Sendable {
   func forward(_ pixels: [Float], record: ((Activations) -> Void)?) -> [Float] {
     precondition(pixels.count == 3 * side * side, "\(pixels.count) values for a side of \(side)")
     let width = configuration.width
-    let heads = configuration.heads
     let hidden = configuration.hidden
-    var patches = pixels
-    forEachPixel { channel, inPicture, inPatches in
-      patches[inPatches] =
-        (pixels[inPicture] - Float(configuration.means[channel]))
-        / Float(configuration.deviations[channel])
+    let means = configuration.means.map(Float.init)
+    let deviations = configuration.deviations.map(Float.init)
+    let patches = [Float](count: pixels.count) { patches in
+      forEachPixel { channel, inPicture, inPatches in
+        patches[inPatches] = (pixels[inPicture] - means[channel]) / deviations[channel]
+      }
     }
-    var tokens = zip(positions, repeatElement(0, count: width) + stem(patches)).map(+)
+    var tokens = positions
+    let embedded = stem(patches)
+    for at in embedded.indices { tokens[width + at] += embedded[at] }
     let count = tokens.count / width
-    var scratch = [Float](
-      repeating: 0, count: sfmedir_attention_scratch_floats(count, width / heads))
+    let noBias = [Float](repeating: 0, count: hidden)
     for block in blocks {
       let (attending, first) = block.firstNorm(tokens)
       let qkv = block.qkv(attending)
-      let attended = [Float](count: tokens.count) {
-        sfmedir_self_attention(qkv, $0, &scratch, count, heads, width / heads)
-      }
-      block.mix.add(attended, to: &tokens)
+      block.mix.add(attention(qkv), to: &tokens)
       let (expanding, second) = block.secondNorm(tokens)
-      var expanded = block.expand.weight.product(expanding)
-      let active = [Float](count: expanded.count) {
-        guard record != nil else {
-          return sfmedir_gelu(expanded, block.expand.bias, $0, count, hidden)
+      var expanded = block.expand(expanding)
+      if record == nil {
+        expanded.withUnsafeMutableBufferPointer {
+          sfmedir_gelu($0.baseAddress, noBias, $0.baseAddress, count, hidden)
         }
-        sfmedir_gelu_with_derivative(&expanded, block.expand.bias, 1, $0, count, hidden)
+        block.contract.add(expanded, to: &tokens)
+        continue
+      }
+      let active = [Float](count: expanded.count) {
+        sfmedir_gelu_with_derivative(&expanded, noBias, 1, $0, count, hidden)
       }
       block.contract.add(active, to: &tokens)
       record?(Activations(first: first, second: second, qkv: qkv, slopes: expanded))
     }
     return tokens
+  }
+
+  private func attention(_ qkv: [Float]) -> [Float] {
+    let count = qkv.count / 3 / configuration.width
+    let headWidth = configuration.width / configuration.heads
+    let usesWords = preparation == .integers && sfmedir_has_word_attention(count, headWidth)
+    let scratchFloats =
+      usesWords ? sfmedir_word_attention_scratch_floats : sfmedir_attention_scratch_floats
+    var scratch = [Float](repeating: 0, count: scratchFloats(count, headWidth))
+    return [Float](count: qkv.count / 3) {
+      (usesWords ? sfmedir_word_attention : sfmedir_self_attention)(
+        qkv, $0, &scratch, count, configuration.heads, headWidth)
+    }
   }
 
   /// Visits each value with its index in [3][side][side] and in [patch][3][row][column].

@@ -34,7 +34,8 @@ extension EncoderModel {
   /// Returns the same encoder with its spread, the scale of its distances, measured on synthetic
   /// pictures.
   public func calibrated() throws(EncoderError) -> EncoderModel {
-    let network = VisionTransformer(self)
+    // The spread is part of the file, which must not depend on the processor.
+    let network = VisionTransformer(self, arithmetic: .floats)
     let embeddings = try EncoderCalibration.pictures.map { index throws(EncoderError) in
       let input = EncoderCalibration.input(index, side: EncoderConfiguration.side)
       guard let picture = EncodedPicture(tokens: network.tokens(of: input), configuration) else {

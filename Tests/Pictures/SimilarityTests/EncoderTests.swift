@@ -48,12 +48,13 @@ extension Safetensors {
   @Test(arguments: [42, 70, 112]) func tinyNetworkMatchesTheReference(side: Int) throws {
     let cases = try Safetensors(bytes: resource("tiny-encoder/cases.safetensors"))
     let pixels = try cases.planes("\(side).pixels")
-    let tokens = VisionTransformer(try tiny(allLayers: true), side: side).tokens(of: pixels)
-    #expect(largestDifference(tokens, try cases.tensor(named: "\(side).tokens").elements) < 1e-4)
+    func tokens(_ model: EncoderModel) -> [Float] {
+      VisionTransformer(model, side: side, arithmetic: .floats).tokens(of: pixels)
+    }
+    let expected = try cases.tensor(named: "\(side).tokens").elements
+    #expect(largestDifference(tokens(try tiny(allLayers: true)), expected) < 1e-4)
     let model = try tiny()
-    let picture = try #require(
-      EncodedPicture(
-        tokens: VisionTransformer(model, side: side).tokens(of: pixels), model.configuration))
+    let picture = try #require(EncodedPicture(tokens: tokens(model), model.configuration))
     let vector = try cases.tensor(named: "\(side).vector2").elements
     #expect(largestDifference(picture.vector, vector) < 1e-4)
     let bytes = picture.embedding.values.map(Float.init)
@@ -90,7 +91,8 @@ extension Safetensors {
     ]
     let outputs = try Safetensors(bytes: resource("dinov2-small-outputs.safetensors"))
     let model = try EncoderModel(path: Self.standardPath)
-    let network = VisionTransformer(model, side: side)
+    let network = VisionTransformer(model, side: side, arithmetic: .floats)
+    let fastest = VisionTransformer(model, side: side)
     for (name, picture) in pictures {
       let input = picture.fitted(side: side)
       let key = "\(name).\(side)"
@@ -101,6 +103,9 @@ extension Safetensors {
       #expect(largestDifference(encoded.vector, vector) < 1e-4, "\(name)")
       let bytes = encoded.embedding.values.map(Float.init)
       #expect(largestDifference(bytes, try outputs.signedBytes("\(key).bytes9")) <= 1, "\(name)")
+      let rounded = try #require(
+        EncodedPicture(tokens: fastest.tokens(of: input), model.configuration))
+      #expect(rounded.embedding.distance(to: encoded.embedding) < 0.004, "\(name)")
     }
     #expect(try model.calibrated().version == model.version, "its spread is the unit")
   }
@@ -127,7 +132,7 @@ extension Safetensors {
       let settings = [Array(settings.replacing("dinov2", with: type).utf8), colours]
       let model = try EncoderModel(name: "tiny", settings: settings, weights: file.encoded())
       #expect(model.configuration.means == [0.1, 0.2, 0.3])
-      return VisionTransformer(model, side: 70).tokens(of: pixels)
+      return VisionTransformer(model, side: 70, arithmetic: .floats).tokens(of: pixels)
     }
     #expect(largestDifference(tokens[0], tokens[1]) < 1e-5)
   }
