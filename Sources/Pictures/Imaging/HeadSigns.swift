@@ -1,7 +1,8 @@
 import Glibc
 
 /// The measures by which a section through a head differs from one through a trunk or a limb.
-struct HeadSigns {
+final class HeadSigns {
+  private let body: Outline
   /// The height of the body divided by its width.
   private let tallness: Double
   /// The width of the body in millimetres, or 0 if it is not known.
@@ -12,8 +13,9 @@ struct HeadSigns {
   private var brightLayer = 0.0
   /// The contrast of a dark layer there, like the skull in MR.
   private var darkLayer = 0.0
-  /// The correlation of the inner structures with their mirror image.
-  private let symmetry: Double
+  /// The correlation of the inner structures with their mirror image. It is costly, and most
+  /// pictures are judged without it.
+  private lazy var symmetry = Self.symmetry(of: body)
   /// The share of the body's width in which the picture's upper edge cuts it.
   private let cutAbove: Double
   /// The share of the body's height in which it fills the picture's width.
@@ -30,7 +32,7 @@ struct HeadSigns {
     cutAbove = Double(body.span(inRow: 0).count) / width
     let fullRows = body.rows.count { body.span(inRow: $0).count >= body.width - 1 }
     cutAtSides = Double(fullRows) / Double(body.rows.count)
-    symmetry = Self.symmetry(of: body)
+    self.body = body
     hasNeck = Self.hasNeck(body)
     measureDome(of: body)
   }
@@ -55,13 +57,13 @@ struct HeadSigns {
   }
 
   /// Whether the signs suffice for a picture whose orientation is not known.
-  var isEvident: Bool { likeness == 1 && hasSkull && symmetry > 0.7 && tallness > 1.08 }
+  var isEvident: Bool { tallness > 1.08 && likeness == 1 && hasSkull && symmetry > 0.7 }
 
   private var hasSkull: Bool {
     domeError < 0.06 && (darkLayer > 0.12 || brightLayer > 0.15 && symmetry > 0.7)
   }
 
-  private mutating func measureDome(of body: Outline) {
+  private func measureDome(of body: Outline) {
     let upper = body.rows.prefix(max(4, body.columns.count / 2)).map(body.span)
     let widest = upper.max { $0.count < $1.count } ?? body.columns
     let radius = Double(widest.count) / 2

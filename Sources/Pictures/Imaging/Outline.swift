@@ -22,9 +22,8 @@ struct Outline {
     self.width = max(1, Int(Double(width) * scale + 0.5))
     self.height = max(1, Int(Double(height) * scale + 0.5))
     let small = Self.averaged(samples, width, height, to: self.width, self.height)
-    let sorted = small.sorted()
-    var air = sorted[sorted.count / 50]
-    var tissue = sorted[sorted.count - 1 - sorted.count / 50]
+    var air = Self.value(atRank: small.count / 50, of: small)
+    var tissue = Self.value(atRank: small.count - 1 - small.count / 50, of: small)
     // Nuclear medicine shows air in white.
     let corners = [0, self.width - 1, small.count - self.width, small.count - 1].map { small[$0] }
     if corners.allSatisfy({ $0 > 0.1 * air + 0.9 * tissue }) { swap(&air, &tissue) }
@@ -45,8 +44,8 @@ struct Outline {
     inside = Array(repeating: false, count: greys.count)
     for at in largest { inside[at] = true }
     secondPart = Double(parts.dropFirst().first?.count ?? 0) / Double(largest.count)
-    let xs = largest.map { [width = self.width] in $0 % width }
-    columns = (xs.min() ?? 0)..<(xs.max() ?? 0) + 1
+    let spans = (0..<self.height).map(span).filter { !$0.isEmpty }
+    columns = (spans.map(\.lowerBound).min() ?? 0)..<(spans.map(\.upperBound).max() ?? 0)
     rows = (largest.min() ?? 0) / self.width..<(largest.max() ?? 0) / self.width + 1
   }
 
@@ -83,16 +82,35 @@ struct Outline {
     func source(_ at: Int, _ count: Int, _ whole: Int) -> Range<Int> {
       at * whole / count..<max((at + 1) * whole / count, at * whole / count + 1)
     }
-    return (0..<columns * rows).map { at in
-      let across = source(at % columns, columns, width)
-      let down = source(at / columns, rows, height)
-      var sum = 0
-      for y in down { for x in across { sum &+= Int(samples[y &* width &+ x]) } }
-      return Float(sum) / Float(across.count * down.count)
+    let spans = (0..<columns).map { source($0, columns, width) }
+    var means: [Float] = []
+    for down in (0..<rows).map({ source($0, rows, height) }) {
+      var sums = [Int](repeating: 0, count: width)
+      sums.withUnsafeMutableBufferPointer { sums in
+        samples.withUnsafeBufferPointer { samples in
+          for y in down { for x in 0..<width { sums[x] &+= Int(samples[y &* width &+ x]) } }
+        }
+        means += spans.map { Float(sums[$0].reduce(0, &+)) / Float($0.count * down.count) }
+      }
     }
+    return means
   }
 
-  private func forNeighbours(of at: Int, _ body: (Int) -> Void) {
+  /// Returns `values.sorted()[rank]` for values that are not negative. It sorts only one bin.
+  private static func value(atRank rank: Int, of values: [Float]) -> Float {
+    let scale = 1023 / values.reduce(1, max)
+    var counts = [Int](repeating: 0, count: 1024)
+    for value in values { counts[Int(value * scale)] += 1 }
+    var bin = 0
+    var rest = rank
+    while rest >= counts[bin] {
+      rest -= counts[bin]
+      bin += 1
+    }
+    return values.filter { Int($0 * scale) == bin }.sorted()[rest]
+  }
+
+  @inline(__always) private func forNeighbours(of at: Int, _ body: (Int) -> Void) {
     if at % width > 0 { body(at - 1) }
     if at % width < width - 1 { body(at + 1) }
     if at >= width { body(at - width) }
@@ -102,29 +120,36 @@ struct Outline {
   private func grown(_ mask: [Bool], by steps: Int) -> [Bool] {
     guard steps > 0 else { return mask }
     var result = mask
-    for at in mask.indices where mask[at] { forNeighbours(of: at) { result[$0] = true } }
+    result.withUnsafeMutableBytes { result in
+      mask.withUnsafeBytes { mask in
+        for at in width..<mask.count { result[at] |= mask[at &- width] }
+        for at in width..<mask.count { result[at &- width] |= mask[at] }
+        for row in stride(from: 0, to: mask.count, by: width) {
+          for at in row + 1..<row + width { result[at] |= mask[at &- 1] }
+          for at in row + 1..<row + width { result[at &- 1] |= mask[at] }
+        }
+      }
+    }
     return grown(result, by: steps - 1)
   }
 
   /// Adds each pixel that has the mask on all four sides, however far away.
   private func filled(_ mask: [Bool]) -> [Bool] {
-    var sides = [UInt8](repeating: 0, count: mask.count)
-    func mark(_ line: StrideTo<Int>) {
-      var isBehind = false
-      for at in line {
-        isBehind = isBehind || mask[at]
-        if isBehind { sides[at] += 1 }
+    // The first to the last pixel of the mask in each row, or in each column.
+    func spans(lines: Int, _ lineStep: Int, count: Int, _ step: Int) -> [Range<Int>] {
+      (0..<lines).map { line in
+        let isSet = { mask[line * lineStep + $0 * step] }
+        guard let first = (0..<count).first(where: isSet), let last = (0..<count).last(where: isSet)
+        else { return 0..<0 }
+        return first..<last + 1
       }
     }
-    for start in stride(from: 0, to: mask.count, by: width) {
-      mark(stride(from: start, to: start + width, by: 1))
-      mark(stride(from: start + width - 1, to: start - 1, by: -1))
+    let down = spans(lines: width, 1, count: height, width)
+    var result = mask
+    for (y, across) in spans(lines: height, width, count: width, 1).enumerated() {
+      for x in across { result[y * width + x] = down[x].contains(y) }
     }
-    for x in 0..<width {
-      mark(stride(from: x, to: mask.count, by: width))
-      mark(stride(from: mask.count - width + x, to: -1, by: -width))
-    }
-    return sides.map { $0 == 4 }
+    return result
   }
 
   /// Returns the pixels of each connected part, the largest part first.
@@ -137,7 +162,8 @@ struct Outline {
       open[start] = false
       while next < part.count {
         forNeighbours(of: part[next]) {
-          if open[$0] { part.append($0) }
+          guard open[$0] else { return }
+          part.append($0)
           open[$0] = false
         }
         next += 1
