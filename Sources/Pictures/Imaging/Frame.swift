@@ -35,6 +35,9 @@ public struct Frame: Sendable {
       shown: { render()?.planes.map(view.apply) }, windows: { windows()?.map(view.apply) })
   }
 
+  /// Whether ``standardised`` is the frame itself.
+  public var isStandard: Bool { view == nil }
+
   /// The frame as the grey picture that the hash network gets. For CT it shows Hounsfield units
   /// through a fixed curve. Each access computes it.
   public var measured: GrayImage { place() }

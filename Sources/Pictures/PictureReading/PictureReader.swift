@@ -114,7 +114,7 @@ package struct PictureReader {
         model = try HashModel(safetensors: bulk, name: "from the daemon")
       } catch { answer.reply.failure = "\(error)" }
     }
-    return (answer.reply, answer.encoderInputs + answer.preview)
+    return (answer.reply, answer.bulk)
   }
 }
 
@@ -124,7 +124,10 @@ private struct Answer {
   let model: HashModel?
   var reply = ReaderReply()
   var encoderInputs: [UInt8] = []
+  var shownInputs: [UInt8] = []
   var preview: [UInt8] = []
+
+  var bulk: [UInt8] { encoderInputs + preview + (shownInputs == encoderInputs ? [] : shownInputs) }
 
   mutating func read(_ bytes: [UInt8]) {
     let file: PictureFile
@@ -176,8 +179,12 @@ private struct Answer {
       describe(decoded.standardised.measured, by: model, in: &frame)
     }
     if request.encoderSide > 0 {
-      let compared = request.encodesAsShown ? decoded : decoded.standardised
-      encoderInputs += compared.encoderImage.fitted(side: Int(request.encoderSide))
+      let side = Int(request.encoderSide)
+      let compared = decoded.standardised.encoderImage.fitted(side: side)
+      encoderInputs += compared
+      if request.encodesAsShown {
+        shownInputs += decoded.isStandard ? compared : decoded.encoderImage.fitted(side: side)
+      }
     }
     if request.previewSide > 0, reply.frames.isEmpty {
       let values = request.withValues ? decoded.values : nil

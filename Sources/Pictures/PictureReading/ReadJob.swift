@@ -19,8 +19,7 @@ public struct ReadJob: Sendable {
   ///   - model: the network that computes each frame's hash code and descriptor, or nil for none.
   ///   - previewSide: the longest side of a preview in pixels, or 0 for no preview.
   ///   - encoderSide: the side of the encoder's input in pixels, or 0 if no such input is wanted.
-  ///   - encodesAsShown: whether the encoder's input is laid out as people see the frame, so that a
-  ///     drawn box fits it. Otherwise it is the frame as searches compare it.
+  ///   - encodesAsShown: whether each frame gives a second input, ``Reading/Picture/shownInput``.
   ///   - withValues: whether the preview has the file's pixel values, without a display window.
   public init(
     _ choice: FrameChoice, frames: [UInt32] = [], model: HashModel? = nil, previewSide: Int = 0,
@@ -80,13 +79,14 @@ public struct ReadJob: Sendable {
   }
 
   var encoderInputBytes: Int { 3 * Int(request.encoderSide) * Int(request.encoderSide) }
+  var shownInputBytes: Int { request.encodesAsShown ? encoderInputBytes : 0 }
 
   var maximumBulkBytes: Int {
     if let sizes = encoder?.configuration { return 4 * sizes.tokenCount * sizes.width }
     if request.choice == .samples { return sampleBytes }
     // A preview has three channels of 16 bits.
-    return maximumFrames * encoderInputBytes + 6 * Int(request.previewSide)
-      * Int(request.previewSide)
+    let previewBytes = 6 * Int(request.previewSide) * Int(request.previewSide)
+    return maximumFrames * (encoderInputBytes + shownInputBytes) + previewBytes
   }
 
   /// Returns a copy of the job in which the reader computes ``Reading/pixelDigest``, the digest of

@@ -217,7 +217,10 @@ public final class ReaderPool: Sendable {
     _ job: PixelJob, files: [[UInt8]], with detector: TextDetector?, restarts: () -> Bool,
     receive: @escaping @Sendable (PixelReply) throws -> Void
   ) async throws -> Unreadable? {
-    let bulk: [UInt8] = files.reduce(into: [], +=)
+    var joined: [UInt8] = []
+    joined.reserveCapacity(files.reduce(0) { $0 + $1.count })
+    for file in files { joined += file }
+    let bulk = joined
     guard host == nil else {
       try await blocking { try PixelWorker(finder: nil).answer(job, bulk: bulk, send: receive) }
       return nil

@@ -22,6 +22,9 @@ public struct Reading: Sendable {
     /// The picture as the encoder's input, in the shape [3][side][side]. Empty unless the job has
     /// asked for it.
     public fileprivate(set) var encoderInput: [UInt8] = []
+    /// The encoder's input for the picture as people see it, so that a drawn box fits it. It is nil
+    /// if it equals ``encoderInput``, or if the job has not asked for it.
+    public fileprivate(set) var shownInput: [UInt8]?
   }
 
   /// The frames that could be decoded, in ascending order.
@@ -138,10 +141,16 @@ public struct Reading: Sendable {
     isDamaged = reply.isDamaged
     documentText = DicomObject.report(from: reply.documentText)
     try require(failure != nil || !pictures.isEmpty)
-    guard request.previewSide > 0, !pictures.isEmpty else { return }
-    preview = try ShownImage(
-      reply.preview ?? ReaderPreview(), Array(rest), side: request.previewSide)
-    display = (reply.preview?.display ?? FrameDisplay()).checked
+    if request.previewSide > 0, !pictures.isEmpty {
+      preview = try ShownImage(reply.preview ?? ReaderPreview(), &rest, side: request.previewSide)
+      display = (reply.preview?.display ?? FrameDisplay()).checked
+    }
+    if rest.isEmpty { return }
+    try require(rest.count == pictures.count * job.shownInputBytes)
+    for at in pictures.indices {
+      let shown = Array(rest.dropFirst(at * job.shownInputBytes).prefix(job.shownInputBytes))
+      if shown != pictures[at].encoderInput { pictures[at].shownInput = shown }
+    }
   }
 }
 
@@ -214,13 +223,16 @@ extension Reading.Picture {
 }
 
 extension ShownImage {
-  fileprivate init(_ preview: ReaderPreview, _ bytes: [UInt8], side: UInt32) throws {
+  /// Takes a preview from the start of `bulk`.
+  fileprivate init(_ preview: ReaderPreview, _ bulk: inout ArraySlice<UInt8>, side: UInt32) throws {
     try require([preview.width, preview.height].allSatisfy { (1...side).contains($0) })
     let width = Int(preview.width)
     let height = Int(preview.height)
     let channels = preview.isColour ? 3 : 1
     let mask = preview.isDeep ? UInt16.max : 255
+    let bytes = Array(bulk.prefix(2 * width * height * channels))
     try require(bytes.count == 2 * width * height * channels)
+    bulk.removeFirst(bytes.count)
     self.init(
       width: width, height: height, channels: channels, bitsPerSample: preview.isDeep ? 16 : 8,
       samples: bytes.withUnsafeBytes { $0.bindMemory(to: UInt16.self).map { $0 & mask } })

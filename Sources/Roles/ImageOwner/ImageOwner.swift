@@ -47,6 +47,7 @@ public final class ImageOwner: Sendable {
   let newObjects = Wakeup()
   /// Wakes the rewriting worker when officers may have erased files.
   let erasures = Wakeup()
+  let recentFiles: RecentFiles
   let furtherSlices = FurtherSlices()
   let outdatedSeries = OutdatedSeries()
   let waitingReports = WaitingReports()
@@ -82,6 +83,7 @@ public final class ImageOwner: Sendable {
     self.keys = keys
     self.master = master
     self.limits = limits
+    recentFiles = RecentFiles(maximumBytes: limits.recentBytes)
     self.rules = rules
     self.pseudonymises = pseudonymises
     self.takesSynthetic = takesSynthetic

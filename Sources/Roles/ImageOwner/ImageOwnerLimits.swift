@@ -27,6 +27,9 @@ public struct ImageOwnerLimits: Sendable {
   /// The time without a new object after which the small objects of a series are merged.
   var quietTime = Duration.seconds(600)
 
+  /// The memory for stored files that wait for their embeddings or the check of their pixels.
+  var recentBytes = 256 << 20
+
   public init() {}
 
   /// The number of uploads in progress. While some are encrypted, others are transferred. The

@@ -75,6 +75,7 @@ private struct OwnerServices: NodeService {
 
   func purge(through logIndex: UInt64) async throws -> [String] {
     owner.erasures.signal()
+    owner.recentFiles.removeAll()
     try await ErasureTraces(owner: owner).remove()
     return []
   }

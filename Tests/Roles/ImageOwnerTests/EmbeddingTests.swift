@@ -2,6 +2,7 @@ import Dicom
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import PictureReading
 import TestScheduling
 import TestSupport
 import Testing
@@ -47,6 +48,19 @@ import Testing
     let owner = fixture.restarted(with: model, encoder: encoder)
     #expect(try await owner.recode() == (3, 1))
     #expect(try await owner.recode() == (1, 0))
+  }
+
+  @Test func oneDecodingGivesASecondInputOnlyForATurnedPicture() throws {
+    func picture(_ orientation: String) throws -> Reading.Picture {
+      let file = slice(1, [DicomTag(0x0020, 0x0037, .ds): orientation]).file()
+      let job = ReadJob(.middle, previewSide: 8, encoderSide: 32, encodesAsShown: true)
+      return try PictureReader.read(file, job).picture
+    }
+    let upright = try picture(#"1\0\0\0\1\0"#)
+    let turned = try picture(#"-1\0\0\0\-1\0"#)
+    #expect(upright.shownInput == nil)
+    #expect(turned.shownInput == upright.encoderInput)
+    #expect(turned.encoderInput == upright.encoderInput.reversed())
   }
 
   @Test(arguments: [false, true])

@@ -176,6 +176,7 @@ import Testing
 
   @Test func unreadableShadowsAndALostCommitLeaveFilesUnchecked() async throws {
     let stored = try await store(1, shade: 1)
+    fixture.owner.recentFiles.removeAll()
     let unreadable = RPCError(.notEnoughShadows, "two slaves are down")
     fixture.master.fail(MasterCloudMethods.fetchFiles, with: Array(repeating: unreadable, count: 3))
     #expect(try await !check(stored))

@@ -32,7 +32,9 @@ public struct PixelCheck: Sendable {
   private var findings: [PixelFinding] = []
   private var heads = HeadCount()
 
-  private static let maximumBytes = 64 << 20
+  /// The size of a job. Only the detector gains from long stacks of slices; a small job reuses the
+  /// memory of the one before.
+  private var maximumBytes: Int { detector == nil ? 4 << 20 : 64 << 20 }
   private static let maximumParts = 256
 
   /// Creates a check. Without a detector, it looks only for heads.
@@ -68,7 +70,7 @@ public struct PixelCheck: Sendable {
   private mutating func add(_ part: Part) async throws {
     waiting.append(part)
     waitingBytes += part.bytes.count
-    guard waitingBytes > Self.maximumBytes || waiting.count > Self.maximumParts else { return }
+    guard waitingBytes > maximumBytes || waiting.count > Self.maximumParts else { return }
     // Some parts stay, because a last job of a few slices would look at each in full.
     try await check(waiting.count - waiting.count / 8)
   }

@@ -81,7 +81,8 @@ struct EmbeddingPass: Sendable {
         if number >= readers, let object = try await group.next() ?? nil { results.append(object) }
         group.addTask {
           do {
-            return try await owner.coder(of: work.view).embedded(work.keySlices, by: encoder)
+            return try await owner.coder(of: work.view, for: .embedding)
+              .embedded(work.keySlices, by: encoder)
           } catch {
             owner.damage.note(error, of: "object \(work.view.id)")
             logFailure(error, work.view.record)

@@ -226,13 +226,30 @@ extension ImageOwner {
     return views
   }
 
-  /// Returns a coder for the object, which fetches each file from the masters when it needs it.
-  func coder(of view: CaseView) -> ObjectCoder {
-    ObjectCoder(view, by: readers) { [self] in try await file($0, of: view) }
+  /// Keeps the files of a new object in memory for the jobs that will read them.
+  func keepForJobs(_ files: [PreparedFile], of record: ObjectRecord) {
+    var uses: Set<RecentFiles.Use> = takesSynthetic ? [] : [.pixelCheck]
+    if models.encoder != nil { uses.insert(.embedding) }
+    recentFiles.keep(files, of: record, for: uses)
   }
 
-  private func file(_ number: UInt32, of view: CaseView) async throws -> PlainFile {
+  /// Returns a coder for the object, which takes each file from ``recentFiles``, or else fetches it
+  /// from the masters.
+  ///
+  /// - Parameter use: the job that is done with a recent file afterwards.
+  func coder(of view: CaseView, for use: RecentFiles.Use? = nil) -> ObjectCoder {
+    ObjectCoder(view, by: readers) { [self] in try await file($0, of: view, for: use) }
+  }
+
+  private func file(_ number: UInt32, of view: CaseView, for use: RecentFiles.Use?) async throws
+    -> PlainFile
+  {
     let id = view.record.files.first { $0.number == number }?.fileID ?? []
+    if let recent = FileID(id).flatMap({ recentFiles.file($0, for: use) }),
+      let original = try await compute({ recent.original })
+    {
+      return .whole(original)
+    }
     let context = CallContext.background()
     let (file, sealed) = try await context.retrying(attempts: 4) { [master] in
       let call = try await master.open(MasterCloudMethods.fetchFiles, CallOptions(within: context))

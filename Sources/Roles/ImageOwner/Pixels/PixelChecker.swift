@@ -36,6 +36,7 @@ struct PixelChecker: Sendable {
     workers.start(requested) { try await checkRequested() ? .busy : .idle }
     var quietAt = Instant.now
     workers.start(Worker("pixels", every: .seconds(1), priority: .utility)) {
+      owner.recentFiles.removeExpired()
       if owner.uploads.isQuiet(for: .seconds(1)) {
         quietAt = .now
       } else if .now < quietAt + Self.patience {
@@ -106,7 +107,8 @@ struct PixelChecker: Sendable {
     async throws -> PixelExaminer.Result
   {
     let examiner = PixelExaminer(
-      keys: owner.keys, master: owner.master, seesText: !eye.detector.isEmpty, look: eye.look)
+      keys: owner.keys, master: owner.master, recent: owner.recentFiles,
+      seesText: !eye.detector.isEmpty, look: eye.look)
     let result = try await examiner.examine(files, progress: queue.countFile)
     let all = draft.pictures(of: series)
     guard files.count < all.count, result.files.contains(where: { !$0.hasFailed }),

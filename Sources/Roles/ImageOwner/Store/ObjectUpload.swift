@@ -130,6 +130,7 @@ struct ObjectUpload {
     sealed = (object, namesake)
     let objection = placement.place(object)
     let shadowBytes = try await committer.commit(draft, with: object)
+    owner.keepForJobs(new.map(\.file), of: object.record)
     if placement.hasStoredFiles, !object.record.pictures.isEmpty {
       owner.furtherSlices.noteChange(of: placement.lineage.series)
       owner.newObjects.signal()

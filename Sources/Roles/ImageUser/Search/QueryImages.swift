@@ -128,7 +128,8 @@ extension ImageUser {
     let job = ReadJob(
       header.frameNumber == 0 ? .middle : .listed,
       frames: header.frameNumber == 0 ? [] : [header.frameNumber - 1],
-      model: models.model, previewSide: previewSide, encoderSide: encoder?.side ?? 0)
+      model: models.model, previewSide: previewSide, encoderSide: encoder?.side ?? 0,
+      encodesAsShown: header.region != nil)
     let reading = try await readers.read(file, job, for: caller)
     let picture = try reading.picture
     let area = try header.region.map { try RegionQuery.Area($0, of: picture.size) }
@@ -137,14 +138,9 @@ extension ImageUser {
       encoded = try await encoder.encode(query: picture.encoderInput, by: readers, for: caller)
     }
     var shown = encoded
-    if let encoder, area != nil, encoded?.hasPatches == true {
+    if let encoder, let input = picture.shownInput, encoded?.hasPatches == true {
       // The box lies on the picture that the person has seen, which may be turned or a mosaic.
-      let job = ReadJob(
-        .listed, frames: [picture.frame], encoderSide: encoder.side, encodesAsShown: true)
-      let input = try await readers.read(file, job, for: caller).picture.encoderInput
-      if input != picture.encoderInput {
-        shown = try await encoder.encode(query: input, by: readers, for: caller)
-      }
+      shown = try await encoder.encode(query: input, by: readers, for: caller)
     }
     guard let description = picture.description else { throw Unreadable.crashed }
     let masker = CodeMasker(codeSpace: models.model.codeSpace, keys: keys.ring)

@@ -82,20 +82,12 @@ public struct ObjectCoder: Sendable {
   {
     var found: [PictureIndex: (embedding: [UInt8], regions: [UInt8])] = [:]
     for (file, frames) in Self.frames(of: keySlices) {
-      let content = try await files(file)
-      func pictures(asShown: Bool) async throws -> [Reading.Picture] {
-        let job = ReadJob(
-          .listed, frames: frames, encoderSide: encoder.side, encodesAsShown: asShown)
-        return try await readers.read(content, job, for: nil, inBackground: true).pictures
-      }
-      // Boxes lie on the picture that people see. A DICOM picture may be compared turned.
-      let shown = view.summary.common?.dicom == nil ? [] : try await pictures(asShown: true)
-      for picture in try await pictures(asShown: false) {
+      let job = ReadJob(.listed, frames: frames, encoderSide: encoder.side, encodesAsShown: true)
+      for picture in try await read(file, job).pictures {
         let whole = try await encoder.encode(stored: picture.encoderInput, by: readers)
         var parts = whole
-        if let input = shown.first(where: { $0.frame == picture.frame })?.encoderInput,
-          input != picture.encoderInput, whole.hasPatches
-        {
+        // Boxes lie on the picture that people see. A DICOM picture may be compared turned.
+        if let input = picture.shownInput, whole.hasPatches {
           parts = try await encoder.encode(stored: input, by: readers)
         }
         found[PictureIndex(file: file, frame: picture.frame)] =

@@ -6,7 +6,7 @@ import PictureReading
 import RPC
 import SiteRules
 
-/// Fetches stored files of the own site, and has the confined reader look at their pixels.
+/// Has the confined reader look at the pixels of stored files of the own site.
 package struct PixelExaminer: Sendable {
   /// Looks at the files that `next` returns, and returns a finding for each.
   package typealias Look =
@@ -21,11 +21,18 @@ package struct PixelExaminer: Sendable {
 
   private let keys: KeySource
   private let master: ServiceClient
+  private let recent: RecentFiles?
   private let look: Look
   private let seesText: Bool
 
-  /// - Parameter seesText: whether `look` has a text detector.
-  package init(keys: KeySource, master: ServiceClient, seesText: Bool, look: @escaping Look) {
+  /// - Parameters:
+  ///   - recent: the files that need not be fetched.
+  ///   - seesText: whether `look` has a text detector.
+  package init(
+    keys: KeySource, master: ServiceClient, recent: RecentFiles? = nil, seesText: Bool,
+    look: @escaping Look
+  ) {
+    self.recent = recent
     self.keys = keys
     self.master = master
     self.seesText = seesText
@@ -86,15 +93,30 @@ package struct PixelExaminer: Sendable {
 
   private struct Fetched: Sendable {
     var finding: FileFinding
-    var device: ReviewDevice?
-    var declaresText = false
+    let device: ReviewDevice?
+    let declaresText: Bool
     /// The form that leaves the site, or nil if the file is not looked at.
     var bytes: [UInt8]?
+
+    init(_ id: FileID, _ metadata: FileMetadata, header: DataSet?, bytes: [UInt8]? = nil) {
+      finding = FileFinding(of: id, metadata, header: header)
+      device = ReviewDevice(of: metadata, header: header)
+      declaresText = header?.string(DicomTag(0x0028, 0x0301, .cs))?.uppercased() == "YES"
+      self.bytes = bytes
+    }
   }
 
   /// Fetches the first files, and takes them from `rest`. Skips a file that cannot be read.
   private func fetch(from rest: inout ArraySlice<FileID>) async throws -> [Fetched] {
-    let ids = rest.prefix(FetchBatch.maximumFiles).map(\.bytes)
+    if let id = rest.first, let file = recent?.file(id, for: .pixelCheck) {
+      rest = rest.dropFirst()
+      return try await compute {
+        [Fetched(id, file.metadata, header: file.attributes, bytes: file.shared)]
+      }
+    }
+    let others = rest.prefix(FetchBatch.maximumFiles).dropFirst()
+    let count = 1 + others.prefix { recent?.contains($0) != true }.count
+    let ids = rest.prefix(count).map(\.bytes)
     let context = CallContext.background(seconds: 600)
     do {
       let files = try await context.retrying(attempts: 3) { try await fetch(ids, context) }
@@ -138,10 +160,7 @@ package struct PixelExaminer: Sendable {
   ) async throws -> Fetched {
     let source = MasterReads(leader: master).source(of: file.id, in: object) { context }
     let header = try await file.attributes(from: source)
-    var fetched = Fetched(
-      finding: FileFinding(of: file.id, file.metadata, header: header),
-      device: ReviewDevice(of: file.metadata, header: header),
-      declaresText: header?.string(DicomTag(0x0028, 0x0301, .cs))?.uppercased() == "YES")
+    var fetched = Fetched(file.id, file.metadata, header: header)
     guard file.description.shared.fileBytes <= OpenedFile.maximumCheckedBytes else {
       fetched.finding.failure = "the file is too large"
       return fetched
