@@ -124,10 +124,10 @@ package actor ClusterState: ReplicatedStateMachine {
     if try machine.base().membership.voters.isEmpty { try machine.keep(membership) }
   }
 
-  /// Applies committed log entries, whose indices start at `first`. Returns one outcome for each
-  /// entry, or nil for an entry without a command.
-  package func apply(_ entries: [Entry], first: Index) throws -> [LogOutcome?] {
-    var outcomes: [LogOutcome?] = []
+  /// Applies committed log entries, whose indices start at `first`. Returns the outcomes of the
+  /// commands in each entry, or nil for an entry without a command.
+  package func apply(_ entries: [Entry], first: Index) throws -> [[LogOutcome]?] {
+    var outcomes: [[LogOutcome]?] = []
     // Record hashes at fixed indices, so that two masters can compare them.
     var start = 0
     while start < entries.count {
@@ -161,29 +161,16 @@ package actor ClusterState: ReplicatedStateMachine {
   /// Two masters compare them to check that their states agree.
   package func marks() -> [StateMark] { recentMarks }
 
-  private func applyPart(_ entries: [Entry], first: Index) throws -> [LogOutcome?] {
-    let steps = entries.map { entry in
-      guard case .command(let bytes) = entry.payload else {
-        return StateMachine.Step(entry: entry, command: nil)
-      }
-      // Masters propose no unreadable commands. Refuse one instead of failing: an error would stop
-      // every master at every start.
-      let command = (try? LogCommand(decoding: bytes)) ?? LogCommand()
-      return StateMachine.Step(entry: entry, command: command)
+  private func applyPart(_ entries: [Entry], first: Index) throws -> [[LogOutcome]?] {
+    let results = try machine.apply(entries, first: first)
+    if audit != nil { erasures += results.joined().compactMap(\.erased) }
+    let changed = Set(results.joined().flatMap(\.changed))
+    for id in changed.sorted() {
+      index.remove(id)
+      if let entry = try machine.objectTable.entry(id) { try addToIndex(entry) }
     }
-    return try apply(steps, first: first)
-  }
-
-  private func apply(_ steps: [StateMachine.Step], first: UInt64) throws -> [LogOutcome?] {
-    try machine.apply(steps, first: first).map { applied in
-      if audit != nil, let event = applied.erased { erasures.append(event) }
-      for id in applied.changed {
-        index.remove(id)
-        if let entry = try machine.objectTable.entry(id) { try addToIndex(entry) }
-      }
-      if !applied.changed.isEmpty { news.signal() }
-      return applied.outcome
-    }
+    if !changed.isEmpty { news.signal() }
+    return results.map { $0.isEmpty ? nil : $0.compactMap(\.outcome) }
   }
 
   /// Returns the number of the object's last upload attempt (its epoch), or 0 if there was none.

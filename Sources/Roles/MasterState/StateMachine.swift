@@ -61,66 +61,77 @@ package struct StateMachine: StateTable {
   /// have the same hash.
   package func hash() throws(DatabaseError) -> [UInt8] { try database.consensus("hash") }
 
-  /// A log entry; the command is nil for entries of the consensus itself.
-  struct Step {
-    var entry: Entry
-    var command: LogCommand?
-  }
-
-  /// Applies entries with consecutive indices, starting at `first`.
+  /// Applies entries with consecutive indices, starting at `first`. Returns the results of the
+  /// commands in each entry.
   ///
   /// The changes and the new position reach the file together, in ``commit()``. Until then only
   /// this connection sees them. If this fails, all changes since the last ``commit()`` are lost,
   /// and this connection refuses everything.
-  func apply(_ steps: [Step], first: UInt64) throws(DatabaseError) -> [Applied] {
+  func apply(_ entries: [Entry], first: UInt64) throws(DatabaseError) -> [[Applied]] {
     try database.begin()
-    do throws(DatabaseError) { return try applyAll(steps, first: first) } catch {
+    do throws(DatabaseError) { return try applyAll(entries, first: first) } catch {
       database.abandonTransaction(error)
       throw error
     }
   }
 
-  private func applyAll(_ steps: [Step], first: UInt64) throws(DatabaseError) -> [Applied] {
+  private func applyAll(_ entries: [Entry], first: UInt64) throws(DatabaseError) -> [[Applied]] {
     let last = try appliedIndex()
     precondition(first == last + 1, "entry \(first) does not follow entry \(last)")
     var hash = try hash()
     var history = try database.consensus("history")
     var clock = UInt64(try database.meta("clock"))
-    var results: [Applied] = []
-    for (offset, step) in steps.enumerated() {
-      let index = first + UInt64(offset)
-      var applied = Applied()
-      if var command = step.command {
-        // Keep dates in order if the masters' clocks differ by less than an hour. A larger step
-        // back is accepted, so that a wrong date does not last.
-        if (clock - min(clock, 3_600_000)..<clock).contains(command.proposedAtMilliseconds) {
-          command.proposedAtMilliseconds = clock
-        }
-        if command.proposedAtMilliseconds <= Int64.max { clock = command.proposedAtMilliseconds }
-        applied = try applyOnce(command, at: index)
-        try blockTable.recordChanges(of: command)
-      }
-      if case .membership(let membership) = step.entry.payload {
+    var results: [[Applied]] = []
+    for (entry, index) in zip(entries, first...) {
+      let applied = try applyCommands(of: entry, at: index, clock: &clock)
+      if case .membership(let membership) = entry.payload {
         try database.setConsensus("membership", MembershipCodec.encode(membership))
       }
       // Exclude the message text: its wording may differ between versions.
-      var decided = applied.outcome
-      decided?.message = ""
-      let entry = sha256(EntryCodec.encode([step.entry]))
-      hash = sha256(hash + entry + (decided?.encoded() ?? []))
-      history = sha256(history + entry)
-      for id in applied.reshared.map({ [$0] }) ?? applied.changed.sorted() {
-        try changeLog.keep(
-          id,
-          at: ChangeMark(index: index, history: Array(history.prefix(8))))
+      let decided = applied.flatMap { result in
+        var outcome = result.outcome
+        outcome?.message = ""
+        return outcome?.encoded() ?? []
+      }
+      let digest = sha256(EntryCodec.encode([entry]))
+      hash = sha256(hash + digest + decided)
+      history = sha256(history + digest)
+      for id in Set(applied.flatMap { $0.reshared.map { [$0] } ?? Array($0.changed) }).sorted() {
+        try changeLog.keep(id, at: ChangeMark(index: index, history: Array(history.prefix(8))))
       }
       results.append(applied)
     }
     try database.setMeta("clock", Int64(clock))
     try database.setConsensus("hash", hash)
     try database.setConsensus("history", history)
-    if let last = steps.last { try database.setMeta("applied_term", Int64(last.entry.term)) }
-    try database.setMeta("applied_index", Int64(last) + Int64(steps.count))
+    if let last = entries.last { try database.setMeta("applied_term", Int64(last.term)) }
+    try database.setMeta("applied_index", Int64(last) + Int64(entries.count))
+    return results
+  }
+
+  /// Applies the commands of an entry one by one, and journals their changes together. An entry of
+  /// the consensus itself has none.
+  private func applyCommands(of entry: Entry, at index: UInt64, clock: inout UInt64)
+    throws(DatabaseError) -> [Applied]
+  {
+    guard case .command(let bytes) = entry.payload else { return [] }
+    var group = CommandGroup.decode(bytes)
+    if group != nil, try level() < CommandGroup.level { group = nil }
+    // Masters propose no unreadable commands. Refuse one instead of failing: an error would stop
+    // every master at every start.
+    var commands = group ?? [(try? LogCommand(decoding: bytes)) ?? LogCommand()]
+    var results: [Applied] = []
+    for at in commands.indices {
+      // Keep dates in order if the masters' clocks differ by less than an hour. A larger step
+      // back is accepted, so that a wrong date does not last.
+      if (clock - min(clock, 3_600_000)..<clock).contains(commands[at].proposedAtMilliseconds) {
+        commands[at].proposedAtMilliseconds = clock
+      }
+      let date = commands[at].proposedAtMilliseconds
+      if date <= Int64.max { clock = date }
+      results.append(try applyOnce(commands[at], at: index))
+    }
+    try blockTable.recordChanges(of: commands[commands.count - 1])
     return results
   }
 

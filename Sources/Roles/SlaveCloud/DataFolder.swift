@@ -10,12 +10,14 @@ struct DataFolder: Sendable {
   let stores: [ReopenableStore]
   /// The free space below which the slave gets no shadows of new objects.
   let reserveBytes: UInt64
+  /// The calls that arrive together wake one thread, and not one each.
+  let questions = BlockingQueue()
 
   /// Returns the free space of the disk, or nil if it is unknown.
   ///
   /// Throws `StorageFailed` if a store has lost its folder.
   func freeSpaceBytes() async throws(RPCError) -> UInt64? {
-    let (lost, free) = await blocking {
+    let (lost, free) = await questions.run {
       (stores.first { $0.hasLostFolder() }?.directory, try? disk.freeSpaceBytes(path))
     }
     guard let lost else { return free }

@@ -22,7 +22,7 @@ extension ClusterState {
     // Commit, because tests also read the file.
     try read { try $0.commit() }
     return outcomes.map { outcome in
-      guard let outcome else { preconditionFailure("a command has no outcome") }
+      guard let outcome = outcome?.first else { preconditionFailure("a command has no outcome") }
       return outcome
     }
   }

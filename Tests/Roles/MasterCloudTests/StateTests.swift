@@ -288,13 +288,13 @@ import Testing
   @Test func aConnectionRefusesEverythingAfterALostTransaction() throws {
     let directory = try TemporaryDirectory("state")
     let path = directory.path("state.sqlite")
-    func step(_ number: Int, bytes: Int) -> StateMachine.Step {
+    func step(_ number: Int, bytes: Int) -> Entry {
       let object = SampleObject(seed: UInt64(number), bytes: 10)
       let placement = ShadowPlacement(slave: "scs-1", name: [UInt8](repeating: 1, count: bytes))
       let begin = BeginUpload(
         objectID: object.record.objectID, epoch: 1, placements: [placement], site: "main")
       let command = LogCommand(command: .beginUpload(begin))
-      return .init(entry: Entry(term: 1, payload: .command(command.encoded())), command: command)
+      return Entry(term: 1, payload: .command(command.encoded()))
     }
     do {
       let machine = try StateMachine(path: path)
@@ -326,9 +326,7 @@ import Testing
         "INSERT INTO requests VALUES (?, 1, 1, x'ff')", [.blob(client)])
       let asked = LogCommand(client: client, sequence: 1)
       let entry = Entry(term: 1, payload: .command(asked.encoded()))
-      #expect(throws: DatabaseError.self) {
-        try machine.apply([.init(entry: entry, command: asked)], first: 3)
-      }
+      #expect(throws: DatabaseError.self) { try machine.apply([entry], first: 3) }
       #expect(throws: DatabaseError.self) { try machine.appliedIndex() }
       #expect(throws: DatabaseError.self) { try machine.commit() }
     }

@@ -20,8 +20,6 @@ struct UploadCalls: Sendable {
   func register(on router: inout Router) {
     router.streaming(MasterCloudMethods.putObject) { call in
       var reply = try await foreground.run { try await putObject(call) }
-      // The reply may be that of an earlier attempt.
-      try await log.flushJournal()
       reply.commit?.undoDays = UInt32(undoDays)
       try await call.send(reply)
     }
@@ -120,6 +118,8 @@ struct UploadCalls: Sendable {
     let now = Runtime.clock.wallTime()
     let first = try await queries.read(context) { try $0.uploadTable.check(draft, at: now) }
     guard let first else { return nil }
+    // That attempt may have ended before the slaves had its block.
+    try await log.flushJournal()
     var reply = PutObjectReply(commit: first)
     let id = try RecordRules.objectID(draft.record?.objectID ?? [])
     if let object = try await queries.state.object(id) {

@@ -146,11 +146,13 @@ final class EntryValidator: Sendable {
         return "no master wrote"
       }
     }
-    guard case .command(let bytes) = entry.payload, let command = try? LogCommand(decoding: bytes)
-    else { return nil }
+    guard case .command(let bytes) = entry.payload else { return nil }
+    // A group has no command that destroys data, so only its dates need a check.
+    let commands = CommandGroup.decode(bytes) ?? (try? [LogCommand(decoding: bytes)]) ?? []
+    guard let command = commands.first else { return nil }
     // Make the first estimate now. A false date in this entry would otherwise loosen it.
     if running.withLock({ $0.isUnknown }) { _ = try await runningLimit() }
-    try await checkDate(of: command, at: index, from: sender)
+    for command in commands { try await checkDate(of: command, at: index, from: sender) }
     if case .tick(let tick) = command.command {
       return try await tick.runningMilliseconds <= runningLimit().milliseconds
         ? nil : "advances the running time faster than this master's clock"

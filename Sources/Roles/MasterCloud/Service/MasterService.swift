@@ -111,8 +111,8 @@ public final class MasterService: Sendable {
       state: state, slaves: slaves, roots: roots, keys: keys, restores: restores,
       placement: configuration.placement)
     log = GuardedLog(
-      log: consensusLog, restores: restores, state: state, blocks: blocks,
-      highestLevel: configuration.highestLevel)
+      log: consensusLog, groups: ProposalGroups(append: consensusLog.append), restores: restores,
+      state: state, blocks: blocks, highestLevel: configuration.highestLevel)
     journal = JournalKeeper(
       RestoreCompletion(blocks, log: log, keys: keys, keyControl: keyControl, bulletin: bulletin),
       leadership: leadership, trail: audit, mastersFollow: voter.mastersFollow)

@@ -63,14 +63,17 @@ struct ConsensusLog: ReplicatedLog {
   let driver: ReplicaDriver<ClusterState>
 
   func propose(_ command: LogCommand) async throws(RPCError) -> LogOutcome {
-    let bytes = command.encoded()
-    guard bytes.count <= Self.maximumCommandBytes else {
-      throw RPCError(
-        .invalidArgument,
-        "the command has \(bytes.count) bytes, at most \(Self.maximumCommandBytes)")
+    try await append(command.encoded()).get()[0]
+  }
+
+  /// Commits one entry, and returns the outcome of each of its commands.
+  func append(_ entry: [UInt8]) async -> Result<[LogOutcome], RPCError> {
+    guard entry.count <= Self.maximumCommandBytes else {
+      let problem = "the command has \(entry.count) bytes, at most \(Self.maximumCommandBytes)"
+      return .failure(RPCError(.invalidArgument, problem))
     }
-    do throws(ConsensusFailure) { return try await driver.propose(bytes) } catch {
-      throw error.rpcError
+    do throws(ConsensusFailure) { return .success(try await driver.propose(entry)) } catch {
+      return .failure(error.rpcError)
     }
   }
 

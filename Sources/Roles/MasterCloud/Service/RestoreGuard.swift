@@ -131,12 +131,15 @@ extension MasterMark {
 /// their journal. The first command of a new cluster is preceded by one that raises its level.
 struct GuardedLog: ReplicatedLog {
   let log: any ReplicatedLog
+  let groups: ProposalGroups
   let restores: RestoreGuard
   let state: ClusterState
   let blocks: BlockSender
   let highestLevel: UInt32
   /// Whether the cluster is known to be no longer new.
   let hasBegun = Locked(false)
+  /// The highest level that the state was seen to have. A level never falls.
+  let knownLevel = Locked(ClusterLevel.first)
 
   func propose(_ command: LogCommand) async throws(RPCError) -> LogOutcome {
     if !restores.isSound {
@@ -148,7 +151,9 @@ struct GuardedLog: ReplicatedLog {
     if command.level > ClusterLevel.first { try await require(level: command.level) }
     var command = command
     command.copies = UInt32(blocks.copies)
-    let outcome = try await log.propose(command)
+    let sharesEntry = command.mayShareEntry ? try await level() >= CommandGroup.level : false
+    let outcome =
+      sharesEntry ? try await groups.propose(command.encoded()) : try await log.propose(command)
     if command.awaitsJournal { try await blocks.flush() }
     return outcome
   }
@@ -169,10 +174,18 @@ struct GuardedLog: ReplicatedLog {
     hasBegun.withLock { $0 = true }
   }
 
-  private func require(level needed: UInt32) async throws(RPCError) {
-    try await log.readBarrier()
+  /// Returns the cluster's level as far as this master has applied the log.
+  private func level() async throws(RPCError) -> UInt32 {
+    if case let known = knownLevel.withLock({ $0 }), known >= highestLevel { return known }
     let level: UInt32
     do { level = try await state.level() } catch { throw RPCError(answering: error) }
+    knownLevel.withLock { $0 = max($0, level) }
+    return level
+  }
+
+  private func require(level needed: UInt32) async throws(RPCError) {
+    try await log.readBarrier()
+    let level = try await level()
     guard level < needed else { return }
     throw RPCError(
       .levelTooLow,

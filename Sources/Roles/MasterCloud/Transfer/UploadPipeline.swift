@@ -20,6 +20,11 @@ struct UploadPipeline: Sendable {
   let logger: Logger
 
   private let entropy = Runtime.entropy
+  /// Limits the small objects of all owners, which come in large numbers. A connection to a slave
+  /// refuses calls beyond its limit, and that would count as the slave's failure.
+  private let smallObjects = AdmissionGate(
+    name: "small objects", places: 128, bytes: 1, queueLimit: .max)
+  private static let smallBytes = 1 << 20
 
   /// The largest number of attempts of one upload. Each attempt avoids the slaves that failed
   /// before.
@@ -46,6 +51,8 @@ struct UploadPipeline: Sendable {
   {
     let record = draft.record ?? ObjectRecord()
     let id = try RecordRules.objectID(record.objectID)
+    let place = sealed.byteCount <= Self.smallBytes ? try await smallObjects.enter() : nil
+    defer { place?.leave() }
     var failed: Set<String> = []
     var lastError = RPCError(.unavailable, "no attempt was made")
     for _ in 0..<Self.attempts {

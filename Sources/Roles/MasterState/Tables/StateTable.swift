@@ -49,16 +49,16 @@ extension StateTable {
   }
 }
 
-/// The result of applying one log entry.
+/// The result of applying one command.
 struct Applied {
-  /// The answer to the entry's command, or nil for entries of the consensus itself.
+  /// The answer to the command.
   var outcome: LogOutcome?
   /// The objects whose files, pictures or rows have changed.
   var changed: Set<ObjectID> = []
   /// The id of an object whose encrypted threshold or placement has changed. Its site must check
   /// again that it can read the object.
   var reshared: ObjectID?
-  /// The audit event for the files that the entry has deleted for good.
+  /// The audit event for the files that the command has deleted for good.
   var erased: AuditEvent?
 }
 
