@@ -36,6 +36,9 @@ public final class ImageOwner: Sendable {
   let inflating: AdmissionGate
   /// Limits the prepared files until the masters have them.
   let waitingFiles: AdmissionGate
+  /// Limits the small objects of all streams, so that the connection to the leader keeps room for
+  /// other calls. `waitingFiles` bounds the queue.
+  let smallObjects = AdmissionGate(name: "small objects", places: 128, bytes: 1, queueLimit: .max)
   let unpacker: Unpacker
   /// Limits the calls that hold many rows in memory.
   private let changes = AdmissionGate(name: "changes", places: 8, bytes: 1, queueLimit: 256)

@@ -72,7 +72,7 @@ import Testing
 
   /// Checks as the daemon with the rules does.
   @discardableResult private func check(_ reply: StoreReply) async throws -> Bool {
-    try await job.check(try #require(SeriesID(reply.seriesID)), isRequested: false)
+    try await !job.check([try #require(SeriesID(reply.seriesID))], isRequested: false).isEmpty
   }
 
   private func waiting() async throws -> Int {
@@ -104,6 +104,28 @@ import Testing
     #expect(try await shared(clean, named) == [true, false])
     #expect(try await restart() == 0)
     #expect(try await waiting() == 0)
+  }
+
+  @Test(arguments: [false, true])
+  func smallSeriesShareTheCallsOfTheirCheckButNotAFailure(oneFails: Bool) async throws {
+    for number in 1...8 {
+      _ = try await store(number, shade: number, [.seriesUID: "1.9.\(number)"])
+    }
+    let owner = fixture.restarted(with: try TestImages.model())
+    let eye = PixelEye(detector: "eye-1") { next in
+      let file = try DicomObject(try await next() ?? [])
+      if oneFails, file.dataSet.bytes(.pixelData)?.dropFirst().first == 3 {
+        throw RPCError(.internalError, "no eye")
+      }
+      return [PixelFinding()]
+    }
+    owner.pixelEye.withLock { $0 = eye }
+    try await PixelSurvey(owner: owner).run()
+    let lookups = fixture.master.calls(MasterCloudMethods.lookup)
+    #expect(try await PixelChecker(owner: owner).checkNext())
+    if !oneFails { #expect(fixture.master.calls(MasterCloudMethods.lookup) - lookups <= 8) }
+    #expect(fixture.master.calls(MasterCloudMethods.commit) == (oneFails ? 7 : 1))
+    #expect(try await waiting() == (oneFails ? 1 : 0))
   }
 
   @Test func laterCorrectedAndRewrittenFilesAreFollowed() async throws {

@@ -101,6 +101,19 @@ final class Draft {
   /// exists.
   func assumeAbsent(_ names: [RowName]) { absent += names }
 
+  /// Assumes that the cluster keeps typed rows, and that no stored, merged or erased patient has
+  /// this id. That saves a lookup, and the commit fails if it is wrong.
+  func assumeNew(_ patient: PatientID) {
+    level = ClusterLevel.ofTypedRows
+    surveys[patient.bytes] = NameSurvey()
+    assumeAbsent([.patient(patient)])
+    depend(onToken: patient.bytes)
+    // Masters refuse an erased study or series by themselves.
+    erased = DraftTombstones()
+    erased.add([], for: [patient.bytes])
+    erased.depend(on: patient.bytes)
+  }
+
   /// Asks the leader which of these stored files have lost their shadows or their key for good, and
   /// adds them to `lost`.
   func findLost(among ids: [FileID]) async throws {

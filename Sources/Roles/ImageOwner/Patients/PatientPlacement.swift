@@ -32,7 +32,7 @@ struct PatientPlacement {
   }
 
   /// The id that a new patient gets if it is free.
-  private func usualID(in study: StudyID) -> PatientID {
+  func usualID(in study: StudyID) -> PatientID {
     let patient = Patient(id: PatientTraits.id(from: stated.id), birthDate: stated.birthDate)
     return draft.naming.patientID(patient, in: study)
   }

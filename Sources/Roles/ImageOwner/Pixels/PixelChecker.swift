@@ -28,6 +28,9 @@ struct PixelChecker: Sendable {
 
   /// The number of failures in a row after which only a request or another detector checks again.
   static let maximumFailures = 8
+  /// The most files of several series that share their lookups and their commit. A caller may have
+  /// to wait for all of them.
+  private static let filesAtOnce = 16
   /// How long checks that nobody waits for yield to uploads.
   private static let patience = Duration.seconds(30)
 
@@ -49,55 +52,111 @@ struct PixelChecker: Sendable {
   /// Checks the series that a caller has waited for longest. Returns false if there is none.
   func checkRequested() async throws -> Bool {
     guard let series = queue.takeRequested() else { return false }
-    return try await run(series, wasRequested: true)
+    return try await run([series], wasRequested: true)
   }
 
-  /// Checks a series that nobody waits for. Returns false if there is none, or the masters fail.
+  /// Checks a series that nobody waits for, or several small ones. Returns false if there is none,
+  /// or the masters fail.
   func checkNext(fromBacklog: Bool = true) async throws -> Bool {
     guard let series = queue.takeNext(fromBacklog: fromBacklog) else { return false }
-    return try await run(series, wasRequested: false)
+    let others = await smallSeries(following: series, fromBacklog: fromBacklog)
+    return try await run([series] + queue.take(others), wasRequested: false)
   }
 
-  private func run(_ series: SeriesID, wasRequested: Bool) async throws -> Bool {
-    var isComplete = false
-    defer { queue.finish(series, isComplete: isComplete, wasRequested: wasRequested) }
-    do { isComplete = try await check(series, isRequested: wasRequested) } catch {
-      try Task.checkCancellation()
-      // This worker need not report that the masters are unreachable.
-      if let code = (error as? RPCError)?.code, [.unavailable, .deadlineExceeded].contains(code) {
-        return wasRequested
+  /// Returns the next series of the queue that are small enough to be checked with this one.
+  private func smallSeries(following first: SeriesID, fromBacklog: Bool) async -> [SeriesID] {
+    let next = queue.upcoming(Self.filesAtOnce - 1, fromBacklog: fromBacklog)
+    // The check itself meets and reports a failure.
+    guard !next.isEmpty, let draft = try? Draft(at: owner, .background()),
+      (try? await draft.load(([first] + next).map(\.bytes), .samples)) != nil
+    else { return [] }
+    var room = Self.filesAtOnce - Int(clamping: draft.found.counts(first.bytes).files)
+    return next.filter { series in
+      let files = Int(clamping: draft.found.counts(series.bytes).files)
+      guard files <= room else { return false }
+      room -= files
+      return true
+    }
+  }
+
+  private func run(_ all: [SeriesID], wasRequested: Bool) async throws -> Bool {
+    var complete: Set<SeriesID> = []
+    defer {
+      for id in all {
+        queue.finish(id, isComplete: complete.contains(id), wasRequested: wasRequested)
       }
-      owner.logger.warning(
-        "pixels not checked", metadata: ["series": "\(series)", "error": "\(error)"])
+    }
+    var parts = [all]
+    while let part = parts.popLast() {
+      do { complete.formUnion(try await check(part, isRequested: wasRequested)) } catch {
+        try Task.checkCancellation()
+        // This worker need not report that the masters are unreachable.
+        if let code = (error as? RPCError)?.code, [.unavailable, .deadlineExceeded].contains(code) {
+          return wasRequested
+        }
+        // One series must not fail the others.
+        guard part.count == 1 else {
+          parts = part.parts(of: 1)
+          continue
+        }
+        owner.logger.warning(
+          "pixels not checked", metadata: ["series": "\(part[0])", "error": "\(error)"])
+      }
     }
     return true
   }
 
-  /// Checks the files of a series that have no current finding. Returns whether all have one then.
-  func check(_ series: SeriesID, isRequested: Bool) async throws -> Bool {
+  /// Checks the files of these series that have no current finding. Returns the series of which
+  /// all files have one then.
+  func check(_ all: [SeriesID], isRequested: Bool) async throws -> Set<SeriesID> {
     var tried: Set<FileID> = []
+    var complete: Set<SeriesID> = []
+    var rest = all
     // A commit does not notice the files that have come since its lookup, so a last one follows.
-    for round in 0..<8 {
+    for round in 0..<8 where !rest.isEmpty {
       let draft = try Draft(at: owner, .background())
-      try await draft.load([series.bytes], .everything)
-      // At level 1 only the collections use this daemon's findings.
-      let isShared = !draft[.series(series)].facts.collection.isEmpty
-      guard needsCheck(series, in: draft), draft.keepsTypedRows || isShared || isRequested else {
-        return true
+      try await draft.load(rest.map(\.bytes), .everything)
+      let needed = rest.filter { series in
+        // At level 1 only the collections use this daemon's findings.
+        let isShared = !draft[.series(series)].facts.collection.isEmpty
+        return needsCheck(series, in: draft) && (draft.keepsTypedRows || isShared || isRequested)
       }
-      try await draft.loadFindings(of: [series])
-      let open = uncheckedFiles(of: series, in: draft)
-      let wanted = open.filter { tried.insert($0).inserted }
-      if wanted.isEmpty, round > 0 { return open.isEmpty }
+      complete.formUnion(Set(rest).subtracting(needed))
+      try await draft.loadFindings(of: needed)
       let eye = eye(for: draft)
-      let result = try await examine(wanted, of: series, in: draft, with: eye)
-      let writer = Committer(.derive, at: owner, .background())
-      try await writer.attempting { draft in
-        try await draft.settle(series) { $0.add(result, by: eye.detector) }
-        try await writer.commit(draft)
+      var results: [(series: SeriesID, found: PixelExaminer.Result)] = []
+      for series in needed {
+        let open = uncheckedFiles(of: series, in: draft)
+        let wanted = open.filter { tried.insert($0).inserted }
+        if !wanted.isEmpty || round == 0 {
+          results.append((series, try await examine(wanted, of: series, in: draft, with: eye)))
+        } else if open.isEmpty {
+          complete.insert(series)
+        }
       }
+      if !results.isEmpty { try await commit(results, by: eye.detector) }
+      rest = results.map(\.series)
     }
-    return false
+    return complete
+  }
+
+  private func commit(
+    _ results: [(series: SeriesID, found: PixelExaminer.Result)], by detector: String
+  ) async throws {
+    let all = results.map(\.series)
+    let writer = Committer(.derive, at: owner, .background())
+    try await writer.attempting { draft in
+      try await draft.load(all.map(\.bytes), .everything)
+      try await draft.loadFindings(of: all)
+      if draft.keepsTypedRows {
+        let devices = results.compactMap(\.found.device).map(draft.naming.deviceID)
+        try await draft.loadDecisions(of: all, devices: devices)
+      }
+      for (series, found) in results {
+        try await draft.settle(loaded: series) { $0.add(found, by: detector) }
+      }
+      try await writer.commit(draft)
+    }
   }
 
   /// Looks at some files of a loaded series. If they disagree with the others about a head, it

@@ -28,6 +28,16 @@ final class PixelQueue: Sendable {
     var checkedFiles: UInt64 = 0
     var commits: UInt64 = 0
     var isAtFirstLevel = false
+
+    /// Whether a series of `ripe` is still due.
+    func isRipe(_ id: SeriesID, at now: Instant) -> Bool {
+      let isDue = changed[id].map { now >= $0 + PixelQueue.settling } ?? (failed[id] != nil)
+      return isDue && !running.contains(id)
+    }
+
+    func waitsInBacklog(_ id: SeriesID) -> Bool {
+      unmarked.contains(id) && changed[id] == nil && !running.contains(id)
+    }
   }
 
   private let state = Locked(State())
@@ -113,15 +123,32 @@ final class PixelQueue: Sendable {
         state.ripe = Set(changed).union(due.keys).sorted()
       }
       while let id = state.ripe.popLast() {
-        let isDue = state.changed[id].map { now >= $0 + Self.settling } ?? (state.failed[id] != nil)
-        if isDue, !state.running.contains(id) { return Self.begin(id, &state) }
+        if state.isRipe(id, at: now) { return Self.begin(id, &state) }
       }
       while fromBacklog, let id = state.backlog.popLast() {
-        guard state.unmarked.contains(id), state.changed[id] == nil, !state.running.contains(id)
-        else { continue }
-        return Self.begin(id, &state)
+        if state.waitsInBacklog(id) { return Self.begin(id, &state) }
       }
       return nil
+    }
+  }
+
+  /// Returns up to `count` of the series that ``takeNext(fromBacklog:)`` would take next.
+  func upcoming(_ count: Int, fromBacklog: Bool) -> [SeriesID] {
+    let now = Instant.now
+    return state.withLock { state in
+      let ripe = state.ripe.suffix(count).filter { state.isRipe($0, at: now) }
+      guard ripe.isEmpty, fromBacklog else { return ripe.reversed() }
+      return state.backlog.suffix(count).filter(state.waitsInBacklog).reversed()
+    }
+  }
+
+  /// Takes those of the upcoming series that still wait, and returns them.
+  func take(_ series: [SeriesID]) -> [SeriesID] {
+    let now = Instant.now
+    return state.withLock { state in
+      let taken = series.filter { state.isRipe($0, at: now) || state.waitsInBacklog($0) }
+      for id in taken { state.ripe.lastIndex(of: id).map { _ = state.ripe.remove(at: $0) } }
+      return taken.map { Self.begin($0, &state) }
     }
   }
 

@@ -58,7 +58,10 @@ struct SeriesPlacement {
       labels.count(where: \.isReport) <= 1, !labels.contains(where: \.isLongReport),
       imports != .seen
     {
-      if imports == .notSeen { draft.assumeAbsent([KeptOut.keysRow]) }
+      if imports == .notSeen {
+        draft.assumeAbsent([KeptOut.keysRow])
+        draft.assumeNew(person.usualID(in: named.study))
+      }
       return draft.assumeAbsent([.series(named.series), .study(named.study)])
     }
     var names: [[UInt8]] = files.flatMap { [$0.id.bytes, $0.instanceToken?.bytes ?? []] }

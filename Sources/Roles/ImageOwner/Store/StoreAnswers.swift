@@ -14,7 +14,8 @@ final class StoreAnswers: Sendable {
 
   private let call: StoreStream.Call
   private let audit: (any AuditTrail)?
-  private let turn = AdmissionGate(name: "answers", places: 1, bytes: 1, queueLimit: 256)
+  /// Lets one task send at a time. The stream's tasks bound the queue.
+  private let turn = AdmissionGate(name: "answers", places: 1, bytes: 1, queueLimit: .max)
   private let archives = Locked<[UInt32: Archive]>([:])
 
   init(_ call: StoreStream.Call, audit: (any AuditTrail)?) {

@@ -11,7 +11,7 @@ import RPC
 /// (docs/design/archive.md, section 2).
 ///
 /// One task reads the stream. Each file is prepared in a task of its own, which also stores the
-/// groups that the file completes. The number of these tasks slows the sender.
+/// groups that the file completes. The limits on these tasks slow the sender.
 struct StoreStream: Sendable {
   typealias Call = ServerCall<StoreHeader, StoreReply>
 
@@ -19,15 +19,19 @@ struct StoreStream: Sendable {
   private let call: Call
   private let committer: Committer
   private let answers: StoreAnswers
+  private let turns: ObjectTurns
   /// When the upload has begun. It may have begun before this call.
   private let began: Timestamp
   private let waiting = Locked(WaitingFiles())
-  private let turns = SeriesTurns()
+  /// Limits the tasks that prepare a file or store a large object.
+  private let busyTasks = AdmissionGate(
+    name: "files of a stream", places: ObjectTurns.fewObjects, bytes: 1, queueLimit: 1)
   /// Whether no file of this stream was stored already. A sender who repeats one file usually
   /// repeats many.
   private let expectsNew = Locked(true)
 
-  private static let tasksAtOnce = 6
+  /// The most tasks, including those that store small objects or wait for their round.
+  private static let tasksAtOnce = 3 * ObjectRounds.size
 
   static func answer(_ call: Call, at owner: ImageOwner) async throws {
     let now = Runtime.clock.wallTime()
@@ -36,6 +40,7 @@ struct StoreStream: Sendable {
       owner: owner, call: call,
       committer: Committer(.store, id: CommandID(first.command), at: owner, call.context),
       answers: StoreAnswers(call, audit: owner.audit),
+      turns: ObjectTurns(at: owner, for: call.context.caller),
       began: owner.uploadStarts.start(of: first, arrivingAt: now))
     try await computeStream { try await stream.run(from: first) }
   }
@@ -71,7 +76,11 @@ struct StoreStream: Sendable {
       while let header = next {
         try await receive(FileSlot(index: index, header: header)) { work in
           if running == Self.tasksAtOnce { try await group.next() } else { running += 1 }
-          group.addTask(operation: work)
+          let place = try await busyTasks.enter()
+          group.addTask {
+            defer { place.leave() }
+            try await work(place)
+          }
         }
         index &+= 1
         next = try await Self.nextHeader(of: call)
@@ -96,7 +105,7 @@ struct StoreStream: Sendable {
 
   // MARK: Receiving
 
-  private typealias Work = @Sendable () async throws -> Void
+  private typealias Work = @Sendable (_ place: AdmissionPass) async throws -> Void
 
   /// Receives one file or archive, and starts the work on it. A refused file gets an answer; the
   /// method throws only if the stream itself is broken.
@@ -168,7 +177,7 @@ struct StoreStream: Sendable {
       : nil
     // The task releases the bytes before it stores a group.
     let received = Locked(try await whole.next(count))
-    return {
+    return { place in
       let arrival: Arrival
       do {
         let bytes = received.withLock { exchange(&$0, with: []) }
@@ -186,7 +195,9 @@ struct StoreStream: Sendable {
       pass.leave()
       let isShort = owner.waitingFiles.load.bytes > owner.limits.waitingBytes / 2
       let kind = arrival.file.kind
-      try await store(waiting.withLock { $0.add(arrival, of: kind, isMemoryShort: isShort) })
+      let groups = waiting.withLock { $0.add(arrival, of: kind, isMemoryShort: isShort) }
+      if groups.allSatisfy(\.makeSmallObject) { place.leave() }
+      try await store(groups)
     }
   }
 
@@ -218,13 +229,14 @@ struct StoreStream: Sendable {
     let naming = try owner.naming
     let bySeries = Dictionary(grouping: groups) { naming.lineage(of: $0[0].file.metadata).series }
     try await withThrowingTaskGroup(of: Void.self) { tasks in
-      for (number, (series, groups)) in bySeries.enumerated() {
-        if number >= Self.tasksAtOnce { try await tasks.next() }
+      for groups in bySeries.values {
         tasks.addTask {
           for group in groups {
-            let upload = ObjectUpload(
-              committer, expectsNew: expectsNew.withLock { $0 }, began: began)
-            let replies = try await turns.run(series) { await upload.store(group) }
+            let lineage = naming.lineage(of: group[0].file.metadata)
+            let replies = try await turns.run(lineage, isSmall: group.makeSmallObject) {
+              await ObjectUpload(committer, expectsNew: expectsNew.withLock { $0 }, began: began)
+                .store(group)
+            }
             if replies.contains(where: \.existed) { expectsNew.withLock { $0 = false } }
             for arrival in group { arrival.memory.leave() }
             try await answers.send(replies)
@@ -266,29 +278,5 @@ private struct AnnouncedBytes {
 
   func discardRest() async throws {
     while try left.withLock({ $0 }).get() > 0 { _ = try await reader.next(1 << 20) }
-  }
-}
-
-/// Lets the objects of one series take turns, because they may write the same rows.
-private final class SeriesTurns: Sendable {
-  private let gates = Locked<[SeriesID: (gate: AdmissionGate, users: Int)]>([:])
-
-  func run<Value>(_ series: SeriesID, _ body: () async -> Value) async throws -> Value {
-    let gate = gates.withLock { gates in
-      let gate =
-        gates[series]?.gate
-        ?? AdmissionGate(name: "objects of a series", places: 1, bytes: 1, queueLimit: 256)
-      gates[series, default: (gate, 0)].users += 1
-      return gate
-    }
-    defer {
-      gates.withLock { gates in
-        gates[series]?.users -= 1
-        if gates[series]?.users == 0 { gates[series] = nil }
-      }
-    }
-    let pass = try await gate.enter()
-    defer { pass.leave() }
-    return await body()
   }
 }
