@@ -6,7 +6,7 @@ import CKernels
 public struct VisionTransformer: Sendable {
   /// The numbers in which the transformer multiplies (docs/formats/encoder.md#8-bit-products).
   public enum Arithmetic: Sendable {
-    /// Integers of 8 and 16 bits if the processor and a layer's size allow it, and else floats.
+    /// Integers of 8 and 16 bits if the processor and the model allow it, and else floats.
     case fastest
     /// Floats of 32 bits, which give nearly the same tokens on every processor.
     case floats
@@ -35,7 +35,9 @@ public struct VisionTransformer: Sendable {
   public init(
     _ model: EncoderModel, side: Int = EncoderConfiguration.side, arithmetic: Arithmetic = .fastest
   ) {
-    self.init(model, side: side, for: arithmetic == .fastest ? .integers : .floats)
+    // If all embeddings lie close together, rounding would move a picture away from its copies.
+    let usesIntegers = arithmetic == .fastest && model.configuration.spread >= 0.5
+    self.init(model, side: side, for: usesIntegers ? .integers : .floats)
   }
 
   init(_ model: EncoderModel, side: Int, for preparation: Preparation) {

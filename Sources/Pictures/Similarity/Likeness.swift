@@ -26,6 +26,8 @@ public enum Likeness: Sendable, CaseIterable {
   /// Returns the similarity as a percentage, rounded down: 100 for equal pictures, and 0 from the
   /// median distance of different kinds on.
   static func percent(distance: Int, embeddings: Float? = nil) -> Int {
+    // Embeddings of one picture differ a little if only one was computed in integers.
+    if Likeness(distance: distance, embeddings: embeddings) == .samePicture { return 100 }
     let (value, limits) = measure(distance, embeddings)
     return max(0, Int(100 * (1 - value / limits.unrelated) + 0.001))
   }

@@ -85,6 +85,7 @@ enum Phantoms {
     let terms = stride(from: 0, to: 200_000, by: 500).map { Likeness(distance: $0) }
     let order = terms.compactMap { Likeness.allCases.firstIndex(of: $0) }
     #expect(order == order.sorted() && Set(order).count == 4)
+    #expect(Likeness.percent(distance: 0, embeddings: 0.0024) == 100)
     #expect(Likeness.percent(distance: 20) == 99 && Likeness.percent(distance: 1 << 22) == 0)
   }
 }

@@ -39,13 +39,16 @@ struct PixelChecker: Sendable {
     workers.start(requested) { try await checkRequested() ? .busy : .idle }
     var quietAt = Instant.now
     workers.start(Worker("pixels", every: .seconds(1), priority: .utility)) {
-      owner.recentFiles.removeExpired()
       if owner.uploads.isQuiet(for: .seconds(1)) {
         quietAt = .now
       } else if .now < quietAt + Self.patience {
         return .idle
       }
       return try await checkNext(fromBacklog: runsJobs()) ? .busy : .idle
+    }
+    workers.start(Worker("recent files", every: .seconds(10))) {
+      owner.recentFiles.removeExpired()
+      return .idle
     }
     PixelSurvey(owner: owner).start(on: workers)
   }

@@ -130,7 +130,8 @@ struct ObjectUpload {
     sealed = (object, namesake)
     let objection = placement.place(object)
     let shadowBytes = try await committer.commit(draft, with: object)
-    owner.keepForJobs(new.map(\.file), of: object.record)
+    // With a namesake, the stored form differs from that of these files.
+    if namesake.isEmpty { owner.keepForJobs(new.map(\.file), of: object.record) }
     if placement.hasStoredFiles, !object.record.pictures.isEmpty {
       owner.furtherSlices.noteChange(of: placement.lineage.series)
       owner.newObjects.signal()
