@@ -20,11 +20,6 @@ struct Progress: Sendable {
   var inFlight: [Index] = []
   /// The time of its last answer of any kind.
   var lastHeard: Tick
-  /// The time of the last heartbeat that a resting leader did not send to it. Such a silence does
-  /// not count.
-  var lastSkipped: Tick = 0
-  /// The last heartbeat round that was sent to it.
-  var sentRound: UInt64 = 0
   /// The highest heartbeat round that it answered.
   var round: UInt64 = 0
   /// The stamp of that answer.

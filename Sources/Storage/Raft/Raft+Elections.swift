@@ -24,11 +24,6 @@ extension Raft {
   mutating func postponeElection() {
     electionDeadline =
       now + configuration.electionTicks + randomTicks(below: configuration.electionSpreadTicks + 1)
-    // Such a witness starts no election, and would only forget a resting leader. Its votes do not
-    // depend on this deadline.
-    if isWitness, configuration.restsWhenIdle, !hasRefusedStaleCandidate {
-      electionDeadline += RaftConfiguration.witnessRestTicks
-    }
   }
 
   enum CampaignKind { case pre, real, transfer }

@@ -13,7 +13,7 @@ extension Raft {
   private func hears(_ node: NodeID) -> Bool {
     node == id
       || leading!.progress[node].map {
-        now < max($0.lastHeard, $0.lastSkipped) + configuration.longestElectionTicks
+        now < $0.lastHeard + configuration.longestElectionTicks
       } ?? false
   }
 
@@ -33,27 +33,17 @@ extension Raft {
 
   private static let roundsBeforeRest = 25
 
-  private var rests: Bool {
-    configuration.restsWhenIdle && leading!.quietRounds >= Self.roundsBeforeRest
-  }
-
   /// The leader's present interval between heartbeats.
-  var heartbeatTicks: Tick { configuration.heartbeatTicks * (rests ? 2 : 1) }
-
-  /// Whether a resting leader sends this heartbeat without a witness. The masters alone then renew
-  /// the lease. If one of them misses a heartbeat, the witness gets the next one, which is before
-  /// that master's election timeout.
-  private func skips(_ node: NodeID, _ progress: Progress) -> Bool {
-    rests && membership.voter(node)?.role == .witness
-      && now + heartbeatTicks <= progress.lastHeard + RaftConfiguration.witnessRestTicks
-      && membership.isQuorum { membership.voter($0)?.role == .data }
+  var heartbeatTicks: Tick {
+    let rests = configuration.restsWhenIdle && leading!.quietRounds >= Self.roundsBeforeRest
+    return configuration.heartbeatTicks * (rests ? 2 : 1)
   }
 
   mutating func heartbeat() {
     let isQuiet =
       leading!.transfer == nil && leading!.lastIndexAtHeartbeats.last == log.lastIndex
       && leading!.progress.values.allSatisfy {
-        $0.round >= $0.sentRound && $0.match == log.lastIndex
+        $0.round == leading!.round && $0.match == log.lastIndex
       }
     leading!.quietRounds = isQuiet ? leading!.quietRounds + 1 : 0
     leading!.round += 1
@@ -64,11 +54,6 @@ extension Raft {
     updateAcknowledged()
     for (node, progress) in leading!.progress.sorted(by: { $0.key < $1.key }) {
       leading!.progress[node]!.isDue = true
-      if skips(node, progress) {
-        leading!.progress[node]!.lastSkipped = now
-        continue
-      }
-      leading!.progress[node]!.sentRound = leading!.round
       let retained = leading!.progress.filter { $0.key != node }.map(\.value.match).min()
       send(
         .heartbeat(

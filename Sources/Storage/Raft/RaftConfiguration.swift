@@ -5,8 +5,8 @@ public struct RaftConfiguration: Sendable {
   public var mac: @Sendable (Entry, Index) -> [UInt8] = { _, _ in [] }
   /// The interval between a leader's heartbeats.
   public var heartbeatTicks: Tick = 40
-  /// Whether a leader doubles its heartbeat interval, and mostly leaves out the witness, while the
-  /// log does not grow and all voters answer.
+  /// Whether a leader doubles its heartbeat interval while the log does not grow and all voters
+  /// answer.
   public var restsWhenIdle = false
   /// The minimum election timeout. A voter that heard a leader within this time grants no votes.
   public var electionTicks: Tick = 200
@@ -56,9 +56,6 @@ public struct RaftConfiguration: Sendable {
   var leaseTicks: Tick { electionTicks * leasePercent / 100 }
   var longestElectionTicks: Tick { electionTicks + electionSpreadTicks }
 
-  /// The longest pause between a resting leader's heartbeats to the witness. A status calls a voter
-  /// silent after a second, and outdated after two.
-  static let witnessRestTicks: Tick = 700
   /// The largest accepted increase of the term. Messages with a term farther ahead are dropped:
   /// terms grow by one with each election, and a wrong term would be durable forever.
   static let maximumTermStep: Term = 1 << 24

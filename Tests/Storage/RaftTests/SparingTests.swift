@@ -58,22 +58,6 @@ import Testing
     #expect(node.raft.heartbeatTicks == 40)
   }
 
-  @Test func anIdleLeaderLeavesOutTheWitnessUntilTheFollowerMissesAHeartbeat() {
-    var node = makeLeader { $0.restsWhenIdle = true }
-    for _ in 0..<30 { exchangeHeartbeat(&node, matched: 1) }
-    let sent = (0..<64).flatMap { _ in exchangeHeartbeat(&node, matched: 1) }
-    #expect(sent.to("b").count == 32 && sent.to("w").count == 4)
-    while exchangeHeartbeat(&node, matched: 1).to("w").isEmpty {}
-    for _ in 0..<10 { exchangeHeartbeat(&node, matched: 1) }
-    let lastAnswer = node.now
-    var toWitness: [Message] = []
-    while toWitness.isEmpty {
-      node.now += 40
-      toWitness = node.step(.tick).to("w")
-    }
-    #expect(node.now - lastAnswer < RaftConfiguration().electionTicks && node.raft.role == .leader)
-  }
-
   @Test func aSilentFollowerEndsSparing() {
     var node = makeLeader()
     for _ in 0..<2 {
