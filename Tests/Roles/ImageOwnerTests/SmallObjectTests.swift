@@ -12,7 +12,8 @@ import Testing
 /// Many pictures that are objects of their own.
 @Suite(.calls, .teardown) struct SmallObjectTests {
   @Test func aRoundStartsWhenItIsAsLargeAsWhatStillRuns() async {
-    let rounds = ObjectRounds()
+    let clock = ManualClock()
+    let rounds = ObjectRounds(clock: clock)
     let gate = TestGate()
     var running: Set<Int> = []
     await withTaskGroup(of: Void.self) { tasks in
@@ -20,6 +21,11 @@ import Testing
         tasks.addTask { await rounds.run { try? await gate.pass() } }
         await eventually { rounds.load.running + rounds.load.waiting == count }
         running.insert(rounds.load.running)
+      }
+      // The others start anyway when they have waited long.
+      await eventually {
+        clock.advance(by: .seconds(1))
+        return rounds.load == (100, 0)
       }
       gate.open()
     }

@@ -8,6 +8,9 @@ final class ObjectTurns: Sendable {
   /// The most large objects, and the most objects of one patient, that are stored at once.
   static let fewObjects = 6
 
+  /// Limits the objects that are being sealed. Their readers refuse a flood of slow files.
+  let sealing = AdmissionGate(
+    name: "objects being sealed", places: fewObjects, bytes: 1, queueLimit: .max)
   /// The objects of one series take turns, because they may write the same rows.
   private let series = KeyedGates<SeriesID>(places: 1)
   /// Objects of one patient can make each other's commits fail.
@@ -40,7 +43,7 @@ final class ObjectTurns: Sendable {
 /// entries, blocks of the journal and flushes at all daemons.
 ///
 /// A round starts when it is at least as large as what still runs. So a single object never waits
-/// for a timer, and a slow one does not stop the others.
+/// for a timer. Slow objects delay the others by at most a second.
 final class ObjectRounds: Sendable {
   /// The most objects in one round. Two rounds can run at once.
   static let size = 32
@@ -50,21 +53,36 @@ final class ObjectRounds: Sendable {
     var waiting: [CheckedContinuation<Void, Never>] = []
   }
 
+  private static let patience = Duration.seconds(1)
+
   private let state = Locked(State())
+  private let clock: any Clock
+
+  init(clock: any Clock = Runtime.clock) { self.clock = clock }
 
   var load: (running: Int, waiting: Int) { state.withLock { ($0.running, $0.waiting.count) } }
 
   func run<Value>(_ store: () async -> Value) async -> Value {
-    await withCheckedContinuation { turn in change { $0.waiting.append(turn) } }
+    var timer: Task<Void, any Error>?
+    await withCheckedContinuation { turn in
+      change { $0.waiting.append(turn) }
+      timer = Task {
+        while true {
+          try await clock.sleep(for: Self.patience)
+          change(isOverdue: true) { _ in }
+        }
+      }
+    }
+    timer?.cancel()
     defer { change { $0.running -= 1 } }
     return await store()
   }
 
-  private func change(_ body: (inout State) -> Void) {
+  private func change(isOverdue: Bool = false, _ body: (inout State) -> Void) {
     let round = state.withLock { state -> [CheckedContinuation<Void, Never>] in
       body(&state)
       let round = Array(state.waiting.prefix(Self.size))
-      guard round.count >= state.running else { return [] }
+      guard isOverdue || round.count >= state.running else { return [] }
       state.waiting.removeFirst(round.count)
       state.running += round.count
       return round

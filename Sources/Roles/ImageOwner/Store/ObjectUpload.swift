@@ -11,6 +11,7 @@ struct ObjectUpload {
   private let expectsNew: Bool
   /// When the upload has begun, by this daemon's clock.
   private let began: Timestamp
+  private let sealing: AdmissionGate
   private var owner: ImageOwner { committer.owner }
 
   /// The error of an attempt whose rows do not fit into one commit.
@@ -18,8 +19,9 @@ struct ObjectUpload {
 
   private typealias Sealed = (object: SealedObject, namesake: [UInt8])
 
-  init(_ committer: Committer, expectsNew: Bool, began: Timestamp) {
+  init(_ committer: Committer, expectsNew: Bool, began: Timestamp, sealing: AdmissionGate) {
     self.committer = committer
+    self.sealing = sealing
     self.began = began
     self.expectsNew = expectsNew
   }
@@ -160,6 +162,8 @@ struct ObjectUpload {
         try files.map { try $0.pseudonymisedAgain(naming, namesake: namesake) }
       }
     }
+    let place = try await sealing.enter()
+    defer { place.leave() }
     return try await ObjectSealer(
       site: owner.identity.site, model: owner.models.model, keys: owner.keys.ring
     )

@@ -234,8 +234,10 @@ struct StoreStream: Sendable {
           for group in groups {
             let lineage = naming.lineage(of: group[0].file.metadata)
             let replies = try await turns.run(lineage, isSmall: group.makeSmallObject) {
-              await ObjectUpload(committer, expectsNew: expectsNew.withLock { $0 }, began: began)
-                .store(group)
+              let isNew = expectsNew.withLock { $0 }
+              return await ObjectUpload(
+                committer, expectsNew: isNew, began: began, sealing: turns.sealing
+              ).store(group)
             }
             if replies.contains(where: \.existed) { expectsNew.withLock { $0 = false } }
             for arrival in group { arrival.memory.leave() }
