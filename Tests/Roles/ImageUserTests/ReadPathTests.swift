@@ -77,6 +77,18 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func readingAheadLeavesOutTheFilesThatACallHolds() async throws {
+    let fixture = try await UserFixture.following()
+    let ids = try await fixture.store(slices: 1...4, patient: 1).fileIDs
+    let user = fixture.user
+    try await user.watch.ask(user.master, fixture.options)
+    let hold = ReadAhead.Hold(ids.prefix(3), in: user.readAhead)
+    await user.readAhead.fetch(ids, at: user)
+    withExtendedLifetime(hold) {}
+    #expect(ids.map(user.cache.hasContent) == [false, false, false, true])
+    await fixture.stop()
+  }
+
   @Test func aNewSeriesIsCachedWithItsThumbnailAndIsFetchedOnce() async throws {
     let fixture = try await UserFixture.following()
     let object = try await fixture.store(slices: 1...12, patient: 1)

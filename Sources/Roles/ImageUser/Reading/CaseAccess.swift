@@ -37,7 +37,7 @@ struct CaseAccess: Sendable {
   /// The cache's revision before the call has read any record.
   let firstRevision: UInt64
   /// The files whose contents the call has fetched last. Reading ahead leaves them to the call.
-  let lastFetched = Locked<Set<FileID>>([])
+  let lastFetched = Locked<ReadAhead.Hold?>(nil)
 
   /// Creates the access for the purpose that a call states, as far as its caller may have it. The
   /// web server never gets care, because a stolen one could name any person.

@@ -52,9 +52,11 @@ struct ObjectReader: Sendable {
       + ids.dropFirst().prefix(FetchBatch.maximumFiles).prefix {
         cache.hasContent(of: $0) != needsContent && !user.readAhead.isFetching($0)
       }
+    // Only the answer tells how many files fit into a batch.
+    if needsContent { hold(alike) }
     let batch = try await fetch(alike, withContents: needsContent)
     if needsContent {
-      access.lastFetched.withLock { $0 = Set(alike.prefix(batch.files.count)) }
+      hold(alike.prefix(batch.files.count))
       return batch
     }
     if let view = try? batch.files[0].view.get() {
@@ -62,6 +64,11 @@ struct ObjectReader: Sendable {
     }
     return try await SealedBatch(
       FetchedFile(batch.files[0].file, in: batch.files[0].view, wantsContent: true), access)
+  }
+
+  private func hold(_ files: some Sequence<FileID>) {
+    let hold = ReadAhead.Hold(files, in: user.readAhead)
+    access.lastFetched.withLock { $0 = hold }
   }
 
   /// Asks the masters, and keeps the records of their answer.

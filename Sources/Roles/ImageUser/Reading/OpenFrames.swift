@@ -56,6 +56,7 @@ final class OpenFrames: Sendable {
       (try? fetched.description.get()).map({ Self.isReadInRanges($0, access) }) == true
     {
       batch.memory?.leave()
+      access.lastFetched.withLock { $0 = nil }
       let outline = LargeFile.Outline()
       guard let opened = try await frames(of: access.describe(fetched), outline, access) else {
         return try await opened(access.fetch(id, withContent: true), after: nil)

@@ -9,6 +9,28 @@ final class ReadAhead: Sendable {
     var viewers = 0
     /// The files that are being fetched.
     var fetching: Set<FileID> = []
+    /// The number of holds on each file.
+    var holds: [FileID: Int] = [:]
+  }
+
+  /// Files that a call fetches and opens itself. While the hold lives, they are not read ahead.
+  /// Nobody waits for them, because that call may be slow.
+  final class Hold: Sendable {
+    private let files: [FileID]
+    private let readAhead: ReadAhead
+
+    init(_ files: some Sequence<FileID>, in readAhead: ReadAhead) {
+      let files = Array(files)
+      self.files = files
+      self.readAhead = readAhead
+      readAhead.state.withLock { for id in files { $0.holds[id, default: 0] += 1 } }
+    }
+
+    deinit {
+      readAhead.state.withLock { state in
+        for id in files { state.holds[id] = state.holds[id].flatMap { $0 > 1 ? $0 - 1 : nil } }
+      }
+    }
   }
 
   private let state = Locked(State())
@@ -38,9 +60,7 @@ final class ReadAhead: Sendable {
     let user = access.user
     guard mayStart(at: user) else { return }
     let runs = user.cache.known.withLock { $0.runs(around: file, in: object) }
-    if runs.isEmpty { return }
-    let own = access.lastFetched.withLock { $0 }
-    start(runs.map { $0.files.filter { !own.contains($0) } }, at: user)
+    if !runs.isEmpty { start(runs.map(\.files), at: user) }
   }
 
   /// Starts to fetch one file, of which a viewer reads frames.
@@ -78,7 +98,9 @@ final class ReadAhead: Sendable {
     let missing = files.filter { id in
       !cache.hasContent(of: id) || cache.known.withLock { $0.file(id) } == nil
     }
-    return state.withLock { state in missing.filter { state.fetching.insert($0).inserted } }
+    return state.withLock { state in
+      missing.filter { state.holds[$0] == nil && state.fetching.insert($0).inserted }
+    }
   }
 
   /// No person has asked for the files, so the call is the daemon's own. After a failure, a viewer
