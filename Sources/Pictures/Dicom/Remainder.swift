@@ -34,69 +34,23 @@ public enum Remainder {
   /// this form lacks). Returns nil if the remainder is malformed. The caller must verify the
   /// original's digest.
   public static func apply(_ remainder: [UInt8], to file: [UInt8]) -> [UInt8]? {
-    guard let layout = Layout(remainder, fileBytes: file.count) else { return nil }
+    guard let steps = steps(of: remainder) else { return nil }
     var original = [UInt8]()
-    original.reserveCapacity(file.count + layout.steps.count)
-    let isValid = layout.forEachStep { own, shared in
-      original += own
-      original += file[shared]
+    var position = 0
+    var copied = 0
+    original.reserveCapacity(file.count + steps.count)
+    while position < steps.count {
+      guard let own = Int(bigEndian: steps, at: position),
+        let offset = Int(bigEndian: steps, at: position + 8),
+        let count = Int(bigEndian: steps, at: position + 16), min(own, offset, count) >= 0,
+        own <= steps.count - position - stepBytes, count <= file.count - max(offset, copied)
+      else { return nil }
+      position += stepBytes + own
+      copied += count
+      original += steps[position - own..<position]
+      original += file[offset..<offset + count]
     }
-    return isValid ? original : nil
-  }
-
-  /// The places of an original file's bytes: in its remainder, or in its pseudonymised form.
-  public struct Layout: Sendable {
-    fileprivate let steps: [UInt8]
-    private let fileBytes: Int
-
-    /// Expands a remainder, or returns nil if that fails. `fileBytes` is the size of the
-    /// pseudonymised form.
-    public init?(_ remainder: [UInt8], fileBytes: Int) {
-      guard let steps = Remainder.steps(of: remainder) else { return nil }
-      self.steps = steps
-      self.fileBytes = fileBytes
-    }
-
-    /// Returns a range of the original file, or nil if the remainder is malformed or the file ends
-    /// before the range does. `read` returns a range of the pseudonymised form.
-    public func bytes(_ range: Range<Int>, read: FrameLocator.Read) async throws -> [UInt8]? {
-      var wanted: [(own: ArraySlice<UInt8>, shared: Range<Int>)] = []
-      var position = 0
-      func part(of source: Range<Int>) -> Range<Int> {
-        let shift = source.lowerBound - position
-        position += source.count
-        return (range.lowerBound + shift..<range.upperBound + shift).clamped(to: source)
-      }
-      let isValid = forEachStep { own, shared in
-        let step = (own: own[part(of: own.indices)], shared: part(of: shared))
-        if !step.own.isEmpty || !step.shared.isEmpty { wanted.append(step) }
-      }
-      guard isValid, range.upperBound <= position else { return nil }
-      var bytes: [UInt8] = []
-      for (own, shared) in wanted {
-        bytes += own
-        if !shared.isEmpty { bytes += try await read(shared) }
-      }
-      return bytes
-    }
-
-    /// Calls `take` with each run of the remainder's own bytes, and the range of the pseudonymised
-    /// form that follows it. Returns false if the remainder is malformed.
-    fileprivate func forEachStep(_ take: (ArraySlice<UInt8>, Range<Int>) -> Void) -> Bool {
-      var position = 0
-      var copied = 0
-      while position < steps.count {
-        guard let own = Int(bigEndian: steps, at: position),
-          let offset = Int(bigEndian: steps, at: position + 8),
-          let count = Int(bigEndian: steps, at: position + 16), min(own, offset, count) >= 0,
-          own <= steps.count - position - stepBytes, count <= fileBytes - max(offset, copied)
-        else { return false }
-        position += stepBytes + own
-        copied += count
-        take(steps[position - own..<position], offset..<offset + count)
-      }
-      return true
-    }
+    return original
   }
 
   /// Returns the start of an original file from its remainder alone (the bytes that its

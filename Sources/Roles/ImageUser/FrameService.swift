@@ -76,20 +76,20 @@ struct FrameService {
     }
     // The middle frame can be found only in the whole file.
     let isListed = request.frameNumber > 0
-    let (file, frames) = try await user.openFrames.open(id, onlyFrames: isListed, access)
-    defer { file.memory?.leave() }
-    let frame = try await render(request, context) { job in
-      guard let frames, isListed else {
-        return try await user.readers.read(file.content, job, for: context.caller)
+    return try await user.openFrames.with(id, onlyFrames: isListed, access) { opened in
+      let (file, frames) = opened
+      let frame = try await render(request, context) { job in
+        guard let frames, isListed else {
+          return try await user.readers.read(file.content, job, for: context.caller)
+        }
+        return try await user.readers.read(frames, job, for: context.caller)
       }
-      return try await user.readers.read(frames, job, for: context.caller)
-    }
-    if isThumbnail {
+      guard isThumbnail else { return frame }
       await cache.write(
         [.init(name: name(in: file.view.id), key: file.description.cacheKey, bytes: frame.encoded)],
         askedAt: access.firstRevision)
+      return frame
     }
-    return frame
   }
 
   private func render(

@@ -147,32 +147,42 @@ struct InstanceService {
       (1...Self.maximumFrames).contains(request.frameNumbers.count)
     else { throw RPCError(.invalidArgument, "name a file, and 1 to \(Self.maximumFrames) frames") }
     context.audit(files: [id.bytes])
-    let (opened, source) = try await user.openFrames.open(id, access)
-    defer { opened.memory?.leave() }
-    let uids = opened.metadata.dicom.map { [$0.studyUid, $0.seriesUid, $0.instanceUid] }
-    guard request.uids.isEmpty || request.uids == uids else { throw CaseAccess.unavailable }
-    for number in request.frameNumbers {
-      let missing = RPCError(.noSuchFrame, "the file has no frame \(number)")
-      var excerpt = try await source?.file(ofFrame: Int(number) - 1).map { ($0, 0) }
-      if source == nil, case .whole(let bytes) = opened.content {
-        excerpt = (bytes, Int(number) - 1)
+    var numbers = request.frameNumbers[...]
+    try await user.openFrames.with(id, access) { opened in
+      let uids = opened.file.metadata.dicom.map { [$0.studyUid, $0.seriesUid, $0.instanceUid] }
+      guard request.uids.isEmpty || request.uids == uids else { throw CaseAccess.unavailable }
+      while let number = numbers.first {
+        try await send(frame: number, of: opened, uncompressed: request.uncompressed, to: call)
+        numbers.removeFirst()
       }
-      guard let (file, index) = excerpt,
-        let frames = try await compute(
-          sizeBytes: file.count, { (try? DicomObject(file)).flatMap(Frames.init) }),
-        let stored = frames.stored(index)
-      else { throw missing }
-      var bytes = stored
-      var syntax = frames.transferSyntax
-      var memory: AdmissionPass?
-      defer { memory?.leave() }
-      if frames.isCompressed, request.uncompressed {
-        (bytes, memory) = try await samples(of: file, frames, [UInt32(index)], keepsYBR: true)
-        syntax = TransferSyntax.explicitLittleEndian
-      }
-      try await call.send(PixelsHeader(sizeBytes: UInt64(bytes.count), transferSyntax: syntax))
-      try await call.send(bulk: bytes)
     }
+  }
+
+  private func send(
+    frame number: UInt32, of both: OpenFrames.Opened, uncompressed: Bool,
+    to call: ServerCall<GetPixelsRequest, PixelsHeader>
+  ) async throws {
+    let (opened, source) = both
+    let missing = RPCError(.noSuchFrame, "the file has no frame \(number)")
+    var excerpt = try await source?.file(ofFrame: Int(number) - 1).map { ($0, 0) }
+    if source == nil, case .whole(let bytes) = opened.content {
+      excerpt = (bytes, Int(number) - 1)
+    }
+    guard let (file, index) = excerpt,
+      let frames = try await compute(
+        sizeBytes: file.count, { (try? DicomObject(file)).flatMap(Frames.init) }),
+      let stored = frames.stored(index)
+    else { throw missing }
+    var bytes = stored
+    var syntax = frames.transferSyntax
+    var memory: AdmissionPass?
+    defer { memory?.leave() }
+    if frames.isCompressed, uncompressed {
+      (bytes, memory) = try await samples(of: file, frames, [UInt32(index)], keepsYBR: true)
+      syntax = TransferSyntax.explicitLittleEndian
+    }
+    try await call.send(PixelsHeader(sizeBytes: UInt64(bytes.count), transferSyntax: syntax))
+    try await call.send(bulk: bytes)
   }
 
   /// Returns the file in Explicit VR Little Endian, and the pass for its memory.

@@ -44,16 +44,14 @@ extension UserFixture {
   }
 
   /// Stores a pseudonymised file of 5 MiB, and returns its id and its ten frames.
-  fileprivate func storeLoop(into collection: String = "default") async throws
-    -> (FileID, [[UInt8]])
-  {
+  fileprivate func storeLoop() async throws -> (FileID, [[UInt8]]) {
     let frames = (0..<10).map { _ in SystemEntropy().bytes(512 << 10) }
     var set = try DicomObject(scan(1, patient: 1)).dataSet
     set.set(.rows, 512)
     set.set(.columns, 512)
     set.set(.numberOfFrames, frames.count)
     set.set(.pixelData, bytes: frames.reduce(into: [], +=))
-    let id = try await store(set.file(), into: collection)
+    let id = try await store(set.file())
     #expect(try await site.view(of: id).common.staysAtSite == "")
     try await user.watch.ask(user.master, options)
     return (id, frames)
@@ -96,7 +94,6 @@ extension UserFixture {
     #expect(fixture.fetches == 1)
     try await fixture.site.label(.series(object.lineage.series), [Label(key: "a", value: "b")])
     try await fixture.fetchArrivals()
-    let calls = fixture.master.requests(MasterCloudMethods.fetchFiles).count
     let misses = fixture.user.cache.folder.usage.misses
     let call = try await fixture.client.open(ImageUserMethods.getFrame, fixture.options)
     try await call.sendLast(GetFrameRequest(picture: .id(object.lineage.series.bytes), side: 256))
@@ -105,7 +102,6 @@ extension UserFixture {
     for (number, id) in zip(1..., object.fileIDs) {
       #expect(try await fixture.get(id.bytes).file == scan(number, patient: 1))
     }
-    #expect(fixture.master.requests(MasterCloudMethods.fetchFiles).count == calls)
     #expect(fixture.fetches == 1 && fixture.user.cache.folder.usage.misses == misses)
     await fixture.stop()
   }
@@ -125,30 +121,24 @@ extension UserFixture {
     await fixture.stop()
   }
 
-  @Test func aFrameCostsItsStripesAndTheNextOnesComeFromTheCache() async throws {
+  @Test func aFrameOfACachedFileNeedsNeitherTheMastersNorTheWholeFile() async throws {
     let fixture = try await UserFixture.following()
     let (id, frames) = try await fixture.storeLoop()
+    // The first frame waits for the digest of the whole file.
     #expect(try await sha256(fixture.pixels(id, frame: 7)) == sha256(frames[6]))
-    // The stripe of the header, and the two that the frame touches.
-    #expect(fixture.rangeBytes < 7 << 18 && !fixture.user.cache.hasContent(of: id))
-    #expect(try await sha256(fixture.pixels(id, frame: 10)) == sha256(frames[9]))
-    await eventually { fixture.user.readAhead.isIdle }
     let fetched = fixture.rangeBytes
+    #expect(fetched > 5 << 20 && fixture.user.cache.hasContent(of: id))
+    fixture.user.openFrames.removeAll()
+    #expect(try await sha256(fixture.pixels(id, frame: 10)) == sha256(frames[9]))
+    // A file that was opened as a whole would stay in memory, and need no further read.
+    let hits = fixture.user.cache.folder.usage.hits
     #expect(try await sha256(fixture.pixels(id, frame: 2)) == sha256(frames[1]))
-    #expect(fixture.rangeBytes == fetched && fixture.user.cache.hasContent(of: id))
+    #expect(fixture.rangeBytes == fetched && fixture.user.cache.folder.usage.hits > hits)
     // The loss of the folder costs only time.
     try Runtime.disk.removeTree(fixture.folder.path("cache"))
     #expect(try await sha256(fixture.pixels(id, frame: 3)) == sha256(frames[2]))
     try await fixture.remove(id)
     #expect(await refusalOf { _ = try await fixture.pixels(id) }?.reason == .notStored)
-    await fixture.stop()
-  }
-
-  @Test func aSharedFileIsVerifiedAsAWholeBeforeItsFirstFrame() async throws {
-    let fixture = try await UserFixture.following()
-    let (id, frames) = try await fixture.storeLoop(into: "research")
-    #expect(try await sha256(fixture.pixels(id, frame: 7)) == sha256(frames[6]))
-    #expect(fixture.rangeBytes > 5 << 20 && fixture.user.cache.hasContent(of: id))
     await fixture.stop()
   }
 

@@ -119,7 +119,10 @@ final class CacheFolder: Sendable {
 
   func has(_ object: ObjectID) -> Bool { state.withLock { $0.folders[object] != nil } }
 
-  func has(_ name: Name) -> Bool { state.withLock { $0.folders[name.object]?.sizes[name] != nil } }
+  func has(_ name: Name) -> Bool { sizeBytes(of: name) != nil }
+
+  /// Returns the size of an entry on the disk, or nil if there is none.
+  func sizeBytes(of name: Name) -> Int? { state.withLock { $0.folders[name.object]?.sizes[name] } }
 
   /// Returns the object from which the folder has a part of the file. The id may mean another copy
   /// now.
@@ -135,7 +138,7 @@ final class CacheFolder: Sendable {
   func read(_ name: Name, _ range: Range<Int>? = nil, key: SecretBytes, isUse: Bool = true) async
     -> [UInt8]?
   {
-    guard let size = state.withLock({ $0.folders[name.object]?.sizes[name] }) else { return nil }
+    guard let size = sizeBytes(of: name) else { return nil }
     var bytes: [UInt8]?
     do {
       bytes = try await blocking { [path] in

@@ -173,13 +173,6 @@ struct CaseAccess: Sendable {
     return opened
   }
 
-  /// Admits a fetched file, and returns it without its content.
-  func describe(_ fetched: FetchedFile) async throws -> CaseFile {
-    var described = fetched
-    described.wantsContent = false
-    return try await open(described)
-  }
-
   func open(_ fetched: FetchedFile) async throws -> CaseFile {
     do { return try await openCopy(fetched) } catch let error as RPCError
       where error.reason == .notStored && fetched.wantsContent && fetched.content == nil

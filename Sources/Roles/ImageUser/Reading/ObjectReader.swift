@@ -118,47 +118,31 @@ struct ObjectReader: Sendable {
 
   /// Returns the start of a DICOM file, up to its pixels or a little further.
   func header(of opened: CaseFile) async throws -> [UInt8] {
-    try await opened.description.header(
-      from: source(of: opened), store: stripes(of: opened, askedAt: access.firstRevision))
-  }
-
-  /// Returns a function that reads ranges of a file without opening all of it, or nil if the file
-  /// must be verified as a whole first (docs/design/cache.md#frames-of-large-files).
-  func ranges(of opened: CaseFile, outline: LargeFile.Outline) async throws -> SingleFrames.Read? {
     let file = opened.description
-    let name = ObjectCache.verified(file.id, in: opened.view.id)
-    guard cache.folder.has(name) else {
-      guard await stripesProveContent(of: opened.view) else { return nil }
-      return try file.ranges(from: source(of: opened), outline: outline)
+    if !file.describesHeader, let read = cachedRanges(of: opened) {
+      do {
+        return try await LargeFile.header(within: Int(file.metadata.fileBytes), read: read)
+      } catch is LostEntry {}
     }
-    cache.folder.noteViewed(opened.view.id)
-    let key = file.cacheKey
-    let whole = Locked<CaseFile?>(nil)
-    return { range in
-      if let bytes = await cache.folder.read(name, range, key: key) { return bytes }
-      // The entry was evicted or damaged. No call may wait for memory while it holds some.
-      opened.memory?.leave()
-      var again = whole.withLock { $0 }
-      if again == nil { again = try await access.fetch(file.id, withContent: true) }
-      whole.withLock { [again] in $0 = again }
-      guard again?.metadata.fileDigest == file.metadata.fileDigest,
-        case .whole(let bytes)? = again?.content
-      else { throw CaseAccess.unavailable }
-      return Array(bytes[range.clamped(to: bytes.indices)])
-    }
+    let isLarge = file.isLarge(for: user.limits.wholeFileBytes)
+    return try await file.header(
+      from: source(of: opened),
+      store: isLarge ? stripes(of: opened, askedAt: access.firstRevision) : nil)
   }
 
-  /// Whether the MACs of a file's stripes prove as much as its digest. They do not if another site
-  /// may have their key, or if an owner has written the object anew.
-  private func stripesProveContent(of view: CaseView) async -> Bool {
-    // The digest of another site's file is sealed under the same key.
-    guard view.record.site == user.site else { return true }
-    guard view.record.fileDelays.isEmpty, let row = view.rows[RowName(.object, view.id.bytes)],
-      row.version == 1, row.facts.collection.isEmpty
-    else { return false }
-    // A master could replay the row from before the object was shared.
-    guard let known = try? await user.index.snapshot.index.objects([view.id]) else { return false }
-    return known[0].map { $0.common.collection == view.collection } ?? true
+  /// The error that a file was evicted from the cache, or is damaged there.
+  struct LostEntry: Error {}
+
+  /// Returns a function that reads ranges of a verified file, or nil if the cache lacks the file.
+  /// The function throws ``LostEntry``.
+  func cachedRanges(of opened: CaseFile) -> SingleFrames.Read? {
+    let name = ObjectCache.verified(opened.description.id, in: opened.view.id)
+    guard cache.folder.has(name) else { return nil }
+    let key = opened.description.cacheKey
+    return { range in
+      guard let bytes = await cache.folder.read(name, range, key: key) else { throw LostEntry() }
+      return bytes
+    }
   }
 
   /// Returns the function that fetches ranges of a file's encrypted content from the masters.

@@ -14,8 +14,8 @@ final class OpenFrames: Sendable {
   private enum Kept {
     /// The decrypted file, with the boxes that are painted in it and the metadata of that copy.
     case whole([UInt8], SingleFrames?, boxes: [ReviewBox], painted: FileMetadata?)
-    /// The positions of the frames, and whether the whole file was requested for the cache.
-    case outline(LargeFile.Outline, isRequested: Bool)
+    /// The positions of the frames in a file of the cache.
+    case cached(LargeFile.Outline)
     /// The positions of the frames in a file that is too large for memory.
     case large(LargeFile.Outline)
   }
@@ -41,85 +41,77 @@ final class OpenFrames: Sendable {
   /// frame.
   private static let locatedFromBytes = 1 << 20
 
-  /// Admits and opens a file.
+  /// Admits and opens a file, and passes it to `use`. If the cache loses the file meanwhile, `use`
+  /// runs a second time. It must hold no place of a gate between the runs.
   ///
-  /// - Parameter onlyFrames: whether the caller needs no content if it gets single frames.
-  func open(_ id: FileID, onlyFrames: Bool = true, _ access: CaseAccess) async throws -> Opened {
+  /// - Parameter onlyFrames: whether `use` needs no content if it gets single frames.
+  func with<Value>(
+    _ id: FileID, onlyFrames: Bool = true, _ access: CaseAccess,
+    _ use: (Opened) async throws -> Value
+  ) async throws -> Value {
+    func attempt(onlyFrames: Bool) async throws -> Value {
+      let opened = try await open(id, onlyFrames: onlyFrames, access)
+      defer { opened.file.memory?.leave() }
+      return try await use(opened)
+    }
+    do { return try await attempt(onlyFrames: onlyFrames) } catch is ObjectReader.LostEntry {
+      return try await attempt(onlyFrames: false)
+    }
+  }
+
+  private func open(_ id: FileID, onlyFrames: Bool, _ access: CaseAccess) async throws -> Opened {
     let recent = entries.withLock { $0.first { $0.id == id } }
-    if let recent, let opened = try await reopen(recent, onlyFrames: onlyFrames, access) {
-      try await access.user.accessReporter.note([id], of: opened.file.view, access)
-      return opened
+    var known = try await reopen(recent, access)
+    if known == nil, onlyFrames { known = try await openInCache(id, after: recent, access) }
+    if let known {
+      try await access.user.accessReporter.note([id], of: known.file.view, access)
+      return known
     }
-    let batch = try await access.reader.batch([id], withContents: true)
-    let fetched = batch.files[0]
-    if onlyFrames, recent == nil, fetched.content == nil,
-      (try? fetched.description.get()).map({ Self.isReadInRanges($0, access) }) == true
-    {
-      batch.memory?.leave()
-      access.lastFetched.withLock { $0 = nil }
-      let outline = LargeFile.Outline()
-      guard let opened = try await frames(of: access.describe(fetched), outline, access) else {
-        return try await opened(access.fetch(id, withContent: true), after: nil)
-      }
-      keep(.outline(outline, isRequested: false), of: opened.file)
-      return opened
-    }
-    var file = try await access.open(fetched)
-    file.memory = batch.memory
+    let file = try await access.fetch(id, withContent: true)
     return access.use == .filling ? (file, nil) : try await opened(file, after: recent)
   }
 
-  /// Whether a file that could be opened as a whole is large enough to be read in ranges.
-  private static func isReadInRanges(_ file: OpenedFile, _ access: CaseAccess) -> Bool {
-    file.metadata.dicom != nil && file.metadata.frames > 1
-      && file.metadata.fileBytes >= locatedFromBytes
-      && !file.isLarge(for: access.user.limits.wholeFileBytes)
-  }
-
-  private func reopen(_ recent: Entry, onlyFrames: Bool, _ access: CaseAccess) async throws
-    -> Opened?
-  {
-    if case .large = recent.kept { return nil }
+  /// Returns a file that is still in memory.
+  private func reopen(_ recent: Entry?, _ access: CaseAccess) async throws -> Opened? {
+    guard let recent, case .whole(let bytes, let frames, let boxes, let painted) = recent.kept
+    else { return nil }
     var file = try await access.fetch(recent.id, withContent: false)
     // The id may name another copy now, perhaps of another site.
-    guard file.view.id == recent.object else { return nil }
-    switch recent.kept {
-    case .large: return nil
-    case .whole(let bytes, let frames, let boxes, let painted):
-      guard file.permit.boxes == boxes else { return nil }
-      file.content = .whole(bytes)
-      file.painted = painted
-      keep(recent.kept, of: file)
-      return (file, frames)
-    case .outline(let outline, let wasRequested):
-      guard onlyFrames else { return nil }
-      let user = access.user
-      let name = ObjectCache.verified(recent.id, in: recent.object)
-      // A viewer that asks for a second frame will ask for many.
-      let isRequested = !user.cache.folder.has(name)
-      if isRequested, !wasRequested { user.readAhead.start(recent.id, at: user) }
-      guard user.readAhead.isFetching(recent.id) || user.cache.folder.has(name) else { return nil }
-      keep(.outline(outline, isRequested: isRequested), of: file)
-      return try await frames(of: file, outline, access)
-    }
+    guard file.view.id == recent.object, file.permit.boxes == boxes else { return nil }
+    file.content = .whole(bytes)
+    file.painted = painted
+    keep(recent.kept, of: file)
+    return (file, frames)
   }
 
-  /// Returns a described file with frames that are read in ranges, or nil if it must be opened as a
-  /// whole.
-  private func frames(of described: CaseFile, _ outline: LargeFile.Outline, _ access: CaseAccess)
-    async throws -> Opened?
+  /// Returns a file of the cache with frames that are read in ranges, or nil if it must be opened
+  /// as a whole.
+  private func openInCache(_ id: FileID, after recent: Entry?, _ access: CaseAccess) async throws
+    -> Opened?
   {
-    guard described.permit.boxes.isEmpty else { return nil }
-    var file = described
-    file.memory = try await access.user.filesInMemory.enter(
-      sizeBytes: LargeFile.memoryBytes, for: access.context.caller)
-    if let read = try await access.reader.ranges(of: file, outline: outline) {
-      let frames = SingleFrames(
-        fileBytes: Int(file.metadata.fileBytes), outline: outline, read: read)
-      if try await computeStream({ try await frames.areSeparate() }) { return (file, frames) }
+    let folder = access.user.cache.folder
+    guard let object = folder.object(of: id),
+      folder.sizeBytes(of: ObjectCache.verified(id, in: object)) ?? 0 > Self.locatedFromBytes
+    else { return nil }
+    var file = try await access.fetch(id, withContent: false)
+    guard file.metadata.dicom != nil, file.metadata.frames > 1, file.permit.boxes.isEmpty,
+      let read = access.reader.cachedRanges(of: file)
+    else { return nil }
+    var outline = LargeFile.Outline()
+    if recent?.object == file.view.id, case .cached(let earlier) = recent?.kept {
+      outline = earlier
     }
-    file.memory?.leave()
-    return nil
+    let frames = SingleFrames(fileBytes: Int(file.metadata.fileBytes), outline: outline, read: read)
+    let memory = try await access.user.filesInMemory.enter(
+      sizeBytes: LargeFile.memoryBytes, for: access.context.caller)
+    guard (try? await computeStream({ try await frames.areSeparate() })) == true else {
+      memory.leave()
+      return nil
+    }
+    file.memory = memory
+    folder.noteViewed(file.view.id)
+    keep(.cached(outline), of: file)
+    return (file, frames)
   }
 
   /// Finds the frames of a file that was opened with its content, and keeps them.

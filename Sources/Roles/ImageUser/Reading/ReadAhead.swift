@@ -63,11 +63,6 @@ final class ReadAhead: Sendable {
     if !runs.isEmpty { start(runs.map(\.files), at: user) }
   }
 
-  /// Starts to fetch one file, of which a viewer reads frames.
-  func start(_ file: FileID, at user: ImageUser) {
-    if mayStart(at: user) { start([[file]], at: user) }
-  }
-
   private func mayStart(at user: ImageUser) -> Bool {
     user.cache.folder.isWritable && user.link.outage == nil
       && state.withLock { $0.viewers < Self.maximumViewers }

@@ -100,7 +100,7 @@ struct FetchedFile: Sendable {
   let file: ObjectFile
   let view: Result<CaseView, PipelineError>
   let description: Result<OpenedFile, PipelineError>
-  var wantsContent: Bool
+  let wantsContent: Bool
   /// The encrypted content, or nil if the cache has it or it must be fetched by ranges.
   var content: [UInt8]?
   /// The cache's revision from before the masters were asked, or nil if they were not.

@@ -118,32 +118,6 @@ public final class OpenedFile: Sendable {
     { range in BulkReader(count: range.count) { Array(sealed[range]) } }
   }
 
-  /// Returns a function that reads ranges of the file, and decrypts only the stripes that they
-  /// touch. Each stripe has a MAC under the content's key, but the file's digest is not verified.
-  ///
-  /// - Parameter outline: keeps the offsets of the stripes for later calls.
-  public func ranges(from source: @escaping SealedSource, outline: LargeFile.Outline)
-    throws(PipelineError) -> SingleFrames.Read
-  {
-    var stored = try stored(at: source)
-    stored.outline = outline
-    guard description.needsRemainder else { return stored.bytes }
-    let known = Locked<Remainder.Layout?>(nil)
-    return { [stored] range in
-      var layout = known.withLock { $0 }
-      if layout == nil {
-        let remainder = try await self.remainder(in: stored)
-        let fileBytes = Int(self.description.shared.fileBytes)
-        layout = try await compute { Remainder.Layout(remainder, fileBytes: fileBytes) }
-        known.withLock { [layout] in $0 = layout }
-      }
-      guard let bytes = try await layout?.bytes(range, read: stored.bytes) else {
-        throw PipelineError.malformedRecord("its remainder is damaged")
-      }
-      return bytes
-    }
-  }
-
   private func remainder(in stored: @autoclosure () throws -> LargeFile) async throws -> [UInt8] {
     guard let attached = AttachedRemainder(key: description.remainder) else {
       return description.remainder
@@ -241,6 +215,12 @@ public final class OpenedFile: Sendable {
     guard storedHeader.isEmpty else { return storedHeader }
     return try await stored(at: source, store: store)
       .header(within: Int(description.shared.fileBytes))
+  }
+
+  /// Whether ``header(from:store:)`` needs nothing but the file's description.
+  public var describesHeader: Bool {
+    description.needsRemainder
+      ? AttachedRemainder(key: description.remainder) == nil : !storedHeader.isEmpty
   }
 
   private func stored(at source: @escaping SealedSource, store: (any StripeStore)? = nil)

@@ -104,11 +104,18 @@ public struct LargeFile: Sendable {
 
   /// Returns the start of a DICOM file up to its pixels, which lie within `limit` bytes.
   func header(within limit: Int = .max) async throws -> [UInt8] {
-    let fileBytes = min(limit, cipher.fileBytes)
+    try await Self.header(within: min(limit, cipher.fileBytes), read: bytes)
+  }
+
+  /// Does the same for any file that `read` returns in ranges.
+  public static func header(within fileBytes: Int, read: SingleFrames.Read) async throws -> [UInt8]
+  {
     var header: [UInt8] = []
     var end = StripeCipher.stripeBytes
     while header.count < min(fileBytes, FileMetadata.maximumHeaderBytes) {
-      header += try await bytes(header.count..<min(end, fileBytes))
+      let more = try await read(header.count..<min(end, fileBytes))
+      if more.isEmpty { break }
+      header += more
       if let count = DicomObject.headerBytes(of: header) { return Array(header.prefix(count)) }
       end *= 4
     }
