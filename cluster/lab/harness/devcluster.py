@@ -53,10 +53,17 @@ class DevCluster:
 
     def without_cache(self):
         """Makes each fetch read the slaves. Call it before the start."""
+        return self._without("cache_bytes")
+
+    def without_arrivals(self):
+        """Keeps new studies out of the cache until they are read. Call it before the start."""
+        return self._without("arrival_bytes")
+
+    def _without(self, setting):
         (self.folder / "config").mkdir(parents=True, exist_ok=True)
         file = self.folder / "config/mu.add.toml"
-        if "cache_bytes" not in (text := file.read_text() if file.exists() else ""):
-            file.write_text("cache_bytes = 0\n" + text)
+        if setting not in (text := file.read_text() if file.exists() else ""):
+            file.write_text(f"{setting} = 0\n" + text)
         return self
 
     def up(self, **options):

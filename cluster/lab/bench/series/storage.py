@@ -32,7 +32,7 @@ def _fetch(cluster, paths, out):
 
 def minio(run):
     sources, out = slices.real(run.options.series), run.scratch / "fetched"
-    with run.cluster() as cluster, ObjectStore(run.scratch / "minio") as peer:
+    with run.cluster().without_arrivals() as cluster, ObjectStore(run.scratch / "minio") as peer:
         warm = slices.write(sources, run.scratch / "warm", 20)
         cluster.command("upload", *warm)
         _fetch(cluster, warm, out)
