@@ -113,7 +113,7 @@ final class Forwarder: Sendable {
       var count = 0
       for var entry in entries {
         let needNumbers = [Self.outdated, SpoolEntry.lockedRefusal, SpoolEntry.namelessRefusal]
-        if !numbers.isEmpty || !needNumbers.contains(entry.refusal) {
+        if !numbers.isEmpty || !needNumbers.contains(entry.refusal ?? "") {
           entry.refusal = nil
           count += 1
         }
