@@ -192,8 +192,10 @@ struct Checks {
     guard await cluster.sfmedir("status")["cluster"].first?.bool("works") == true else { return }
     trace.count("checks: status")
     for daemon in cluster.daemons {
-      // Only the KCE knows the daemons of other sites, from their reports.
-      let delay = Duration.seconds(daemon.name.contains("/") ? 60 : 0)
+      // The KCE's reports stand for the daemons of other sites, and for silent ones that the
+      // configuration does not name: a firewall may hide them.
+      let isReported = daemon.name.contains("/") || [.gateway, .web].contains(daemon.role)
+      let delay = Duration.seconds(isReported ? 60 : 0)
       guard let since = daemon.downSince, since > .zero, since + delay < start else { continue }
       trace.fail(.status, "the status is healthy, but \(daemon.name) is down")
     }
