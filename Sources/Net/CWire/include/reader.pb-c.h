@@ -170,8 +170,8 @@ struct  Sfmedir__V1__ReaderRequest
    */
   protobuf_c_boolean is_excerpt;
   /*
-   * Whether the encoder's inputs are the pictures as people see them, so that a box that a person
-   * has drawn fits the input.
+   * Whether the reply's bulk ends with a second input for each frame: the picture as people see it,
+   * so that a drawn box fits it. These inputs are left out if all equal the first ones.
    */
   protobuf_c_boolean encodes_as_shown;
   /*
