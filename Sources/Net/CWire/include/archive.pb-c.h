@@ -591,7 +591,7 @@ struct  Sfmedir__V1__ChangeEffects
 
 
 /*
- * A change of rows of one site, which applies wholly or not at all. It is one entry of the log.
+ * A change of rows of one site, which applies wholly or not at all, in one log entry.
  */
 struct  Sfmedir__V1__RowCommit
 {
