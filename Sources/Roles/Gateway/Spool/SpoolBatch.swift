@@ -115,9 +115,9 @@ final class SpoolBatch: Sendable {
     return true
   }
 
-  /// Writes an empty record behind a durable entry, unless another record follows. A start then
-  /// takes damage of that entry for what it is. Nobody waits for a flush, and the next record takes
-  /// this place.
+  /// Writes an empty record behind a durable entry, unless another record follows. Recovery can
+  /// then tell damage of that entry from a torn write. The empty record is not flushed, and the
+  /// next record overwrites it.
   func confirm(_ name: String) {
     let end: Int? = state.withLock { state in
       guard !state.isWriting, state.live[name]?.end == state.end else { return nil }

@@ -59,8 +59,8 @@ struct PixelChecker: Sendable {
     return try await run([series], wasRequested: true)
   }
 
-  /// Checks a series that nobody waits for, or several small ones. Returns false if there is none,
-  /// or the masters fail.
+  /// Checks the next queued series, or several small ones, in the background. Returns false if the
+  /// queue is empty or the masters fail.
   func checkNext(fromBacklog: Bool = true) async throws -> Bool {
     guard let series = queue.takeNext(fromBacklog: fromBacklog) else { return false }
     let others = await smallSeries(following: series, fromBacklog: fromBacklog)

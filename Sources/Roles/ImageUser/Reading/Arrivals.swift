@@ -24,7 +24,7 @@ final class Arrivals: Sendable {
   private static let maximumWaiting = 10_000
 
   init(_ limits: ImageUserLimits) {
-    // Objects that nobody has viewed keep a quarter of the cache.
+    // The cache evicts unviewed objects first when they exceed a quarter of it.
     let units = min(limits.arrivalBytes, limits.cacheBytes / 4) / Self.unitBytes
     budget = Locked(
       TokenBucket(capacity: units, perSecond: Double(units) / Self.refillSeconds, at: Instant.now))

@@ -14,7 +14,7 @@ final class ReadAhead: Sendable {
   }
 
   /// Files that a call fetches and opens itself. While the hold lives, they are not read ahead.
-  /// Nobody waits for them, because that call may be slow.
+  /// Other calls do not wait for these files, because the holding call may be slow.
   final class Hold: Sendable {
     private let files: [FileID]
     private let readAhead: ReadAhead

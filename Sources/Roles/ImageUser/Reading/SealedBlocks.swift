@@ -4,7 +4,7 @@ import Base
 /// with AES-256-GCM one by one. So a range costs only the blocks that it touches.
 ///
 /// A block's nonce is that of the file with the block's number added by XOR. Its MAC also covers
-/// the file's name and length, so that nobody can move, exchange or drop a block.
+/// the file's name and length, so a moved, exchanged or missing block fails authentication.
 struct SealedBlocks {
   let key: SecretBytes
   let name: String
