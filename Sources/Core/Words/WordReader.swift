@@ -149,6 +149,19 @@ public final class WordReader {
     return evidence
   }
 
+  /// Reads the reports of a series once, so that many findings can be looked up in them.
+  public func reading(of reports: [String]) -> ReportReading {
+    let parts = reports.flatMap(parts)
+    let clauses = parts.flatMap { report in
+      report.clauses.map {
+        ReportReading.Clause(
+          text: report.passage.text(of: $0.range), lines: Self.terms(of: $0, in: report.passage))
+      }
+    }
+    let isWhole = !reports.isEmpty && !reports.contains { $0.hasSuffix(Self.cutMark) }
+    return ReportReading(clauses: clauses, isUnderstood: isWhole && parts.allSatisfy(\.isListed))
+  }
+
   /// Empties the caches of recently read reports and descriptions, which are kept because the
   /// series of a study often share them.
   public func forgetTexts() {
