@@ -38,6 +38,7 @@ enum AuditPolicy {
     ImageOwnerMethods.checkPixels.name,
     ImageUserMethods.siteHealth.name,
     ImageUserMethods.syncSettings.name,
+    ImageUserMethods.findings.name,
     MasterCloudMethods.readRows.name,
     // The call that uses the whole id is recorded.
     ImageOwnerMethods.completeID.name,
@@ -76,6 +77,7 @@ enum AuditPolicy {
     ImageUserMethods.getHeaders.name: ("read attributes", .sent),
     ImageUserMethods.getLists.name: ("read lists", .query),
     ImageUserMethods.changeList.name: ("changed a list", .updated),
+    ImageUserMethods.findings.name: ("changed a finding", .updated),
     ImageUserMethods.similar.name: ("searched", .query),
     ImageUserMethods.getFile.name: ("opened", .sent),
     MasterCloudMethods.fetchFiles.name: ("opened", .sent),

@@ -65,6 +65,7 @@ extension PermissionTable {
       ImageUserMethods.getFrame.name: [.reader, .researcher, .web],
       ImageUserMethods.getLists.name: [.reader, .researcher, .uploader, .web],
       ImageUserMethods.changeList.name: [.reader, .researcher, .uploader, .web],
+      ImageUserMethods.findings.name: [.reader, .web],
       ImageUserMethods.syncSettings.name: [.web],
       ImageUserMethods.similar.name: [.gateway],
       ImageUserMethods.getFile.name: [.reader, .researcher, .web],

@@ -4976,7 +4976,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[21] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[22] =
 {
   {
     "node",
@@ -5230,6 +5230,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "findings",
+    41,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, findings),
+    &sfmedir__v1__findings_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -5239,6 +5251,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   14,   /* field[14] = encoder_version */
   15,   /* field[15] = files_to_embed */
   17,   /* field[17] = files_to_recode */
+  21,   /* field[21] = findings */
   16,   /* field[16] = heads */
   3,   /* field[3] = image_key_version */
   11,   /* field[11] = index_complete_milliseconds */
@@ -5259,7 +5272,7 @@ static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[3 +
   { 1, 0 },
   { 30, 19 },
   { 40, 20 },
-  { 0, 21 }
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -5269,7 +5282,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  21,
+  22,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
   3,  sfmedir__v1__node_status_reply__number_ranges,
@@ -5482,7 +5495,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__exclusion_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[12] =
 {
   {
     "label",
@@ -5604,11 +5617,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "kind",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, kind),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "words",
+    41,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__HeadQuestion, n_words),
+    offsetof(Sfmedir__V1__HeadQuestion, words),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
   9,   /* field[9] = campaign */
   1,   /* field[1] = classes */
   2,   /* field[2] = encoder */
+  10,   /* field[10] = kind */
   0,   /* field[0] = label */
   3,   /* field[3] = maximum_pictures */
   5,   /* field[5] = minimum_class_patients */
@@ -5616,12 +5654,14 @@ static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
   7,   /* field[7] = pooled */
   8,   /* field[8] = terms_digest */
   6,   /* field[6] = wants_moments */
+  11,   /* field[11] = words */
 };
-static const ProtobufCIntRange sfmedir__v1__head_question__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__head_question__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 14, 9 },
-  { 0, 10 }
+  { 40, 10 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
 {
@@ -5631,10 +5671,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
   "Sfmedir__V1__HeadQuestion",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadQuestion),
-  10,
+  12,
   sfmedir__v1__head_question__field_descriptors,
   sfmedir__v1__head_question__field_indices_by_name,
-  2,  sfmedir__v1__head_question__number_ranges,
+  3,  sfmedir__v1__head_question__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__head_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -5702,7 +5742,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__pooled_sums__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pooled_sums__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[11] =
 {
   {
     "pictures",
@@ -5824,8 +5864,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "all_pictures",
+    41,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, all_pictures),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
+  10,   /* field[10] = all_pictures */
   9,   /* field[9] = held */
   8,   /* field[8] = is_recorded */
   7,   /* field[7] = margin */
@@ -5842,7 +5895,7 @@ static const ProtobufCIntRange sfmedir__v1__head_answer__number_ranges[3 + 1] =
   { 1, 0 },
   { 14, 8 },
   { 40, 9 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
 {
@@ -5852,7 +5905,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
   "Sfmedir__V1__HeadAnswer",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadAnswer),
-  10,
+  11,
   sfmedir__v1__head_answer__field_descriptors,
   sfmedir__v1__head_answer__field_indices_by_name,
   3,  sfmedir__v1__head_answer__number_ranges,

@@ -1882,7 +1882,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[17] =
 {
   {
     "by_code",
@@ -2076,6 +2076,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "findings",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, findings),
+    &sfmedir__v1__finding_groups__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   14,   /* field[14] = as_of_milliseconds */
@@ -2085,6 +2097,7 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   12,   /* field[12] = file_id */
   3,   /* field[3] = files_to_embed */
   13,   /* field[13] = files_to_recode */
+  16,   /* field[16] = findings */
   2,   /* field[2] = head */
   8,   /* field[8] = own_kind */
   10,   /* field[10] = preview */
@@ -2095,11 +2108,12 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   5,   /* field[5] = stored_files */
   6,   /* field[6] = unreadable_pictures */
 };
-static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 30, 15 },
-  { 0, 16 }
+  { 40, 16 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -2109,10 +2123,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  16,
+  17,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
-  2,  sfmedir__v1__query_summary__number_ranges,
+  3,  sfmedir__v1__query_summary__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2167,7 +2181,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[20] =
 {
   {
     "rank",
@@ -2397,8 +2411,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "clause",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, clause),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
+  19,   /* field[19] = clause */
   1,   /* field[1] = distance */
   5,   /* field[5] = file_bytes */
   2,   /* field[2] = file_id */
@@ -2419,10 +2446,11 @@ static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   12,   /* field[12] = slice */
   15,   /* field[15] = study_id */
 };
-static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 19 }
+  { 40, 19 },
+  { 0, 20 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
 {
@@ -2432,10 +2460,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   "Sfmedir__V1__QueryResult",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryResult),
-  19,
+  20,
   sfmedir__v1__query_result__field_descriptors,
   sfmedir__v1__query_result__field_indices_by_name,
-  1,  sfmedir__v1__query_result__number_ranges,
+  2,  sfmedir__v1__query_result__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3859,13 +3887,14 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[14] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[15] =
 {
   { "SyncSettings", &sfmedir__v1__site_settings__descriptor, &sfmedir__v1__site_settings__descriptor },
   { "KeepQuery", &sfmedir__v1__keep_query_header__descriptor, &sfmedir__v1__kept_query__descriptor },
   { "GetFrame", &sfmedir__v1__get_frame_request__descriptor, &sfmedir__v1__frame_reply__descriptor },
   { "GetLists", &sfmedir__v1__get_lists_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "ChangeList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
+  { "Findings", &sfmedir__v1__findings_request__descriptor, &sfmedir__v1__findings_reply__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetFile", &sfmedir__v1__get_file_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
@@ -3878,19 +3907,20 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
   4,        /* ChangeList */
-  11,        /* CompleteID */
-  7,        /* GetFile */
+  12,        /* CompleteID */
+  5,        /* Findings */
+  8,        /* GetFile */
   2,        /* GetFrame */
-  8,        /* GetHeaders */
+  9,        /* GetHeaders */
   3,        /* GetLists */
-  9,        /* GetPixels */
+  10,        /* GetPixels */
   1,        /* KeepQuery */
-  10,        /* ListSeries */
-  6,        /* QueryImages */
-  5,        /* Similar */
-  12,        /* SiteHealth */
+  11,        /* ListSeries */
+  7,        /* QueryImages */
+  6,        /* Similar */
+  13,        /* SiteHealth */
   0,        /* SyncSettings */
-  13         /* UserStatus */
+  14         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -3899,7 +3929,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  14,
+  15,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };

@@ -18,6 +18,7 @@
 #include "review.pb-c.h"
 #include "gate.pb-c.h"
 #include "versions.pb-c.h"
+#include "findings.pb-c.h"
 #include "mo.pb-c.h"
 #include "mu.pb-c.h"
 #include "pacs.pb-c.h"
@@ -236,6 +237,13 @@ static const sfm_registered_message messages[] = {
   {"versions", &sfmedir__v1__tombstones__descriptor},
   {"versions", &sfmedir__v1__whole_removal__descriptor},
   {"versions", &sfmedir__v1__kept_out__descriptor},
+  {"findings", &sfmedir__v1__finding_definition__descriptor},
+  {"findings", &sfmedir__v1__saved_findings__descriptor},
+  {"findings", &sfmedir__v1__finding_status__descriptor},
+  {"findings", &sfmedir__v1__finding_card__descriptor},
+  {"findings", &sfmedir__v1__finding_groups__descriptor},
+  {"findings", &sfmedir__v1__findings_request__descriptor},
+  {"findings", &sfmedir__v1__findings_reply__descriptor},
   {"mo", &sfmedir__v1__dicom_attributes__descriptor},
   {"mo", &sfmedir__v1__attribute_values__descriptor},
   {"mo", &sfmedir__v1__derived_attributes__descriptor},
@@ -420,6 +428,7 @@ static const struct { const char *message, *name; size_t case_offset; } oneofs[]
   {"Sfmedir__V1__ReadRowsRequest", "selection", offsetof(Sfmedir__V1__ReadRowsRequest, selection_case)},
   {"Sfmedir__V1__ListRecordsRequest", "selection", offsetof(Sfmedir__V1__ListRecordsRequest, selection_case)},
   {"Sfmedir__V1__ReviewRequest", "question", offsetof(Sfmedir__V1__ReviewRequest, question_case)},
+  {"Sfmedir__V1__FindingsRequest", "change", offsetof(Sfmedir__V1__FindingsRequest, change_case)},
   {"Sfmedir__V1__SubjectTarget", "name", offsetof(Sfmedir__V1__SubjectTarget, name_case)},
   {"Sfmedir__V1__GetPatientsRequest", "selection", offsetof(Sfmedir__V1__GetPatientsRequest, selection_case)},
   {"Sfmedir__V1__TrainingQuestion", "subject", offsetof(Sfmedir__V1__TrainingQuestion, subject_case)},
@@ -532,6 +541,7 @@ static const sfm_registered_method methods[] = {
   {"mu", &sfmedir__v1__image_user__descriptor, "GetFrame", 0, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "GetLists", 0, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "ChangeList", 0, 0, 2},
+  {"mu", &sfmedir__v1__image_user__descriptor, "Findings", 0, 0, 2},
   {"mu", &sfmedir__v1__image_user__descriptor, "Similar", 1, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "QueryImages", 1, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "GetFile", 0, 1, 1},

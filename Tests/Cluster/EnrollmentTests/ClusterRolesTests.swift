@@ -47,6 +47,7 @@ import Testing
     web reader researcher: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels
     web reader uploader: SiteHealth
     web: SyncSettings
+    web reader: Findings
     web reader researcher uploader: ImageUser/CompleteID ListSeries GetLists ChangeList
     reader researcher uploader: MakeLink
     officer: Admit EndLogins

@@ -11,6 +11,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "findings.pb-c.h"
 #include "gate.pb-c.h"
 #include "patients.pb-c.h"
 #include "review.pb-c.h"
@@ -1670,10 +1671,14 @@ struct  Sfmedir__V1__NodeStatusReply
    * The check of pixels; only from an owner.
    */
   Sfmedir__V1__PixelStatus *pixels;
+  /*
+   * What a user's daemon has learned from reports, without the definitions; absent for an owner.
+   */
+  Sfmedir__V1__FindingsReply *findings;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL }
 
 
 typedef enum {
@@ -1798,10 +1803,19 @@ struct  Sfmedir__V1__HeadQuestion
    * The campaign's name, for the receipts of later erasures.
    */
   char *campaign;
+  /*
+   * For a head of findings: the kind of picture, such as "chest X-ray". Otherwise empty.
+   */
+  char *kind;
+  /*
+   * For a head of findings: the search by words for each class.
+   */
+  size_t n_words;
+  char **words;
 };
 #define SFMEDIR__V1__HEAD_QUESTION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_question__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, NULL, {0,NULL}, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, NULL, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -1873,10 +1887,14 @@ struct  Sfmedir__V1__HeadAnswer
    * Whether the masters have a record of the pictures in the moments.
    */
   protobuf_c_boolean is_recorded;
+  /*
+   * For a head of findings: the number of pictures, because each has any number of classes.
+   */
+  uint32_t all_pictures;
 };
 #define SFMEDIR__V1__HEAD_ANSWER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_answer__descriptor) \
-    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
+    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0 }
 
 
 /*

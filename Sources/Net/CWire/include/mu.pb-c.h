@@ -11,6 +11,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "findings.pb-c.h"
 #include "mo.pb-c.h"
 #include "operations.pb-c.h"
 #include "trust.pb-c.h"
@@ -750,10 +751,14 @@ struct  Sfmedir__V1__QuerySummary
    * the daemon uses its copy of the site's own cases. Otherwise 0.
    */
   uint64_t as_of_milliseconds;
+  /*
+   * Present if the results are grouped by the findings of reports.
+   */
+  Sfmedir__V1__FindingGroups *findings;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0 }
+    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, NULL }
 
 
 typedef enum {
@@ -842,10 +847,14 @@ struct  Sfmedir__V1__QueryResult
    * marked it.
    */
   Sfmedir__V1__Label *part;
+  /*
+   * In the group of a finding: the clause of the report that affirms it, or the person's label.
+   */
+  char *clause;
 };
 #define SFMEDIR__V1__QUERY_RESULT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_result__descriptor) \
-    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, NULL }
+    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string }
 
 
 /*

@@ -1540,6 +1540,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var encoderProblem: String = ""
   public var seriesToDerive: UInt64 = 0
   public var pixels: PixelStatus?
+  public var findings: FindingsReply?
 
   public init() {}
   public init(
@@ -1549,7 +1550,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
-    pixels: PixelStatus? = nil
+    pixels: PixelStatus? = nil, findings: FindingsReply? = nil
   ) {
     self.node = node
     self.role = role
@@ -1572,6 +1573,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.encoderProblem = encoderProblem
     self.seriesToDerive = seriesToDerive
     self.pixels = pixels
+    self.findings = findings
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -1597,6 +1599,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&encoderProblem, &c.encoder_problem)
     try a.copy(&seriesToDerive, &c.series_to_derive)
     try a.copy(&pixels, &c.pixels)
+    try a.copy(&findings, &c.findings)
   }
 }
 
@@ -1701,12 +1704,15 @@ public struct HeadQuestion: WireMessage, Equatable {
   public var pooled: PooledSums?
   public var termsDigest: [UInt8] = []
   public var campaign: String = ""
+  public var kind: String = ""
+  public var words: [String] = []
 
   public init() {}
   public init(
     label: String = "", classes: [String] = [], encoder: String = "", maximumPictures: UInt32 = 0,
     minimumPatients: UInt32 = 0, minimumClassPatients: UInt32 = 0, wantsMoments: Bool = false,
-    pooled: PooledSums? = nil, termsDigest: [UInt8] = [], campaign: String = ""
+    pooled: PooledSums? = nil, termsDigest: [UInt8] = [], campaign: String = "", kind: String = "",
+    words: [String] = []
   ) {
     self.label = label
     self.classes = classes
@@ -1718,6 +1724,8 @@ public struct HeadQuestion: WireMessage, Equatable {
     self.pooled = pooled
     self.termsDigest = termsDigest
     self.campaign = campaign
+    self.kind = kind
+    self.words = words
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadQuestion>) { sfmedir__v1__head_question__init(c) }
@@ -1732,6 +1740,8 @@ public struct HeadQuestion: WireMessage, Equatable {
     try a.copy(&pooled, &c.pooled)
     try a.copy(&termsDigest, &c.terms_digest)
     try a.copy(&campaign, &c.campaign)
+    try a.copy(&kind, &c.kind)
+    try a.copy(&words, &c.words, &c.n_words)
   }
 }
 
@@ -1768,12 +1778,13 @@ public struct HeadAnswer: WireMessage, Equatable {
   public var margin: UInt64 = 0
   public var isRecorded: Bool = false
   public var held: UInt64 = 0
+  public var allPictures: UInt32 = 0
 
   public init() {}
   public init(
     pictures: [UInt32] = [], unlabelled: UInt64 = 0, withheld: UInt64 = 0, obstacle: String = "",
     queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0, margin: UInt64 = 0,
-    isRecorded: Bool = false, held: UInt64 = 0
+    isRecorded: Bool = false, held: UInt64 = 0, allPictures: UInt32 = 0
   ) {
     self.pictures = pictures
     self.unlabelled = unlabelled
@@ -1785,6 +1796,7 @@ public struct HeadAnswer: WireMessage, Equatable {
     self.margin = margin
     self.isRecorded = isRecorded
     self.held = held
+    self.allPictures = allPictures
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadAnswer>) { sfmedir__v1__head_answer__init(c) }
@@ -1799,6 +1811,7 @@ public struct HeadAnswer: WireMessage, Equatable {
     try a.copy(&margin, &c.margin)
     try a.copy(&isRecorded, &c.is_recorded)
     try a.copy(&held, &c.held)
+    try a.copy(&allPictures, &c.all_pictures)
   }
 }
 

@@ -596,6 +596,7 @@ public struct QuerySummary: WireMessage, Equatable {
   public var filesToRecode: UInt64 = 0
   public var asOfMilliseconds: UInt64 = 0
   public var coverage: AttributeCoverage?
+  public var findings: FindingGroups?
 
   public init() {}
   public init(
@@ -603,7 +604,8 @@ public struct QuerySummary: WireMessage, Equatable {
     filesToEmbed: UInt64 = 0, rankedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
     query: FileMetadata? = nil, preview: Preview? = nil, encoder: String = "", fileID: [UInt8] = [],
-    filesToRecode: UInt64 = 0, asOfMilliseconds: UInt64 = 0, coverage: AttributeCoverage? = nil
+    filesToRecode: UInt64 = 0, asOfMilliseconds: UInt64 = 0, coverage: AttributeCoverage? = nil,
+    findings: FindingGroups? = nil
   ) {
     self.byCode = byCode
     self.remarks = remarks
@@ -621,6 +623,7 @@ public struct QuerySummary: WireMessage, Equatable {
     self.filesToRecode = filesToRecode
     self.asOfMilliseconds = asOfMilliseconds
     self.coverage = coverage
+    self.findings = findings
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
@@ -641,6 +644,7 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&filesToRecode, &c.files_to_recode)
     try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
     try a.copy(&coverage, &c.coverage)
+    try a.copy(&findings, &c.findings)
   }
 }
 
@@ -712,6 +716,7 @@ public struct QueryResult: WireMessage, Equatable {
   public var patientID: [UInt8] = []
   public var group: String = ""
   public var part: Label?
+  public var clause: String = ""
 
   public init() {}
   public init(
@@ -720,7 +725,7 @@ public struct QueryResult: WireMessage, Equatable {
     problem: String = "", likeness: Likeness = Likeness(rawValue: 0), similarity: UInt32 = 0,
     frameNumber: UInt32 = 0, series: SeriesEntry? = nil, slice: UInt64 = 0, preview: Preview? = nil,
     seriesID: [UInt8] = [], studyID: [UInt8] = [], patientID: [UInt8] = [], group: String = "",
-    part: Label? = nil
+    part: Label? = nil, clause: String = ""
   ) {
     self.rank = rank
     self.distance = distance
@@ -741,6 +746,7 @@ public struct QueryResult: WireMessage, Equatable {
     self.patientID = patientID
     self.group = group
     self.part = part
+    self.clause = clause
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryResult>) { sfmedir__v1__query_result__init(c) }
@@ -764,6 +770,7 @@ public struct QueryResult: WireMessage, Equatable {
     try a.copy(&patientID, &c.patient_id)
     try a.copy(&group, &c.group)
     try a.copy(&part, &c.part)
+    try a.copy(&clause, &c.clause)
   }
 }
 
@@ -1231,6 +1238,8 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/GetLists", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let changeList = Method<ChangeListRequest, CaseList>(
     "sfmedir.v1.ImageUser/ChangeList", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let findings = Method<FindingsRequest, FindingsReply>(
+    "sfmedir.v1.ImageUser/Findings", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let similar = Method<SimilarHeader, SimilarHeader>(
     "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let queryImages = Method<QueryImagesHeader, QueryReply>(
