@@ -45,6 +45,12 @@ public struct Search: Sendable {
     /// not compared.
     public var nearestEmbedding: Float?
     public var hasNothingAlike = false
+    /// The nearest pictures in their order, with several of each patient. It is empty if embeddings
+    /// were not compared.
+    public var shortlist: [Match] = []
+
+    /// Whether the scope may have further pictures than ``shortlist``.
+    public var isShortlistCut: Bool { shortlist.count >= Search.shortlist }
   }
 
   private let pictures: DescriptorSet
@@ -105,7 +111,7 @@ public struct Search: Sendable {
       let first = CodeQuota.first(of: all, like: kind, unit)
       result = Result(
         matches: unit.first(limit, of: first + all.filter { !first.contains($0) }),
-        usesEmbeddings: true)
+        usesEmbeddings: true, shortlist: Array(all.prefix(Self.shortlist)))
     }
     let nearest = scan.nearestEmbedding
     result.nearestEmbedding = nearest

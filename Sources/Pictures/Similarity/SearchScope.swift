@@ -67,7 +67,7 @@ public struct SeriesSet: Sendable {
 
 /// The filter that decides which stored pictures a search compares.
 public struct SearchScope: Sendable {
-  package let series: SeriesSet?
+  package private(set) var series: SeriesSet?
   /// The anatomical planes, such as axial, whose pictures the search compares. Bit n is set if
   /// pictures whose ``PictureProperties/plane`` is n are admitted.
   package let planes: UInt64
@@ -95,6 +95,11 @@ public struct SearchScope: Sendable {
     self.series = series
     self.planes = planes?.reduce(0) { $0 | 1 << UInt64($1) } ?? .max
     self.penalisedTraits = penalisedTraits
+  }
+
+  /// Leaves out all series but these.
+  public mutating func narrow(to admitted: SeriesSet) {
+    series = series?.intersection(admitted) ?? admitted
   }
 
   var admitsAll: Bool {

@@ -123,8 +123,9 @@ extension HeadSums {
     return (counts + sums + triangle).map { Float($0 / count) }
   }
 
-  public static func momentCount(classes: Int) -> Int {
-    classes * (1 + size) + size * (size + 1) / 2
+  /// Returns the number of ``moments``, or that of ``FindingSums/moments``.
+  public static func momentCount(classes: Int, areFindings: Bool = false) -> Int {
+    (areFindings ? (1 + classes) * size : classes * (1 + size)) + size * (size + 1) / 2
   }
 
   /// Rebuilds the sums of labelled embeddings, from which a head is fitted, from their means. It is
