@@ -10,9 +10,9 @@ public struct SFMedIR: AsyncParsableCommand {
     version: "sfmedir \(Build.version) (\(Build.kind))",
     subcommands: [
       UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, RemoveCommand.self,
-      LabelCommand.self, ListsCommand.self, PatientCommand.self, HistoryCommand.self,
-      UndoCommand.self, ExportCommand.self, ImportCommand.self, LoginCommand.self,
-      LogoutCommand.self, StatusCommand.self,
+      LabelCommand.self, ListsCommand.self, FindingsCommand.self, PatientCommand.self,
+      HistoryCommand.self, UndoCommand.self, ExportCommand.self, ImportCommand.self,
+      LoginCommand.self, LogoutCommand.self, StatusCommand.self,
       DevCommand.self, AdminCommand.self,
     ])
 

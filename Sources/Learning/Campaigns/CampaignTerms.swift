@@ -81,6 +81,11 @@ public struct CampaignTerms: Sendable, Equatable {
     /// out each class with fewer patients than ``minimumClassPatients``.
     public let minimumPatients: Int
     public let minimumClassPatients: Int
+    /// For a head of findings, whose label is `report`: the kind of picture, such as "chest X-ray".
+    /// Otherwise nil.
+    public let kind: String?
+    /// The search by words for each finding that the starter list of the kind lacks, by its name.
+    public let words: [String: String]
   }
 
   /// The time limits, in seconds, for the five steps that sum the participants' results after each
@@ -160,7 +165,9 @@ public struct CampaignTerms: Sendable, Equatable {
     contact = try keys.required("contact").text(maximumBytes: 512)
     (ends, endsAtMilliseconds) = try keys.required("ends").day()
     classes = try Self.classes(keys.required("classes"))
-    head = try keys.optional("head").map(Self.head)
+    head = try keys.optional("head").map { [classes] field throws(TermsError) in
+      try Self.head(field, classes)
+    }
     if head == nil {
       let hasCodewords = classes[0].number != nil
       codeSpace = try (hasCodewords ? keys.required("code_space") : keys.optional("code_space"))?
@@ -267,16 +274,27 @@ extension CampaignTerms {
     return classes
   }
 
-  private static func head(_ field: TermsField) throws(TermsError) -> Head {
+  private static func head(_ field: TermsField, _ classes: [Class]) throws(TermsError) -> Head {
     var keys = try TermsReader(field)
     let encoder = try keys.required("encoder")
     guard case .model(let version)? = try? beginning(encoder), version.utf8.count >= 16 else {
       throw encoder.mustBe("at least 16 digits of the version that 'sfmedir status' shows")
     }
+    let label = try keys.required("label").text(maximumBytes: 64)
+    let kind = label == "report" ? try keys.required("kind").text(maximumBytes: 64) : nil
+    var words: [String: String] = [:]
+    if kind != nil, let given = keys.optional("words") {
+      var searches = try TermsReader(given)
+      for name in classes.map(\.name) {
+        words[name] = try searches.optional(name)?.text(maximumBytes: 400)
+      }
+      try searches.finish()
+    }
     let head = Head(
-      label: try keys.required("label").text(maximumBytes: 64), encoder: version,
+      label: label, encoder: version,
       minimumPatients: try keys.optional("minimum_patients")?.integer(10...10_000) ?? 20,
-      minimumClassPatients: try keys.optional("minimum_class_patients")?.integer(3...10_000) ?? 5)
+      minimumClassPatients: try keys.optional("minimum_class_patients")?.integer(3...10_000) ?? 5,
+      kind: kind, words: words)
     try keys.finish()
     return head
   }

@@ -85,17 +85,15 @@ struct CampaignExportCommand: ClusterCommand {
     try Runtime.disk.write(file, to: path, replacing: force)
   }
 
-  private func write(head file: [UInt8], _ output: Output) throws -> ExitStatus {
+  private func write(head: (bytes: [UInt8], summary: String), _ output: Output) throws
+    -> ExitStatus
+  {
     let path = "\(out)/head.safetensors"
-    let version = sha256(file).hex
-    let head = try PooledHead(file: file).head
+    let version = sha256(head.bytes).hex
     try Runtime.disk.createDirectories(out, mode: 0o700)
-    try write(file, to: path)
+    try write(head.bytes, to: path)
     output.emit(["type": "export", "path": .string(path), "version": .string(version)])
-    output.print(
-      "\(path): label \(printable(head.key)), \(head.pictures) pictures;"
-        + " precision \(Units.fixed(head.validation.precision, digits: 3)),"
-        + " and \(Units.fixed(head.validation.precisionWithout, digits: 3)) without it")
+    output.print("\(path): \(head.summary)")
     output.print("next: add the file to pooled_heads in the configuration of each image user")
     return .success
   }

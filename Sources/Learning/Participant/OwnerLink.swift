@@ -46,7 +46,7 @@ struct OwnerLink: Sendable {
       }
       var bytes: [UInt8] = []
       if question.wantsMoments, answer.obstacle.isEmpty {
-        let size = 4 * HeadSums.momentCount(classes: question.classes.count)
+        let size = 4 * question.momentCount
         bytes = try await call.receiveBulk(count: UInt64(size), maximum: size)
       }
       _ = try await call.receive()
@@ -64,8 +64,11 @@ extension HeadQuestion {
       label: head.label, classes: terms.classes.map(\.name), encoder: head.encoder,
       maximumPictures: UInt32(terms.weightCap), minimumPatients: UInt32(head.minimumPatients),
       minimumClassPatients: UInt32(head.minimumClassPatients), termsDigest: terms.digest,
-      campaign: terms.name)
+      campaign: terms.name, kind: head.kind ?? "",
+      words: head.kind == nil ? [] : terms.classes.map { head.words[$0.name] ?? "" })
   }
+
+  var momentCount: Int { HeadSums.momentCount(classes: classes.count, areFindings: !kind.isEmpty) }
 }
 
 extension HeadAnswer {
@@ -78,7 +81,8 @@ extension HeadAnswer {
     }
     let counts = pictures.map { Int($0) }
     return RoundStatistics(
-      weight: counts.reduce(0, +), steps: 0, loss: Double(bitPattern: margin),
+      weight: allPictures > 0 ? Int(allPictures) : counts.reduce(0, +), steps: 0,
+      loss: Double(bitPattern: margin),
       clean: sum(ofMean: precision),
       attacked: sum(ofMean: precisionWithout), pictures: counts
     ).words

@@ -198,8 +198,8 @@ extension Participant {
   private func pool(
     _ head: CampaignTerms.Head, _ order: Order, _ offered: CampaignOrder, _ view: CampaignView
   ) async throws {
-    let classes = terms.classes.count
-    let count = HeadSums.momentCount(classes: classes)
+    var question = HeadQuestion(terms, head)
+    let count = question.momentCount
     guard order.isClosing || order.parameters == count else {
       throw TrainingError.badOrder("its sizes do not fit the terms")
     }
@@ -208,7 +208,6 @@ extension Participant {
     guard order.isClosing || record.spentRound == 0 else {
       throw TrainingError.badOrder("this site gives its sums only once; start a new campaign")
     }
-    var question = HeadQuestion(terms, head)
     question.wantsMoments = !order.isClosing
     var pooled: [UInt8] = []
     if order.isClosing {

@@ -25,7 +25,7 @@ package actor CatalogueIndex {
   package nonisolated let damage = IndexDamage()
   private let queue = BlockingQueue()
   private var opened: SQLCatalogue?
-  private var progress = IndexProgress()
+  private(set) var progress = IndexProgress()
   /// Whether a change since the checkpoint was refused or did not open. The index then knows more
   /// about an object than its last change says.
   private var hasDistrustedChange = false
@@ -156,6 +156,8 @@ package actor CatalogueIndex {
         return
       }
     }
+    let before = progress.counts
+    defer { progress.noteChange(since: before) }
     if old != nil, !labelStamps.isEmpty, let patient = opened?.object.common.patientID,
       try catalogue.object(id)?.common.patientID ?? patient != patient
     {
@@ -496,5 +498,4 @@ extension CatalogueIndex {
       codeSpace: models.model.codeSpace, model: models.model.id, encoder: models.encoder?.id ?? 0)
     self.init(coding: coding, lists: lists, in: database, savedIn: folder)
   }
-
 }

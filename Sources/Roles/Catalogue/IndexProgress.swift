@@ -106,6 +106,14 @@ package struct IndexProgress: Codable, Sendable {
     }
   }
 
+  /// Notes that an object has changed.
+  ///
+  /// - Parameter before: the counts before the change.
+  mutating func noteChange(since before: Counts) {
+    labels.noteChange(
+      isLoss: counts.searchable < before.searchable || counts.withheld > before.withheld)
+  }
+
   /// Advances the position by a message, and returns whether the message ends a listing.
   mutating func follow(_ message: ObjectChanges) -> Bool {
     let next = message.position ?? ChangePosition()

@@ -20,6 +20,8 @@ package struct LabelLedger: Codable, Sendable {
   }
 
   private(set) var stamps: [String: Stamp] = [:]
+  /// The version of all objects, from which heads of findings learn. It is nil before any change.
+  private(set) var cases: Stamp?
   /// The number of objects with each key.
   private var objects: [String: Int] = [:]
   /// The counter from which stamps are taken. It starts at random, so that the stamps of two
@@ -40,6 +42,15 @@ package struct LabelLedger: Codable, Sendable {
   mutating func regroup() {
     clock += 1
     for key in stamps.keys { stamps[key]?.revision = clock }
+  }
+
+  /// Counts the change of an object in ``cases``.
+  ///
+  /// - Parameter isLoss: whether a file is gone, or a patient is withheld.
+  mutating func noteChange(isLoss: Bool) {
+    let former = cases ?? Stamp(revision: clock, withdrawals: clock)
+    cases = Stamp(
+      revision: former.revision + 1, withdrawals: former.withdrawals + (isLoss ? 1 : 0))
   }
 
   /// Replaces all labels of an object. A file with several values of a key has no class for it.

@@ -7,20 +7,36 @@ import Messages
 import RPC
 import Similarity
 
+/// What a site gives to a campaign for a head of labels or of findings.
+protocol HeadContribution: Sendable {
+  var report: HeadAnswer { get }
+  var pictureCount: Int { get }
+  /// The ids of all that the pictures come from.
+  var sources: [[UInt8]] { get }
+  /// The sums over the pictures, in the form for the secure sum.
+  var moments: [Float] { get }
+
+  /// Validates the head of all sites' sums. Returns nil if these are not those of pictures.
+  func validate(pooled moments: [Float], _ facts: PooledSums) -> HeadValidation?
+}
+
 /// The stored pictures with which a site takes part in a campaign for a head
 /// (docs/design/heads.md).
-struct HeadExamples: Sendable {
+struct HeadExamples: HeadContribution {
+  private let classes: Int
   /// The chosen pictures. Invariant: each class has no pictures, or pictures of enough patients.
   private(set) var pictures: [LabelledPicture] = []
   private(set) var report = HeadAnswer()
   /// The ids of the files with a label and of the subjects above them, by patient.
   private var names: [UInt64: [[UInt8]]] = [:]
 
-  /// The ids of all that the chosen pictures come from.
+  var pictureCount: Int { pictures.count }
+  var moments: [Float] { HeadSums(pictures, classes: classes).moments }
   var sources: [[UInt8]] { Set(pictures.map(\.patient)).flatMap { names[$0] ?? [] } }
 
   /// Collects the labelled pictures from the owner's records. Withheld patients are left out.
   init(for head: HeadQuestion, at owner: ImageOwner) async throws {
+    classes = head.classes.count
     guard let encoder = owner.models.encoder, encoder.version.hasPrefix(head.encoder) else {
       report.obstacle =
         "\(owner.identity.node) does not use the encoder \(head.encoder.prefix(16))"
@@ -62,7 +78,14 @@ struct HeadExamples: Sendable {
     applyMinimums(of: head)
   }
 
-  private static func names(in view: CaseView, _ record: ObjectRecord) -> [[UInt8]] {
+  func validate(pooled moments: [Float], _ facts: PooledSums) -> HeadValidation? {
+    HeadSums(
+      moments: moments, pictures: Int(facts.pictures), classes: classes,
+      error: Double(bitPattern: facts.roundingError)
+    ).map { HeadValidation(pictures, of: $0, containsThem: facts.containsThisSite) }
+  }
+
+  static func names(in view: CaseView, _ record: ObjectRecord) -> [[UInt8]] {
     let shown = Set(record.pictures.map(\.file))
     let files = record.files.filter { shown.contains($0.number) && $0.removedAtMilliseconds == 0 }
     return view.lineage.subjects.map(\.bytes) + files.map(\.fileID)

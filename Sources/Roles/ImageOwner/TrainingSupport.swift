@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
@@ -66,6 +67,9 @@ extension ImageOwner {
     guard (1...Head.maximumClasses).contains(classes) else {
       throw RPCError(.invalidArgument, "a head has 1 to \(Head.maximumClasses) classes")
     }
+    guard question.words.count == (question.kind.isEmpty ? 0 : classes),
+      question.words.allSatisfy({ $0.utf8.count <= FindingDefinition.maximumWordsBytes })
+    else { throw RPCError(.invalidArgument, "each finding needs words of at most 400 bytes") }
     guard let headApproval, headApproval.covers(question) else {
       call.context.audit(detail: "no approval for the label \(question.label)")
       let obstacle =
@@ -76,16 +80,18 @@ extension ImageOwner {
     let pass = try await headQuestions.enter()
     defer { pass.leave() }
     let pooled = try await receivePooledSums(of: question, call)
-    let examples = try await HeadExamples(for: question, at: self)
+    let examples: any HeadContribution =
+      question.kind.isEmpty
+      ? try await HeadExamples(for: question, at: self)
+      : try await FindingExamples(for: question, at: self)
     var report = examples.report
     call.context.audit(
-      detail: "\(question.wantsMoments ? "sums" : "figures") of \(examples.pictures.count)"
+      detail: "\(question.wantsMoments ? "sums" : "figures") of \(examples.pictureCount)"
         + " pictures with the label \(question.label)")
     guard report.obstacle.isEmpty else { return try await call.send(TrainingAnswer(head: report)) }
-    if let pooled {
-      let isCounted = question.pooled?.containsThisSite == true
-      let figures = try await compute {
-        HeadValidation(examples.pictures, of: pooled, containsThem: isCounted)
+    if let facts = question.pooled {
+      guard let figures = try await compute({ examples.validate(pooled: pooled, facts) }) else {
+        throw Self.falseSums
       }
       report.queries = UInt32(clamping: figures.queries)
       report.margin = figures.margin.bitPattern
@@ -93,9 +99,7 @@ extension ImageOwner {
       report.precisionWithout = figures.precisionWithout.bitPattern
     }
     guard question.wantsMoments else { return try await call.send(TrainingAnswer(head: report)) }
-    let sums = try await compute {
-      ParameterBytes.encode(HeadSums(examples.pictures, classes: classes).moments)
-    }
+    let sums = try await compute { ParameterBytes.encode(examples.moments) }
     report.isRecorded = try await TrainingLedger(owner: self, context: call.context).record(
       TrainingRecord(campaign: question.campaign, termsDigest: question.termsDigest, isHead: true),
       names: examples.sources)
@@ -125,18 +129,19 @@ extension ImageOwner {
     return erased.contains { !draft.found.copies($0).contains(where: draft.isVisible) }
   }
 
+  private static let falseSums = RPCError(.invalidArgument, "the sums are not those of pictures")
+
+  /// Receives the moments of all sites' sums. They are empty if the question has none.
   private func receivePooledSums(
     of question: HeadQuestion, _ call: TrainingCall
-  ) async throws -> HeadSums? {
-    guard let pooled = question.pooled else { return nil }
-    let size = 4 * HeadSums.momentCount(classes: question.classes.count)
-    let bytes = try await call.receiveBulk(count: UInt64(size), maximum: size)
-    let error = Double(bitPattern: pooled.roundingError)
-    guard error.isFinite,
-      let sums = HeadSums(
-        moments: ParameterBytes.decode(bytes) ?? [], pictures: Int(pooled.pictures),
-        classes: question.classes.count, error: error)
-    else { throw RPCError(.invalidArgument, "the sums are not those of pictures") }
-    return sums
+  ) async throws -> [Float] {
+    guard let pooled = question.pooled else { return [] }
+    let count = HeadSums.momentCount(
+      classes: question.classes.count, areFindings: !question.kind.isEmpty)
+    let bytes = try await call.receiveBulk(count: UInt64(4 * count), maximum: 4 * count)
+    guard Double(bitPattern: pooled.roundingError).isFinite,
+      let moments = ParameterBytes.decode(bytes), moments.allSatisfy({ abs($0) <= 2 })
+    else { throw Self.falseSums }
+    return moments
   }
 }

@@ -49,6 +49,8 @@ public final class ImageUser: Sendable {
   let opener: ObjectOpener
   private let valueRows: [ValueRows]
   private let headKeeper = HeadKeeper()
+  /// The heads of findings, or nil in the view for researchers, which has no reports.
+  let findingKeeper: FindingKeeper?
   let link: MasterLink
   let cache: ObjectCache
   let watch: ChangeWatch
@@ -127,6 +129,8 @@ public final class ImageUser: Sendable {
     valueRows = [listRows, settingRows]
     lists = CaseLists(rows: listRows)
     settings = SettingRows(settingRows, alarms: alarms)
+    findingKeeper = FindingKeeper(
+      store: FindingStore(rows: settingRows, lists: wordLists), models: models, site: identity.site)
     interceptors = [SiteGate(identity), damage]
     status = NodeStatus(
       identity: identity, certificateExpiresAt: certificateExpiresAt,
@@ -174,6 +178,7 @@ public final class ImageUser: Sendable {
     pageURL = nil
     summaryLabels = []
     valueRows = []
+    findingKeeper = nil
     interceptors = []
     keys = KeySource(pseudonymised: main.keys)
     cache = ObjectCache(
@@ -206,6 +211,14 @@ public final class ImageUser: Sendable {
       await research?.follow()
       try await raiseAlarms()
       return .idle
+    }
+    if let findingKeeper, models.encoder != nil {
+      workers.start(
+        Worker("findings", every: .seconds(2), wakeOn: findingKeeper.wakeup, priority: .utility)
+      ) { [self] in
+        try await findingKeeper.learn(from: index.snapshot)
+        return .idle
+      }
     }
     // The pause bounds the calls while changes keep coming.
     link.start(on: workers, every: .milliseconds(20)) { [self] in
@@ -342,6 +355,7 @@ public final class ImageUser: Sendable {
       try await link.require(call.context)
       try await link.run { try await self.settings.serve(call) }
     }
+    router.unary(ImageUserMethods.findings) { [self] in try await describeFindings($0, $1) }
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] in
       try await FrameService(user: view(for: $0.context)).serve($0)
@@ -384,6 +398,7 @@ public final class ImageUser: Sendable {
     if !reply.master.isEmpty {
       let snapshot = await index.current(timeout: .seconds(1))
       if models.encoder != nil { reply.heads = await heads(of: snapshot, waits: true).statuses }
+      reply.findings = await findingKeeper?.status(of: snapshot)
       if snapshot.isComplete, snapshot.problem.isEmpty {
         reply.seriesToDerive = (try? await snapshot.index.seriesToDerive(at: site)) ?? 0
       }

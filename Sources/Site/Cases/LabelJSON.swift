@@ -76,9 +76,10 @@ extension QueryResult {
   /// Adds to a JSON object why a search has returned this result. "group" is the label value, such
   /// as a diagnosis, that the result illustrates; it is empty if only appearance counts. After a
   /// search by a region, "matched_box" and "matched_label" describe the matching part of the
-  /// result's picture.
+  /// result's picture. In the group of a finding, "clause" has the words that affirm it.
   package func addReasons(to object: inout JSONObject) {
     object["group"] = .string(group)
+    if !clause.isEmpty { object["clause"] = .string(clause) }
     guard let part, let box = part.box else { return }
     object["matched_box"] = .array(box.numbers.map { JSONValue($0) })
     object["matched_label"] = .string(part.key.isEmpty ? "" : "\(part.key)=\(part.value)")

@@ -15,6 +15,9 @@ public struct ModelSet: Sendable {
   /// Invariant: all are for the encoder, and no two have the same label key.
   public private(set) var pooledHeads: [Head] = []
 
+  /// The heads of findings among these files. Invariant: all are for the encoder.
+  public private(set) var pooledFindings: [PooledFindings] = []
+
   private static let maximumHeadBytes = 16 << 20
 
   public init(_ model: HashModel, encoder: EncoderModel? = nil) {
@@ -32,7 +35,22 @@ public struct ModelSet: Sendable {
     encoder = try encoderPath.flatMap {
       try Runtime.disk.contains($0) ? PictureEncoder.reading($0) : nil
     }
-    for path in headPaths { pooledHeads.append(try readHead(path)) }
+    for path in headPaths where try !addFindings(path) { pooledHeads.append(try readHead(path)) }
+  }
+
+  /// Adds the head of findings in a file. Returns false if the file is something else.
+  private mutating func addFindings(_ path: String) throws(RPCError) -> Bool {
+    guard let file = try? Runtime.disk.read(path, maximumBytes: Self.maximumHeadBytes),
+      let pooled = try? PooledFindings(file: file)
+    else { return false }
+    guard encoder?.version.hasPrefix(pooled.facts.encoder) == true else {
+      throw RPCError(
+        .noModel,
+        "the pooled head \(path) cannot be used: the daemon lacks its encoder "
+          + pooled.facts.encoder.prefix(16))
+    }
+    pooledFindings.append(pooled)
+    return true
   }
 
   private func readHead(_ path: String) throws(RPCError) -> Head {
@@ -75,5 +93,6 @@ public struct ModelSet: Sendable {
     "model \(model.version), codes of \(model.codeBits) bits, code space \(model.codeSpace), "
       + (encoder.map { "encoder \($0.name)" } ?? "no encoder")
       + pooledHeads.map { ", pooled head \($0.key)" }.joined()
+      + pooledFindings.map { ", pooled findings of \($0.facts.kind)" }.joined()
   }
 }

@@ -16,6 +16,11 @@ extension Site {
     (try? await call(HealthMethods.check, HealthCheckRequest(), seconds: 2)) != nil
   }
 
+  /// Commits a change of the site's findings, if there is one. Returns them with their cards.
+  package func findings(after change: FindingsRequest.Change?) async throws -> FindingsReply {
+    try await call(ImageUserMethods.findings, FindingsRequest(change: change))
+  }
+
   /// Commits the changes, and returns all settings of the site.
   package func syncSettings(_ changes: [SiteSetting]) async throws -> [SiteSetting] {
     try await stream(ImageUserMethods.syncSettings, SiteSettings(settings: changes), seconds: 10) {

@@ -31,6 +31,7 @@ extension DerivedAttributes: TypedValue {
       }
       return AttributeValues(name: attribute.name, values: Set(values).sorted())
     }
+    attributes.insert(contentsOf: set.map(PictureSetup.attributes) ?? [], at: 0)
     if let age = set.flatMap(PatientAge.respelt) {
       attributes.append(AttributeValues(name: Attribute.respeltAge.name, values: [age]))
     }

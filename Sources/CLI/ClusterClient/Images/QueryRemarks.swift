@@ -83,8 +83,13 @@ package enum QueryRemarks {
       + "--any-kind compares all."
   }
 
-  /// Returns one or two lines that tell the person how to interpret the results of a search.
+  /// Returns up to three lines that tell the person how to interpret the results of a search.
   package static func note(_ summary: QuerySummary) -> String {
+    if let findings = summary.findings {
+      return "\(appearanceOnly)\nGrouped by plausible findings of the cases' reports. The number of"
+        + " cases is no vote; --no-head lists only the nearest.\n\(FindingGroups.caution) The"
+        + " search knows only: \(printable(findings.used.joined(separator: ", ")))."
+    }
     guard let head = summary.head else { return appearanceOnly }
     let values = head.byDescriptors ? "" : "the plausible values of "
     return "\(appearanceOnly)\nGrouped by \(values)the label \(printable(head.key)). The number of"

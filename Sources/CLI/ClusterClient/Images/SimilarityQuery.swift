@@ -192,6 +192,10 @@ package struct QueryAnswer {
         "\($0.box?.text ?? "") " + ($0.key.isEmpty ? "(unmarked)" : shortened($0.value, to: 24))
       }
       let metadata = answer.metadata
+      var series = answer.result.series ?? SeriesEntry(labels: answer.labels)
+      if !answer.result.clause.isEmpty, !series.clauses.contains(answer.result.clause) {
+        series.clauses.insert(answer.result.clause, at: 0)
+      }
       table.add([
         "\(answer.result.rank)", key != nil && beginsGroup ? group : "", answer.comparison,
         answer.result.fileID.shortID,
@@ -199,7 +203,7 @@ package struct QueryAnswer {
         CaseLine.patient(metadata, of: answer.result.series?.central?.patient),
         shortened(answer.description, to: 32), answer.slice,
         part ?? "", answer.result.site, answer.path ?? "",
-        CaseLine.labels(of: answer.result.series ?? SeriesEntry(labels: answer.labels)),
+        CaseLine.labels(of: series),
       ])
     }
     return table.withoutEmptyColumns

@@ -133,6 +133,7 @@ struct ClusterReport: Sendable {
       if daemon.role == .imageUser { output.print(Self.indexText(status)) }
       if daemon.role.hasEncoder {
         for line in status.searchLines { output.print(printable(line)) }
+        status.findings?.printCards(of: status.node, to: output)
       }
     }
     for daemon in daemons + slaves {

@@ -65,6 +65,7 @@ extension NodeStatusReply {
     line["series_to_derive"] = JSONValue(seriesToDerive)
     line["files_to_embed"] = JSONValue(filesToEmbed)
     pixels?.add(to: &line)
+    if let findings { line["findings"] = .object(findings.cardsJSON) }
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }
 }

@@ -27,7 +27,8 @@ struct StatusCommand: ClusterCommand {
       for owners and users encoder, encoder_problem, \
       encoder_version, series_to_derive, \
       files_to_recode, files_to_embed and heads (key, classes, pictures, \
-      precision, precision_without, obstacle, campaign, by_descriptors), for owners text_detector, \
+      precision, precision_without, obstacle, campaign, by_descriptors), for users findings \
+      (cards, learning and obstacle, as in 'sfmedir findings'), for owners text_detector, \
       pixel_limitation, series_to_check, series_check_failed and synthetic_pictures, \
       and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \

@@ -28,6 +28,10 @@ struct QueryCommand: ClusterCommand {
       The search learns from the labels of stored pictures. What it has learned from one key is a \
       head. The results are then grouped by the plausible values, each with its nearest cases.
 
+      It also learns the findings of reports (see 'sfmedir findings'). The groups are then the \
+      plausible findings and cases without one. A finding that is not shown is not excluded. The \
+      head of the label diagnosis comes first; --head findings asks for the findings instead.
+
       --like and --unlike steer the search by examples, such as earlier results: an id or a file, \
       with :FRAME for another frame than the middle one. --region looks for a part of the picture: \
       first among the boxes of 'sfmedir label --box', then anywhere. Both replace the groups.
@@ -53,10 +57,12 @@ struct QueryCommand: ClusterCommand {
       JSON: a line {"type":"result"} for each result with rank, likeness and similarity (0 to 100; \
       with --by-code: distance), file_id, series_id, study_id, patient_id, site, frame (from 1), \
       slice (from 1), slices, modality, plane, patient, labels, file_name, format, width, height, \
-      frames, file_bytes, dicom, group, with --region matched_box and matched_label, with --text \
+      frames, file_bytes, dicom, group, in the group of a finding clause, \
+      with --region matched_box and matched_label, with --text \
       clauses and searched_literally, with --out path, and error if the original is missing; \
       then one \
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
+      with groups of findings findings (kind, plausible, used, caution), \
       ranked_files, stored_files, files_to_recode, files_to_embed, unreadable_pictures, \
       uncompared_series if a filter could not compare some, \
       index_problem, montage, seconds, and during an outage as_of_milliseconds. With --open only \
@@ -98,7 +104,7 @@ struct QueryCommand: ClusterCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Group by this label (default: by the query).", valueName: "key"))
+      "Group by this label, or by findings (default: by the query).", valueName: "key"))
   var head: String?
 
   @Flag(help: "List the nearest cases, without groups.") var noHead = false
@@ -268,6 +274,7 @@ struct QueryCommand: ClusterCommand {
       summary["unreadable_pictures"] = JSONValue(querySummary.unreadablePictures)
       summary["index_problem"] = .string(querySummary.problem)
     }
+    if let findings = querySummary.findings { summary["findings"] = .object(findings.json) }
     if let montage { summary["montage"] = .string(montage) }
     output.emit(summary)
     return problems.isEmpty ? .success : .someFailed

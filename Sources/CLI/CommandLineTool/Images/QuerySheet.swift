@@ -40,6 +40,7 @@ extension CaseSheet {
     if let part = answer.result.part {
       title = [part.key.isEmpty ? "unmarked part" : "marked: \(part.value)"] + diagnoses
     }
+    if !answer.result.clause.isEmpty { title = [answer.result.clause] }
     let picture = ShownImage(answer.result.preview)
     var card = Card(
       image: picture,

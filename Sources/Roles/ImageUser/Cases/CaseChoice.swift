@@ -33,8 +33,14 @@ struct CaseChoice {
       await OwnSlice(query: query, view: CatalogueView(index: index, access: access))
         .replaceNeighbour(in: &ranking)
     }
+    if let findings = ranking.findings {
+      try await findings.arrange(&ranking, places: places, admitted: admitted, facts: facts)
+    }
     guard let head = ranking.head else { return ranking }
-    let differential = Differential(nearest: ranking.candidates) { facts(of: $0, head) }
+    let differential = Differential(nearest: ranking.candidates) {
+      let labels = $0.file.entry.metadata?.labels ?? []
+      return facts(of: $0, value: head.knownValue(among: labels.values(of: head.key)))
+    }
     let groups = ranking.groups.map { ($0.value, admitted($0.cases)) }
     ranking.candidates = differential.places(places, among: groups).map { item, group in
       var candidate = item
@@ -45,14 +51,14 @@ struct CaseChoice {
     return ranking
   }
 
-  private func facts(of candidate: Ranking.Candidate, _ head: Head)
+  private func facts(of candidate: Ranking.Candidate, value: String?)
     -> Differential<Ranking.Candidate>.Facts
   {
     let metadata = candidate.file.entry.metadata
     let series = metadata?.dicom?.seriesUid ?? ""
     return .init(
       unit: candidate.match.map(header.unit.name) ?? 0,
-      value: head.knownValue(among: metadata?.labels.values(of: head.key) ?? []),
+      value: value,
       isCopy: candidate.isCopy || !series.isEmpty && series == query.metadata.dicom?.seriesUid,
       standsOut: candidate.match?.standsOut == true)
   }
@@ -63,7 +69,8 @@ struct CaseChoice {
     if let stored = query.stored {
       if header.otherPatients || !header.everySeries { own.insert(stored.entry) }
     } else if header.otherPatients {
-      let ranked = (ranking.candidates + ranking.groups.flatMap(\.cases)).map(\.file.entry)
+      let grouped = ranking.groups.flatMap(\.cases) + (ranking.findings?.cases ?? [])
+      let ranked = (ranking.candidates + grouped).map(\.file.entry)
       try await own.insert(namedBy: query, at: access.user.site, in: ranking.index, ranked: ranked)
     }
     return own

@@ -43,6 +43,9 @@ extension ImageUser {
     var header = QueryImagesHeader(
       count: Self.rankedPatients, filter: SeriesFilter(consented: true), anyKind: anyKind,
       withPreviews: true, otherPatients: true)
+    var query = query
+    // A summary picture enters another patient's record, so it quotes no report.
+    query.allowsFindings = false
     let access = CaseAccess(for: header, at: self, context)
     let ranking = try await CaseChoice(query: query, header: header, access: access).ranking(
       places: CaseSheet.maximumCases)

@@ -14,7 +14,8 @@ struct IndexSearch: Sendable {
   let header: QueryImagesHeader
   let condition: Condition
   let view: CatalogueView
-  private let head: Head?
+  private var head: Head?
+  private var findings: FindingDifferential?
   /// A picture of the stored query, whose patient or series is no result.
   private var own: DescriptorSet.Entry?
 
@@ -42,7 +43,7 @@ struct IndexSearch: Sendable {
     self.header = header
     self.view = view
     self.condition = try await view.narrowed(condition, to: header.filter?.ids ?? [])
-    head = try await Self.head(for: query, header, snapshot, at: view.access.user)
+    try await chooseHead(in: snapshot)
     if let stored = query.stored { own = try await view.index.pictures(of: stored.object).first }
   }
 
@@ -80,6 +81,9 @@ struct IndexSearch: Sendable {
       ranking.summary.encoder = user.models.encoder?.name ?? ""
       ranking.head = head
       ranking.groups = try await groups(trusted)
+      var findings = findings
+      try await findings?.fill(self, trusted, result, nearest: ranking.candidates)
+      ranking.findings = findings
     }
     let lacksEmbedding = encoded == nil && !header.robust
     let remarks: [(Bool, PictureRemark)] = [
@@ -106,6 +110,16 @@ struct IndexSearch: Sendable {
     }
   }
 
+  /// Returns the best picture of each of the nearest units among some series, without the guard.
+  func nearest(_ count: Int, among series: SeriesSet, _ encoded: Search.Encoded) async throws
+    -> [Match]
+  {
+    let search = try await search(count, of: header.unit, condition, encoded, among: series)
+    return try await compute {
+      search.nearest(count, oneFor: header.unit, encoded: encoded, isGuarded: false).matches
+    }
+  }
+
   func candidates(_ matches: [Match]) async throws -> [Candidate] {
     zip(matches, try await view.index.objects(matches.map(\.object))).compactMap {
       Candidate($0, in: $1)
@@ -114,11 +128,12 @@ struct IndexSearch: Sendable {
 
   private func search(
     _ count: Int, of unit: ResultUnit, _ condition: Condition, _ encoded: Search.Encoded?,
-    examples: [Feedback.Example] = []
+    examples: [Feedback.Example] = [], among series: SeriesSet? = nil
   ) async throws
     -> Search
   {
     var pictures = try await view.index.pictures(meeting: condition)
+    if let series { pictures.scope.narrow(to: series) }
     if header.unit == .series {
       pictures.scope.omittedSeries = own?.place.series
     } else {
@@ -158,6 +173,35 @@ struct IndexSearch: Sendable {
     return try await candidates(nearest(1, of: .picture, meeting: own, encoded))
   }
 
+  /// Chooses what groups the results. Unless the request names a head, that of the diagnosis comes
+  /// first, then the findings of reports, and then the head of another label.
+  private mutating func chooseHead(in snapshot: IndexSnapshot) async throws {
+    do {
+      head = try await Self.head(for: query, header, snapshot, at: user)
+      guard header.head.isEmpty, head?.key != Label.diagnosis else { return }
+      findings = await findings(in: snapshot)
+      if findings != nil { head = nil }
+    } catch let error as RPCError
+      where error.reason == .noSuchHead && header.head == FindingDefinition.head
+    {
+      findings = await findings(in: snapshot)
+      if findings != nil { return }
+      throw RPCError(
+        .noSuchHead,
+        "no finding is offered for this picture and this number of results; see 'sfmedir findings'")
+    }
+  }
+
+  private func findings(in snapshot: IndexSnapshot) async -> FindingDifferential? {
+    // The numbers of series mean nothing in an index that stands in for the real one.
+    guard header.allowsGroups, header.count > 1, query.allowsFindings, snapshot.isComplete,
+      view.index === snapshot.index, let embedding = query.analysed.embedding,
+      let learned = await user.findingKeeper?.current(in: view.index),
+      let kind = learned.kind(of: PictureKind(query.metadata.dicom), embedding, slot: 0)
+    else { return nil }
+    return FindingDifferential(learned, kind, in: view.index)
+  }
+
   /// Returns the head that the request names, or else the one that suits the query. A search with a
   /// box or examples gets none, because they say better what the reader wants.
   private static func head(
@@ -165,9 +209,7 @@ struct IndexSearch: Sendable {
     at user: ImageUser
   ) async throws -> Head? {
     let embedding = query.analysed.embedding
-    guard !header.withoutHead, !header.robust, header.region == nil, header.exampleCount == 0,
-      embedding != nil || !header.head.isEmpty
-    else { return nil }
+    guard header.allowsGroups, embedding != nil || !header.head.isEmpty else { return nil }
     let (heads, statuses) = await user.heads(of: snapshot)
     if header.head.isEmpty, let embedding {
       return try await compute {
@@ -185,4 +227,5 @@ struct IndexSearch: Sendable {
 extension QueryImagesHeader {
   var unit: ResultUnit { everySeries ? .series : .patient }
   var exampleCount: Int { like.count + unlike.count }
+  var allowsGroups: Bool { !withoutHead && !robust && region == nil && exampleCount == 0 }
 }

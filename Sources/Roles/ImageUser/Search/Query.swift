@@ -20,6 +20,8 @@ struct Query: Sendable {
   var aliases: [PatientAlias] = []
   /// Whether ``ownKind(for:)`` also admits files that state no modality.
   var admitsUnstated = true
+  /// Whether the results may be grouped by the findings of reports.
+  var allowsFindings = true
 
   /// The modalities of radiographs. Which one a file has depends on the detector.
   private static let radiography = ["CR", "DX"]

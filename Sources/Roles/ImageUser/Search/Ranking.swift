@@ -23,6 +23,8 @@ struct Ranking: Sendable {
     /// The group and the matched part, as in `QueryResult`.
     var group = ""
     var part: Label?
+    /// The words that put the case into the group of a finding.
+    var clause = ""
   }
 
   var summary = QuerySummary()
@@ -32,6 +34,8 @@ struct Ranking: Sendable {
   /// The head that groups the results, and the nearest cases of its plausible values.
   var head: Head?
   var groups: [Differential<Candidate>.Group] = []
+  /// The groups by the findings of reports, if no head of labels groups the results.
+  var findings: FindingDifferential?
   /// The index that has ranked the candidates, or nil for a search by codes.
   var index: CatalogueIndex?
   /// Whether the candidates have all changes from before the query.

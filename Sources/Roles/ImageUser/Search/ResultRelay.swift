@@ -96,7 +96,7 @@ struct ResultRelay: Sendable {
         metadata: entry.metadata, likeness: candidate.likeness,
         similarity: UInt32(candidate.percent), frameNumber: candidate.frame &+ 1,
         seriesID: entry.seriesID, studyID: entry.studyID, patientID: entry.patientID,
-        group: candidate.group, part: candidate.part)
+        group: candidate.group, part: candidate.part, clause: candidate.clause)
       var item = Item(number: number, result: result)
       if number < described.count, !candidate.file.isPartial, entry.problem.isEmpty {
         item.source = .catalogue

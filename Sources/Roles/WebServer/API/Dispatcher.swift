@@ -83,6 +83,8 @@ struct Route: Sendable {
     Route("POST /api/cases/{id}/viewer") { try await ViewerLogins(web: $0.web).makeLink($0) },
     Route("GET /api/ids/{id}") { try await CaseRoutes(context: $0).complete() },
     Route("GET /api/health") { try await HealthRoutes(context: $0).describe() },
+    Route("GET /api/findings") { try await FindingRoutes(context: $0).describe() },
+    Route("PATCH /api/findings") { try await FindingRoutes(context: $0).change() },
     Route("POST /api/tables") { try await TableRoutes(context: $0).read() },
     Route("POST /api/imports") { try await TableRoutes(context: $0).importLabels() },
     Route("POST /api/cohorts") { try await TableRoutes(context: $0).cohort() },

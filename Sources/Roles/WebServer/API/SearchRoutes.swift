@@ -117,6 +117,7 @@ struct SearchRoutes: Sendable {
       "head": .string(summary.head?.key ?? ""),
       "remarks": JSONValue(remarks),
     ]
+    if let findings = summary.findings { answer["findings"] = .object(findings.json) }
     summary.coverage?.add(to: &answer)
     return answer
   }

@@ -55,7 +55,8 @@ package struct Attribute: Sendable {
 
   /// A number that changes with the declarations of the derived attributes, so that owners then
   /// read all stored series again.
-  package static let versionOfRows = version(of: derived + [respeltAge])
+  package static let versionOfRows = version(
+    of: derived + [respeltAge, PictureSetup.device, PictureSetup.projection])
 
   /// A number that changes with any declaration, so that users' daemons then fill a new index.
   package static let versionOfIndex = version(of: all)

@@ -109,6 +109,15 @@ public struct PictureCipher {
 }
 
 extension CaseView {
+  /// A number that stands for the object's patient in the folds of a head.
+  public var patientNumber: UInt64 { UInt64(bigEndian: lineage.patient.bytes, at: 8) ?? 0 }
+
+  /// Returns the embeddings of the object's pictures that come from the encoder with this id.
+  public func embeddings(of encoder: UInt64) -> [Embedding] {
+    let cipher = pictureCipher()
+    return visiblePictures.compactMap { cipher.embedding(of: $0, encoder: encoder) }
+  }
+
   /// Returns the examples for learning a head: the object's pictures that have an embedding from
   /// the encoder with the id `encoder`, each with its class. Only pictures that are not removed and
   /// have exactly one value of the label `key` count.
@@ -119,7 +128,6 @@ extension CaseView {
     -> [LabelledPicture]
   {
     let cipher = pictureCipher()
-    let patient = UInt64(bigEndian: lineage.patient.bytes, at: 8) ?? 0
     return visiblePictures.compactMap { picture in
       let file = record.files.first { $0.number == picture.file }.flatMap { FileID($0.fileID) }
       let values = labels(of: file).values(of: key)
@@ -128,7 +136,7 @@ extension CaseView {
         let descriptor = cipher.descriptor(of: picture)
       else { return nil }
       return LabelledPicture(
-        embedding: embedding, descriptor: descriptor, patient: patient, label: label)
+        embedding: embedding, descriptor: descriptor, patient: patientNumber, label: label)
     }
   }
 }
