@@ -10,7 +10,7 @@ packages=(
   libprotobuf-c-dev protobuf-c-compiler libssl-dev libopenblas-dev libisal-dev libzstd-dev
   libsqlite3-dev libstemmer-dev libpq-dev libpng-dev libjpeg-dev libdcmtk-dev zlib1g-dev
   libcharls-dev libopenjp2-7-dev libtiff-dev libnifti2-dev libpoppler-cpp-dev
-  libopencv-dnn-dev libopencv-imgproc-dev
+  libopencv-dnn-dev libopencv-imgproc-dev libsentencepiece-dev
   libmicrohttpd-dev libcurl4-openssl-dev libcjose-dev libarchive-dev libexpat1-dev
   curl ca-certificates # the demo calls the page, and downloads the encoder
   python3 python3-protobuf protobuf-compiler # for Tests/Interop

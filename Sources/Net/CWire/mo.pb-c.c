@@ -4976,7 +4976,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[21] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[23] =
 {
   {
     "node",
@@ -5230,6 +5230,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "sentence_model",
+    45,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, sentence_model),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reports_to_embed",
+    46,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, reports_to_embed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -5250,16 +5274,19 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   0,   /* field[0] = node */
   20,   /* field[20] = pixels */
   7,   /* field[7] = problem */
+  22,   /* field[22] = reports_to_embed */
   1,   /* field[1] = role */
+  21,   /* field[21] = sentence_model */
   19,   /* field[19] = series_to_derive */
   10,   /* field[10] = stored_files */
 };
-static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 30, 19 },
   { 40, 20 },
-  { 0, 21 }
+  { 45, 21 },
+  { 0, 23 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -5269,10 +5296,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  21,
+  23,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
-  3,  sfmedir__v1__node_status_reply__number_ranges,
+  4,  sfmedir__v1__node_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -61,6 +61,18 @@ void   sfmedir__v1__series_entry__init
   static const Sfmedir__V1__SeriesEntry init_value = SFMEDIR__V1__SERIES_ENTRY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__apart_series__init
+                     (Sfmedir__V1__ApartSeries         *message)
+{
+  static const Sfmedir__V1__ApartSeries init_value = SFMEDIR__V1__APART_SERIES__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__apart_counts__init
+                     (Sfmedir__V1__ApartCounts         *message)
+{
+  static const Sfmedir__V1__ApartCounts init_value = SFMEDIR__V1__APART_COUNTS__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message)
 {
@@ -486,7 +498,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__attribute_coverage__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__attribute_coverage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[20] =
 {
   {
     "modalities",
@@ -716,6 +728,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "verdicts",
+    45,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_verdicts),
+    offsetof(Sfmedir__V1__SeriesFilter, verdicts),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   9,   /* field[9] = ages */
@@ -737,12 +761,14 @@ static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   4,   /* field[4] = sites */
   12,   /* field[12] = text */
   11,   /* field[11] = until */
+  19,   /* field[19] = verdicts */
 };
-static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 30, 18 },
-  { 0, 19 }
+  { 45, 19 },
+  { 0, 20 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
 {
@@ -752,10 +778,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   "Sfmedir__V1__SeriesFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesFilter),
-  19,
+  20,
   sfmedir__v1__series_filter__field_descriptors,
   sfmedir__v1__series_filter__field_indices_by_name,
-  2,  sfmedir__v1__series_filter__number_ranges,
+  3,  sfmedir__v1__series_filter__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_filter__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -964,7 +990,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[10] =
 {
   {
     "central",
@@ -1074,10 +1100,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "clause_verdicts",
+    45,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesEntry, n_clause_verdicts),
+    offsetof(Sfmedir__V1__SeriesEntry, clause_verdicts),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
   0,   /* field[0] = central */
+  9,   /* field[9] = clause_verdicts */
   6,   /* field[6] = clauses */
   5,   /* field[5] = collections */
   8,   /* field[8] = features */
@@ -1086,10 +1125,11 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   7,   /* field[7] = searched_literally */
   3,   /* field[3] = slices */
 };
-static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 45, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -1099,14 +1139,142 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  9,
+  10,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
-  1,  sfmedir__v1__series_entry__number_ranges,
+  2,  sfmedir__v1__series_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__apart_series__field_descriptors[2] =
+{
+  {
+    "reason",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartSeries, reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartSeries, series),
+    &sfmedir__v1__series_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__apart_series__field_indices_by_name[] = {
+  0,   /* field[0] = reason */
+  1,   /* field[1] = series */
+};
+static const ProtobufCIntRange sfmedir__v1__apart_series__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ApartSeries",
+  "ApartSeries",
+  "Sfmedir__V1__ApartSeries",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ApartSeries),
+  2,
+  sfmedir__v1__apart_series__field_descriptors,
+  sfmedir__v1__apart_series__field_indices_by_name,
+  1,  sfmedir__v1__apart_series__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__apart_series__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__apart_counts__field_descriptors[4] =
+{
+  {
+    "suspected",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartCounts, suspected),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unknown",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartCounts, unknown),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_sentence_model",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartCounts, has_sentence_model),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unembedded",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartCounts, unembedded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__apart_counts__field_indices_by_name[] = {
+  2,   /* field[2] = has_sentence_model */
+  0,   /* field[0] = suspected */
+  3,   /* field[3] = unembedded */
+  1,   /* field[1] = unknown */
+};
+static const ProtobufCIntRange sfmedir__v1__apart_counts__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ApartCounts",
+  "ApartCounts",
+  "Sfmedir__V1__ApartCounts",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ApartCounts),
+  4,
+  sfmedir__v1__apart_counts__field_descriptors,
+  sfmedir__v1__apart_counts__field_indices_by_name,
+  1,  sfmedir__v1__apart_counts__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[13] =
 {
   {
     "filter",
@@ -1252,6 +1420,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_apart",
+    45,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_apart),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
@@ -1262,15 +1442,17 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = purpose */
   7,   /* field[7] = recent */
+  12,   /* field[12] = with_apart */
   5,   /* field[5] = with_counts */
   8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
   11,   /* field[11] = with_omissions */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 45, 12 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1280,10 +1462,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  12,
+  13,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
-  1,  sfmedir__v1__list_series_request__number_ranges,
+  2,  sfmedir__v1__list_series_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1338,7 +1520,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[10] =
 {
   {
     "items",
@@ -1436,8 +1618,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "apart",
+    45,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListSeriesReply, n_apart),
+    offsetof(Sfmedir__V1__ListSeriesReply, apart),
+    &sfmedir__v1__apart_series__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "apart_counts",
+    46,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, apart_counts),
+    &sfmedir__v1__apart_counts__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
+  8,   /* field[8] = apart */
+  9,   /* field[9] = apart_counts */
   4,   /* field[4] = as_of_milliseconds */
   2,   /* field[2] = counts */
   7,   /* field[7] = coverage */
@@ -1447,12 +1655,13 @@ static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = 
   6,   /* field[6] = omissions */
   5,   /* field[5] = omitted_files */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 12, 6 },
   { 30, 7 },
-  { 0, 8 }
+  { 45, 8 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -1462,10 +1671,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  8,
+  10,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
-  3,  sfmedir__v1__list_series_reply__number_ranges,
+  4,  sfmedir__v1__list_series_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -298,6 +298,8 @@ static const sfm_registered_message messages[] = {
   {"mu", &sfmedir__v1__filter_counts__descriptor},
   {"mu", &sfmedir__v1__slice_features__descriptor},
   {"mu", &sfmedir__v1__series_entry__descriptor},
+  {"mu", &sfmedir__v1__apart_series__descriptor},
+  {"mu", &sfmedir__v1__apart_counts__descriptor},
   {"mu", &sfmedir__v1__list_series_request__descriptor},
   {"mu", &sfmedir__v1__listed_item__descriptor},
   {"mu", &sfmedir__v1__list_series_reply__descriptor},

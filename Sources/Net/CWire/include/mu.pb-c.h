@@ -24,6 +24,8 @@ typedef struct Sfmedir__V1__FilterCount Sfmedir__V1__FilterCount;
 typedef struct Sfmedir__V1__FilterCounts Sfmedir__V1__FilterCounts;
 typedef struct Sfmedir__V1__SliceFeatures Sfmedir__V1__SliceFeatures;
 typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
+typedef struct Sfmedir__V1__ApartSeries Sfmedir__V1__ApartSeries;
+typedef struct Sfmedir__V1__ApartCounts Sfmedir__V1__ApartCounts;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
 typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
 typedef struct Sfmedir__V1__ListSeriesReply Sfmedir__V1__ListSeriesReply;
@@ -299,10 +301,16 @@ struct  Sfmedir__V1__SeriesFilter
    * numbers and words, or as a UID.
    */
   char *find;
+  /*
+   * What the reports must say about the findings of `text` and `find`: affirmed, suspected or
+   * unknown. Empty: affirmed. A caller must refuse an answer without AttributeCoverage.
+   */
+  size_t n_verdicts;
+  char **verdicts;
 };
 #define SFMEDIR__V1__SERIES_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -413,10 +421,60 @@ struct  Sfmedir__V1__SeriesEntry
    */
   size_t n_features;
   Sfmedir__V1__SliceFeatures **features;
+  /*
+   * For each of `clauses`: affirmed, suspected, denied or unknown.
+   */
+  size_t n_clause_verdicts;
+  char **clause_verdicts;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
+
+
+/*
+ * A series that is shown below the matches of a search by words, and does not meet its filter.
+ */
+struct  Sfmedir__V1__ApartSeries
+{
+  ProtobufCMessage base;
+  /*
+   * suspected, unknown or related (docs/use/search.md#listed-apart).
+   */
+  char *reason;
+  Sfmedir__V1__SeriesEntry *series;
+};
+#define SFMEDIR__V1__APART_SERIES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__apart_series__descriptor) \
+    , (char *)protobuf_c_empty_string, NULL }
+
+
+/*
+ * The extent of what a search by words has left apart.
+ */
+struct  Sfmedir__V1__ApartCounts
+{
+  ProtobufCMessage base;
+  /*
+   * The number of series that match only with suspicions.
+   */
+  uint64_t suspected;
+  /*
+   * The number of series that have the words in a language without lists.
+   */
+  uint64_t unknown;
+  /*
+   * Whether the daemon can find related clauses.
+   */
+  protobuf_c_boolean has_sentence_model;
+  /*
+   * The number of series whose reports it has not compared by meaning.
+   */
+  uint64_t unembedded;
+};
+#define SFMEDIR__V1__APART_COUNTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__apart_counts__descriptor) \
+    , 0, 0, 0, 0 }
 
 
 /*
@@ -472,10 +530,14 @@ struct  Sfmedir__V1__ListSeriesRequest
    * patients.
    */
   protobuf_c_boolean with_omissions;
+  /*
+   * Whether the first page of a search by words also has the series that are listed apart.
+   */
+  protobuf_c_boolean with_apart;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0 }
 
 
 typedef enum {
@@ -544,10 +606,19 @@ struct  Sfmedir__V1__ListSeriesReply
    */
   size_t n_omissions;
   Sfmedir__V1__Omission **omissions;
+  /*
+   * The answer to `with_apart`; in any message.
+   */
+  size_t n_apart;
+  Sfmedir__V1__ApartSeries **apart;
+  /*
+   * Only in the last message, if the search had words.
+   */
+  Sfmedir__V1__ApartCounts *apart_counts;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL }
+    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, NULL }
 
 
 /*
@@ -1301,6 +1372,12 @@ void   sfmedir__v1__slice_features__init
 /* Sfmedir__V1__SeriesEntry methods */
 void   sfmedir__v1__series_entry__init
                      (Sfmedir__V1__SeriesEntry         *message);
+/* Sfmedir__V1__ApartSeries methods */
+void   sfmedir__v1__apart_series__init
+                     (Sfmedir__V1__ApartSeries         *message);
+/* Sfmedir__V1__ApartCounts methods */
+void   sfmedir__v1__apart_counts__init
+                     (Sfmedir__V1__ApartCounts         *message);
 /* Sfmedir__V1__ListSeriesRequest methods */
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message);
@@ -1393,6 +1470,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__filter_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor;

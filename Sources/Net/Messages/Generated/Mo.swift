@@ -1540,6 +1540,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var encoderProblem: String = ""
   public var seriesToDerive: UInt64 = 0
   public var pixels: PixelStatus?
+  public var sentenceModel: String = ""
+  public var reportsToEmbed: UInt64 = 0
 
   public init() {}
   public init(
@@ -1549,7 +1551,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
-    pixels: PixelStatus? = nil
+    pixels: PixelStatus? = nil, sentenceModel: String = "", reportsToEmbed: UInt64 = 0
   ) {
     self.node = node
     self.role = role
@@ -1572,6 +1574,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.encoderProblem = encoderProblem
     self.seriesToDerive = seriesToDerive
     self.pixels = pixels
+    self.sentenceModel = sentenceModel
+    self.reportsToEmbed = reportsToEmbed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -1597,6 +1601,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&encoderProblem, &c.encoder_problem)
     try a.copy(&seriesToDerive, &c.series_to_derive)
     try a.copy(&pixels, &c.pixels)
+    try a.copy(&sentenceModel, &c.sentence_model)
+    try a.copy(&reportsToEmbed, &c.reports_to_embed)
   }
 }
 

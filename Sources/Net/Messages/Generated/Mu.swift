@@ -131,6 +131,7 @@ public struct SeriesFilter: WireMessage, Equatable {
   public var ids: [[UInt8]] = []
   public var find: String = ""
   public var attributes: [AttributeCondition] = []
+  public var verdicts: [String] = []
 
   public init() {}
   public init(
@@ -139,7 +140,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil, since: UInt32 = 0,
     until: UInt32 = 0, text: String = "", consented: Bool = false, searchable: Bool = false,
     fragments: [String] = [], ids: [[UInt8]] = [], find: String = "",
-    attributes: [AttributeCondition] = []
+    attributes: [AttributeCondition] = [], verdicts: [String] = []
   ) {
     self.modalities = modalities
     self.planes = planes
@@ -160,6 +161,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     self.ids = ids
     self.find = find
     self.attributes = attributes
+    self.verdicts = verdicts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
@@ -183,6 +185,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     try a.copy(&ids, &c.ids, &c.n_ids)
     try a.copy(&find, &c.find)
     try a.copy(&attributes, &c.attributes, &c.n_attributes)
+    try a.copy(&verdicts, &c.verdicts, &c.n_verdicts)
   }
 }
 
@@ -266,12 +269,13 @@ public struct SeriesEntry: WireMessage, Equatable {
   public var clauses: [String] = []
   public var searchedLiterally: Bool = false
   public var features: [SliceFeatures] = []
+  public var clauseVerdicts: [String] = []
 
   public init() {}
   public init(
     central: FileEntry? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
     labels: [Label] = [], collections: [String] = [], clauses: [String] = [],
-    searchedLiterally: Bool = false, features: [SliceFeatures] = []
+    searchedLiterally: Bool = false, features: [SliceFeatures] = [], clauseVerdicts: [String] = []
   ) {
     self.central = central
     self.files = files
@@ -282,6 +286,7 @@ public struct SeriesEntry: WireMessage, Equatable {
     self.clauses = clauses
     self.searchedLiterally = searchedLiterally
     self.features = features
+    self.clauseVerdicts = clauseVerdicts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesEntry>) { sfmedir__v1__series_entry__init(c) }
@@ -295,6 +300,52 @@ public struct SeriesEntry: WireMessage, Equatable {
     try a.copy(&clauses, &c.clauses, &c.n_clauses)
     try a.copy(&searchedLiterally, &c.searched_literally)
     try a.copy(&features, &c.features, &c.n_features)
+    try a.copy(&clauseVerdicts, &c.clause_verdicts, &c.n_clause_verdicts)
+  }
+}
+
+public struct ApartSeries: WireMessage, Equatable {
+  public var reason: String = ""
+  public var series: SeriesEntry?
+
+  public init() {}
+  public init(
+    reason: String = "", series: SeriesEntry? = nil
+  ) {
+    self.reason = reason
+    self.series = series
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ApartSeries>) { sfmedir__v1__apart_series__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ApartSeries, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reason, &c.reason)
+    try a.copy(&series, &c.series)
+  }
+}
+
+public struct ApartCounts: WireMessage, Equatable {
+  public var suspected: UInt64 = 0
+  public var unknown: UInt64 = 0
+  public var hasSentenceModel: Bool = false
+  public var unembedded: UInt64 = 0
+
+  public init() {}
+  public init(
+    suspected: UInt64 = 0, unknown: UInt64 = 0, hasSentenceModel: Bool = false,
+    unembedded: UInt64 = 0
+  ) {
+    self.suspected = suspected
+    self.unknown = unknown
+    self.hasSentenceModel = hasSentenceModel
+    self.unembedded = unembedded
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ApartCounts>) { sfmedir__v1__apart_counts__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ApartCounts, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&suspected, &c.suspected)
+    try a.copy(&unknown, &c.unknown)
+    try a.copy(&hasSentenceModel, &c.has_sentence_model)
+    try a.copy(&unembedded, &c.unembedded)
   }
 }
 
@@ -321,6 +372,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var pseudonymised: Bool = false
   public var purpose: Purpose = Purpose(rawValue: 0)
   public var withOmissions: Bool = false
+  public var withApart: Bool = false
 
   public init() {}
   public init(
@@ -328,7 +380,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
     ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
     pseudonymised: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
-    withOmissions: Bool = false
+    withOmissions: Bool = false, withApart: Bool = false
   ) {
     self.filter = filter
     self.limit = limit
@@ -342,6 +394,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.pseudonymised = pseudonymised
     self.purpose = purpose
     self.withOmissions = withOmissions
+    self.withApart = withApart
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -358,6 +411,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&purpose, &c.purpose)
     try a.copy(&withOmissions, &c.with_omissions)
+    try a.copy(&withApart, &c.with_apart)
   }
 }
 
@@ -407,12 +461,15 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public var omittedFiles: UInt64 = 0
   public var omissions: [Omission] = []
   public var coverage: AttributeCoverage?
+  public var apart: [ApartSeries] = []
+  public var apartCounts: ApartCounts?
 
   public init() {}
   public init(
     items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
     listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0,
-    omissions: [Omission] = [], coverage: AttributeCoverage? = nil
+    omissions: [Omission] = [], coverage: AttributeCoverage? = nil, apart: [ApartSeries] = [],
+    apartCounts: ApartCounts? = nil
   ) {
     self.items = items
     self.next = next
@@ -422,6 +479,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     self.omittedFiles = omittedFiles
     self.omissions = omissions
     self.coverage = coverage
+    self.apart = apart
+    self.apartCounts = apartCounts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
@@ -434,6 +493,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     try a.copy(&omittedFiles, &c.omitted_files)
     try a.copy(&omissions, &c.omissions, &c.n_omissions)
     try a.copy(&coverage, &c.coverage)
+    try a.copy(&apart, &c.apart, &c.n_apart)
+    try a.copy(&apartCounts, &c.apart_counts)
   }
 }
 

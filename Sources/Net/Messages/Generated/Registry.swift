@@ -274,6 +274,8 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   FilterCounts.self,
   SliceFeatures.self,
   SeriesEntry.self,
+  ApartSeries.self,
+  ApartCounts.self,
   ListSeriesRequest.self,
   ListedItem.self,
   ListSeriesReply.self,
