@@ -4,13 +4,19 @@
 
 static const unsigned char *const lists[] = {
     (const unsigned char[]){
-#embed "english.txt" suffix(, 0)
+#embed "Lists/english.txt" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "german.txt" suffix(, 0)
+#embed "Lists/german.txt" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "other.txt" suffix(, 0)
+#embed "Lists/french.txt" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "Lists/spanish.txt" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "Lists/other.txt" suffix(, 0)
     },
 };
 

@@ -16,32 +16,43 @@ enum Beginnings {
 
   /// Returns the condition that finds the words of `text` as beginnings, or nil if the text has no
   /// word or is too long for a name.
-  static func query(_ text: String, _ reader: WordReader) -> TermQuery? {
+  static func query(_ text: String, _ reader: WordReader, admitting verdicts: Set<Verdict>)
+    -> TermQuery?
+  {
     let words = Word.all(in: text).map(\.text)
     guard (1...maximumWords).contains(words.count) else { return nil }
     let names = words.map { prefix($0, of: .named) }
     let described = TermQuery.all(zip(names, words).map { .any([$0, prefix($1, of: .described)]) })
-    if words.count == 1 { return .any([described] + unfinished(words[0])) }
+    if words.count == 1 { return .any([described] + unfinished(words[0], verdicts)) }
     // A query may mix names and findings, as in "meier nodule". This alternative needs a name,
     // because otherwise the words of a finding must share a clause.
-    let mixed = zip(names, words).map { TermQuery.any([$0] + WordQuery($1, reader).required) }
+    let mixed = zip(names, words).map {
+      TermQuery.any([$0] + WordQuery($1, reader, admitting: verdicts).required)
+    }
     return .any([described, .all(mixed + [.any(names)])])
   }
 
-  /// Returns the conditions that match the beginning of a word that a report affirms. The typed
-  /// beginning may be longer than the word's stem.
-  private static func unfinished(_ word: String) -> [TermQuery] {
+  /// Returns the condition that one of the words of `text` begins a name, or nil without a word.
+  static func anyName(in text: String) -> TermQuery? {
+    let names = Word.all(in: text).map { prefix($0.text, of: .named) }
+    return names.isEmpty ? nil : .any(names)
+  }
+
+  /// Returns the conditions that match the beginning of a word with one of these verdicts. The
+  /// typed beginning may be longer than the word's stem.
+  private static func unfinished(_ word: String, _ verdicts: Set<Verdict>) -> [TermQuery] {
     guard word.count >= 3 else { return [] }
+    let stated: [SearchTerms.Source] =
+      verdicts.contains(.suspected) ? [.affirmed, .suspected] : [.affirmed]
     let stems = (1...endingLetters).map { String(word.dropLast($0)) }.filter { $0.count >= 3 }
-      .flatMap {
-        [
-          TermQuery.clause([SearchTerms.Source.affirmed.terms([$0])]),
-          .phrase(SearchTerms.Source.described.terms([$0])),
-        ]
+      .flatMap { stem in
+        stated.map { TermQuery.clause([$0.terms([stem])]) }
+          + [.phrase(SearchTerms.Source.described.terms([stem]))]
       }
     let longer: [TermQuery] =
       stems.isEmpty ? [] : [.all([prefix(word, of: .literal), .any(stems)])]
-    return [prefix(word, of: .affirmed), prefix(word, of: .unlisted)] + longer
+    return (stated + (verdicts.contains(.unknown) ? [.unlisted] : [])).map { prefix(word, of: $0) }
+      + longer
   }
 
   private static func prefix(_ word: String, of source: SearchTerms.Source) -> TermQuery {

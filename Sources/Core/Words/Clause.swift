@@ -1,11 +1,25 @@
-/// A statement of a report. Its denials are found as in NegEx (Chapman et al., 2001).
+/// A statement of a report. Its denials and suspicions are found by words that open and close a
+/// scope, as in NegEx (Chapman et al., 2001).
 struct Clause {
   /// The positions of all words of the clause in its passage.
   let range: Range<Int>
-  /// The positions of the words that are not denied.
-  let affirmed: [Int]
+  /// The positions of the words that are neither denied nor suspected.
+  var affirmed: [Int] = []
+  var suspected: [Int] = []
+  var denied: [Int] = []
 
-  /// Returns those clauses of a sentence that affirm at least one word.
+  /// Returns the positions of the words with this verdict or a stronger one, or nil if no word has
+  /// this verdict. In "effusion, possibly loculated", a loculated effusion is suspected.
+  func words(downTo verdict: Verdict) -> [Int]? {
+    switch verdict {
+    case .affirmed: affirmed.isEmpty ? nil : affirmed
+    case .suspected: suspected.isEmpty ? nil : (affirmed + suspected).sorted()
+    case .denied: denied.isEmpty ? nil : (affirmed + suspected + denied).sorted()
+    case .unmentioned, .unknown: nil
+    }
+  }
+
+  /// Returns the clauses of a sentence.
   static func all(in sentence: Range<Int>, of passage: Passage) -> [Clause] {
     var scanner = ClauseScanner(
       passage: passage, end: sentence.upperBound, start: sentence.lowerBound)
@@ -21,12 +35,19 @@ private struct ClauseScanner {
   let end: Int
   var start: Int
   var clauses: [Clause] = []
-  var affirmed: [Int] = []
+  /// The words of the present clause that are not denied.
+  var stated: [Int] = []
+  /// The words of the present clause in the scope of a suspicion.
+  var doubted: Set<Int> = []
+  var hasDenial = false
+  /// The position of the word with which the present suspicion begins, or nil outside a suspicion.
+  var suspicion: Int?
   /// The position of the word with which the present denial begins, or nil outside a denial.
-  var denial: Int?
+  var denial: Int? { didSet { hasDenial = hasDenial || denial != nil } }
 
   private static let triggers: [Language.Section] = [
-    .deniesNothing, .deniesPreceding, .deniesFollowing, .endsClause, .endsDenial,
+    .deniesNothing, .deniesPreceding, .deniesFollowing, .endsClause, .endsDenial, .supposes,
+    .supposesPreceding, .recalls,
   ]
   /// The most words that a rule looks ahead or back.
   private static let reach = 12
@@ -36,62 +57,157 @@ private struct ClauseScanner {
     if let denial, passage.gaps[at].contains(.closingBracket), followsBracket(denial) {
       self.denial = nil
     }
-    if at > start, beginsStatement(at) { finish(at: at) }
+    if let suspicion, passage.gaps[at].contains(.closingBracket), followsBracket(suspicion) {
+      self.suspicion = nil
+    }
+    if at > start, beginsStatement(at) || leavesSuspicion(at) { finish(at: at) }
     if deniesField(at) {
-      affirmed = []
+      stated = []
       denial = at
       return at + 1
     }
+    let trigger = passage.phrase(at: at, before: end, in: Self.triggers)
     if let last = passage.phrase(at: at, before: end, in: [.deniesAtTheEnd]),
-      last.end == end || passage.gaps[last.end].contains(.comma)
+      last.end >= trigger?.end ?? 0, last.end == end || passage.gaps[last.end].contains(.comma)
     {
       denyPreceding(at)
       finish(at: last.end)
       return last.end
     }
-    guard let (section, next) = passage.phrase(at: at, before: end, in: Self.triggers) else {
-      if denial == nil { affirmed.append(at) }
+    guard let (section, next) = trigger else {
+      if denial == nil, passage.meanings[at].isIn(.alternatives) { suspectAlternatives(at) }
+      state(at..<at + 1)
       return at + 1
     }
     switch section {
     case .endsClause:
       // "If there is" and "nor is there" continue their denial.
-      if denial != at - 1, !passage.gaps[at].contains(.colon) { finish(at: at) }
+      if denial != at - 1, !doubted.contains(at - 1), !passage.gaps[at].contains(.colon) {
+        finish(at: at)
+      }
     case .endsDenial:
-      if denial != nil { finish(at: at) }
+      if denial != nil || suspicion != nil && hasFinding(from: suspicion ?? at, to: at) {
+        finish(at: at)
+      }
       return at + 1
     case .deniesFollowing: denial = denial ?? at
     case .deniesPreceding:
       denyPreceding(at)
       denial = at
+    case .supposes, .supposesPreceding: suspect(by: at..<next, section)
+    case .recalls:
+      if passage.meanings[next..<end].prefix(5).prefix(while: { !$0.isIn(.presupposes) })
+        .contains(where: \.isFinding), !hasComma(in: next..<min(end, next + 3))
+      {
+        suspicion = suspicion ?? at
+      }
+      state(at..<next)
     default: break
     }
     return next
   }
 
-  mutating func finish(at next: Int) {
-    if !affirmed.isEmpty {
-      let dangles = next - start > 1 && passage.meanings[next - 1].isConjunction
-      clauses.append(Clause(range: start..<next - (dangles ? 1 : 0), affirmed: affirmed))
-    }
-    start = next
-    affirmed = []
-    denial = nil
+  private mutating func state(_ words: Range<Int>) {
+    guard denial == nil else { return }
+    stated += words
+    if suspicion != nil { doubted.formUnion(words) }
   }
 
-  /// Denies the words before a position: back to the last comma, or over a whole enumeration.
-  private mutating func denyPreceding(_ at: Int) {
-    if affirmed.isEmpty || denial != nil { return }
-    let comma = (start..<at).last { passage.gaps[$0].contains(.comma) } ?? start
-    if let subject = ownSubject(in: comma..<at) {
-      return affirmed.removeAll { $0 >= subject }
+  mutating func finish(at next: Int) {
+    if next > start {
+      let dangles = next - start > 1 && passage.meanings[next - 1].isConjunction
+      let range = start..<next - (dangles ? 1 : 0)
+      let kept = hasDenial ? Set(stated) : []
+      clauses.append(
+        Clause(
+          range: range,
+          affirmed: doubted.isEmpty ? stated : stated.filter { !doubted.contains($0) },
+          suspected: doubted.isEmpty ? [] : stated.filter(doubted.contains),
+          denied: hasDenial ? range.filter { !kept.contains($0) } : []))
     }
+    start = next
+    stated = []
+    doubted = []
+    suspicion = nil
+    denial = nil
+    hasDenial = false
+  }
+
+  private mutating func denyPreceding(_ at: Int) {
+    if stated.isEmpty || denial != nil { return }
+    hasDenial = true
+    let first = startOfSubject(before: at)
+    stated.removeAll { $0 >= first }
+  }
+
+  /// Returns where the words begin to which a following "not seen" or "not excluded" refers: at the
+  /// last comma, or before a whole enumeration.
+  private func startOfSubject(before at: Int) -> Int {
+    let comma = (start...at).last { passage.gaps[$0].contains(.comma) } ?? start
+    if let subject = ownSubject(in: comma..<at) { return subject }
     let hasSubject = (comma..<at).contains { !passage.meanings[$0].isIn(.qualifiers) }
     let item = passage.meanings[comma..<at]
     let isEnumeration =
       item.contains(where: \.isConjunction) && item.contains { $0.isFinding || $0.isIn(.or) }
-    affirmed.removeAll { $0 >= comma || isEnumeration || !hasSubject }
+    return isEnumeration || !hasSubject ? start : comma
   }
+
+  // MARK: Suspicions
+
+  private mutating func suspect(by words: Range<Int>, _ section: Language.Section) {
+    guard denial == nil else { return }
+    let at = words.lowerBound
+    if suspicion == nil, section == .supposesPreceding || refersBack(words) {
+      doubted.formUnion(startOfSubject(before: at)..<at)
+    }
+    suspicion = suspicion ?? at
+    state(words)
+  }
+
+  /// Whether a word such as "possible" concerns what precedes it, as in "pneumonia is possible".
+  private func refersBack(_ words: Range<Int>) -> Bool {
+    let meanings = passage.meanings
+    let next = words.upperBound
+    if passage.gaps[next].contains(.colon) { return false }
+    let rest = (next..<end).prefix(Self.reach).prefix {
+      !passage.gaps[$0].contains(.comma)
+        && passage.phrase(at: $0, before: end, in: [.endsClause]) == nil
+    }
+    if rest.isEmpty, next < end, !hasFinding(from: start, to: words.lowerBound) { return false }
+    if passage.content(of: rest).allSatisfy({ meanings[$0].isIn(.sides) }) { return true }
+    // "Pneumopathie probable du lobe inférieur".
+    return passage.grammar.contains(.adjectivesFollow) && words.count == 1
+      && !passage.gaps[words.lowerBound].contains(.comma)
+      && hasFinding(from: start, to: words.lowerBound)
+      && !rest.contains { meanings[$0].isFinding }
+  }
+
+  /// Suspects both findings of "atelectasis or pneumonia".
+  private mutating func suspectAlternatives(_ at: Int) {
+    let before = (start..<at).suffix(3).last { passage.meanings[$0].isFinding }
+    guard let before, !hasComma(in: before + 1..<at),
+      before == at - 1 || hasFinding(from: at + 1, to: min(end, at + 5))
+    else { return }
+    doubted.insert(before)
+    suspicion = suspicion ?? at
+  }
+
+  /// Whether a comma ends a suspicion, as in "possible pneumonia, cardiomegaly".
+  private func leavesSuspicion(_ at: Int) -> Bool {
+    guard let suspicion, denial == nil, passage.gaps[at].contains(.comma) else { return false }
+    let isComplete = doubted.contains(suspicion - 1) || hasFinding(from: suspicion, to: at)
+    return isComplete && !passage.isJoined(at) && !continuesEnumeration(at)
+  }
+
+  private func hasFinding(from first: Int, to last: Int) -> Bool {
+    first < last && passage.meanings[first..<last].suffix(Self.reach).contains(where: \.isFinding)
+  }
+
+  private func hasComma(in words: Range<Int>) -> Bool {
+    words.contains { passage.gaps[$0].contains(.comma) }
+  }
+
+  // MARK: The extent of clauses
 
   /// Returns where a further subject begins that is no finding, as in "a mass and the vein". Its
   /// denial does not reach the finding before it.
@@ -109,7 +225,8 @@ private struct ClauseScanner {
   /// Whether a value denies its field, as in "Hemorrhage: no acute hemorrhage".
   private func deniesField(_ at: Int) -> Bool {
     passage.gaps[at].contains(.colon) && passage.meanings[at].isIn(.deniesAtTheEnd)
-      && passage.phrase(at: at, before: end, in: [.deniesNothing]) == nil
+      && passage.phrase(at: at, before: end, in: [.deniesNothing, .supposes, .supposesPreceding])
+        == nil
   }
 
   private func followsBracket(_ at: Int) -> Bool {
@@ -129,8 +246,8 @@ private struct ClauseScanner {
       return !continuesEnumeration(at) && !continuesDenial(at)
     }
     // The place of a finding is not affirmed for each of its possible causes.
-    if denial == nil, meanings[at].isIn(.supposes) {
-      return affirmed.suffix(Self.reach).contains { meanings[$0].isFinding }
+    if denial == nil, passage.phrase(at: at, before: end, in: Self.triggers)?.section == .supposes {
+      return stated.suffix(Self.reach).contains { meanings[$0].isFinding }
         && meanings[at..<end].prefix(Self.reach).contains(where: \.isFinding)
     }
     guard meanings[at].isIn(.beginsStatement) else { return false }
@@ -140,12 +257,13 @@ private struct ClauseScanner {
         next.map { !meanings[$0].isIn(.beginsStatement) && !meanings[$0].isIn(.excludes) } ?? false
       return (hasComma || meanings[at - 1].isFinding) && !isItem && !continuesEnumeration(at)
     }
+    if suspicion != nil, continuesEnumeration(at), hasComma { return false }
     // In "left effusion and right pneumothorax" each finding has its own side.
     let before = meanings[at - 1].isIn(.and) ? max(start, at - 2) : at - 1
     let isAnother = before < at - 1 || meanings[at..<end].prefix(6).contains(where: \.isFinding)
     let changesSide =
       hasComma && meanings[at].isIn(.sides)
-      && affirmed.suffix(Self.reach).contains { meanings[$0].isIn(.sides) }
+      && stated.suffix(Self.reach).contains { meanings[$0].isIn(.sides) }
     return meanings[before].isFinding && (isAnother || changesSide)
   }
 

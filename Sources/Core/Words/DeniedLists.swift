@@ -1,7 +1,7 @@
 /// Finds the lists of a report that follow a denial, such as "No evidence of:".
 ///
-/// A list ends at the first item that may be something else. A denied item that counts as a finding
-/// does less harm than a lost finding.
+/// A list ends at the first item that is something else. An item that may be either is suspected,
+/// so that it counts neither as present nor as absent.
 struct DeniedLists {
   let passage: Passage
   /// The position of the first word of each sentence.
@@ -17,34 +17,47 @@ struct DeniedLists {
     var isPlain: Bool { !isNumbered && prefix.allSatisfy { $0 <= 0x20 } }
   }
 
+  private struct Item {
+    let words: Range<Int>
+    var isDoubtful = false
+  }
+
   /// The most words of an item that has neither a bullet nor a number.
-  private static let plainItemWords = 4
+  private static let plainItemWords = 8
   private static let denials: [Language.Section] = [
     .deniesNothing, .deniesPreceding, .deniesFollowing,
   ]
+  private static let suspicions: [Language.Section] = [.supposes, .supposesPreceding]
 
   private var count: Int { passage.words.count }
 
-  /// Returns the positions of the denied words of all lists.
-  func words() -> Set<Int> {
-    var denied: Set<Int> = []
+  /// Returns the verdicts of the words of all lists, by their positions.
+  func verdicts() -> [Int: Verdict] {
+    var verdicts: [Int: Verdict] = [:]
     var line = 0
     for first in passage.words.indices.dropFirst() {
       if beginsLine(first - 1) { line = first - 1 }
-      guard passage.gaps[first].contains(.colon), endsWithOpenDenial(line..<first) else { continue }
-      if !beginsLine(first) {
-        denied.formUnion(punctuatedItems(from: first))
-      } else if marker(at: first).isPlain {
-        denied.formUnion(plainItems(from: first) + punctuatedItems(from: first))
-      } else {
-        denied.formUnion(markedItems(from: first, below: line))
+      guard passage.gaps[first].contains(.colon), let verdict = opening(line..<first) else {
+        continue
+      }
+      let items =
+        if !beginsLine(first) {
+          commaItems(from: first) + punctuatedItems(from: first)
+        } else if marker(at: first).isPlain {
+          commaItems(from: first) + plainItems(from: first) + punctuatedItems(from: first)
+        } else {
+          markedItems(from: first, below: line)
+        }
+      for item in items {
+        for at in item.words { verdicts[at] = item.isDoubtful ? .suspected : verdict }
       }
     }
-    return denied
+    return verdicts
   }
 
-  /// Whether a line ends with a denial that has not named what it denies.
-  private func endsWithOpenDenial(_ line: Range<Int>) -> Bool {
+  /// Returns the verdict of a line that ends with a denial or a suspicion, and has not named what
+  /// it concerns. Returns nil for other lines.
+  private func opening(_ line: Range<Int>) -> Verdict? {
     let start =
       line.last {
         sentenceStarts.contains($0) || !passage.gaps[$0].isDisjoint(with: [.comma, .colon])
@@ -52,29 +65,50 @@ struct DeniedLists {
     let end = line.upperBound
     var last: (start: Int, section: Language.Section, end: Int)?
     for at in start..<end where at >= (last?.end ?? start) {
-      if let found = passage.phrase(at: at, before: end, in: Self.denials) {
+      if let found = passage.phrase(at: at, before: end, in: Self.denials + Self.suspicions) {
         last = (at, found.section, found.end)
       }
     }
-    guard let denial = last, denial.section != .deniesNothing else { return false }
+    guard let denial = last, denial.section != .deniesNothing else { return nil }
     let rest = passage.content(of: denial.end..<end).filter {
       !passage.meanings[$0].isIn(.qualifiers)
     }
+    let hasSubject = !passage.content(of: start..<denial.start).isEmpty
+    if Self.suspicions.contains(denial.section) {
+      return rest.isEmpty && (!hasSubject || denial.section == .supposes) ? .suspected : nil
+    }
     let endsWithFiller = passage.meanings[end - 1].isIn(.fillers)
     // "CT head without:" and "Previously not seen:" introduce findings.
-    guard passage.content(of: start..<denial.start).isEmpty else {
-      return denial.section == .deniesFollowing && rest.isEmpty && endsWithFiller
+    if hasSubject {
+      return denial.section == .deniesFollowing && rest.isEmpty && endsWithFiller ? .denied : nil
     }
     // One word may describe the evidence, as in "No CT evidence of:".
-    return rest.isEmpty || rest == [denial.end] && endsWithFiller
+    return rest.isEmpty || rest == [denial.end] && endsWithFiller ? .denied : nil
   }
 
-  /// Returns the denied words of a list with bullets or numbers.
+  /// Returns the items after the first of a sentence that separates them with commas.
+  private func commaItems(from first: Int) -> [Item] {
+    let end =
+      (first + 1..<count).first { endsClause(before: $0) || passage.gaps[$0].contains(.colon) }
+      ?? count
+    let starts = (first + 1..<end).filter {
+      passage.gaps[$0].contains(.comma) && !passage.isJoined($0)
+    }
+    let items = zip(starts, starts.dropFirst() + [end]).map { $0..<$1 }
+    // An "or" before the last item shows that all belong to the list.
+    if let last = items.last, passage.meanings[last].contains(where: { $0.isIn(.or) }) {
+      return items.map { Item(words: $0) }
+    }
+    return items.prefix { $0.count <= Self.plainItemWords && !asserts($0) && !isStatement($0) }
+      .map { Item(words: $0, isDoubtful: isHedged($0)) }
+  }
+
+  /// Returns the items of a list with bullets or numbers.
   ///
   /// - Parameter denial: the first word of the line with the denial.
-  private func markedItems(from first: Int, below denial: Int) -> [Int] {
+  private func markedItems(from first: Int, below denial: Int) -> [Item] {
     let common = marker(at: first)
-    var denied: [Int] = []
+    var denied: [Item] = []
     var allowsBlankLine = true
     var at = first
     while at < count, marker(at: at) == common {
@@ -84,7 +118,7 @@ struct DeniedLists {
       let start = common.isNumbered ? at + 1 : at
       let end = (start + 1..<count).first { beginsLine($0) && !continuesItem($0) } ?? count
       if isStatement(start..<end) { break }
-      denied += at..<endOfClause(in: start..<end)
+      denied.append(Item(words: at..<endOfClause(in: start..<end)))
       // If the denial is an item of the same list, the further items are its equals.
       if marker(at: denial) == common { break }
       at = end
@@ -92,11 +126,11 @@ struct DeniedLists {
     return denied
   }
 
-  /// Returns the denied words of a list whose items are only short lines.
-  private func plainItems(from first: Int) -> [Int] {
+  /// Returns the items of a list that has only short lines.
+  private func plainItems(from first: Int) -> [Item] {
     let common = marker(at: first)
-    var denied: [Int] = []
-    var pending: [Int] = []
+    var denied: [Item] = []
+    var pending: [Item] = []
     var at = first
     while at < count, marker(at: at) == common {
       if at > first, passage.gaps[at].contains(.paragraph) { break }
@@ -108,7 +142,7 @@ struct DeniedLists {
       // The first line usually belongs to the sentence of the denial, which denies it.
       if at > first || sentenceStarts.contains(at) {
         guard isPlainItem(line) else { break }
-        pending += line
+        pending.append(Item(words: line, isDoubtful: at > first && isHedged(line)))
       }
       // The rest of a sentence must not lose its denial.
       if end == count || sentenceStarts.contains(end) {
@@ -121,9 +155,9 @@ struct DeniedLists {
     return denied
   }
 
-  /// Returns the denied words of a list without bullets whose items end with semicolons, or stand
-  /// on their own lines and end with periods.
-  private func punctuatedItems(from first: Int) -> [Int] {
+  /// Returns the items of a list without bullets that end with semicolons, or stand on their own
+  /// lines and end with periods.
+  private func punctuatedItems(from first: Int) -> [Item] {
     guard let opening = shortSentence(at: first) else { return [] }
     let hasSemicolons = passage.gaps[opening.upperBound].contains(.semicolon)
     // "No evidence of: mass or edema" is a complete list.
@@ -134,17 +168,19 @@ struct DeniedLists {
     let standsAlone = sentenceStarts.contains(first)
     if standsAlone, !isPunctuatedItem(opening) { return [] }
     let isColumn = hasSemicolons && beginsLine(first)
+    var items: [Item] = []
     var end = opening.upperBound
     while end < count, followsItem(end, inListFrom: first, hasSemicolons: hasSemicolons),
       let item = shortSentence(at: end), isPunctuatedItem(item),
-      isBareName(item) || (isColumn && beginsLine(end)),
       hasSemicolons || passage.gaps[item.upperBound].contains(.period)
     {
+      // A word that no list knows may affirm the finding, and a period may have ended the list.
+      let isKnown = item.allSatisfy { passage.meanings[$0].isKnown || passage.words[$0].hasDigit }
+      let isSure = isBareName(item) || hasSemicolons && isKnown || isColumn && beginsLine(end)
+      items.append(Item(words: item, isDoubtful: !isSure || isHedged(item)))
       end = item.upperBound
     }
-    if end == opening.upperBound { return [] }
-    let start = standsAlone ? first : opening.upperBound
-    return Array(start..<end)
+    return standsAlone && !items.isEmpty ? [Item(words: opening)] + items : items
   }
 
   /// Returns the words up to the end of their sentence, if they are few and have neither a comma, a
@@ -174,15 +210,14 @@ struct DeniedLists {
   }
 
   /// Whether a short sentence only names a thing. "Effusion persists" and "spleen enlarged" do
-  /// more, so the last word must be a finding, unless a semicolon ends a line of its own.
+  /// more, so it must have a finding, unless a semicolon ends a line of its own.
   private func isPunctuatedItem(_ item: Range<Int>) -> Bool {
     let after = passage.gaps[item.upperBound]
     let fillsLine = beginsLine(item.lowerBound) && after.isSuperset(of: [.semicolon, .line])
-    return (fillsLine || passage.meanings[item.upperBound - 1].isFinding) && !describes(item)
+    return (fillsLine || passage.meanings[item].contains(where: \.isFinding)) && !asserts(item)
   }
 
-  /// Whether words are only the name of a finding. Any other word before it may affirm it, as
-  /// "residual" and "suspected" do, and no list has all such words.
+  /// Whether words are only the name of a finding.
   private func isBareName(_ item: Range<Int>) -> Bool {
     let name = Array(passage.meanings[item].drop(while: { $0.isConjunction }))
     guard let head = name.first else { return false }
@@ -191,23 +226,27 @@ struct DeniedLists {
     return head.synonyms.contains { $0.stems == stems }
   }
 
-  /// Whether words have a size, a side, a suspicion, a "but" or the fillers of a sentence.
-  private func describes(_ words: Range<Int>) -> Bool {
-    let sections: [Language.Section] = [.beginsStatement, .fillers, .sides, .supposes]
-    return passage.words[words].contains(where: \.hasDigit)
-      || passage.meanings[words].contains { meaning in sections.contains { meaning.isIn($0) } }
+  /// Whether words state something of their own, as "residual effusion" and "but a mass" do.
+  private func asserts(_ words: Range<Int>) -> Bool {
+    passage.meanings[words].contains { $0.isIn(.presupposes) || $0.isIn(.normal) }
       || passage.phrase(at: words.lowerBound, before: words.upperBound, in: [.endsClause]) != nil
   }
 
-  /// Whether a short line only names a thing. A heading, a sentence, and a finding with a size or a
-  /// side do more.
+  /// Whether words have a suspicion, or a size that reports seldom deny, such as "minimal".
+  private func isHedged(_ words: Range<Int>) -> Bool {
+    words.contains {
+      passage.phrase(at: $0, before: words.upperBound, in: Self.suspicions + [.slight]) != nil
+    }
+  }
+
+  /// Whether a short line only names a thing. A heading and a sentence do more.
   private func isPlainItem(_ line: Range<Int>) -> Bool {
     let isCapitalised = passage.isCapitalised(line.lowerBound)
     let hasLowercase = passage.text(of: line).contains(where: \.isLowercase)
     let hasFinding = passage.meanings[line].contains(where: \.isFinding)
     if isCapitalised, passage.gaps[line.upperBound].contains(.period) { return false }
     if isCapitalised, !hasFinding, line.count == 1 || !hasLowercase { return false }
-    return !describes(line)
+    return !asserts(line)
   }
 
   /// Whether a line has a heading, a field or a denial of its own.
@@ -221,10 +260,12 @@ struct DeniedLists {
   }
 
   private func endOfClause(in line: Range<Int>) -> Int {
-    line.dropFirst().first {
-      sentenceStarts.contains($0)
-        || passage.phrase(at: $0, before: line.upperBound, in: [.endsClause, .endsDenial]) != nil
-    } ?? line.upperBound
+    line.dropFirst().first(where: endsClause) ?? line.upperBound
+  }
+
+  private func endsClause(before at: Int) -> Bool {
+    sentenceStarts.contains(at)
+      || passage.phrase(at: at, before: count, in: [.endsClause, .endsDenial]) != nil
   }
 
   private func beginsLine(_ at: Int) -> Bool { passage.gaps[at].contains(.line) }

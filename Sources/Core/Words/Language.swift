@@ -14,9 +14,11 @@ final class Language {
     /// The meanings of the parts of a compound word; empty for other words.
     fileprivate(set) var parts: [Meaning] = []
     /// A bit for each section that lists the word alone.
-    fileprivate var sections: UInt32 = 0
+    fileprivate var sections: UInt64 = 0
     fileprivate(set) var isFinding = false
     fileprivate(set) var isKnown = false
+    /// Whether the word ends like a technical term, so that it is no denial of another language.
+    fileprivate(set) var isTechnical = false
 
     /// Creates the meaning of a word. A word with an empty stem is ignored.
     init(stem: String) { self.stem = stem }
@@ -40,6 +42,7 @@ final class Language {
   /// Snowball's stemmer, if it has one for the language.
   private let stemmer: OpaquePointer?
   private let spellings: [WordLists.Entry]
+  private let endings: [String]
   private var phrases: [String: [WordLists.Entry]] = [:]
   private var synonyms: [String: [Synonym]] = [:]
   private var findings: Set<String> = []
@@ -48,6 +51,8 @@ final class Language {
   /// The least number of letters in the last part of a compound. A shorter ending is a known word
   /// only by chance.
   private static let shortestPart = 4
+  /// The least number of letters in a word that is recognised by its ending.
+  private static let shortestTerm = 6
 
   /// Arranges the entries of one language.
   ///
@@ -58,7 +63,8 @@ final class Language {
     grammar = Set(
       entries.filter { $0.section == .grammar }
         .compactMap { WordLists.Grammar(rawValue: $0.words.joined(separator: " ")) })
-    for entry in entries where entry.section != .grammar && entry.section != .spellings {
+    endings = entries.filter { $0.section == .endings }.flatMap(\.words)
+    for entry in entries where ![.grammar, .spellings, .endings].contains(entry.section) {
       vocabulary.formUnion(entry.words.map(stem))
       if entry.section == .findings { findings.formUnion(entry.words.suffix(1).map(stem)) }
       if !entry.section.hasNames { phrases[entry.words[0], default: []].append(entry) }
@@ -88,6 +94,9 @@ final class Language {
     let parts = grammar.contains(.compounds) ? parts(of: word) : []
     meaning.isFinding = findings.contains(meaning.stem) || !parts.isEmpty
     meaning.isKnown = meaning.isFinding || vocabulary.contains(meaning.stem)
+    meaning.isTechnical =
+      word.utf8.count >= Self.shortestTerm
+      && endings.contains { word.utf8.reversed().starts(with: $0.utf8.reversed()) }
     // A listed compound need not mean what its parts do.
     if meaning.synonyms.isEmpty { meaning.parts = parts.map(self.meaning) }
     return meaning

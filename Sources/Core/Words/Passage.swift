@@ -41,10 +41,9 @@ struct Passage {
       let isAdjective =
         !meanings[at + 1].isFinding && !meanings[at + 1].isIn(.fillers)
         && following.contains { meanings[$0].isFinding }
-        && phrase(at: at, before: words.count, in: Language.Section.allCases)?.end == at + 1
-      guard !following.isEmpty, isAdjective || !meanings[at].isIn(.deniesFollowing) else {
-        continue
-      }
+      guard !following.isEmpty, isAdjective || !meanings[at].isIn(.deniesFollowing),
+        phrase(at: at, before: words.count, in: Language.Section.allCases)?.end == at + 1
+      else { continue }
       meanings[at + 1] = language.meaning(of: words[at].text + words[at + 1].text)
       meanings[at] = Language.Meaning(stem: "")
     }

@@ -12,6 +12,10 @@ public struct SearchTerms: Sendable {
     case affirmed = "a"
     /// A stem that a description or a label affirms.
     case described = "d"
+    /// A stem of a clause with a suspicion.
+    case suspected = "s"
+    /// A stem of a description or a label with a suspicion.
+    case proposed = "p"
     /// Any word of a description, a label, or a report in a language with lists.
     case literal = "l"
     /// Any word of a report in another language.
@@ -31,7 +35,7 @@ public struct SearchTerms: Sendable {
   /// string has the normalized words (search terms) of a passage in their original order, with
   /// spaces around each.
   public internal(set) var runs: [String] = []
-  /// The search terms for what the reports state as present, without denied findings such as "no
+  /// The search terms for what the reports affirm or suspect, without denied findings such as "no
   /// fracture". Each string has the terms of one clause, or of a part of a long clause, joined by
   /// ``line(_:)``. Invariant: each string has at most ``clauseTerms`` terms.
   public internal(set) var clauses: [String] = []
@@ -84,8 +88,8 @@ public indirect enum TermQuery: Hashable, Sendable {
     let source = phrase.first?.unicodeScalars.first.flatMap {
       SearchTerms.Source(rawValue: String($0))
     }
-    if source == .named { return (true, false) }
-    return (source == .described || source == .literal, source != .described)
+    if [.named, .described, .proposed].contains(source) { return (true, false) }
+    return (source == .literal, true)
   }
 
   /// A function that tests terms against this condition. It is prepared once, and quick to repeat.

@@ -22,13 +22,24 @@ struct Sentences {
     return start < count ? sentences + [start..<count] : sentences
   }
 
-  /// The sentences about findings, without their headings and without the items of denied lists.
-  func stating() -> [Range<Int>] {
+  /// A sentence or a part of one.
+  struct Piece {
+    let range: Range<Int>
+    /// The verdict of the list whose items the piece has, or nil outside such a list.
+    let verdict: Verdict?
+  }
+
+  /// The sentences about findings, without their headings. The items of denied lists are pieces of
+  /// their own.
+  func stating() -> [Piece] {
     let sentences = all()
     let starts = Set(sentences.map(\.lowerBound))
-    let denied = DeniedLists(passage: passage, sentenceStarts: starts).words()
-    return aboutFindings(sentences).flatMap { sentence -> [Range<Int>] in
-      sentence.split(whereSeparator: { denied.contains($0) })
+    let listed = DeniedLists(passage: passage, sentenceStarts: starts).verdicts()
+    return aboutFindings(sentences).flatMap { sentence in
+      let cuts = listed.isEmpty ? [] : sentence.dropFirst().filter { listed[$0] != listed[$0 - 1] }
+      return zip([sentence.lowerBound] + cuts, cuts + [sentence.upperBound]).map {
+        Piece(range: $0..<$1, verdict: listed[$0])
+      }
     }
   }
 

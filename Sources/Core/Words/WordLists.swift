@@ -10,23 +10,25 @@ public struct WordLists: Sendable {
     public let description: String
   }
 
-  enum Section: UInt32, CaseIterable {
+  enum Section: UInt64, CaseIterable {
     case language, grammar, spellings, headings, questions, asides, abbreviations, excludes
     case deniesFollowing, deniesPreceding, deniesAtTheEnd, deniesNothing, endsDenial, takesALetter
     case endsClause, beginsStatement, sides, prefixes, supposes, qualifiers, and, or, fillers
     case findings, common, synonyms, includes
+    case supposesPreceding, alternatives, recalls, presupposes, slight, normal, endings, shared
 
     /// The name of the section as a file writes it, such as "denies following".
     var title: String {
       "\(self)".map { $0.isUppercase ? " \($0.lowercased())" : "\($0)" }.joined()
     }
-    var bit: UInt32 { 1 << rawValue }
+    var bit: UInt64 { 1 << rawValue }
     var hasNames: Bool { [.spellings, .synonyms, .includes].contains(self) }
   }
 
   enum Grammar: String, CaseIterable {
     case compounds
     case commasEndClauses = "commas end clauses"
+    case adjectivesFollow = "adjectives follow"
   }
 
   struct Entry {
@@ -47,10 +49,10 @@ public struct WordLists: Sendable {
   /// The name of the list that marks reports in all other languages.
   static let other = "other"
   /// The limit for the number of languages, because each one adds alternatives to each search.
-  private static let maximumLanguages = 8
+  private static let maximumLanguages = 10
   private static let maximumFileBytes = 4 << 20
 
-  /// The word lists that are part of the program: English and German.
+  /// The word lists that are part of the program: English, German, French and Spanish.
   public static let builtIn = {
     var lists = WordLists()
     while let text = sfm_word_list(lists.languages.count) {

@@ -1,28 +1,82 @@
 /// A parsed full-text search: the conditions that the words of a series' reports, descriptions and
 /// names must meet to match the text that a person has typed (docs/use/search.md#words).
 public struct WordQuery {
+  /// A condition that a series must meet.
+  private struct Requirement {
+    var alternatives: [TermQuery]
+    /// The typed words of each alternative, or none if the condition is not about a finding.
+    var wordings: [String] = []
+  }
+
+  private var requirements: [Requirement] = []
   /// The conditions that a series must all meet to match.
-  public private(set) var required: [TermQuery] = []
+  public var required: [TermQuery] { requirements.map { .any($0.alternatives) } }
   /// The conditions of which a matching series must meet none.
   public private(set) var excluded: [TermQuery] = []
+  /// The findings that a series must have, each as the typed words of its alternatives.
+  public var findings: [[String]] { requirements.map(\.wordings).filter { !$0.isEmpty } }
   /// Whether the query has words outside of quotation marks, which must not match a denied finding.
   private(set) var dependsOnDenials = false
 
-  /// A prepared test for each required condition.
+  /// A prepared test for each thing that the query asks for, and for each that it excludes. They
+  /// take the words of a clause as affirmed, so that one test serves all verdicts.
   private(set) var tests: [(SearchTerms) -> Bool] = []
+  private(set) var exclusionTests: [(SearchTerms) -> Bool] = []
 
+  /// The verdicts with which a required finding counts. Nil for the conditions behind ``tests``.
+  private let verdicts: Set<Verdict>?
   private var isExcluding = false
   private var isAlternative = false
   /// The position of the first word of a choice such as "left or right effusion".
   private var otherSide: Int?
 
+  private static let suspicions: [Language.Section] = [.supposes, .supposesPreceding]
   private static let quotationMarks = Set("\"“”„«»「」")
   /// The largest number of words at the start or the end of a finding that may come from a
   /// description instead of a report.
   private static let describedWords = 2
 
-  init(_ text: String, _ reader: WordReader) {
-    defer { tests = required.map(\.matches) }
+  /// Parses a search. A series matches if its reports give the findings one of these verdicts, and
+  /// no stronger one: affirmed, suspected or unknown.
+  init(_ text: String, find: String, verdicts wanted: Set<Verdict>, _ reader: WordReader) {
+    func parsed(_ verdicts: Set<Verdict>) -> WordQuery {
+      var query = WordQuery(text, reader, admitting: verdicts)
+      if !find.isEmpty { query.add(find: find, reader) }
+      return query
+    }
+    let stronger = Set([Verdict.affirmed, .suspected].prefix { !wanted.contains($0) })
+    self = parsed(wanted.union(stronger))
+    // Nothing is known about the absence of a finding unless all reports were understood.
+    if !excluded.isEmpty {
+      requirements.append(Requirement(alternatives: [.phrase(SearchTerms.understood)]))
+    }
+    if !stronger.isEmpty {
+      let better = parsed(stronger).required
+      if !required.isEmpty { excluded.append(.all(better.isEmpty ? required : better)) }
+    }
+    let quoting = [text, find].map { WordQuery($0, reader, admitting: nil) }
+    tests = quoting.flatMap(\.required).map(\.matches)
+    exclusionTests = quoting.flatMap(\.excluded).map(\.matches)
+  }
+
+  /// Creates the search for series in which a word of `text` begins a patient's name or an id.
+  public init(names text: String) {
+    verdicts = []
+    requirements = Beginnings.anyName(in: text).map { [Requirement(alternatives: [$0])] } ?? []
+  }
+
+  /// Returns this search without its ``findings``, except the one at the position `kept`.
+  public func keeping(finding kept: Int?) -> WordQuery {
+    var query = self
+    let places = requirements.indices.filter { !requirements[$0].wordings.isEmpty }
+    for (number, place) in places.enumerated().reversed() where number != kept {
+      query.requirements.remove(at: place)
+    }
+    return query
+  }
+
+  init(_ text: String, _ reader: WordReader, admitting verdicts: Set<Verdict>?) {
+    self.verdicts = verdicts
     let pieces = text.split(
       omittingEmptySubsequences: false, whereSeparator: Self.quotationMarks.contains)
     for (number, piece) in pieces.enumerated() {
@@ -30,31 +84,24 @@ public struct WordQuery {
       if isQuoted { add(literal: String(piece)) } else { read(reader.readings(of: String(piece))) }
     }
     // A text such as "no" must not select everything.
-    guard required.isEmpty, excluded.isEmpty else { return }
+    guard requirements.isEmpty, excluded.isEmpty else { return }
     isExcluding = false
     add(literal: text)
   }
 
   /// Adds the condition that a series has the findings of a text, or else its ``Beginnings``.
-  mutating func add(find text: String, _ reader: WordReader) {
-    let findings = WordQuery(text, reader)
+  private mutating func add(find text: String, _ reader: WordReader) {
+    let findings = WordQuery(text, reader, admitting: verdicts)
     excluded += findings.excluded
-    tests += findings.tests
     dependsOnDenials = dependsOnDenials || findings.dependsOnDenials
     guard findings.excluded.isEmpty, !findings.required.isEmpty,
       !text.contains(where: Self.quotationMarks.contains),
-      let beginnings = Beginnings.query(text, reader)
+      let beginnings = Beginnings.query(text, reader, admitting: verdicts ?? [])
     else {
-      required += findings.required
+      requirements += findings.requirements
       return
     }
-    required.append(.any([.all(findings.required), beginnings]))
-  }
-
-  /// Adds the condition that the reports of a series were understood, if a finding must be absent.
-  /// Nothing is known about the other series.
-  mutating func requireReportsForAbsence() {
-    if !excluded.isEmpty { required.append(.any([.phrase(SearchTerms.understood)])) }
+    requirements.append(Requirement(alternatives: [.all(findings.required), beginnings]))
   }
 
   /// Adds the conditions of a text without quotation marks.
@@ -73,10 +120,13 @@ public struct WordQuery {
       }
       if at == count { return add(finding: start..<at, readings) }
       let phrases = readings.compactMap {
-        $0.phrase(at: at, before: count, in: [.excludes, .and, .or, .endsClause])
+        $0.phrase(at: at, before: count, in: Self.suspicions + [.excludes, .and, .or, .endsClause])
       }
-      guard let (section, end) = phrases.first else {
-        at += 1
+      // The "not" of "not excluded" is no operator.
+      guard let (section, end) = phrases.max(by: { $0.end < $1.end }),
+        !Self.suspicions.contains(section)
+      else {
+        at = phrases.map(\.end).max() ?? at + 1
         continue
       }
       let isChoice =
@@ -92,13 +142,14 @@ public struct WordQuery {
     }
   }
 
-  private mutating func add(_ query: TermQuery) {
+  private mutating func add(_ query: TermQuery, wordings: [String] = []) {
     if isExcluding {
       excluded.append(query)
-    } else if isAlternative, let last = required.popLast() {
-      if case .any(let some) = last { required.append(.any(some + [query])) }
+    } else if isAlternative, !requirements.isEmpty {
+      requirements[requirements.count - 1].alternatives.append(query)
+      requirements[requirements.count - 1].wordings += wordings
     } else {
-      required.append(.any([query]))
+      requirements.append(Requirement(alternatives: [query], wordings: wordings))
     }
     isAlternative = false
   }
@@ -110,14 +161,33 @@ public struct WordQuery {
   }
 
   private mutating func add(finding range: Range<Int>, _ readings: [Passage]) {
+    let suspicion = Self.suspicion(in: range, readings)
+    let words = range.filter { suspicion?.contains($0) != true }
+    var admitted = isExcluding ? [.affirmed, .suspected] : verdicts ?? []
+    if suspicion != nil { admitted = [.suspected] }
+    if verdicts == nil { admitted = [.affirmed, .unknown] }
     if let side = otherSide.take() {
-      add(words: [side] + range.dropFirst(), readings)
+      add(words: [side] + words.dropFirst(), readings, admitted)
       isAlternative = true
     }
-    add(words: Array(range), readings)
+    add(words: words, readings, admitted)
   }
 
-  private mutating func add(words range: [Int], _ readings: [Passage]) {
+  /// Returns the words with which a search asks for a suspicion, as in "possible pneumonia".
+  private static func suspicion(in range: Range<Int>, _ readings: [Passage]) -> Range<Int>? {
+    for at in range {
+      let ends = readings.compactMap {
+        $0.phrase(at: at, before: range.upperBound, in: suspicions + [.deniesNothing])
+      }
+      guard let (section, end) = ends.max(by: { $0.end < $1.end }), section != .deniesNothing,
+        at == range.lowerBound || end == range.upperBound, end - at < range.count
+      else { continue }
+      return at..<end
+    }
+    return nil
+  }
+
+  private mutating func add(words range: [Int], _ readings: [Passage], _ admitted: Set<Verdict>) {
     // Descriptions have the stems of all languages, so one reading of the query suffices for them.
     let known = readings.map { passage in range.count { passage.meanings[$0].isKnown } }
     let likeliest = known.indices.first { known[$0] == known.max() }
@@ -125,7 +195,7 @@ public struct WordQuery {
       [true, false].map { Self.phrases(of: range, in: passage, withSynonyms: $0) }.filter {
         !$0.isEmpty
       }
-      .flatMap { Self.alternatives($0, inDescriptionsAlone: language == likeliest) }
+      .flatMap { Self.alternatives($0, admitted, inDescriptionsAlone: language == likeliest) }
     }
     if stemmed.isEmpty { return }
     var written: [[String]] = []
@@ -145,7 +215,14 @@ public struct WordQuery {
       alternatives.append(.phrase(SearchTerms.Source.literal.terms(written.joined())))
     }
     let unlisted = TermQuery.any(written.map { .phrase(SearchTerms.Source.unlisted.terms($0)) })
-    add(.any(alternatives + [written.count == 1 ? unlisted : .all([unlisted] + anywhere)]))
+    if admitted.contains(.unknown) {
+      alternatives.append(written.count == 1 ? unlisted : .all([unlisted] + anywhere))
+    }
+    let typed = range.map { readings[0].text(of: $0..<$0 + 1) }.joined(separator: " ")
+    let isRun = range.last == range[0] + range.count - 1
+    add(
+      .any(alternatives),
+      wordings: [isRun ? readings[0].text(of: range[0]..<range[0] + range.count) : typed])
     dependsOnDenials = true
   }
 
@@ -178,14 +255,21 @@ public struct WordQuery {
 
   /// Returns the ways in which a report and a description can share the phrases of a finding. For
   /// example, "CT nodule" finds a CT whose report affirms a nodule.
-  private static func alternatives(_ phrases: [[String]], inDescriptionsAlone: Bool) -> [TermQuery]
-  {
-    let affirmed = phrases.map(SearchTerms.Source.affirmed.terms)
+  private static func alternatives(
+    _ phrases: [[String]], _ verdicts: Set<Verdict>, inDescriptionsAlone: Bool
+  ) -> [TermQuery] {
     let described = phrases.map { TermQuery.phrase(SearchTerms.Source.described.terms($0)) }
-    var all: [TermQuery] = [.clause(affirmed)] + (inDescriptionsAlone ? [.all(described)] : [])
-    for count in phrases.indices.dropFirst().prefix(describedWords) {
-      all.append(.all(described.prefix(count) + [.clause(Array(affirmed.dropFirst(count)))]))
-      all.append(.all(described.suffix(count) + [.clause(affirmed.dropLast(count))]))
+    var all: [TermQuery] = []
+    for verdict in [Verdict.affirmed, .suspected] where verdicts.contains(verdict) {
+      let stated = phrases.map(
+        (verdict == .affirmed ? SearchTerms.Source.affirmed : .suspected).terms)
+      let alone: SearchTerms.Source = verdict == .affirmed ? .described : .proposed
+      all.append(.clause(stated))
+      if inDescriptionsAlone { all.append(.all(phrases.map { .phrase(alone.terms($0)) })) }
+      for count in phrases.indices.dropFirst().prefix(describedWords) {
+        all.append(.all(described.prefix(count) + [.clause(Array(stated.dropFirst(count)))]))
+        all.append(.all(described.suffix(count) + [.clause(stated.dropLast(count))]))
+      }
     }
     return all
   }

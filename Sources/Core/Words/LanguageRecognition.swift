@@ -1,0 +1,79 @@
+/// Decides which lists read a text, if any (docs/formats/word-lists.md#the-language-of-a-report).
+struct LanguageRecognition {
+  /// Frequent words of languages without lists.
+  private var foreignWords: Set<String> = []
+  /// Words that languages with and without lists have in common.
+  private var sharedWords: Set<String> = []
+
+  /// A report counts as written in a language if the lists know at least one in this many of its
+  /// words.
+  private static let wordsForEachKnown = 6
+  private static let knownForEachForeign = 4
+  /// The number of words that must belong to a language alone, if as many others are unknown.
+  private static let telltaleWords = 2
+  /// The most words of a text for which two languages are compared by their clauses.
+  private static let shortTextWords = 24
+
+  /// - Parameter entries: those of the list `other`.
+  init(_ entries: [WordLists.Entry] = []) {
+    foreignWords = Set(entries.filter { $0.section != .shared }.flatMap(\.words))
+    sharedWords = Set(entries.filter { $0.section == .shared }.flatMap(\.words))
+  }
+
+  /// Returns a text in the language that knows the most of its words.
+  ///
+  /// - Parameter readings: the text as each language reads it.
+  func report(_ readings: [Passage]) -> Report {
+    let scores = readings.map { $0.meanings.count(where: \.isKnown) }
+    let most = scores.max() ?? 0
+    var equals = scores.indices.filter { scores[$0] == most }
+    // In "pneumothorax non visible", only French sees the denial.
+    if equals.count > 1, readings[0].words.count <= Self.shortTextWords {
+      let affirmed = equals.map { Self.affirmedWords(in: readings[$0]) }
+      equals = zip(equals, affirmed).filter { $1 == affirmed.min() }.map(\.0)
+    }
+    let passage = readings[equals[0]]
+    // The language of a site's list may be one of the others.
+    let isBuiltIn = equals[0] < WordLists.builtIn.languages.count - 1
+    let isListed = isWritten(in: passage, known: most, isBuiltIn: isBuiltIn)
+    return Report(
+      passage: passage, isListed: isListed, isBuiltIn: isBuiltIn,
+      sentences: isListed ? Sentences(passage: passage).stating() : [])
+  }
+
+  /// Whether a sentence of a report seems to be in another language than the rest.
+  func isForeign(_ sentence: Range<Int>, in report: Report, _ readings: [Passage]) -> Bool {
+    let passage = report.passage
+    return sentence.contains { at in
+      !passage.meanings[at].isKnown
+        && (passage.words[at].isCharacter != passage.words[0].isCharacter
+          || report.isBuiltIn && foreignWords.contains(passage.words[at].text)
+          || readings.contains { $0.meanings[at].isIn(.excludes) })
+    } && !passage.meanings[sentence].contains { $0.isIn(.excludes) }
+  }
+
+  private static func affirmedWords(in passage: Passage) -> Int {
+    Clause.all(in: passage.words.indices, of: passage).flatMap(\.affirmed)
+      .count { passage.meanings[$0].isFinding }
+  }
+
+  private func isWritten(in passage: Passage, known: Int, isBuiltIn: Bool) -> Bool {
+    let words = zip(passage.words, passage.meanings).filter { !$0.0.hasDigit }
+    let unknown = words.filter { !$1.isKnown && !$1.stem.isEmpty }
+    let foreign = isBuiltIn ? unknown.count { foreignWords.contains($0.0.text) } : 0
+    // Lists of Latin letters know nothing about the words of another script.
+    let isLatin = words.allSatisfy { !$1.isKnown || $0.text.utf8.first ?? 0 < 0x80 }
+    let otherScript = isLatin ? unknown.count { $0.0.text.utf8.first ?? 0 >= 0x80 } : 0
+    // Any of these words could be a denial in a language without lists.
+    let doubtful = unknown.count { !$1.isTechnical && $0.text.utf8.count > 1 }
+    if doubtful + foreign + otherScript == 0 { return !passage.words.isEmpty }
+    // Medical terms are the same in many languages, so they prove none.
+    let telltale = words.count { word, meaning in
+      meaning.isKnown && !meaning.isFinding && word.text.utf8.count > 2
+        && !sharedWords.contains(word.text)
+    }
+    return known > Self.knownForEachForeign * (foreign + otherScript)
+      && known * Self.wordsForEachKnown >= known + unknown.count
+      && (!isBuiltIn || telltale >= min(doubtful, Self.telltaleWords))
+  }
+}
