@@ -23,6 +23,7 @@ public struct SafetensorsWriter: Sendable {
   public var metadata: [String: String]
 
   private var tensors: [String: (tensor: Tensor, dataType: SafetensorsDataType)] = [:]
+  private var byteTensors: [String: [UInt8]] = [:]
 
   public init(metadata: [String: String] = [:]) {
     self.metadata = metadata
@@ -36,6 +37,9 @@ public struct SafetensorsWriter: Sendable {
       "\(name) has \(tensor.shape.count) dimensions")
     tensors[name] = (tensor, precision.dataType)
   }
+
+  /// Adds a tensor of bytes with one dimension. No other tensor may have its name.
+  public mutating func add(bytes: [UInt8], named name: String) { byteTensors[name] = bytes }
 
   /// Returns the complete safetensors file. Throws only if it would exceed
   /// ``Safetensors/maximumTensorCount`` or ``Safetensors/maximumHeaderSizeBytes``.
@@ -62,6 +66,7 @@ public struct SafetensorsWriter: Sendable {
       let (tensor, dataType) = tensors[name]!
       Self.append(tensor, as: dataType, to: &file)
     }
+    for name in byteTensors.keys.sorted() { file += byteTensors[name] ?? [] }
     return file
   }
 
@@ -75,16 +80,22 @@ public struct SafetensorsWriter: Sendable {
       header.append(new: "__metadata__", .object(texts))
     }
     var offset = 0
-    for name in names {
-      let (tensor, dataType) = tensors[name]!
-      let end = offset + tensor.count * dataType.sizeBytes
+    func describe(_ name: String, shape: [Int], _ dataType: SafetensorsDataType) {
+      let end = offset + shape.reduce(dataType.sizeBytes, *)
       header.append(
         new: name,
         .object([
-          "dtype": .string(dataType.rawValue), "shape": .array(tensor.shape.map { JSONValue($0) }),
+          "dtype": .string(dataType.rawValue), "shape": .array(shape.map { JSONValue($0) }),
           "data_offsets": .array([JSONValue(offset), JSONValue(end)]),
         ]))
       offset = end
+    }
+    for name in names {
+      let (tensor, dataType) = tensors[name]!
+      describe(name, shape: tensor.shape, dataType)
+    }
+    for (name, bytes) in byteTensors.sorted(by: { $0.key < $1.key }) {
+      describe(name, shape: [bytes.count], .uint8)
     }
     return Array(header.line.utf8)
   }

@@ -1,0 +1,59 @@
+import Base
+import DeepHash
+
+/// The reason why a file is no usable sentence model.
+public struct SentenceModelError: Error, CustomStringConvertible {
+  public let description: String
+}
+
+/// The file of a sentence model: a BERT with the tokenizer of XLM-RoBERTa
+/// (docs/design/meaning.md#the-file).
+public enum SentenceModelFile {
+  public static let maximumBytes = 512 << 20
+
+  static let nameField = "sentence_model"
+  static let headsField = "heads"
+  static let tokenizer = "tokenizer"
+  /// The vectors of all tokens as signed bytes, and the factor for each vector.
+  static let tokens = "tokens"
+  static let tokenScales = "token_scales"
+
+  /// Converts a model of the Hugging Face hub. The vectors of the tokens, which are most of it, are
+  /// rounded to bytes.
+  ///
+  /// - Parameters:
+  ///   - weights: the content of `model.safetensors`.
+  ///   - tokenizer: the content of `sentencepiece.bpe.model`.
+  ///   - heads: the number of attention heads.
+  public static func converted(name: String, weights: [UInt8], tokenizer: [UInt8], heads: Int)
+    throws -> [UInt8]
+  {
+    let source = try Safetensors(bytes: weights)
+    var writer = SafetensorsWriter(metadata: [nameField: name, headsField: "\(heads)"])
+    let table = "embeddings.word_embeddings.weight"
+    for entry in source.entries where entry.dataType == .float32 {
+      guard entry.name != table, !entry.name.hasPrefix("pooler.") else { continue }
+      writer.add(try source.tensor(named: entry.name), named: entry.name, precision: .half)
+    }
+    guard let entry = source.entry(named: table), entry.dataType == .float32,
+      entry.shape.count == 2, entry.shape[1] > 0
+    else { throw SentenceModelError(description: "it has no vectors of tokens") }
+    var bytes: [UInt8] = []
+    var scales: [Float] = []
+    bytes.reserveCapacity(entry.dataRange.count / 4)
+    try source.bytes(named: table).withUnsafeBytes { values in
+      for start in stride(from: 0, to: values.count, by: 4 * entry.shape[1]) {
+        let row = (0..<entry.shape[1]).map {
+          values.loadUnaligned(fromByteOffset: start + 4 * $0, as: Float.self)
+        }
+        let vector = SentenceVector(row)
+        bytes += vector.values.map(UInt8.init(bitPattern:))
+        scales.append((row.map(abs).max() ?? 0) / SentenceVector.largest)
+      }
+    }
+    writer.add(bytes: bytes, named: tokens)
+    writer.add(Tensor(shape: [scales.count], elements: scales), named: tokenScales)
+    writer.add(bytes: tokenizer, named: Self.tokenizer)
+    return try writer.encoded()
+  }
+}
