@@ -62,14 +62,10 @@ package enum TextDetectorSource {
     do {
       var files: [[UInt8]] = []
       for (name, digest) in zip(TextDetector.fileNames, digests) {
-        let file = try await read(name, from: source, output)
-        guard sha256(file).hex == digest else {
-          throw CommandFailure(
-            .badInput,
-            printable("\(name) of \(source) has the SHA-256 \(sha256(file).hex), not \(digest)"),
-            advice: "check the source and HF_ENDPOINT; otherwise the file is damaged or replaced")
-        }
-        files.append(file)
+        let file = PinnedFile(
+          name: name, digest: digest, maximumBytes: TextDetector.maximumFileBytes,
+          hubFolder: "PP-OCRv4/")
+        files.append(try await file.read(from: source, like: standardName, output))
       }
       try Runtime.disk.createDirectories(folder, mode: 0o755)
       for (name, bytes) in zip(TextDetector.fileNames, files) {
@@ -81,28 +77,5 @@ package enum TextDetectorSource {
     } catch let error as DiskError {
       throw CommandFailure(error)
     }
-  }
-
-  private static func read(_ name: String, from source: String, _ output: Output) async throws
-    -> [UInt8]
-  {
-    let limit = TextDetector.maximumFileBytes
-    if Runtime.disk.isDirectory(source) {
-      return try Runtime.disk.read("\(source)/\(name)", maximumBytes: limit)
-    }
-    let url = "\(try EncoderSource.hubFolder(of: source, like: standardName))/PP-OCRv4/\(name)"
-    output.remark("fetching \(name)")
-    let reason: String
-    do {
-      let response = try await HubFile.download(url, maximumBytes: limit, progress: nil)
-      if response.isFound { return response.bytes }
-      reason = "HTTP status \(response.status)"
-    } catch {
-      try Task.checkCancellation()
-      reason = "\(error)"
-    }
-    throw CommandFailure(
-      .unavailable, printable("cannot download \(name) of \(source): \(reason)"),
-      advice: "check the network and HF_ENDPOINT, or name a folder with the file")
   }
 }

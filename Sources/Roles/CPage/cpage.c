@@ -68,6 +68,9 @@ static const struct {
     {"drop.js", (const unsigned char[]){
 #embed "../WebServer/Page/drop.js" suffix(, 0)
     }},
+    {"apart.js", (const unsigned char[]){
+#embed "../WebServer/Page/apart.js" suffix(, 0)
+    }},
     {"studies.js", (const unsigned char[]){
 #embed "../WebServer/Page/studies.js" suffix(, 0)
     }},

@@ -2,13 +2,15 @@ import Cases
 import Messages
 
 extension CatalogueIndex {
-  /// Returns the confirmation for a filter with conditions on attributes, and otherwise nil.
+  /// Returns the confirmation for a filter with attributes or verdicts, and otherwise nil.
   ///
   /// - Parameter condition: the condition that was made from the filter.
   nonisolated package func coverage(of filter: SeriesFilter?, _ condition: Condition) async throws
     -> AttributeCoverage?
   {
-    guard filter?.attributes.isEmpty == false else { return nil }
+    guard filter?.attributes.isEmpty == false || filter?.verdicts.isEmpty == false else {
+      return nil
+    }
     guard let uncompared = condition.uncompared else { return AttributeCoverage() }
     return AttributeCoverage(uncomparedSeries: try await count(meeting: uncompared))
   }
@@ -20,6 +22,6 @@ extension CatalogueIndex {
   }
 
   private func count(meeting condition: Condition) throws -> UInt64 {
-    UInt64(try committed().engine.numbers(meeting: condition).count)
+    UInt64(try numbers(meeting: condition).count)
   }
 }

@@ -17,6 +17,9 @@ package struct Condition: Sendable {
   /// Further searched words, which may be names or beginnings of words. Invariant: the text is
   /// empty, or has a word.
   private(set) var find = ""
+  /// What the reports must say about the findings of `text` and `find`.
+  package internal(set) var verdicts: Set<Verdict> = [.affirmed]
+  var wordPart = WordPart.all
   /// Texts in lower case, each of which must be a part of the names of a series.
   private(set) var fragments: [String] = []
   /// The admitted study dates as YYYYMMDD, or nil to admit all series, even those without a date.
@@ -78,6 +81,12 @@ package struct Condition: Sendable {
     }
     fragments = filter.fragments.map { $0.lowercased() }
     text = filter.text
+    if !filter.verdicts.isEmpty {
+      try require(
+        filter.verdicts.allSatisfy(Filter.verdicts.contains),
+        "a verdict must be \(Filter.verdicts.joined(separator: " or "))")
+      verdicts = Set(filter.verdicts.compactMap(Verdict.init))
+    }
     if filter.find.count > 16, DicomUID.isMeant(by: filter.find) {
       groups.append([Facet(.name, filter.find)])
     } else {
@@ -151,7 +160,7 @@ package struct Condition: Sendable {
     return condition
   }
 
-  var hasWords: Bool { !text.isEmpty || !find.isEmpty }
+  package var hasWords: Bool { !text.isEmpty || !find.isEmpty }
 
   var admitsAll: Bool { groups.isEmpty && !hasWords && fragments.isEmpty && dates == nil }
 

@@ -15,6 +15,8 @@ final class SQLCatalogue {
   /// The series whose rows are outdated.
   private var changed: Set<Int64> = []
   let reports: StudyReports
+  /// The number of times that rows of series were updated.
+  private(set) var revision = 0
 
   /// The most variants of objects that a series' row considers. This bounds the work for one
   /// change.
@@ -156,6 +158,7 @@ final class SQLCatalogue {
     }
     try engine.run("DELETE FROM reports WHERE files = 0")
     engine.words.forgetTexts()
+    revision += 1
     changed = []
     reports.changedStudies = []
     return true
@@ -273,16 +276,18 @@ final class SQLCatalogue {
     let (sql, values) = try engine.matching(condition, in: range, limit: max(1, limit))
     let positions = try engine.all(sql, values) { $0.integer(0) }
     defer { engine.words.forgetTexts() }
-    let query = !condition.hasWords ? nil : engine.words.query(condition.text, find: condition.find)
-    return try positions.compactMap { position in
-      let number = SeriesPosition.number(at: position)
-      guard let row = try entry(of: number, quoting: query) else { return nil }
-      var entry = row.entry
-      entry.central = try file(at: row.central)?.entry
-      return SeriesRow(
-        number: UInt32(number), position: position, entry: entry,
-        unnamedCentral: try file(at: row.unnamed))
-    }
+    let query = condition.hasWords ? condition.words(engine.words) : nil
+    return try positions.compactMap { try row(at: $0, quoting: query) }
+  }
+
+  func row(at position: Int64, quoting query: WordQuery?) throws -> SeriesRow? {
+    let number = SeriesPosition.number(at: position)
+    guard let row = try entry(of: number, quoting: query) else { return nil }
+    var entry = row.entry
+    entry.central = try file(at: row.central)?.entry
+    return SeriesRow(
+      number: UInt32(number), position: position, entry: entry,
+      unnamedCentral: try file(at: row.unnamed))
   }
 
   func counts(meeting condition: Condition) throws -> FilterCounts {
@@ -405,7 +410,8 @@ final class SQLCatalogue {
     if let query, !reports.isEmpty {
       let evidence = engine.words.evidence(
         for: query, descriptions: Self.lines(found.words), reports: reports)
-      entry.clauses = evidence.clauses
+      entry.clauses = evidence.statements.map(\.clause)
+      entry.clauseVerdicts = evidence.statements.map(\.verdict.rawValue)
       entry.searchedLiterally = evidence.isLiteral
     }
     let text = StudyReports.shown(reports)

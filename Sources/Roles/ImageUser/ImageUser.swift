@@ -7,6 +7,7 @@ import Logging
 import Messages
 import PictureReading
 import RPC
+import SentenceModel
 import Similarity
 import Words
 
@@ -49,6 +50,8 @@ public final class ImageUser: Sendable {
   let opener: ObjectOpener
   private let valueRows: [ValueRows]
   private let headKeeper = HeadKeeper()
+  /// The search by meaning, or nil without a sentence model.
+  let meanings: MeaningIndex?
   let link: MasterLink
   let cache: ObjectCache
   let watch: ChangeWatch
@@ -81,7 +84,8 @@ public final class ImageUser: Sendable {
     anyMaster: ServiceClient? = nil, queries: KeptQueries, cache folder: CacheFolder,
     unreportedPath: String, limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     database: IndexDatabase? = nil, wordLists: WordLists = .builtIn,
-    summaryLabels: Set<String> = [], pageURL: String? = nil,
+    sentences: (any SentenceEmbedder)? = nil, summaryLabels: Set<String> = [],
+    pageURL: String? = nil,
     keyControl: Channel? = nil, audit: (any AuditTrail)? = nil, logger: Logger
   ) {
     self.identity = identity
@@ -91,6 +95,7 @@ public final class ImageUser: Sendable {
     self.master = master
     self.keyControl = keyControl
     mainIndex = nil
+    meanings = sentences.map(MeaningIndex.init)
     link = MasterLink()
     accessReporter = CacheAccessReporter(path: unreportedPath)
     framesInMemory = AdmissionGate(
@@ -169,6 +174,7 @@ public final class ImageUser: Sendable {
     status = main.status
     findings = main.findings
     research = nil
+    meanings = nil
     mainIndex = main.index
     keyControl = nil
     pageURL = nil
@@ -213,6 +219,7 @@ public final class ImageUser: Sendable {
     }
     accessReporter.start(on: workers, to: master)
     arrivals.start(on: workers, at: self)
+    startEmbeddingReports(on: workers)
     damage.start(on: workers)
     opener.start(on: workers)
     models.encoder?.watch(on: workers)
@@ -391,6 +398,8 @@ public final class ImageUser: Sendable {
     if reply.problem.isEmpty { reply.problem = await index.outage }
     if reply.problem.isEmpty { reply.problem = await index.unopenedText(of: site) ?? "" }
     await index.describe(in: &reply)
+    reply.sentenceModel = meanings?.model.name ?? ""
+    reply.reportsToEmbed = UInt64(await meanings?.waitingSeries ?? 0)
     return reply
   }
 

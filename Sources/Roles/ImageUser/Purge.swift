@@ -37,6 +37,7 @@ extension ImageUser {
     let remarks = try await index.purge(kind)
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
+    try await meanings?.scan(snapshot.index)
     try await cache.purge(keepingCurrentIn: kind == .erasure ? snapshot.index : nil)
     openFrames.removeAll()
     guard snapshot.isComplete else {

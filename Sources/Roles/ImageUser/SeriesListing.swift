@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Catalogue
 import Dicom
 import Messages
@@ -104,7 +105,26 @@ struct SeriesListing {
       guard rows.count <= left, rows.count == wanted else { break }
       left -= rows.count
     }
+    if request.withApart, request.after == 0, condition.hasWords, !isAboutFiles,
+      view.access.purpose != .research, !request.withOmissions
+    {
+      // This may send a message, so it precedes what only the last one has.
+      let next = exchange(&reply.next, with: 0)
+      try await add(ApartSearch(besides: condition, in: view))
+      reply.next = next
+    }
     if request.withCounts { reply.counts = try await index.counts(meeting: condition) }
+  }
+
+  private mutating func add(_ apart: ApartSearch) async throws {
+    for (reason, row) in apart.rows {
+      guard let central = row.entry.central, view.access.admits(central) else { continue }
+      let series = ApartSeries(reason: reason.rawValue, series: row.entry)
+      try await makeRoom(forBytes: series.encodedByteCount)
+      reply.apart.append(series)
+      call.context.audit(files: [central.fileID])
+    }
+    reply.apartCounts = apart.counts
   }
 
   /// Lists the series of these subjects.

@@ -7,6 +7,7 @@ import Messages
 import Monitoring
 import PictureReading
 import RPC
+import SentenceModel
 import Words
 
 extension NodeDaemon {
@@ -19,6 +20,7 @@ extension NodeDaemon {
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
+    let sentencePath = try file.optionalAbsolutePath("sentence_model")
     func paths(_ key: String, _ paths: [String]) throws -> [String] {
       if paths.allSatisfy({ $0.hasPrefix("/") }) { return paths }
       throw file.invalid(key, "each path must begin with /")
@@ -39,18 +41,21 @@ extension NodeDaemon {
         url: url, site: "\(settings.cluster)/\(Identity.site(of: settings.node))")
     }
     try file.finish()
-    @Sendable func load() throws -> ((ModelSet, WordLists), summary: String) {
+    @Sendable func load() throws -> ((ModelSet, WordLists, SentenceModel?), summary: String) {
       let models = try ModelSet(
         modelPath: modelPath, encoderPath: encoderPath, headPaths: headPaths)
       try ReaderPool.check()
       let lists = try WordLists.reading(listPaths)
       let languages = ", word lists for \(lists.languageNames.joined(separator: " and "))"
-      return ((models, lists), models.summary + (listPaths.isEmpty ? "" : languages))
+      let sentences = try sentencePath.flatMap {
+        Runtime.disk.exists($0) ? try SentenceModel(path: $0) : nil
+      }
+      return ((models, lists, sentences), models.summary + (listPaths.isEmpty ? "" : languages))
     }
     @Sendable func check() throws -> String? { try database?.check() }
     return NodeDaemon(.imageUser, settings, loading: load, checking: check) {
       node, router, loaded in
-      let (models, wordLists) = loaded
+      let (models, wordLists, sentences) = loaded
       let (leader, anyMaster) = try await node.clients(of: masters)
       let keys = try await node.keys(sealedWith: sealKey)
       try await models.checkCodeSpace(with: keys)
@@ -69,8 +74,7 @@ extension NodeDaemon {
         anyMaster: anyMaster, queries: queries, cache: cache,
         unreportedPath: settings.stateDirectory + "/unreported", limits: limits,
         indexPath: settings.stateDirectory + "/index", database: database,
-        wordLists: wordLists,
-        summaryLabels: summaryLabels,
+        wordLists: wordLists, sentences: sentences, summaryLabels: summaryLabels,
         pageURL: pageURL, keyControl: node.keyControlChannel(), audit: node.audit,
         logger: node.logger)
       user.register(on: &router)

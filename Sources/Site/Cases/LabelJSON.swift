@@ -64,10 +64,11 @@ extension SubjectLevel {
 
 extension SeriesEntry {
   /// Adds to a JSON object the passages of the series' reports that contain the searched words
-  /// ("clauses"), if there are any. Adds "searched_literally" if the search could not consider
-  /// negations in a report's language.
+  /// ("clauses") and their "verdicts", if there are any. Adds "searched_literally" if the search
+  /// could not consider negations in a report's language.
   package func addClauses(to object: inout JSONObject) {
     if !clauses.isEmpty { object["clauses"] = JSONValue(clauses) }
+    if !clauseVerdicts.isEmpty { object["verdicts"] = JSONValue(clauseVerdicts) }
     if searchedLiterally { object["searched_literally"] = true }
   }
 }

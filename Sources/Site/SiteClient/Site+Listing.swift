@@ -34,11 +34,13 @@ extension Site {
     try await stream(ImageUserMethods.listSeries, stated(request), seconds: seconds) { call in
       var items: [ListedItem] = []
       var omissions: [Omission] = []
+      var apart: [ApartSeries] = []
       // The last reply has what concerns the whole list.
       var last = ListSeriesReply()
       while let reply = try await call.receiveMessage() {
         items += reply.items
         omissions += reply.omissions
+        apart += reply.apart
         last = reply
         // A viewer must not take a part of a series for the whole.
         if reply.omittedFiles > 0 { throw reply.outage }
@@ -50,6 +52,7 @@ extension Site {
       }
       last.items = items
       last.omissions = omissions
+      last.apart = apart
       return last
     }
   }
@@ -80,7 +83,9 @@ extension Site {
         }
       }
       while let reply = try await call.receiveMessage() {
+        let apart = last.apart + reply.apart
         last = reply
+        last.apart = apart
         try accept(reply, to: request, showsGaps: showsGaps)
         for item in reply.items.compactMap(\.item) {
           // A file whose record does not open has no series, and must be reported.

@@ -155,12 +155,13 @@ extension UserFixture {
     for (text, patients) in [
       ("pneumothorax", "21"), ("left pneumothorax", "2"), ("pneumothorax, no effusion", "2"),
       ("no left pneumothorax", "31"), ("\"pneumothorax\"", "321"), ("\"no effusion\"", "2"),
-      ("\"effusion no\"", ""), ("结节 or erguss", "41"), ("节结", ""), ("png effusion", "1"),
+      ("\"effusion no\"", ""), ("结节 or erguss", "1"), ("\"结节\"", "4"), ("png effusion", "1"),
     ] {
       #expect(
         try await fixture.patients(.init(text: text)).sorted(by: >).joined() == patients, "\(text)")
     }
-    #expect(try await fixture.series(.init(text: "结节")).map(\.searchedLiterally) == [true])
+    let unknown = try await fixture.series(.init(text: "结节", verdicts: ["unknown"]))
+    #expect(unknown.map(\.searchedLiterally) == [true])
     let found = try await fixture.search(TestImages.png()) { $0.filter = .init(text: "right PTX") }
     #expect(found.results.map(\.series?.clauses) == [["Pneumothorax on the right"]])
     await fixture.stop()

@@ -8,6 +8,7 @@ import ImageTestSupport
 import Keys
 import Messages
 import RPC
+import SentenceModel
 import Similarity
 import TestScheduling
 import TestSupport
@@ -37,7 +38,7 @@ final class UserFixture: Sendable {
   init(
     keys: KeyRing = TestImages.keys(), indexPath: String? = nil, network: TestNetwork? = nil,
     node: String = "mu-1", folder: TemporaryDirectory? = nil, models: ModelSet? = nil,
-    change: (inout ImageUserLimits) -> Void = { _ in }
+    sentences: (any SentenceEmbedder)? = nil, change: (inout ImageUserLimits) -> Void = { _ in }
   ) throws {
     self.network = try network ?? TestNetwork()
     var limits = ImageUserLimits()
@@ -61,7 +62,7 @@ final class UserFixture: Sendable {
       cache: CacheFolder(path: self.folder.path + "/cache", capacityBytes: limits.cacheBytes),
       unreportedPath: self.folder.path + "/unreported", limits: limits, indexPath: indexPath,
       database: indexPath == nil ? Self.database(site: self.folder.path) : nil,
-      pageURL: "https://cases.example",
+      sentences: sentences, pageURL: "https://cases.example",
       audit: self.network.audit,
       logger: self.network.log.logger)
     self.user = user

@@ -76,13 +76,18 @@ package enum CaseLine {
   }
 
   /// Returns the text for the label column of a table of series: the passages of the series'
-  /// reports that contain the searched words, in quotes, and then the series' labels.
+  /// reports that contain the searched words, in quotes, and then the series' labels. A passage that
+  /// suspects or denies the words is marked.
   ///
   /// The text begins with "(literal)" if the search could not recognize negations in a report's
   /// language. It is "(report)" if the series has a report but nothing else to show.
   package static func labels(of series: SeriesEntry) -> String {
     let labels = series.applyingLabels
-    let parts = [series.searchedLiterally ? "(literal)" : ""] + series.clauses.map { "\"\($0)\"" }
+    let quoted = series.clauses.enumerated().map { place, clause in
+      let verdict = series.clauseVerdicts.dropFirst(place).first ?? ""
+      return (["suspected", "denied"].contains(verdict) ? "\(verdict): " : "") + "\"\(clause)\""
+    }
+    let parts = [series.searchedLiterally ? "(literal)" : ""] + quoted
     let text = (parts + [labels.text]).filter { !$0.isEmpty }.joined(separator: " ")
     return text.isEmpty && labels[Label.report] != nil ? "(report)" : text
   }

@@ -12,7 +12,15 @@ extension Role {
 /// What `status` says about a daemon's model, encoder and heads.
 extension NodeStatusReply {
   var searchLines: [String] {
-    recodingLines + encoderLines + attributeLines + (pixels.map { [$0.line(of: node)] } ?? [])
+    recodingLines + encoderLines + attributeLines + sentenceLines
+      + (pixels.map { [$0.line(of: node)] } ?? [])
+  }
+
+  private var sentenceLines: [String] {
+    if sentenceModel.isEmpty { return [] }
+    let backlog =
+      reportsToEmbed == 0 ? "no report waits" : "the reports of \(reportsToEmbed) series wait"
+    return ["sentence model of \(node): \(printable(sentenceModel)); \(backlog)"]
   }
 
   private var attributeLines: [String] {
@@ -64,6 +72,10 @@ extension NodeStatusReply {
     line["files_to_recode"] = JSONValue(filesToRecode)
     line["series_to_derive"] = JSONValue(seriesToDerive)
     line["files_to_embed"] = JSONValue(filesToEmbed)
+    if !sentenceModel.isEmpty {
+      line["sentence_model"] = .string(sentenceModel)
+      line["reports_to_embed"] = JSONValue(reportsToEmbed)
+    }
     pixels?.add(to: &line)
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }

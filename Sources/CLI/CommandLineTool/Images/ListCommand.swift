@@ -20,6 +20,9 @@ struct ListCommand: ClusterCommand {
       share a clause. Commas separate findings, 'or' joins alternatives, and 'no X' excludes the \
       series that affirm X. Quotation marks find exactly these words, also if they are denied.
 
+      Below the matches it lists apart what reports only suspect, what they say in a language \
+      without word lists, and clauses of a related meaning. --verdict selects the first two.
+
       EXAMPLE
         sfmedir ls --text 'left effusion, no pneumothorax'
         sfmedir ls --modality CT --text nodule
@@ -30,15 +33,16 @@ struct ListCommand: ClusterCommand {
       JSON: all series, each as a line {"type":"series"} with series_id, study_id, patient_id, \
       file_id and central_file_id (both its central file), site, collections, files, slices, \
       bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
-      accession, study_uid, series_uid, \(Self.furtherKeys)with --text clauses and \
-      searched_literally, and then a line {"type":"file"} for each of its files \
+      accession, study_uid, series_uid, \(Self.furtherKeys)with --text clauses, \
+      verdicts and searched_literally, and then a line {"type":"file"} for each of its files \
       with file_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
       frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
       cannot be decrypted; places (labels with a frame or a box), dicom, pseudonymised, \
-      stays_at_site, damage and no_case if they apply; at last one {"type":"summary"} with \
+      stays_at_site, damage and no_case if they apply; with --text a line {"type":"apart"} with \
+      reason and the keys of a series for each one that is listed apart; at last one {"type":"summary"} with \
       patients, studies, series, files, bytes, uncompared_series if a filter could not compare \
-      some, and while the masters do not answer \
+      some, with --text apart (suspected, unknown, has_sentence_model, unembedded), and while the masters do not answer \
       as_of_milliseconds and omitted_files. With --from, first a line {"type":"unmatched"} with \
       line and error for each row without a case.
 
@@ -87,6 +91,7 @@ struct ListCommand: ClusterCommand {
     var asOf: Timestamp?
     var omittedFiles: UInt64 = 0
     var coverage: AttributeCoverage?
+    var apart: ApartList?
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -122,6 +127,8 @@ struct ListCommand: ClusterCommand {
     }
     listed.coverage?.add(to: &summary)
     if let warning = listed.coverage?.warning { output.remark(warning) }
+    listed.apart?.emit(to: output)
+    summary["apart"] = listed.apart.map { .object($0.counts.json) }
     output.emit(summary)
     if !listed.files.isEmpty {
       output.print(Self.table(listed.files, fullIDs: fullIds))
@@ -139,6 +146,7 @@ struct ListCommand: ClusterCommand {
       output.print("\(counts.text), \(Units.bytes(listed.bytes))")
     }
     if listed.hasMore { output.remark("there are more series; add filters, or --all") }
+    listed.apart?.print(hasMatches: counts.files > 0, fullIDs: fullIds, to: output)
     let status = Self.reportProblems(of: listed.unreadable, output)
     if !removed, let unknown = named.first(where: { !listed.subjects.contains($0) }) {
       if let time = listed.asOf {
@@ -172,7 +180,7 @@ struct ListCommand: ClusterCommand {
       filter: try filters.filter(),
       limit: all || outputOptions.json || !ids.isEmpty ? 0 : Self.shownSeries,
       withFiles: files || outputOptions.json || ids.contains { Subject($0)?.level == .file },
-      maximumAgeMilliseconds: age.milliseconds)
+      maximumAgeMilliseconds: age.milliseconds, withApart: true)
     var listed = Listed()
     for part in ids.isEmpty ? [[]] : ids.calls() {
       request.ids = part
@@ -184,6 +192,7 @@ struct ListCommand: ClusterCommand {
       }
       listed.hasMore = end.next != 0
       listed.coverage = end.coverage
+      listed.apart = ApartList(end)
       listed.asOf = Timestamp(nonzero: end.asOfMilliseconds) ?? listed.asOf
       listed.omittedFiles += end.omittedFiles
     }
@@ -246,7 +255,7 @@ struct ListCommand: ClusterCommand {
   }
 
   static func table(
-    _ series: [SeriesEntry], withUIDs: Bool, fullIDs: Bool = false
+    _ series: [SeriesEntry], withUIDs: Bool, fullIDs: Bool = false, sorts: Bool = true
   ) -> Table {
     func shown(_ id: [UInt8]) -> String { fullIDs ? id.hex : id.shortID }
     // Within a day the catalogue has no useful order.
@@ -264,7 +273,7 @@ struct ListCommand: ClusterCommand {
       .init("accession"), .init("study UID"),
       .init("series UID"), .init("labels", isCut: true),
     ])
-    for (_, entry) in series.map({ (order($0), $0) }).sorted(by: { $0.0 < $1.0 }) {
+    for (_, entry) in series.map({ (order($0), $0) }).sorted(by: { sorts && $0.0 < $1.0 }) {
       let file = entry.central ?? FileEntry()
       let metadata = file.metadata ?? FileMetadata()
       let names = (withUIDs ? metadata.dicom : nil) ?? DicomAttributes()

@@ -8,7 +8,7 @@ import Terminal
 struct ModelFetchCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "fetch",
-    abstract: "Get the pretrained encoder of the search, or the detector of text in pixels.",
+    abstract: "Get a pretrained model: the encoder, the text detector or the sentence model.",
     discussion: """
       Downloads a model from the Hugging Face hub, or from the mirror in HF_ENDPOINT, checks its \
       SHA-256, and converts it. Without a network, name a folder with its config.json and \
@@ -26,14 +26,21 @@ struct ModelFetchCommand: ToolCommand {
       that SFMEDIR_TEXT_DETECTOR names. In a real cluster, set 'text_detector' in the \
       configuration of owners (docs/design/pixels.md).
 
+      With --sentences it gets the multilingual model that finds other wording in reports, from \
+      the hub (480 MB) or a folder. 'sfmedir dev up' finds it by itself, or where \
+      SFMEDIR_SENTENCE_MODEL says. In a real cluster, set 'sentence_model' in the configuration \
+      of users (docs/design/meaning.md).
+
       EXAMPLE
         sfmedir admin model fetch
         sfmedir admin model fetch --text-detector
+        sfmedir admin model fetch --sentences
         sfmedir admin model fetch google/vit-base-patch16-224 --out vit.safetensors
         sfmedir admin model fetch https://gpu.example/v2/models/chest --out chest.json
 
       JSON: one line {"type":"encoder"} with path, name, version, size_bytes; or \
-      {"type":"text_detector"} with path, version.
+      {"type":"text_detector"} with path, version; or {"type":"sentence_model"} with path, name, \
+      size_bytes.
 
       Exit codes: 0 done; 65 wrong digest or invalid model; 66 no such folder; 69 the download \
       failed, or the server does not answer.
@@ -51,6 +58,9 @@ struct ModelFetchCommand: ToolCommand {
   @Flag(help: "Get the text detector (default: \(TextDetectorSource.standardName)).")
   var textDetector = false
 
+  @Flag(help: "Get the sentence model for the search in reports.")
+  var sentences = false
+
   @Option(
     help: ArgumentHelp(
       "The file to write, or the text detector's folder (default: in ~/.cache/sfmedir).",
@@ -67,6 +77,9 @@ struct ModelFetchCommand: ToolCommand {
     if textDetector, sha256 != nil || source.contains("://") {
       throw ValidationError("--text-detector takes neither --sha256 nor a URL")
     }
+    if sentences, textDetector || sha256 != nil || source.contains("://") {
+      throw ValidationError("--sentences takes neither --text-detector, --sha256 nor a URL")
+    }
     guard ServedEncoder.isURL(source) else {
       guard source.contains("://") || source.contains("/v2/models/") else { return }
       throw ValidationError("the URL of a server begins with https:// or http://")
@@ -82,6 +95,19 @@ struct ModelFetchCommand: ToolCommand {
     ).version
     output.emit(["type": "text_detector", "path": .string(folder), "version": .string(version)])
     output.print("\(printable(folder)): text detector \(version); owners read it at their start")
+    return .success
+  }
+
+  private func fetchSentenceModel(_ output: Output) async throws -> ExitStatus {
+    let path = out ?? SentenceModelSource.cachedPath
+    let name = SentenceModelSource.standardName
+    let size = try await SentenceModelSource.fetch(source ?? name, to: path, output)
+    output.emit([
+      "type": "sentence_model", "path": .string(path), "name": .string(name),
+      "size_bytes": JSONValue(size),
+    ])
+    output.print(
+      "\(printable(path)): \(name), \(Units.bytes(UInt64(size))); users read it at their start")
     return .success
   }
 
@@ -112,6 +138,7 @@ struct ModelFetchCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     if textDetector { return try await fetchTextDetector(output) }
+    if sentences { return try await fetchSentenceModel(output) }
     let source = source ?? EncoderSource.standardName
     if let out, ServedEncoder.isURL(source) {
       return try await describeServer(source, in: out, output)

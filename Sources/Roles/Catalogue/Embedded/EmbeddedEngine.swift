@@ -124,7 +124,7 @@ final class EmbeddedEngine: IndexEngine {
     TextSearch(
       in: texts, facets: condition.groups.map { $0.map(token) },
       everything: token(Facet(.everything)),
-      fragments: condition.fragments, words: words.query(condition.text, find: condition.find))
+      fragments: condition.fragments, words: condition.words(words))
   }
 
   // MARK: Pictures

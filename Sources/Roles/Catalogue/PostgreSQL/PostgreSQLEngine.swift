@@ -169,7 +169,7 @@ final class PostgreSQLEngine: IndexEngine {
         )
       }
       + condition.fragments.map { ("strpos(names, ?) > 0", .text($0)) }
-    let query = words.query(condition.text, find: condition.find)
+    let query = condition.words(words)
     let ofWords = query.required.map(TermRule.init) + query.excluded.map { TermRule($0).negated }
     return (
       (rules.map(\.0) + ofWords.map(\.sql)).joined(separator: " AND "),

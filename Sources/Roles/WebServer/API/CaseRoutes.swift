@@ -15,22 +15,33 @@ struct CaseRoutes {
 
   func list() async throws -> HTTPResponse {
     let parameters = try context.parameters(
-      Parameters.filters + ["limit", "after", "counts", "features"])
+      Parameters.filters + ["limit", "after", "counts", "features", "apart"])
     let after = try parameters.number("after", in: 1...UInt64.max) ?? 0
     let wantsCounts =
       try after == 0 && (parameters.text("counts") == nil || parameters.flag("counts"))
     let withFeatures = try parameters.flag("features")
+    let withApart = try parameters.text("apart") == nil ? wantsCounts : parameters.flag("apart")
     let reply = try await context.site.list(
       ListSeriesRequest(
         filter: try parameters.filter(),
         limit: UInt32(try parameters.number("limit", in: 1...(withFeatures ? 50 : 500)) ?? 50),
-        after: after, withCounts: wantsCounts, withFeatures: withFeatures), showsGaps: true)
+        after: after, withCounts: wantsCounts, withFeatures: withFeatures, withApart: withApart),
+      showsGaps: true)
     var json: JSONObject = [
       "cases": .list(reply.series.map { CaseSummary($0).json(at: context.web) }),
       "listed": .counts(reply.listed ?? SubjectCounts()),
       "next": reply.next == 0 ? .null : .string("\(reply.next)"),
     ]
     reply.coverage?.add(to: &json)
+    if var apart = reply.apartCounts?.json {
+      apart["cases"] = .list(
+        reply.apart.map {
+          var found = CaseSummary($0.series ?? SeriesEntry()).json(at: context.web)
+          found["reason"] = .string($0.reason)
+          return found
+        })
+      json["apart"] = .object(apart)
+    }
     if let counts = reply.counts {
       json["total"] = JSONValue(counts.series)
       json["total_is_partial"] = .bool(counts.partial)

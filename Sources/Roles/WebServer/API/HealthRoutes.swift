@@ -34,6 +34,7 @@ struct HealthRoutes {
       "files_to_embed": JSONValue(user.filesToEmbed),
       "files_to_recode": JSONValue(user.filesToRecode),
       "series_to_derive": JSONValue(user.seriesToDerive),
+      "reports_to_embed": JSONValue(user.reportsToEmbed),
       "files_to_index": JSONValue(user.storedFiles - min(user.storedFiles, user.indexedFiles)),
     ]
     return HTTPResponse(json: [

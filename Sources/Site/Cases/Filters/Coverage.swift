@@ -3,11 +3,12 @@ import Messages
 import RPC
 
 extension SeriesFilter {
-  /// Checks that a user's daemon has applied the conditions on attributes. An older daemon drops
+  /// Checks that a user's daemon has applied the attributes and the verdicts. An older daemon drops
   /// them, and would answer with series that do not match.
   ///
   /// - Parameter coverage: the confirmation in a message of the answer.
   package func confirm(_ coverage: AttributeCoverage?) throws(RPCError) {
+    if coverage == nil, !verdicts.isEmpty { throw Self.unknown("verdict") }
     guard coverage == nil, let ignored = attributes.first(where: { !$0.admitsUncompared }) else {
       return
     }

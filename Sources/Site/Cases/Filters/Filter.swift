@@ -19,6 +19,9 @@ package struct Filter: Sendable {
 
   package static let all: [Filter] = ofWords + Attribute.all.map(Filter.init) + ofRanges + ofNames
 
+  /// The values of the filter `verdict`.
+  package static let verdicts = ["affirmed", "suspected", "unknown"]
+
   private static let ofWords = [
     Filter(
       name: "text", option: "text", valueName: "words",
@@ -29,6 +32,12 @@ package struct Filter: Sendable {
       name: "find", option: "find", valueName: "text",
       help: "The beginning of a name, Patient ID, accession number or word.", isRepeatable: false,
       read: { values, _, filter in filter.find = values[0] }, write: { [$0.find] }),
+    Filter(
+      name: "verdict", option: "verdict", valueName: "verdict",
+      help: "What reports say of these words: affirmed (default), suspected, unknown.",
+      isRepeatable: true,
+      read: { values, name, filter in filter.verdicts = try verdicts(values, of: name, filter) },
+      write: { $0.verdicts }),
     Filter(
       name: "label", option: "label", valueName: "key[=value]",
       help: "A label, or any value of a key.", isRepeatable: true,
@@ -103,6 +112,22 @@ package struct Filter: Sendable {
   /// Returns the HTTP parameters that describe a filter.
   package static func parameters(of filter: SeriesFilter) -> [(String, String)] {
     all.flatMap { one in one.write(filter).filter { !$0.isEmpty }.map { (one.name, $0) } }
+  }
+
+  private static func verdicts(_ given: [String], of name: String, _ filter: SeriesFilter)
+    throws(InvalidText) -> [String]
+  {
+    let all = given.flatMap { $0.split(separator: ",", omittingEmptySubsequences: false) }
+      .map { $0.withoutOuterBlanks.lowercased() }
+    if let wrong = all.first(where: { !verdicts.contains($0) }) {
+      throw InvalidText(
+        "\(name) must be affirmed, suspected or unknown, not '\(wrong.shortened(toBytes: 64))'; to"
+          + " ask for the absence of a finding, write 'no' before it")
+    }
+    guard !filter.text.isEmpty || !filter.find.isEmpty else {
+      throw InvalidText("\(name) needs words to search for")
+    }
+    return verdicts.filter(all.contains)
   }
 
   private static func ages(_ text: String, of name: String) throws(InvalidText) -> AgeRange {

@@ -1,0 +1,231 @@
+import Base
+import Catalogue
+import SentenceModel
+import Similarity
+import Words
+
+/// The vectors of the clauses that the latest reports affirm (docs/design/meaning.md).
+///
+/// It is only in memory, and has no text. It proposes series; the catalogue then decides whether
+/// each still has such a clause.
+actor MeaningIndex {
+  /// The related series of a search, and the number of series that were not compared.
+  struct Answer {
+    var rows: [SeriesRow] = []
+    var unembedded = 0
+  }
+
+  /// The hash of a clause's wording.
+  private typealias Key = UInt64
+
+  private struct Clause {
+    let vector: SentenceVector
+    let sides: Affirmation.Sides
+  }
+
+  /// The reports that the series of a study share.
+  private final class Reports {
+    let name: String
+    var series: [UInt32] = []
+    /// The affirmed clauses, or nil until they are embedded.
+    var keys: [Key]?
+
+    init(name: String) { self.name = name }
+  }
+
+  nonisolated let model: any SentenceEmbedder
+  private var clauses: [Key: Clause] = [:]
+  /// The reports, the latest first.
+  private var reports: [Reports] = []
+  /// The position before which all reports are embedded.
+  private var firstWaiting = 0
+  /// The index and its revision that `reports` describes.
+  private weak var scannedIndex: CatalogueIndex?
+  private var scannedRevision = 0
+  private var lastScan = (end: Instant.now, duration: Duration.zero)
+  /// The number of scans that have begun, and that of the one which `reports` shows.
+  private var scans = (begun: 0, applied: 0)
+
+  /// The least similarity of a related clause. It was chosen on the train part of the reports.
+  static let leastSimilarity: Float = 0.55
+  private static let maximumSeries = 200_000
+  private static let maximumClauses = 250_000
+  /// The most clauses of the reports of one series.
+  private static let clausesOfReports = 256
+  /// The number of new clauses that share the products of the model.
+  private static let batchClauses = 32
+  private static let pageSeries = 1000
+  /// The most proposals that the catalogue checks for each series of an answer.
+  private static let checksForEachRow = 10
+  /// The interval of scans if other daemons may change the index in PostgreSQL.
+  private static let sharedInterval = Duration.seconds(30)
+
+  init(_ model: any SentenceEmbedder) { self.model = model }
+
+  /// The number of series whose reports are known, but not yet embedded.
+  var waitingSeries: Int {
+    reports[firstWaiting...].reduce(0) { $0 + ($1.keys == nil ? $1.series.count : 0) }
+  }
+
+  // MARK: Changes
+
+  /// Follows the changes of the catalogue, and embeds some reports. Returns whether more wait.
+  func advance(with index: CatalogueIndex) async throws -> Bool {
+    let pause = lastScan.end.duration(to: .now)
+    let hasChanged =
+      try await index.revision != scannedRevision
+      || index.tables != nil && pause > Self.sharedInterval
+    // Scans take at most a tenth of the catalogue's time, even while files keep arriving.
+    if index !== scannedIndex || hasChanged && pause >= lastScan.duration * 9
+      || clauses.count > Self.maximumClauses + Self.maximumClauses / 10
+    {
+      try await scan(index)
+    }
+    try await embedNext(of: index)
+    return firstWaiting < reports.count
+  }
+
+  /// Reads which series have which reports, and forgets all that came from other reports, such as
+  /// those of erased and withheld patients.
+  func scan(_ index: CatalogueIndex) async throws {
+    let start = Instant.now
+    scans.begun += 1
+    let number = scans.begun
+    let revision = try await index.revision
+    var all: [ReportedSeries] = []
+    while all.count < Self.maximumSeries {
+      let page = try await index.reportedSeries(
+        after: all.last?.position ?? 0, limit: Self.pageSeries)
+      all += page
+      if page.count < Self.pageSeries { break }
+    }
+    guard number > scans.applied else { return }
+    scans.applied = number
+    let known = Dictionary(reports.map { ($0.name, $0.keys) }) { $1 }
+    var byName: [String: Reports] = [:]
+    var kept: [Key: Clause] = [:]
+    reports = []
+    for series in all where kept.count < Self.maximumClauses {
+      if byName[series.reports] == nil {
+        let added = Reports(name: series.reports)
+        added.keys = known[series.reports] ?? nil
+        for key in added.keys ?? [] { kept[key] = clauses[key] }
+        byName[series.reports] = added
+        reports.append(added)
+      }
+      byName[series.reports]?.series.append(series.number)
+    }
+    clauses = kept
+    firstWaiting = reports.firstIndex { $0.keys == nil } ?? reports.count
+    scannedIndex = index
+    scannedRevision = revision
+    lastScan = (.now, min(start.duration(to: .now), .seconds(10)))
+  }
+
+  private func embedNext(of index: CatalogueIndex) async throws {
+    let applied = scans.applied
+    var read: [(reports: Reports, keys: [Key])] = []
+    var new: [Key: Affirmation] = [:]
+    let waiting = reports[firstWaiting...].lazy.filter { $0.keys == nil }.prefix(Self.pageSeries)
+    for next in Array(waiting) where new.count < Self.batchClauses {
+      let found = try await index.affirmations(inReports: next.name).suffix(Self.clausesOfReports)
+      let keys = found.map(Self.key)
+      for (key, clause) in zip(keys, found) where clauses[key] == nil { new[key] = clause }
+      read.append((next, keys))
+    }
+    let batch = Array(new)
+    var vectors: [SentenceVector] = []
+    for start in stride(from: 0, to: batch.count, by: 2 * Self.batchClauses) {
+      try Task.checkCancellation()
+      let texts = batch[start...].prefix(2 * Self.batchClauses).map(\.value.wording)
+      vectors += await blocking { [model] in model.vectors(of: texts) }
+    }
+    // A purge may have removed these reports meanwhile.
+    guard scans.applied == applied else { return }
+    for ((key, clause), vector) in zip(batch, vectors) {
+      clauses[key] = Clause(vector: vector, sides: clause.sides)
+    }
+    for (done, keys) in read { done.keys = keys }
+    firstWaiting = reports[firstWaiting...].firstIndex { $0.keys == nil } ?? reports.count
+  }
+
+  private static func key(of clause: Affirmation) -> Key {
+    Key(bigEndian: sha256(Array(clause.wording.utf8)), at: 0) ?? 0
+  }
+
+  // MARK: Searches
+
+  /// Returns the series whose reports affirm the findings of a condition in other words, the most
+  /// similar first. The series of a study that share their reports appear once.
+  func related(to condition: Condition, in index: CatalogueIndex, limit: Int) async throws -> Answer
+  {
+    guard let query = try await index.meaningQuery(for: condition) else { return Answer() }
+    var measures: [Measure] = []
+    for finding in query.findings {
+      let vectors = await blocking { [model] in model.vectors(of: finding.wordings.map(\.text)) }
+      measures.append(Measure(finding: finding, vectors: vectors))
+    }
+    var answer = Answer(unembedded: query.candidates.count)
+    var proposals: [(number: UInt32, similarity: Float)] = []
+    for one in index === scannedIndex ? reports : [] {
+      let numbers = one.series.filter(query.candidates.contains)
+      guard let keys = one.keys, let number = numbers.first else { continue }
+      answer.unembedded -= numbers.count
+      var least = Float.infinity
+      for at in measures.indices where !measures[at].finding.matches.contains(number) {
+        let best = keys.map { measures[at].similarity(of: $0, in: clauses) }.max()
+        least = min(least, best ?? -1)
+      }
+      if least >= Self.leastSimilarity, least.isFinite { proposals.append((number, least)) }
+    }
+    proposals.sort { $0.similarity > $1.similarity }
+    for proposal in proposals.prefix(Self.checksForEachRow * limit) where answer.rows.count < limit
+    {
+      guard let found = try await index.candidate(proposal.number, for: condition),
+        let row = quoting(found.affirmations, in: found.row, by: &measures)
+      else { continue }
+      answer.rows.append(row)
+    }
+    return answer
+  }
+
+  /// Puts the most similar clause for each finding before the quotations of a row. Returns nil if a
+  /// finding has none, because the report has changed.
+  private func quoting(
+    _ affirmations: [Affirmation], in row: SeriesRow, by measures: inout [Measure]
+  ) -> SeriesRow? {
+    var row = row
+    for at in measures.indices.reversed() where !measures[at].finding.matches.contains(row.number) {
+      let rated = affirmations.map {
+        (clause: $0.clause, similarity: measures[at].similarity(of: Self.key(of: $0), in: clauses))
+      }
+      guard let best = rated.max(by: { $0.similarity < $1.similarity }),
+        best.similarity >= Self.leastSimilarity
+      else { return nil }
+      if row.entry.clauses.contains(best.clause) { continue }
+      row.entry.clauses.insert(best.clause, at: 0)
+      row.entry.clauseVerdicts.insert(Verdict.affirmed.rawValue, at: 0)
+    }
+    return row
+  }
+
+  /// Compares clauses with one finding of a search, each clause once.
+  private struct Measure {
+    let finding: MeaningQuery.Finding
+    /// The vector of each wording of the finding.
+    let vectors: [SentenceVector]
+    var known: [Key: Float] = [:]
+
+    mutating func similarity(of key: Key, in clauses: [Key: Clause]) -> Float {
+      if let value = known[key] { return value }
+      guard let clause = clauses[key] else { return -1 }
+      var best: Float = -1
+      for (wording, vector) in zip(finding.wordings, vectors)
+      where !wording.sides.contradicts(clause.sides) {
+        best = max(best, vector.similarity(to: clause.vector))
+      }
+      known[key] = best
+      return best
+    }
+  }
+}
