@@ -14,6 +14,10 @@ struct LanguageRecognition {
   /// The most words of a text for which two languages are compared by their clauses.
   private static let shortTextWords = 24
 
+  private static let scopes: [Language.Section] = [
+    .excludes, .deniesFollowing, .deniesPreceding, .supposes, .supposesPreceding,
+  ]
+
   /// - Parameter entries: those of the list `other`.
   init(_ entries: [WordLists.Entry] = []) {
     foreignWords = Set(entries.filter { $0.section != .shared }.flatMap(\.words))
@@ -48,7 +52,9 @@ struct LanguageRecognition {
       !passage.meanings[at].isKnown
         && (passage.words[at].isCharacter != passage.words[0].isCharacter
           || report.isBuiltIn && foreignWords.contains(passage.words[at].text)
-          || readings.contains { $0.meanings[at].isIn(.excludes) })
+          || readings.contains {
+            $0.phrase(at: at, before: sentence.upperBound, in: Self.scopes) != nil
+          })
     } && !passage.meanings[sentence].contains { $0.isIn(.excludes) }
   }
 

@@ -9,6 +9,7 @@ const BACKLOGS = {
   shadows_without_slave: "Shadows that wait for a slave",
   files_to_index: "Files to index",
   files_to_embed: "Files to embed",
+  reports_to_embed: "Series whose reports are not yet compared by meaning",
   series_to_derive: "Series whose attributes are not searchable yet",
   series_to_check: "Series whose pixels wait for their check",
   files_to_recode: "Files to code with the new model",
