@@ -1541,6 +1541,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var seriesToDerive: UInt64 = 0
   public var pixels: PixelStatus?
   public var findings: FindingsReply?
+  public var sentenceModel: String = ""
+  public var reportsToEmbed: UInt64 = 0
 
   public init() {}
   public init(
@@ -1550,7 +1552,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
-    pixels: PixelStatus? = nil, findings: FindingsReply? = nil
+    pixels: PixelStatus? = nil, findings: FindingsReply? = nil, sentenceModel: String = "",
+    reportsToEmbed: UInt64 = 0
   ) {
     self.node = node
     self.role = role
@@ -1574,6 +1577,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.seriesToDerive = seriesToDerive
     self.pixels = pixels
     self.findings = findings
+    self.sentenceModel = sentenceModel
+    self.reportsToEmbed = reportsToEmbed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -1600,6 +1605,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&seriesToDerive, &c.series_to_derive)
     try a.copy(&pixels, &c.pixels)
     try a.copy(&findings, &c.findings)
+    try a.copy(&sentenceModel, &c.sentence_model)
+    try a.copy(&reportsToEmbed, &c.reports_to_embed)
   }
 }
 
