@@ -23,6 +23,9 @@ static const struct {
     {"app.js", (const unsigned char[]){
 #embed "../WebServer/Page/app.js" suffix(, 0)
     }},
+    {"findings.js", (const unsigned char[]){
+#embed "../WebServer/Page/findings.js" suffix(, 0)
+    }},
     {"api.js", (const unsigned char[]){
 #embed "../WebServer/Page/api.js" suffix(, 0)
     }},

@@ -1,54 +1,135 @@
 import Base
-import Dicom
+import Cases
+import ImageEncoder
 import ImagePipeline
+import ImageTestSupport
 import Messages
+import RPC
 import TestScheduling
+import TestSupport
 import Testing
 
-@testable import Catalogue
 @testable import ImageUser
 
+/// Searches that have learned from reports. The tint of each odd picture stands for an effusion.
 @Suite(.calls) struct FindingTests {
-  @Test func beginningsAndSynonymsFindACase() async throws {
-    let fixture = try UserFixture()
-    try await fixture.store(scan(1, patient: 1, [.patientName: "Meier^Anna", .bodyPart: "THORAX"]))
-    try await fixture.store(
-      scan(2, patient: 2, [.accession: "ZX4711", .bodyPart: "CHEST", .sex: "0000"]))
-    for (text, found) in ["mei": ["ID-1"], "zx4": ["ID-2"], "id-2": ["ID-2"], "eier": []] {
-      #expect(try await fixture.patients(SeriesFilter(find: text)) == found, "\(text)")
+  private let fixture: UserFixture
+  private let encoder: EncoderModel
+
+  private static let effusion = "The heart is normal. There is a small left effusion."
+  private static let normal = "The heart is normal. There is no effusion."
+
+  init() throws {
+    encoder = try TestEncoder.model()
+    fixture = try UserFixture(models: ModelSet(TestImages.model(), encoder: encoder))
+  }
+
+  private func store(_ count: Int, report: (Int) -> String) async throws -> [FileID] {
+    var ids: [FileID] = []
+    for index in 0..<count {
+      ids.append(
+        try await fixture.store(
+          TestEncoder.tinted(index), patient: "P\(index)", labels: ["report": report(index)],
+          encoder: encoder))
     }
-    #expect(try await fixture.patients(SeriesFilter(bodyParts: ["thorax"])).count == 2)
-    #expect(try await fixture.patients(SeriesFilter(sexes: ["0000"])).isEmpty)
+    return ids
+  }
+
+  /// Runs the background job until it has learned all changes, and returns the card's findings.
+  private func learned() async throws -> [String: FindingStatus] {
+    var reply = FindingsReply()
+    try await eventually {
+      try await fixture.user.findingKeeper?.learn(
+        from: fixture.user.currentIndex(timeout: .seconds(300)))
+      reply = try await ask(nil)
+      return !reply.isLearning
+    }
+    return Dictionary(reply.cards.flatMap(\.findings).map { ($0.name, $0) }) { first, _ in first }
+  }
+
+  private func ask(_ change: FindingsRequest.Change?) async throws -> FindingsReply {
+    try await fixture.client.unary(
+      ImageUserMethods.findings, FindingsRequest(change: change), fixture.options)
+  }
+
+  private func search(_ index: Int, _ change: (inout QueryImagesHeader) -> Void = { _ in })
+    async throws -> (summary: QuerySummary, results: [QueryResult])
+  {
+    try await fixture.search(TestEncoder.tinted(index), change: change)
+  }
+
+  @Test func reportsGroupTheResultsAndTheHeadFollowsEachChange() async throws {
+    let ids = try await store(64) { $0 % 2 == 1 ? Self.effusion : Self.normal }
+    #expect(try await search(71).summary.findings == nil, "no query waits for a fit")
+    let card = try await learned()
+    #expect(card.filter(\.value.isUsed).map(\.key) == ["effusion"])
+    #expect(card["effusion"]?.present == 32 && card["effusion"]?.absent == 32)
+
+    let (summary, results) = try await search(71)
+    #expect(summary.findings?.plausible == ["effusion"] && summary.head?.key == "findings")
+    let shown = results.filter { $0.group == "effusion" }
+    let without = results.filter { $0.group == FindingDefinition.noFinding }
+    try #require(shown.count >= 4 && without.count >= 4)
+    #expect(shown.allSatisfy { $0.clause.hasSuffix("small left effusion") })
+    #expect(without.allSatisfy { $0.series?.labels[Label.report] == Self.normal })
+    #expect(Set(try await search(70).results.map(\.group)) == ["", FindingDefinition.noFinding])
+    #expect(try await search(71) { $0.withoutHead = true }.summary.findings == nil)
+    #expect(try await search(71) { $0.head = "findings" }.summary.findings != nil)
+
+    // A label and an amended report count at once, before the next fit.
+    let changed = shown.prefix(2).compactMap { FileID($0.fileID) }
+    try await fixture.site.label(.file(changed[0]), .init(["effusion": "no"]))
+    try await fixture.site.label(.file(changed[1]), .init(["report": Self.normal]))
+    let later = try await search(71).results.filter { $0.group == "effusion" }
+    #expect(!later.isEmpty && !later.contains { changed.map(\.bytes).contains($0.fileID) })
+    #expect(try await learned()["effusion"]?.present == 30)
+
+    try await fixture.site.withhold("P0")
+    #expect(try await search(71).summary.findings == nil, "not even once")
+    #expect(
+      await refusalOf { _ = try await search(71) { $0.head = "findings" } }?.reason == .noSuchHead)
+    #expect(try await learned()["effusion"]?.absent == 33)
+    try await fixture.remove(ids[2])
+    #expect(try await search(71).summary.findings == nil, "not even once")
+    #expect(try await learned()["effusion"]?.absent == 32)
+
+    _ = try await ask(.save(FindingDefinition(name: "Left_Side", words: "left effusion")))
+    #expect(try await learned()["left side"]?.isUsed == true)
     await fixture.stop()
   }
 
-  @Test func termsFollowTheOrderWithinEachGroup() {
-    let file = CatalogueFile(
-      object: ObjectID(marking: Array(1...16)), number: 0, entry: FileEntry(), isPartial: false)
-    let terms: [(group: String, term: Messages.Likeness)] = [
-      ("a", .alike), ("a", .hardlyAlike), ("b", .alike), ("a", .alike),
+  @Test func fiveReportsLeaveTheSearchAsItIs() async throws {
+    _ = try await store(5) { $0 % 2 == 1 ? Self.effusion : Self.normal }
+    #expect(try await learned()["effusion"]?.obstacle == "too few patients have it")
+    let (summary, results) = try await search(71)
+    let plain = try await search(71) { $0.withoutHead = true }.results
+    #expect(summary.head == nil && results == plain)
+    await fixture.stop()
+  }
+
+  @Test func aReaderSavesAndDeletesOnlyOwnFindings() async throws {
+    let own = FindingDefinition(name: " Raised  Diaphragm", words: "elevated\nhemidiaphragm")
+    let saved = try await ask(.save(own)).definitions[0]
+    #expect(saved.name == "raised diaphragm" && saved.words == "elevated hemidiaphragm")
+    let refused: [(FindingsRequest.Change, StatusCode)] = [
+      (.remove("absent"), .notFound), (.restore("raised diaphragm"), .notFound),
+      (.save(FindingDefinition(name: "clear", words: "no effusion")), .invalidArgument),
     ]
-    var ranking = Ranking(candidates: terms.map { .init(file: file, likeness: $1, group: $0) })
-    ranking.alignTermsWithOrder()
-    #expect(ranking.candidates.map(\.likeness) == [.alike, .hardlyAlike, .alike, .hardlyAlike])
-  }
-
-  @Test func manyChangesGetTheirCheckpointSooner() {
-    var pace = CheckpointPace()
-    let start = Instant.now
-    pace.noteCheckpoint(from: start, to: start + .seconds(10))
-    for (seconds, due) in [20: [], 60: [300_000], 300: [3000, 300_000]] {
-      let found = [10, 3000, 300_000].filter {
-        pace.isDue(changes: $0, isBroken: false, at: start + .seconds(seconds))
-      }
-      #expect(found == due)
+    for (change, code) in refused {
+      #expect(await refusalOf { _ = try await ask(change) }?.code == code)
     }
-  }
-
-  @Test(arguments: [[], [7], [3, 3, 0, .max, 1, 2, 3], Array(1...200)] as [[UInt32]])
-  func runLengthsLoseNothing(numbers: [UInt32]) {
-    let summary = ObjectSummary(instanceNumbers: numbers, places: SlicePlaces(positions: numbers))
-    #expect(RunLengths.unpacked(RunLengths.packed(summary)) == summary)
-    #expect(RunLengths.packed(summary).instanceNumbers.count <= 14)
+    let other = try fixture.network.channel(
+      to: fixture.server.address, of: .imageUser, as: .reader, "other")
+    for name in ["raised diaphragm", "effusion"] {
+      let refusal = await refusalOf {
+        _ = try await other.unary(
+          ImageUserMethods.findings, FindingsRequest(change: .remove(name)), fixture.options)
+      }
+      #expect(refusal?.code == .permissionDenied)
+    }
+    other.close()
+    #expect(
+      try await ask(.remove("RAISED diaphragm")).definitions.allSatisfy { !$0.source.isEmpty })
+    await fixture.stop()
   }
 }

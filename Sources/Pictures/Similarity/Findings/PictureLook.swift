@@ -16,13 +16,17 @@ public struct PictureLook: Sendable {
   /// Divides pictures into looks, the largest first. Two pictures have the same look if a chain of
   /// near pictures joins them. The time is linear in the number of pictures.
   ///
-  /// - Parameter spread: the scale of the encoder's distances.
-  public static func all(of pictures: [Embedding], spread: Double) -> [PictureLook] {
+  /// - Parameters:
+  ///   - spread: the scale of the encoder's distances.
+  ///   - areOneKind: whether all pictures are known to be of one kind, and so get one look.
+  public static func all(of pictures: [Embedding], spread: Double, areOneKind: Bool = false)
+    -> [PictureLook]
+  {
     let reach = 1.5 * Likeness.nothingAlikeFrom * Float(spread)
     let count = min(pictures.count, maximumAnchors)
     let chosen = (0..<count).map { pictures[$0 * pictures.count / count] }
     let anchors = Embedding.units(of: chosen)
-    let looks = components(of: anchors, count: count, within: reach)
+    let looks = components(of: anchors, count: count, within: areOneKind ? .infinity : reach)
     var members: [Int: [Int]] = [:]
     for first in stride(from: 0, to: pictures.count, by: 1024) {
       let rows = Embedding.units(of: Array(pictures[first...].prefix(1024)))

@@ -59,7 +59,7 @@ struct FindingLearner {
         }
       }
       for (slot, pictures) in bySlot.sorted(by: { $0.key < $1.key }) {
-        for (look, own) in try await looks(of: pictures, slot: slot) {
+        for (look, own) in try await looks(of: pictures, kind, slot: slot) {
           var new = try await fit(kind, slot: slot, look, own, among: lists)
           if !isWhole || series.count == Self.maximumOfKind { try await addOlderSeries(to: &new) }
           if !new.numbers.isEmpty { learned.kinds.append(new) }
@@ -93,14 +93,16 @@ struct FindingLearner {
 
   /// Divides the pictures of a kind by their looks. Rare looks join the largest one, but queries
   /// with such a look get no head.
-  private func looks(of pictures: [Picture], slot: UInt8) async throws -> [(PictureLook, [Picture])]
-  {
+  private func looks(of pictures: [Picture], _ kind: PictureKind, slot: UInt8) async throws -> [(
+    PictureLook, [Picture]
+  )] {
     let spread = models.encoder?.spread ?? 1
     let embeddings = pictures.map(\.embedding)
     var found: [(PictureLook, [Picture])] = []
-    for (number, look) in await blocking({ PictureLook.all(of: embeddings, spread: spread) })
-      .enumerated()
-    {
+    let looks = await blocking {
+      PictureLook.all(of: embeddings, spread: spread, areOneKind: kind.isStated)
+    }
+    for (number, look) in looks.enumerated() {
       let own = look.members.map { pictures[$0] }
       if number == 0 || Set(own.map(\.series.patient)).count >= Self.fewestOfLook {
         found.append((look, own))

@@ -17,6 +17,9 @@ package struct PictureKind: Hashable, Sendable {
     return region.isEmpty ? modality : "\(region) \(modality)"
   }
 
+  /// Whether the pictures state both their modality and their region.
+  package var isStated: Bool { !region.isEmpty }
+
   /// Whether two kinds differ in nothing that both of them state.
   package func isCompatible(with other: PictureKind) -> Bool {
     [(modality, other.modality), (region, other.region)].allSatisfy {

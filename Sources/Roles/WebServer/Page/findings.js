@@ -1,0 +1,1 @@
+// The findings that the search learns from reports.
