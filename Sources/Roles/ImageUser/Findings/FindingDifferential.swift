@@ -18,7 +18,7 @@ struct FindingDifferential: Sendable {
   private var groups: [(finding: Int, cases: [Candidate])] = []
   private var withoutFinding: [Candidate] = []
   /// The series of the candidates, with whether they have each of the kind's findings.
-  private var known: [UInt32: (series: ReportedSeries, findings: [Bool?])] = [:]
+  private var known: [UInt32: (series: FindingCase, findings: [Bool?])] = [:]
 
   /// The most findings in one list. Each may need another scan of all pictures.
   private static let maximumGroups = 10
@@ -71,7 +71,7 @@ struct FindingDifferential: Sendable {
 
   /// Notes the findings that these series have now. Only changed reports must be read.
   private mutating func read(_ numbers: [UInt32]) async throws {
-    let all = Array(try await index.reportedSeries(Array(Set(numbers))).values)
+    let all = Array(try await index.findingCases(Array(Set(numbers))).values)
     for series in all { learned.verdicts[series.reports] = cached[series.reports] }
     try await learned.read(all, for: kind.numbers, in: index)
     for series in all {
@@ -144,7 +144,7 @@ struct FindingDifferential: Sendable {
   /// Returns the candidates with their groups, and with the words that put them there.
   private func quoting(_ arranged: [Differential<Candidate>.Place]) async throws -> [Candidate] {
     var candidates = arranged.map(\.item)
-    var quoted: [(at: Int, number: Int, series: ReportedSeries)] = []
+    var quoted: [(at: Int, number: Int, series: FindingCase)] = []
     for (at, place) in arranged.enumerated() {
       candidates[at].group = place.group
       guard let group = groups.first(where: { name($0.finding) == place.group }),

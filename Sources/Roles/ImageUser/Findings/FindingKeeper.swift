@@ -62,7 +62,7 @@ actor FindingKeeper {
     let index = snapshot.index
     let stamp = await index.caseStamp
     if stamp == withoutReports { return }
-    guard try await !index.reportedSeries(withAnyOf: [Label.report], after: 0, limit: 1).isEmpty
+    guard try await !index.findingCases(withAnyOf: [Label.report], after: 0, limit: 1).isEmpty
     else { return finish(nil, withoutReports: stamp) }
     withoutReports = nil
     if saved.map({ .now > $0.readAt + Self.savedLifetime }) ?? true {
@@ -138,7 +138,7 @@ actor FindingKeeper {
     guard snapshot.isComplete else { return FindingsReply(isLearning: true) }
     let stamp = await snapshot.index.caseStamp
     guard let known = await current(in: snapshot.index) else {
-      let reported = try? await snapshot.index.reportedSeries(
+      let reported = try? await snapshot.index.findingCases(
         withAnyOf: [Label.report], after: 0, limit: 1)
       return reported?.isEmpty == true
         ? FindingsReply(obstacle: "no picture has a report") : FindingsReply(isLearning: true)

@@ -17,7 +17,7 @@ struct FindingLearner {
   /// A picture with its series.
   private struct Picture {
     let embedding: Embedding
-    let series: ReportedSeries
+    let series: FindingCase
     /// The number of the picture's look, if that is too rare for a head of its own; otherwise 0.
     var rareLook = 0
   }
@@ -70,13 +70,13 @@ struct FindingLearner {
 
   /// Returns the latest series of each kind that have a report or the label of a finding, and
   /// whether the pass has seen all such series.
-  private mutating func walk() async throws -> ([PictureKind: [ReportedSeries]], isWhole: Bool) {
-    var all: [PictureKind: [ReportedSeries]] = [:]
+  private mutating func walk() async throws -> ([PictureKind: [FindingCase]], isWhole: Bool) {
+    var all: [PictureKind: [FindingCase]] = [:]
     var position: Int64 = 0
     let keys = [Label.report] + learned.findings.labelKeys
     for _ in 0..<Self.maximumSeries / Self.pageRows {
       try Task.checkCancellation()
-      let page = try await index.reportedSeries(
+      let page = try await index.findingCases(
         withAnyOf: keys, after: position, limit: Self.pageRows)
       guard let last = page.last else { return (all, true) }
       position = last.position
@@ -196,7 +196,7 @@ extension LearnedFindings.Kind {
   ///
   /// - Parameter sources: the series of each example.
   fileprivate mutating func describe(
-    _ title: String, _ examples: [FindingExample], _ sources: [ReportedSeries],
+    _ title: String, _ examples: [FindingExample], _ sources: [FindingCase],
     _ findings: SiteFindings
   ) {
     guard let head else { return }

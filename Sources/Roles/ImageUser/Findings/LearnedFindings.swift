@@ -8,7 +8,7 @@ import Words
 /// All that a user's daemon has learned from the reports in its index. It exists only in memory.
 struct LearnedFindings: Sendable {
   /// The verdicts of a study's reports by the numbers of the findings; nil for one that was not
-  /// read. The key is ``ReportedSeries/reports``.
+  /// read. The key is ``FindingCase/reports``.
   typealias Verdicts = [String: [Verdict?]]
 
   /// The head of one kind of picture.
@@ -28,7 +28,7 @@ struct LearnedFindings: Sendable {
     /// The head's findings that a case without a finding must lack. The others are in nearly all
     /// reports, as the sentences of a template are.
     var telling: [Int] = []
-    var marks: [ReportedSeries.Mark] = []
+    var marks: [FindingCase.Mark] = []
     var card = FindingCard()
 
     mutating func discard() {
@@ -57,7 +57,7 @@ struct LearnedFindings: Sendable {
   }
 
   /// Reads the reports of these series, unless their verdicts on these findings are known.
-  mutating func read(_ series: [ReportedSeries], for numbers: [Int], in index: CatalogueIndex)
+  mutating func read(_ series: [FindingCase], for numbers: [Int], in index: CatalogueIndex)
     async throws
   {
     let names = Set(series.map(\.reports)).sorted().filter { name in
@@ -77,7 +77,7 @@ struct LearnedFindings: Sendable {
 
   /// Returns the verdict on each of these findings: that of a label, or else that of the reports,
   /// which must have been read.
-  func verdicts(on numbers: [Int], of series: ReportedSeries) -> [Verdict] {
+  func verdicts(on numbers: [Int], of series: FindingCase) -> [Verdict] {
     let known = verdicts[series.reports]
     return zip(numbers, reader.labels(on: numbers, among: series.labels)).map {
       $1?.verdict ?? known?[$0] ?? .unknown

@@ -6,7 +6,7 @@ import Similarity
 
 /// A series as the head of findings sees it: its kind, its labels, and which reports it has
 /// (docs/design/findings.md).
-package struct ReportedSeries: Sendable {
+package struct FindingCase: Sendable {
   /// What a series must keep, so that a head that has learned from it may stay in use.
   package struct Mark: Sendable {
     package let number: UInt32
@@ -53,8 +53,8 @@ extension CatalogueIndex {
   /// Returns a page of the searchable series of patients who are not withheld, the latest first.
   ///
   /// - Parameter keys: a series must have a label with one of these keys. Reports count as labels.
-  package func reportedSeries(withAnyOf keys: [String], after position: Int64, limit: Int) throws
-    -> [ReportedSeries]
+  package func findingCases(withAnyOf keys: [String], after position: Int64, limit: Int) throws
+    -> [FindingCase]
   {
     let condition = try Condition(SeriesFilter(consented: true, searchable: true))
       .narrowed(toAny: keys.map { Facet(.labelKey, $0) })
@@ -63,24 +63,24 @@ extension CatalogueIndex {
     let (sql, values) = try engine.matching(condition, in: range, limit: limit)
     return try engine.all(
       """
-      SELECT \(ReportedSeries.columns) FROM (\(sql)) found
+      SELECT \(FindingCase.columns) FROM (\(sql)) found
       JOIN series ON number = (~found.place) & \(UInt32.max)
       JOIN objects ON objects.rowid = central ORDER BY found.place
-      """, values, ReportedSeries.init
+      """, values, FindingCase.init
     ).compactMap { $0 }
   }
 
   /// Returns the series with these numbers, as far as the catalogue still has them.
-  package func reportedSeries(_ numbers: [UInt32]) throws -> [UInt32: ReportedSeries] {
+  package func findingCases(_ numbers: [UInt32]) throws -> [UInt32: FindingCase] {
     let found = try rows(
-      "SELECT \(ReportedSeries.columns) FROM series JOIN objects ON objects.rowid = central",
-      of: numbers, ReportedSeries.init)
+      "SELECT \(FindingCase.columns) FROM series JOIN objects ON objects.rowid = central",
+      of: numbers, FindingCase.init)
     return Dictionary(found.compactMap { $0.map { ($0.mark.number, $0) } }) { $1 }
   }
 
   /// Returns whether each of these series still has all its files, and a patient who is not
   /// withheld.
-  package func keeps(_ marks: [ReportedSeries.Mark]) throws -> Bool {
+  package func keeps(_ marks: [FindingCase.Mark]) throws -> Bool {
     let token = try committed().engine.token(Facet(.consented))
     let found = try rows(
       "SELECT name, entry FROM (SELECT * FROM series WHERE facets LIKE '%\(token)%') series",
@@ -104,7 +104,7 @@ extension CatalogueIndex {
     }
   }
 
-  /// Returns the texts for each of these ``ReportedSeries/reports``.
+  /// Returns the texts for each of these ``FindingCase/reports``.
   package func reportTexts(_ names: [String]) throws -> [[String]] {
     try names.map(committed().reports.texts)
   }
